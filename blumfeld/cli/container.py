@@ -49,9 +49,9 @@ def _become(command: Sequence[str]) -> None:
 
 def run(tool: str) -> None:
     """A stand-in, to the end of the process."""
-    from blumfeld.cli.kafka_tools import TOOLS
+    from blumfeld.cli.kafka_tools import run_tool
 
-    sys.exit(TOOLS[tool](sys.argv[1:]))
+    sys.exit(run_tool(tool, sys.argv[1:]))
 
 
 def install(root: str) -> None:

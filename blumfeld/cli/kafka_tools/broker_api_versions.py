@@ -1,0 +1,34 @@
+"""`kafka-broker-api-versions`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from blumfeld.cli.kafka_tools.common import ToolParser, run_with_client
+
+if TYPE_CHECKING:
+    from blumfeld.client.cluster import ClusterClient
+
+
+def main(arguments: Sequence[str]) -> int:
+    """kafka-broker-api-versions."""
+    parser = ToolParser("kafka-broker-api-versions")
+    parser.add_bootstrap()
+
+    async def show(cluster: ClusterClient) -> None:
+        import blumfeld
+        from blumfeld.protocol.keys import ApiKey
+        from blumfeld.protocol.messages.api_versions import ApiVersionsRequest
+
+        for broker in (await cluster.retry(cluster.metadata)).brokers:
+            request = ApiVersionsRequest(client_software_name="blumfeld", client_software_version=blumfeld.__version__)
+            served = (await cluster.broker(broker.node_id, request)).api_keys
+            names = {api.api_key: ApiKey(api.api_key).name.title().replace("_", "") for api in served}
+            node = f"{broker.host}:{broker.port} (id: {broker.node_id} rack: {broker.rack or 'null'} isFenced: false)"
+            versions = ",\n\t".join(
+                f"{names[a.api_key]}({a.api_key}): {a.min_version} to {a.max_version}" for a in served
+            )
+            print(f"{node} -> (\n\t{versions}\n)")
+
+    return run_with_client(parser.parse_args(arguments), show)

@@ -1,0 +1,23 @@
+"""`kafka-cluster`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from blumfeld.cli.kafka_tools.common import ToolParser, run_with_client
+
+if TYPE_CHECKING:
+    from blumfeld.client.cluster import ClusterClient
+
+
+def main(arguments: Sequence[str]) -> int:
+    """kafka-cluster."""
+    parser = ToolParser("kafka-cluster")
+    parser.add_argument("action", choices=["cluster-id"])
+    parser.add_bootstrap()
+
+    async def show(cluster: ClusterClient) -> None:
+        print(f"Cluster ID: {(await cluster.retry(cluster.metadata)).cluster_id}")
+
+    return run_with_client(parser.parse_args(arguments), show)

@@ -1,0 +1,115 @@
+"""`kafka-topics`."""
+
+from __future__ import annotations
+
+from argparse import Namespace
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from blumfeld.cli.kafka_tools.common import ToolParser, run_with_client
+
+if TYPE_CHECKING:
+    from blumfeld.client.cluster import ClusterClient
+    from blumfeld.protocol.messages.metadata import MetadataResponse
+
+DEFAULT_CONFIG = 5
+TOPIC_RESOURCE = 2
+
+
+def main(arguments: Sequence[str]) -> int:
+    """kafka-topics."""
+    parser = ToolParser("kafka-topics")
+    parser.add_bootstrap()
+    actions = parser.add_mutually_exclusive_group(required=True)
+    for name, action in _TOPIC_ACTIONS.items():
+        actions.add_argument(f"--{name}", dest="action", action="store_const", const=action)
+    parser.add_argument("--topic", help="A name; but for --create: a regular expression.")
+    parser.add_argument("--partitions", type=int, default=-1)
+    parser.add_argument("--replication-factor", type=int, default=-1)
+    parser.add_argument("--config", action="append", default=[], metavar="NAME=VALUE")
+    for flag in ("if-not-exists", "if-exists", "exclude-internal", "under-replicated-partitions"):
+        parser.add_argument(f"--{flag}", action="store_true")
+    parser.add_argument("--unavailable-partitions", action="store_true")
+    options = parser.parse_args(arguments)
+    if options.topic is None and options.action in (_create_topic, _delete_topics):
+        parser.error("--topic is missing")
+    return run_with_client(options, lambda cluster: options.action(cluster, options))
+
+
+async def _found(cluster: ClusterClient, options: Namespace) -> list[MetadataResponse.Topic]:
+    """The topics that are meant, by name."""
+    import re
+
+    pattern = re.compile((options.topic or ".*").replace(",", "|"))
+    everything = (await cluster.retry(cluster.metadata)).topics
+    found = [
+        t for t in everything if pattern.fullmatch(t.name or "") and not (t.is_internal and options.exclude_internal)
+    ]
+    if options.topic and not found and options.action is not _list_topics and not options.if_exists:
+        raise ValueError(f"Topic '{options.topic}' does not exist as expected")
+    return sorted(found, key=lambda topic: topic.name or "")
+
+
+async def _list_topics(cluster: ClusterClient, options: Namespace) -> None:
+    print("\n".join(topic.name or "" for topic in await _found(cluster, options)))
+
+
+async def _create_topic(cluster: ClusterClient, options: Namespace) -> None:
+    from blumfeld.client.errors import RequestFailed
+    from blumfeld.protocol.errors import ErrorCode
+
+    configs = dict(setting.partition("=")[::2] for setting in options.config)
+    try:
+        await cluster.create_topic(options.topic, options.partitions, options.replication_factor, configs)
+    except RequestFailed as error:
+        if error.code != ErrorCode.TOPIC_ALREADY_EXISTS or not options.if_not_exists:
+            raise
+    else:
+        print(f"Created topic {options.topic}.")
+
+
+async def _delete_topics(cluster: ClusterClient, options: Namespace) -> None:
+    for topic in await _found(cluster, options):
+        await cluster.delete_topic(topic.name or "")
+
+
+async def _describe_topics(cluster: ClusterClient, options: Namespace) -> None:
+    from blumfeld.protocol.primitives import uuid_to_text
+
+    is_selective = options.under_replicated_partitions or options.unavailable_partitions
+    for topic in await _found(cluster, options):
+        partitions = sorted(topic.partitions, key=lambda p: p.partition_index)
+        if not is_selective:
+            configs = ",".join(f"{name}={value}" for name, value in (await _configs(cluster, topic.name or "")).items())
+            print(
+                f"Topic: {topic.name}\tTopicId: {uuid_to_text(topic.topic_id)}\tPartitionCount: {len(partitions)}"
+                f"\tReplicationFactor: {len(partitions[0].replica_nodes)}\tConfigs: {configs}"
+            )
+        for p in partitions:
+            is_short = options.under_replicated_partitions and len(p.isr_nodes) < len(p.replica_nodes)
+            if is_selective and not is_short and not (options.unavailable_partitions and p.leader_id < 0):
+                continue
+            print(
+                f"\tTopic: {topic.name}\tPartition: {p.partition_index}"
+                f"\tLeader: {'none' if p.leader_id < 0 else p.leader_id}"
+                f"\tReplicas: {','.join(map(str, p.replica_nodes))}\tIsr: {','.join(map(str, p.isr_nodes))}"
+            )
+
+
+async def _configs(cluster: ClusterClient, topic: str) -> dict[str, str | None]:
+    """The topic's configs that are not Apache Kafka's defaults."""
+    from blumfeld.protocol.messages.describe_configs import DescribeConfigsRequest
+
+    resource = DescribeConfigsRequest.Resource(
+        resource_type=TOPIC_RESOURCE, resource_name=topic, configuration_keys=None
+    )
+    found = (await cluster.any_broker(DescribeConfigsRequest(resources=[resource]))).results[0]
+    return {config.name: config.value for config in found.configs if config.config_source != DEFAULT_CONFIG}
+
+
+_TOPIC_ACTIONS = {
+    "list": _list_topics,
+    "create": _create_topic,
+    "describe": _describe_topics,
+    "delete": _delete_topics,
+}
