@@ -103,6 +103,10 @@ class DataPlane:
         yield from self.replicas.beginning()
         self._schedule_turn()
 
+    async def lost_replicas_reported(self) -> None:
+        """Wait until the controller knows which replicas have lost records, so that unfencing cannot elect them."""
+        await self._directories.lost_replicas_reported()
+
     def _schedule_turn(self) -> None:
         self._turn = asyncio.get_running_loop().call_later(self.replicas.isr_turn_s, self._isr_turn)
 

@@ -15,6 +15,7 @@ import asyncio
 import logging
 from typing import TYPE_CHECKING, Final
 
+from blumfeld.cluster.image.directories import LOST_DIRECTORY
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.assign_replicas_to_dirs import (
     AssignReplicasToDirsRequest,
@@ -49,12 +50,19 @@ class DirectoryAssignments:
         self._noted: dict[_Replica, bytes] = {}
         self._sender: asyncio.Task[None] | None = None
         self._stopped = False
+        self._acknowledged = asyncio.Event()
 
     def note(self, topic_id: bytes, index: int, directory_id: bytes) -> None:
         """The replica of that partition lies in this directory."""
         self._noted[topic_id, index] = directory_id
         if self._sender is None and not self._stopped:
             self._sender = asyncio.get_running_loop().create_task(self._send())
+
+    async def lost_replicas_reported(self) -> None:
+        """Wait until the controller has acknowledged every replica that was noted as lost."""
+        while LOST_DIRECTORY in self._noted.values():
+            self._acknowledged.clear()
+            await self._acknowledged.wait()
 
     async def stop(self) -> None:
         """Send nothing any more."""
@@ -76,6 +84,7 @@ class DirectoryAssignments:
                     continue
                 if response.error_code == ErrorCode.NONE:
                     self._settle(sent, response)
+                    self._acknowledged.set()
                 if self._noted:
                     await asyncio.sleep(RETRY_S)
         finally:
