@@ -16,6 +16,8 @@ from collections.abc import Iterable
 
 READY_FILE = "BLUMFELD_READY_FILE"
 """The variable that names the ready file of the node that runs here, where an image sets one."""
+READY_MESSAGE = "BLUMFELD_READY_MESSAGE"
+"""The variable with extra lines that a node prints when it is ready. `{node_id}` in them is replaced."""
 TIMEOUT_S = 2.5
 EVERY_ADDRESS = ("", "0.0.0.0", "::")  # noqa: S104  recognised, not bound
 _CLIENT = b"blumfeld-health"
