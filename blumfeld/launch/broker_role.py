@@ -303,6 +303,7 @@ class BrokerRole:
         undo += [self.data_plane.stop, self._groups.stop, self._stop_transactions, self._shares.stop, self._pace.stop]
         await self._pace.done(self.data_plane.starting())
         self.data_plane.replicas.remove_strays()
+        await self.data_plane.lost_replicas_reported()
         self._lifecycle.ready()
         await self._lifecycle.unfenced()
         own = next(end for end in listeners if end.name == self._inter_broker)

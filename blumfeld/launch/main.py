@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any
 
 from blumfeld.config import rules, unserved
 from blumfeld.launch import interpreter
+from blumfeld.launch.answering import READY_MESSAGE
 from blumfeld.launch.ending import listen_for_the_end
 from blumfeld.launch.errors import StartError, explain, explain_os_error, start_failures
 from blumfeld.launch.log_limit import LogLimit
@@ -223,6 +224,8 @@ def _greet(
         )
     if node.may_raise("metadata.version"):
         second += f"\n  {ALL_AT_ONCE}"
+    if message := os.environ.get(READY_MESSAGE):
+        second += "\n" + message.replace("{node_id}", str(here.id))
     try:
         print(f"{first}\n{second}", flush=True)  # noqa: T201  also where there is no output at all
     except OSError:  # whoever read it has gone, which ends no broker; nor is what is left to be written at the exit

@@ -56,6 +56,8 @@ class NodePlan:
     """Where its logs are; None: in memory."""
     addresses: Mapping[str, str] = field(default_factory=dict)
     """The properties that say where it listens, where that was configured; else it is `host` and `port`."""
+    joins: bool = False
+    """Whether the node was added to an existing cluster: it joins the quorum instead of being an initial voter."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,6 +146,7 @@ class Plan:
                 directory_id=uuid_from_text(node["directory_id"]),
                 directory=os.path.join(home, str(node["id"])) if found["durable"] else None,
                 addresses={str(name): str(value) for name, value in node.get("addresses", {}).items()},
+                joins=bool(node.get("joins")),
             )
             for node in found["nodes"]
         )
@@ -203,6 +206,7 @@ class Plan:
                     "controller_port": node.controller_port,
                     "directory_id": uuid_to_text(node.directory_id),
                     **({"addresses": dict(node.addresses)} if node.addresses else {}),
+                    **({"joins": True} if node.joins else {}),
                 }
                 for node in self.nodes
             ],
