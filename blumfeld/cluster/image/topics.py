@@ -209,12 +209,16 @@ class TopicsDelta:
     were. A topic created and deleted within one delta is in neither.
     """
 
-    __slots__ = ("_new_ids", "changed", "deleted", "image")
+    __slots__ = ("_new_ids", "changed", "deleted", "image", "placement_changes", "removed_ids")
 
     def __init__(self, image: TopicsImage) -> None:
         self.image = image
         self.changed: dict[bytes, TopicDelta] = {}
         self.deleted: dict[bytes, TopicImage] = {}
+        self.removed_ids: list[bytes] = []
+        """Topic ids of the replayed RemoveTopicRecords. Empty in a difference between two images."""
+        self.placement_changes: list[tuple[bytes, int, PartitionRegistration, PartitionRegistration]] = []
+        """(topic id, partition, before, after) of each replayed record that sets replicas or directories."""
         self._new_ids: dict[str, bytes] = {}
 
     def replay_topic(self, record: TopicRecord) -> None:
@@ -234,11 +238,14 @@ class TopicsDelta:
         topic, index = self._topic(record.topic_id), record.partition_id
         partition = topic.partition(index)
         assert partition is not None, f"partition {topic.name}-{index} is changed but does not exist"
-        topic.partitions[index] = partition.merge(record)
+        after = topic.partitions[index] = partition.merge(record)
+        if record.replicas is not None or record.directories is not None:
+            self.placement_changes.append((record.topic_id, index, partition, after))
 
     def replay_remove_topic(self, record: RemoveTopicRecord) -> str:
         """Forget the topic; returns its name, whose configs go with it."""
         topic_id = record.topic_id
+        self.removed_ids.append(topic_id)
         changed = self.changed.pop(topic_id, None)
         if changed is not None and changed.created:
             del self._new_ids[changed.name]
