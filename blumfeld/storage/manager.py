@@ -101,6 +101,9 @@ class LogManager:
         """Whether all logs are: else what is known here is not what the directories hold, and is not written there."""
         self.clean_shutdown_broker_epoch = -1
         """What the last clean shutdown left, −1 after an unclean one: BrokerRegistration's PreviousBrokerEpoch."""
+        self.lost_records: dict[TopicPartition, int] = {}
+        """Partitions whose log was found incomplete at startup, with the high watermark checkpointed before the loss
+        (0 if unknown). The replica manager removes an entry once the replica leads or is in sync again."""
         self.on_directory_failure: Callable[[bytes], None] | None = None
         """Called with the id of a directory that went offline; from any thread."""
         self._schedule = Schedule(
