@@ -167,6 +167,10 @@ class ReplicaManager:
             return ErrorCode.KAFKA_STORAGE_ERROR
         return ErrorCode.NOT_LEADER_OR_FOLLOWER
 
+    def lost_end_offset(self, topic: str, index: int) -> int:
+        """Return the end offset at the last clean shutdown of a replica that has lost records since; -1 if unknown."""
+        return self.logs.lost_end_offset(topic, index)
+
     # --- telling -----------------------------------------------------------------------------------------------
 
     def settle(self, partition: Partition) -> None:

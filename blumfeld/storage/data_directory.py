@@ -184,6 +184,16 @@ class DataDirectory(LogDirectory):
                 if self.written[name].get(key, -1) > bound:
                     self._replace(name, {**self.written[name], key: bound})
 
+    def checkpointed_end(self, key: TopicPartition) -> int:
+        """Return the offset that a partition's log reached according to the checkpoints, or 0 if they do not list it.
+
+        The high watermark counts only after a clean shutdown: otherwise its records may never have been flushed.
+        """
+        flushed = self.written[checkpoint.RECOVERY_POINTS].get(key, 0)
+        if self.clean_epoch is None:
+            return flushed
+        return max(flushed, self.written[checkpoint.HIGH_WATERMARKS].get(key, 0))
+
     def durable_start(self, log: Log) -> int:
         """The start of `log` that is on the disk."""
         return self.written[checkpoint.LOG_START_OFFSETS].get((log.topic, log.partition), 0)

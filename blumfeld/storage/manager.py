@@ -101,9 +101,6 @@ class LogManager:
         """Whether all logs are: else what is known here is not what the directories hold, and is not written there."""
         self.clean_shutdown_broker_epoch = -1
         """What the last clean shutdown left, −1 after an unclean one: BrokerRegistration's PreviousBrokerEpoch."""
-        self.lost_records: dict[TopicPartition, int] = {}
-        """Partitions whose log was found incomplete at startup, with the high watermark checkpointed before the loss
-        (0 if unknown). The replica manager removes an entry once the replica leads or is in sync again."""
         self.on_directory_failure: Callable[[bytes], None] | None = None
         """Called with the id of a directory that went offline; from any thread."""
         self._schedule = Schedule(
@@ -262,6 +259,14 @@ class LogManager:
             log.names_changed = True
         log.update_config(config)
         return log
+
+    def lost_end_offset(self, topic: str, partition: int) -> int:
+        """Return the end offset that a damaged log had at the last clean shutdown, or -1 if it is unknown."""
+        key = (topic, partition)
+        for directory in self._online():
+            if key in directory.damaged and directory.clean_epoch is not None:
+                return directory.checkpointed_end(key)
+        return -1
 
     def _make(self, key: TopicPartition, topic_id: bytes, config: LogConfig, home: DataDirectory) -> Log:
         path = f"{home.path}/{key[0]}-{key[1]}"
