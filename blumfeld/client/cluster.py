@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Container, Iterable
 from copy import copy
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from blumfeld.client.errors import ClientError, NoBroker, NoKafka, OutOfReach, RequestFailed, check
+from blumfeld.client.errors import ClientError, NoBroker, NoKafka, OutOfReach, RequestFailed, UnsupportedByPeer, check
 from blumfeld.cluster.link import CONNECT_TIMEOUT_MS, HandshakeFailed, Link, LinkError, LoginFailed, Unreachable
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.messages.create_partitions import CreatePartitionsRequest
@@ -178,6 +178,15 @@ class ClusterClient:
                     raise NoKafka(f"what answers there is no Kafka broker: {error}") from error
         raise NoBroker(f"no broker could be reached: {last}") from last
 
+    async def supports(self, request_class: type[Request], version: int) -> bool:
+        """Return whether the broker that responded last supports this version of a request."""
+        if not self._answered_last:
+            await self.metadata([])
+        try:
+            return await self._answered_last[0].version_for(request_class) >= version
+        except UnsupportedByPeer:
+            return False
+
     async def broker(
         self,
         node_id: int,
@@ -278,6 +287,7 @@ class ClusterClient:
 
     async def add_partitions(self, name: str, count: int) -> None:
         """Have a topic have `count` partitions, more than now; returns when their leaders serve."""
+        before = len((await self.topic(name, leading=())).partitions)
         topic = CreatePartitionsRequest.Topic(name=name, count=count, assignments=None)
         request = CreatePartitionsRequest(topics=[topic], timeout_ms=int(self.timeout_s * 1000), validate_only=False)
 
@@ -285,8 +295,13 @@ class ClusterClient:
             result = (await self.any_broker(request)).results[0]
             check(result.error_code, f"topic {name}", result.error_message)
 
+        async def is_visible() -> None:
+            # The broker may still serve metadata from before the change.
+            if len((await self.topic_now(name, leading=range(before, count))).partitions) < count:
+                raise RequestFailed(ErrorCode.LEADER_NOT_AVAILABLE, f"new partitions of topic {name}")
+
         await self.retry(attempt)
-        await self.topic(name)
+        await self.retry(is_visible)
 
     async def delete_topic(self, name: str) -> None:
         """Delete a topic."""

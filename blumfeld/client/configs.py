@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from enum import IntEnum
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from blumfeld.client.errors import check
 from blumfeld.protocol.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResponse
@@ -39,10 +39,25 @@ class Source(IntEnum):
     GROUP = 8
 
 
+class Operation(IntEnum):
+    """An IncrementalAlterConfigs operation. APPEND and SUBTRACT apply to list-valued configs."""
+
+    SET = 0
+    DELETE = 1
+    APPEND = 2
+    SUBTRACT = 3
+
+
+class ConfigChange(NamedTuple):
+    """One operation on one config."""
+
+    name: str
+    operation: Operation
+    value: str | None = None
+
+
 EVERY_BROKER: Final = ""
 """The name of what all brokers have in common."""
-_SET: Final = 0
-_DELETE: Final = 1
 _OWN: Final = {
     Owner.TOPIC: Source.TOPIC,
     Owner.BROKER: Source.BROKER,
@@ -84,13 +99,24 @@ class Configs:
 
     async def change(self, owner: Owner, name: str, changes: Mapping[str, str | None]) -> None:
         """Set some configs, and leave the others; None: no value of its own any more."""
-        kind = IncrementalAlterConfigsRequest.Resource
-        configs = [
-            kind.Config(name=each, config_operation=_DELETE if value is None else _SET, value=value)
+        operations = [
+            ConfigChange(each, Operation.DELETE if value is None else Operation.SET, value)
             for each, value in changes.items()
         ]
+        await self.alter(owner, name, operations)
+
+    async def alter(
+        self, owner: Owner, name: str, changes: Iterable[ConfigChange], *, validate_only: bool = False
+    ) -> None:
+        """Apply all `changes` to one resource, or none of them.
+
+        Raises:
+            RequestFailed: The cluster rejected a change.
+        """
+        kind = IncrementalAlterConfigsRequest.Resource
+        configs = [kind.Config(name=each.name, config_operation=each.operation, value=each.value) for each in changes]
         resource = kind(resource_type=owner, resource_name=name, configs=configs)
-        request = IncrementalAlterConfigsRequest(resources=[resource], validate_only=False)
+        request = IncrementalAlterConfigsRequest(resources=[resource], validate_only=validate_only)
 
         async def attempt() -> None:
             result = (await self._ask(owner, name, request)).responses[0]

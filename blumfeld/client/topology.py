@@ -1,0 +1,135 @@
+"""The registered brokers of a cluster and the replica state of its partitions."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from blumfeld.client.errors import check, no_such_partition
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.messages.describe_cluster import DescribeClusterRequest
+from blumfeld.protocol.messages.unregister_broker import UnregisterBrokerRequest
+
+if TYPE_CHECKING:
+    from blumfeld.client.cluster import ClusterClient
+    from blumfeld.protocol.messages.metadata import MetadataResponse
+
+NO_LEADER: Final = -1
+_FENCED_BROKERS_VERSION: Final = 2
+
+
+class TopicPartition(NamedTuple):
+    """A partition of a topic."""
+
+    topic: str
+    partition: int
+
+    def __str__(self) -> str:
+        return f"{self.topic}-{self.partition}"
+
+
+class Broker(NamedTuple):
+    """A registered broker. The controller fences a broker that has stopped or no longer sends heartbeats."""
+
+    id: int
+    host: str
+    port: int
+    rack: str | None = None
+    is_fenced: bool = False
+
+    @property
+    def address(self) -> str:
+        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+
+
+class PartitionState(NamedTuple):
+    """The replicas of a partition. The first replica is the preferred leader."""
+
+    leader: int
+    replicas: tuple[int, ...]
+    isr: tuple[int, ...]
+    is_internal: bool = False
+
+    @property
+    def is_offline(self) -> bool:
+        return self.leader == NO_LEADER
+
+
+async def describe_brokers(cluster: ClusterClient) -> dict[int, Broker]:
+    """Return the registered brokers by ID. Apache Kafka before 4.0 does not report fenced brokers."""
+
+    async def attempt() -> dict[int, Broker]:
+        metadata = await cluster.metadata([])
+        brokers = {each.node_id: Broker(each.node_id, each.host, each.port, each.rack) for each in metadata.brokers}
+        if await cluster.supports(DescribeClusterRequest, _FENCED_BROKERS_VERSION):
+            request = DescribeClusterRequest(include_cluster_authorized_operations=False, include_fenced_brokers=True)
+            response = await cluster.any_broker(request)
+            check(response.error_code, "describing the cluster", response.error_message)
+            for each in response.brokers:
+                brokers[each.broker_id] = Broker(each.broker_id, each.host, each.port, each.rack, each.is_fenced)
+        return dict(sorted(brokers.items()))
+
+    return await cluster.retry(attempt)
+
+
+async def describe_partitions(
+    cluster: ClusterClient, topics: Iterable[str] | None = None, partition: int | None = None
+) -> dict[TopicPartition, PartitionState]:
+    """Return the state of partitions, sorted by topic and index.
+
+    Args:
+        topics: The topics to describe. None selects all topics, including internal ones.
+        partition: Describe only this partition of each topic.
+
+    Raises:
+        RequestFailed: A topic does not exist, or access to it is denied.
+        ValueError: A topic does not have `partition`.
+    """
+    names = None if topics is None else list(dict.fromkeys(topics))
+
+    async def attempt() -> MetadataResponse:
+        metadata = await cluster.metadata(names)
+        for topic in metadata.topics if names is not None else ():
+            is_missing = topic.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+            check(topic.error_code, f"topic {topic.name}", "no such topic" if is_missing else None)
+        return metadata
+
+    metadata = await cluster.retry(attempt)
+    states = partition_states(metadata)
+    if partition is None:
+        return states
+    for topic in metadata.topics:
+        if (topic.name, partition) not in states:
+            raise no_such_partition(topic.name or "", partition, [each.partition_index for each in topic.partitions])
+    return {key: state for key, state in states.items() if key.partition == partition}
+
+
+def partition_states(metadata: MetadataResponse) -> dict[TopicPartition, PartitionState]:
+    """Extract the state of every partition from a Metadata response."""
+    states = {
+        TopicPartition(topic.name or "", each.partition_index): PartitionState(
+            each.leader_id, tuple(each.replica_nodes), tuple(each.isr_nodes), topic.is_internal
+        )
+        for topic in metadata.topics
+        for each in topic.partitions
+    }
+    return dict(sorted(states.items()))
+
+
+def by_topic(partitions: Iterable[TopicPartition]) -> dict[str, list[int]]:
+    """Group partition indexes by topic."""
+    grouped: dict[str, list[int]] = {}
+    for topic, index in partitions:
+        grouped.setdefault(topic, []).append(index)
+    return grouped
+
+
+async def unregister_broker(cluster: ClusterClient, broker_id: int) -> None:
+    """Remove the registration of a broker. A broker that is not registered is not an error."""
+
+    async def attempt() -> None:
+        response = await cluster.any_broker(UnregisterBrokerRequest(broker_id=broker_id))
+        if response.error_code != ErrorCode.BROKER_ID_NOT_REGISTERED:
+            check(response.error_code, f"unregistering broker {broker_id}", response.error_message)
+
+    await cluster.retry(attempt)
