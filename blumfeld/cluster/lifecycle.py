@@ -11,6 +11,9 @@ Invariants
 - A broker whose epoch the controller does not know (any more) registers again, as the same incarnation: a late
   request of its predecessor may have come after its own. (Apache Kafka's brokers stay outside then.) Where that is
   refused it has no broker epoch, and so fetches nothing, until it is taken back.
+- A broker that has caught up once is superseded when the metadata shows a later registration of another process under
+  its id. It never registers again: its logs lack what its successor acknowledged. Because a rejected heartbeat does
+  not tell a successor from an unregistration, the broker waits for the metadata before it registers again.
 - Unfencing is asked for only when the broker is ready and has applied the metadata up to its own registration.
 - A heartbeat leaves at least each broker.heartbeat.interval.ms, at once when something changed, and reports the
   metadata offset applied at that moment.
@@ -25,13 +28,14 @@ from enum import Enum, auto
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from blumfeld.cluster.controller_channel import ControllerUnavailable, NoController
+from blumfeld.cluster.log_ends import LOG_ENDS_TAG
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.broker_heartbeat import BrokerHeartbeatRequest, BrokerHeartbeatResponse
 from blumfeld.protocol.messages.broker_registration import BrokerRegistrationRequest, BrokerRegistrationResponse
 
 if TYPE_CHECKING:
     from blumfeld.cluster.controller_channel import ControllerChannel
-    from blumfeld.cluster.image.cluster import Endpoint, VersionRange
+    from blumfeld.cluster.image.cluster import BrokerRegistration, ClusterImage, Endpoint, VersionRange
     from blumfeld.config.sources import Config
     from blumfeld.env.environment import Env
 
@@ -93,6 +97,8 @@ class BrokerLifecycle:
         on_registered: called with the broker epoch; with −1 where the controller does not take this broker back.
         offline_directories: ids of log directories that failed since the start.
         cordoned_directories: ids of those that take no new replicas; None where the metadata can't say it.
+        log_ends: returns the report on leaderless partitions (`log_ends.py`); None: this broker sends no reports.
+        on_superseded: called once, with an error message, when another process has taken over this broker's id.
     """
 
     def __init__(
@@ -106,6 +112,8 @@ class BrokerLifecycle:
         on_registered: Callable[[int], None],
         offline_directories: Callable[[], list[bytes]] = list,
         cordoned_directories: Callable[[], list[bytes] | None] = lambda: None,
+        log_ends: Callable[[], bytes] | None = None,
+        on_superseded: Callable[[str], None] = _log.error,
     ) -> None:
         self.state = State.NOT_RUNNING
         self.broker_epoch = -1
@@ -124,6 +132,15 @@ class BrokerLifecycle:
         self._on_registered = on_registered
         self._offline_directories = offline_directories
         self._cordoned_directories = cordoned_directories
+        self._log_ends = log_ends
+        self._on_superseded = on_superseded
+        self._listed: BrokerRegistration | None = None
+        """The registration of this broker id in the latest metadata."""
+        self._last_epoch = -1
+        """The latest broker epoch of this process, also while `broker_epoch` is -1."""
+        self._has_caught_up = False
+        self._is_superseded = False
+        self._has_new_listeners = False
         self._ready = False
         self._released = False
         self._wake = asyncio.Event()
@@ -138,6 +155,38 @@ class BrokerLifecycle:
         self._listeners = listeners
         self.state = State.STARTING
         self._task = asyncio.get_running_loop().create_task(self._live())
+
+    def update_listeners(self, listeners: Sequence[Endpoint]) -> None:
+        """Amend the registration with new listeners. A broker that is still starting stays fenced until then."""
+        self._listeners = listeners
+        self._has_new_listeners = True
+        self._wake.set()
+
+    def check_superseded(self, cluster: ClusterImage) -> bool:
+        """Return whether another process has taken over this broker's id. Call it before metadata is applied.
+
+        A superseded broker must not apply that metadata: it would lead the partitions of its successor.
+        """
+        self._listed = cluster.brokers.get(self._identity.node_id)
+        return self._notice_successor()
+
+    def _notice_successor(self) -> bool:
+        listed = self._listed
+        if self._is_superseded or listed is None or not self._has_caught_up:
+            return self._is_superseded
+        if listed.incarnation_id == self.incarnation_id or listed.epoch < self._last_epoch:
+            return False
+        self._is_superseded = True
+        self.state = State.SHUTTING_DOWN
+        self.is_fenced = True
+        self._wake.set()
+        addresses = ", ".join(f"{endpoint.host}:{endpoint.port}" for endpoint in listed.listeners.values())
+        self._on_superseded(
+            f"Another process ({addresses}) has registered as broker {listed.id}, so this process is fenced and stops."
+            " Run only one process per node.id. Do not restart this one from its data directory: its logs lack the"
+            " records that the other process has acknowledged."
+        )
+        return True
 
     def metadata_applied(self, offset: int) -> None:
         """More metadata is applied here: a heartbeat may be worth sending now."""
@@ -173,7 +222,7 @@ class BrokerLifecycle:
 
     async def controlled_shutdown(self, timeout_s: float) -> bool:
         """Have our leaderships moved away; False where that was not done in time. Heartbeats end either way."""
-        if self._task is None or self._task.done() or self.broker_epoch < 0:
+        if self._task is None or self._task.done() or self.broker_epoch < 0 or self._is_superseded:
             await self.stop()
             return False
         self.state = State.PENDING_CONTROLLED_SHUTDOWN
@@ -242,12 +291,12 @@ class BrokerLifecycle:
         deadline = self._clock.monotonic() + self._registration_timeout_s
         request = self._registration()
         retry_s = FIRST_RETRY_S
-        while True:
+        while not self._is_superseded:
             remaining_ms = (deadline - self._clock.monotonic()) * 1000
             response: BrokerRegistrationResponse = await self._channel.send(request, timeout_ms=max(remaining_ms, 1.0))
             error = ErrorCode(response.error_code)
             if error is ErrorCode.NONE:
-                self.broker_epoch = response.broker_epoch
+                self.broker_epoch = self._last_epoch = response.broker_epoch
                 self.refusal = ""
                 _log.info("registered as broker %d, epoch %d", self._identity.node_id, self.broker_epoch)
                 self._on_registered(self.broker_epoch)
@@ -293,15 +342,18 @@ class BrokerLifecycle:
         if self.state is State.STARTING and offset < self.broker_epoch:
             return self._interval_s  # `metadata_applied` wakes us
         leaving = self.state is State.PENDING_CONTROLLED_SHUTDOWN
+        is_ready = self._ready and not (self._has_new_listeners and self.state is State.RECOVERY)
         request = BrokerHeartbeatRequest(
             broker_id=self._identity.node_id,
             broker_epoch=self.broker_epoch,
             current_metadata_offset=offset,
-            want_fence=not self._ready,
+            want_fence=not is_ready,
             want_shut_down=leaving,
             offline_log_dirs=self._offline_directories(),
             cordoned_log_dirs=None if self.state is State.STARTING else self._cordoned_directories(),
         )
+        if self._log_ends is not None:
+            request.unknown_tagged_fields = {LOG_ENDS_TAG: self._log_ends() if self._ready else b""}
         try:
             response: BrokerHeartbeatResponse = await self._channel.send(
                 request, timeout_ms=self._interval_s * 1000, while_possible=leaving
@@ -315,10 +367,39 @@ class BrokerLifecycle:
         self._answered_at = self._clock.monotonic()
         if response.error_code != ErrorCode.NONE:
             _log.warning("heartbeat refused: %s", ErrorCode(response.error_code).name)
-            if response.error_code in FORGOTTEN and not leaving:
+            if response.error_code in FORGOTTEN and not leaving and self._may_register_again():
                 return await self._register_again()
             return min(self._interval_s, LAST_RETRY_S)
-        return await self._heed(response, leaving)
+        delay_s = await self._heed(response, leaving)
+        if self._has_new_listeners and not leaving and not self._is_superseded:
+            return 0.0 if await self._amend_registration() else min(delay_s, LAST_RETRY_S)
+        return delay_s
+
+    def _may_register_again(self) -> bool:
+        """Return False for a superseded broker, and while the metadata does not yet show why a heartbeat failed."""
+        if not self._has_caught_up:
+            return True
+        is_still_listed = self._listed is not None and self._listed.epoch == self.broker_epoch
+        return not self._notice_successor() and not is_still_listed
+
+    async def _amend_registration(self) -> bool:
+        """Register the new listeners and return whether that succeeded.
+
+        This runs only right after an accepted heartbeat, so that a superseded process cannot take its id back with it.
+        """
+        listeners = self._listeners
+        try:
+            response: BrokerRegistrationResponse = await self._channel.send(
+                self._registration(), timeout_ms=self._interval_s * 1000
+            )
+        except ControllerUnavailable as error:
+            _log.info("New listeners are not registered yet: %s", error)
+            return False
+        if response.error_code != ErrorCode.NONE:
+            _log.warning("The controller rejected the new listeners: %s", ErrorCode(response.error_code).name)
+            return False
+        self._has_new_listeners = self._listeners is not listeners
+        return True
 
     async def _register_again(self) -> float:
         """Come back under a new broker epoch. A broker that serves does not stop because that takes long."""
@@ -336,9 +417,12 @@ class BrokerLifecycle:
             self._moved.notify_all()
 
     async def _heed(self, response: BrokerHeartbeatResponse, leaving: bool) -> float:
+        if self._is_superseded:
+            return 0.0
         async with self._moved:
             if self.state is State.STARTING and response.is_caught_up:
                 self.state = State.RECOVERY
+                self._has_caught_up = True
             if not response.is_fenced and self.state is State.RECOVERY:
                 self.state = State.RUNNING
             if response.is_fenced != self.is_fenced:
