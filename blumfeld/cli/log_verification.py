@@ -16,7 +16,8 @@ from blumfeld.env.disk import RealDisk
 from blumfeld.protocol.batch import CorruptBatch, RecordBatch
 from blumfeld.protocol.primitives import uuid_from_text
 from blumfeld.protocol.records import ControlType, control_type, read_records
-from blumfeld.storage import checkpoint
+from blumfeld.storage import checkpoint, max_timestamps
+from blumfeld.storage.log_config import LogConfig
 from blumfeld.storage.producers import ProducerStates, replay
 from blumfeld.storage.scan import BadBatch, scan
 
@@ -25,6 +26,7 @@ _UNNEEDED = (".deleted", ".cleaned", ".part")
 """What is left over from a deletion, a compaction or a snapshot that did not come to its end: the next start removes
 it."""
 _MAX_UNPACKED_BYTES = 256 << 20
+_DEFAULTS = LogConfig()
 
 
 class Problem(NamedTuple):
@@ -219,7 +221,7 @@ def _verify_data(segment: Segment, states: ProducerStates, on_read: Read) -> Ite
             on_read(len(data))
             segment.has_gaps = segment.has_gaps or batch.base_offset > segment.end_offset
             segment.end_offset = batch.next_offset
-            largest = max(largest, batch.max_timestamp)
+            largest = max(largest, max_timestamps.of_batch(batch, _DEFAULTS))
             segment.starts[position] = batch.last_offset
             segment.largest[batch.last_offset] = largest
             if not segment.epochs or batch.leader_epoch > segment.epochs[-1][0]:

@@ -333,7 +333,7 @@ class Scan(Generic[T]):
             read.records += batch.record_count
             if batch.is_control or not batch.record_count:
                 continue
-            read.times[1:] = [batch.max_timestamp]
+            read.times[1:] = [batch.max_timestamp if batch.max_timestamp >= 0 else batch.base_timestamp]
             try:
                 await self._open(batch, range(least, end), read)
             except ProtocolError as error:

@@ -174,5 +174,7 @@ def _request(ids: Mapping[str, bytes], wanted: Mapping[_Partition, int]) -> Fetc
 def _date(batch: RecordBatch, offset: int) -> int:
     if batch.timestamp_type or batch.delete_horizon is not None:
         return batch.max_timestamp
+    if batch.max_timestamp < batch.base_timestamp:  # stored without a max timestamp by an earlier release
+        return batch.base_timestamp
     share = min(max(offset - batch.base_offset, 0) / max(batch.last_offset_delta, 1), 1)
     return batch.base_timestamp + round((batch.max_timestamp - batch.base_timestamp) * share)

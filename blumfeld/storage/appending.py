@@ -21,7 +21,7 @@ from blumfeld.protocol.batch import (
     set_offset_and_epoch,
 )
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.storage import new_logs, validate
+from blumfeld.storage import max_timestamps, new_logs, validate
 from blumfeld.storage.index import MAX_RELATIVE_OFFSET
 from blumfeld.storage.producers import (
     MAX_SEQUENCE,
@@ -167,6 +167,9 @@ def _prepare(
             batch = RecordBatch(data, position)
         elif batch.attributes & APPEND_TIME_FLAG:
             set_max_timestamp(data, batch.max_timestamp, position)
+            batch = RecordBatch(data, position)
+        if max_timestamps.is_unset(batch.attributes, batch.base_timestamp, batch.max_timestamp):
+            set_max_timestamp(data, validate.derive_max_timestamp(batch, config, now_ms), position)
             batch = RecordBatch(data, position)
         prepared.append(batch)
         offset = batch.next_offset
@@ -322,7 +325,7 @@ def _stage_fetched(log: Log, batches: list[RecordBatch]) -> _Staged:
     """What the leader accepted is not checked again, only noted."""
     staged = _Staged()
     for batch in batches:
-        staged.noted.append((batch.length, batch.last_offset, batch.max_timestamp))
+        staged.noted.append((batch.length, batch.last_offset, max_timestamps.of_batch(batch, log.config)))
         if batch.producer_id < 0:
             continue
         producer = log.producers.stage(batch.producer_id, staged.producers)

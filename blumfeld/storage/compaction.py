@@ -24,7 +24,7 @@ from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.protocol.batch import RecordBatch
-from blumfeld.storage import removal
+from blumfeld.storage import max_timestamps, removal
 from blumfeld.storage.cleaned_transactions import CleanedTransactions
 from blumfeld.storage.cleaning import Cleaning, fill
 from blumfeld.storage.index import MAX_RELATIVE_OFFSET
@@ -294,7 +294,7 @@ class Round:
                 parts.append(left)
                 size = len(left)
                 pending += size
-                timestamp = RecordBatch(left).max_timestamp if rewritten else batch.max_timestamp
+                timestamp = max_timestamps.of_batch(RecordBatch(left) if rewritten else batch, cleaned.config)
                 noted.append((size, batch.last_offset, timestamp))
                 if pending >= self._limits.buffer_bytes:
                     self._write(cleaned, parts, noted)

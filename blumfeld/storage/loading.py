@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 from blumfeld.storage import checkpoint
 from blumfeld.storage.errors import CorruptLog
 from blumfeld.storage.log import FUTURE, Log, parse_name
+from blumfeld.storage.max_timestamps import upgrade_time_indexes
 from blumfeld.storage.recovery import REPORT_SECONDS
 
 if TYPE_CHECKING:
@@ -55,8 +56,11 @@ def load_directory(directory: DataDirectory, config: LogConfig, threads: Threads
     try:
         names = _partitions(directory)
         if directory.clean_epoch is not None:
-            return _load_here(directory, names, config)
-        return _recover(directory, names, config, threads, count)
+            logs = _load_here(directory, names, config)
+        else:
+            logs = _recover(directory, names, config, threads, count)
+        upgrade_time_indexes(directory, logs, has_all_logs=not directory.damaged)
+        return logs
     except OSError as error:
         directory.fail(error, "opening its logs")
         return []

@@ -27,9 +27,9 @@ from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.storage.errors import WouldWait
 from blumfeld.storage.index import CorruptIndex
 from blumfeld.storage.log_config import FOREVER
+from blumfeld.storage.max_timestamps import MAX_OPENED_RECORDS, is_unset_in, of_scanned
 from blumfeld.storage.results import LookUpResult, TimestampOffset
 from blumfeld.storage.scan import BadBatch, HeaderFields, Readable, scan
-from blumfeld.storage.validate import MAX_OPENED_RECORDS
 
 if TYPE_CHECKING:
     from blumfeld.env.disk import Buffer, File
@@ -111,7 +111,7 @@ def _search(
     from blumfeld.protocol.records import read_times
 
     for position, header, data in scan(file, start, end, chunk_bytes=_CHUNK_BYTES):
-        if header[8] < timestamp or header[0] + header[6] < earliest:
+        if (header[8] < timestamp and not is_unset_in(header)) or header[0] + header[6] < earliest:
             continue
         admit(header)
         batch = RecordBatch(data)
@@ -235,9 +235,10 @@ class _Thread:
         except CorruptIndex:
             timestamp, offset = -1, segment.base_offset
             with segment.data.pinned() as file:
-                for _, header, _ in scan(file, 0, snapshot.size):
-                    if header[8] > timestamp:
-                        timestamp, offset = header[8], header[0] + header[6]
+                for _, header, batch in scan(file, 0, snapshot.size):
+                    largest = of_scanned(header, batch, segment.config)
+                    if largest > timestamp:
+                        timestamp, offset = largest, header[0] + header[6]
         if segment is self._segments[-1]:
             snapshot.max_timestamp = timestamp
         else:

@@ -213,6 +213,9 @@ class ProducerStates:
 
     def expire(self, now_ms: int, after_ms: int) -> int:
         """Forget producers that have written nothing for `after_ms`; how many."""
+        for producer in self.by_id.values():
+            if producer.last_timestamp < 0:  # its batch header had no max timestamp: count from now
+                producer.last_timestamp = now_ms
         gone = [
             producer_id
             for producer_id, producer in self.by_id.items()

@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING
 from blumfeld.protocol.batch import RecordBatch
 from blumfeld.protocol.checksum import crc32c
 from blumfeld.storage import epochs as epoch_file
-from blumfeld.storage import snapshots
+from blumfeld.storage import max_timestamps, snapshots
 from blumfeld.storage.checkpoint import PARTITION_METADATA, decode_partition_metadata, encode_partition_metadata
 from blumfeld.storage.epochs import LeaderEpochs, MalformedCheckpoint
 from blumfeld.storage.errors import CorruptLog
@@ -334,13 +334,13 @@ def _recover_segment(
     file = log.home.disk.open(segment.data.path, read_only=True)
     try:
         for position, header, data in scan(file, 0, segment.size):
-            first, _, epoch, _, crc, _, delta, _, max_timestamp, producer_id, _, _, _ = header
+            first, _, epoch, _, crc, _, delta, _, _, producer_id, _, _, _ = header
             last = first + delta
             if crc32c(data[_ATTRIBUTES_AT:]) != crc:
                 raise BadBatch(position, "the CRC does not fit")
             if first < expected or delta < 0 or last - base_offset > MAX_RELATIVE_OFFSET:
                 raise BadBatch(position, f"offsets {first} to {last} where {expected} or more follows")
-            segment.note(position, len(data), last, max_timestamp)
+            segment.note(position, len(data), last, max_timestamps.of_scanned(header, data, log.config))
             if epoch > latest_epoch:
                 for stored, start in stored_starts.items():
                     if latest_epoch < stored <= epoch and expected <= start < first:

@@ -15,6 +15,7 @@ import logging
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
+from blumfeld.storage import max_timestamps
 from blumfeld.storage.files import DataFile
 from blumfeld.storage.index import MAX_RELATIVE_OFFSET, CorruptIndex, OffsetIndex, TimeIndex
 from blumfeld.storage.scan import BadBatch, HeaderFields, scan
@@ -217,8 +218,8 @@ class Segment:
     def _load_first_timestamp(self) -> int:
         first = -1
         try:
-            for _, header, _ in scan(self.data.use(), 0, self.size, chunk_bytes=4096):
-                first = header[8]
+            for _, header, batch in scan(self.data.use(), 0, self.size, chunk_bytes=4096):
+                first = max_timestamps.of_scanned(header, batch, self.config)
                 break
         except BadBatch as error:
             _logger.error("%s is damaged %s", self.data.path, error)
@@ -300,9 +301,10 @@ class Segment:
         """What is the largest timestamp now: the time index knows up to its last entry, the rest is scanned."""
         timestamp, offset = self.time_index.last()
         start = self.offset_index.position_for(offset)[0]
-        for _, header, _ in scan(self.data.use(), start, self.size):
-            if header[8] > timestamp:
-                timestamp, offset = header[8], header[0] + header[6]
+        for _, header, batch in scan(self.data.use(), start, self.size):
+            largest = max_timestamps.of_scanned(header, batch, self.config)
+            if largest > timestamp:
+                timestamp, offset = largest, header[0] + header[6]
         self.set_max_timestamp(timestamp, offset)
 
     def rebuild_indexes(self, reason: object) -> None:
@@ -314,7 +316,8 @@ class Segment:
         self._since_index = 0
         try:
             for position, header, batch in scan(self.data.use(), 0, self.size):
-                self.note(position, len(batch), header[0] + header[6], header[8])
+                largest = max_timestamps.of_scanned(header, batch, self.config)
+                self.note(position, len(batch), header[0] + header[6], largest)
         except BadBatch as error:
             _logger.error("%s is damaged %s", self.data.path, error)
         self.time_index.append(self.max_timestamp, self._offset_of_max_timestamp)

@@ -4,7 +4,7 @@ Owns the rules of Kafka's LogValidator that concern one append by itself, and re
 log contains: sequences are `producers.py`'s. Works on headers; records are opened for compacted topics (keys), for a
 `compression.type` that is not the batch's own, and to say which record of a refused batch was at fault. Kafka also
 looks inside every compressed batch (counts, timestamps, attributes of the records); we trust the header's count and
-times there.
+times there, unless its max timestamp is unset (`max_timestamps.py`).
 
 Invariant: nothing is changed here; a refusal leaves buffer and log as they were.
 """
@@ -29,6 +29,7 @@ from blumfeld.protocol.checksum import crc32c
 from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.storage.log_config import FOREVER
+from blumfeld.storage.max_timestamps import MAX_OPENED_RECORDS, NO_TIMESTAMP, from_records
 
 if TYPE_CHECKING:
     from blumfeld.protocol.primitives import Buffer
@@ -36,9 +37,6 @@ if TYPE_CHECKING:
     from blumfeld.storage.scan import HeaderFields
 
 Origin: TypeAlias = Literal["client", "coordinator", "raft"]
-NO_TIMESTAMP = -1
-MAX_OPENED_RECORDS = 1 << 20
-"""A batch with more records is not opened on behalf of a client: it would hold everybody else up for seconds."""
 _MAX_RECORD_ERRORS = 1000
 """So many records of a refused batch are named in the answer."""
 _MAX_CODEC = 4
@@ -77,8 +75,8 @@ def plain_header(view: memoryview, config: LogConfig, now_ms: int) -> HeaderFiel
         and 0 <= attributes & _ALL_BUT_TRANSACTIONAL <= _MAX_CODEC
         and size <= config.max_message_bytes
         and size <= config.segment_bytes
-        and earliest <= max_timestamp <= latest
-        and earliest <= base_timestamp <= latest
+        and earliest <= base_timestamp <= max_timestamp <= latest
+        and max_timestamp >= 0
         and crc32c(view[_ATTRIBUTES_AT:]) == crc
     ):
         return header
@@ -194,6 +192,20 @@ def _open_and_check(batch: RecordBatch, config: LogConfig, *, keyed: bool, now_m
         )
     if errors:
         raise Refused(ErrorCode.INVALID_RECORD, "one or more records were refused: " + errors[0][1], tuple(errors))
+
+
+def derive_max_timestamp(batch: RecordBatch, config: LogConfig, now_ms: int) -> int:
+    """Return the largest timestamp of the records, for a header that lacks it.
+
+    Raises `Refused` if the records cannot be decoded, or if that timestamp is too far in the future.
+    """
+    try:
+        largest = from_records(batch, config)
+    except ProtocolError as error:
+        raise Refused(ErrorCode.CORRUPT_MESSAGE, str(error)) from None
+    if largest > now_ms + config.message_timestamp_after_max_ms:
+        _open_and_check(batch, config, keyed=False, now_ms=now_ms)
+    return largest
 
 
 def target_codec(config: LogConfig, batch: RecordBatch) -> int:
