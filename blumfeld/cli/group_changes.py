@@ -27,6 +27,7 @@ from blumfeld.client.group_offsets import (
 )
 from blumfeld.client.groups import STREAMS
 from blumfeld.client.streams_groups import topics_of
+from blumfeld.config import durations
 from blumfeld.env import times
 
 if TYPE_CHECKING:
@@ -49,7 +50,7 @@ def _written(read: Callable[[str], T]) -> Callable[[str], T]:
 
 
 moment = _written(times.moment)
-duration = _written(times.duration)
+duration = _written(durations.duration)
 
 _OPTIONS = (
     click.option("--reset", "--reset-offsets", is_flag=True, help="Have GROUP go on elsewhere, which is:"),

@@ -1,4 +1,4 @@
-"""Durations as clients of Apache Kafka write them: ISO 8601, `P1DT2H3M4.5S`."""
+"""The parser for durations: ISO 8601 as Apache Kafka accepts it (`P1DT2H3M4.5S`), and short forms for users (`90m`)."""
 
 from __future__ import annotations
 
@@ -10,6 +10,8 @@ _DURATION: Final = re.compile(
     r"(?:T(?=.)(?:(?P<hours>[+-]?\d+)H)?(?:(?P<minutes>[+-]?\d+)M)?(?:(?P<seconds>[+-]?\d+(?:[.,]\d{0,9})?)S)?)?",
     re.IGNORECASE | re.ASCII,
 )
+_SHORT: Final = re.compile(r"P?(\d+D)?T?(\d+H)?(\d+M)?(\d+(?:\.\d+)?S)?", re.IGNORECASE | re.ASCII)
+_MONTHS_OR_YEARS: Final = re.compile(r"[+-]?P[+-]?\d+[YM]|\d+(?:Y|MO)", re.IGNORECASE | re.ASCII)
 _LONGEST_DIGITS: Final = 18
 
 
@@ -27,3 +29,23 @@ def milliseconds(text: str) -> int:
     if total < 0:
         raise ValueError(f"{text!r} is a negative duration")
     return total
+
+
+def duration(text: str) -> int:
+    """Return the milliseconds of a duration that a user typed: ISO 8601, or a short form such as `90m` or `1d12h`.
+
+    Raises ValueError if the text is not a duration, or if it uses months or years.
+    """
+    if _MONTHS_OR_YEARS.match(text):
+        raise ValueError(
+            f"{text!r} uses months or years, which have no fixed length: use days (P30D or 30d);"
+            " one minute is PT1M or 1m"
+        )
+    iso = text
+    if (short := _SHORT.fullmatch(text)) is not None:
+        days, *time = short.groups("")
+        iso = f"P{days}T{''.join(time)}".removesuffix("T")
+    try:
+        return milliseconds(iso)
+    except ValueError:
+        raise ValueError(f"{text!r} is not written as PT1H30M, P7D or 90m") from None

@@ -116,6 +116,7 @@ def test_what_does_not_fit_together_is_said(shell: Shell, kafka: Kafka, read: tu
         (("--to-latest", "--topic", "absent"), "no such topic"),
         (("--shift-by", "1", "--topic", f"{topic}:1"), f"nothing to shift: {group} has no offset of {topic}-1"),
         (("--by-duration", "soon"), "'soon' is not written as PT1H30M"),
+        (("--by-duration", "P1M"), "'P1M' uses months or years"),
         (("--to-datetime", "soon"), "'soon' is not written as 2026-01-31T18:00"),
     ):
         assert said in " ".join(shell.fails("groups", group, *options).split())

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from blumfeld.config.durations import milliseconds
+from blumfeld.config.durations import duration, milliseconds
 
 
 @pytest.mark.parametrize(
@@ -30,3 +30,31 @@ def test_milliseconds(text: str, expected: int | None) -> None:
             milliseconds(text)
     else:
         assert milliseconds(text) == expected
+
+
+@pytest.mark.parametrize(
+    ("text", "seconds"),
+    [
+        ("90m", 5400),
+        ("1d12h", 129_600),
+        ("1.5s", 1.5),
+        ("7D", 604_800),
+        ("PT1M", 60),
+        ("P1D", 86_400),
+        ("P1H30M", 5400),
+    ],
+)
+def test_users_may_type_short_forms(text, seconds):
+    assert duration(text) == seconds * 1000
+
+
+@pytest.mark.parametrize("text", ["P1M", "p1m", "P1M2D", "P1MT5M", "P1Y", "P1Y2M", "1y", "2mo", "P1M30S"])
+def test_months_and_years_are_rejected(text):
+    with pytest.raises(ValueError, match="months or years"):
+        duration(text)
+
+
+@pytest.mark.parametrize("text", ["", "P", "T", "PT", "5", "-5m", "PT-5M", "soon", "9" * 400 + "d"])
+def test_other_text_is_rejected(text):
+    with pytest.raises(ValueError, match="is not written as"):
+        duration(text)

@@ -17,6 +17,7 @@ from blumfeld.client.group_offsets import (
     ShiftedBy,
     places,
 )
+from blumfeld.config.durations import duration
 from blumfeld.console import texts
 from blumfeld.console.commands import command
 from blumfeld.console.forms import Form
@@ -25,7 +26,7 @@ from blumfeld.console.pages.group import asked, look
 from blumfeld.console.pages.groups import home
 from blumfeld.console.tables import Column, Table
 from blumfeld.console.visit import Visit
-from blumfeld.env.times import duration, moment
+from blumfeld.env.times import moment
 
 page = Page("", "/groups/reset")
 

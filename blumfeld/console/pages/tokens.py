@@ -7,13 +7,13 @@ from base64 import b64encode
 from starlette.responses import Response
 
 from blumfeld.client.tokens import AS_LONG_AS_POSSIBLE, Token, end_token, list_tokens, make_token, renew_token
+from blumfeld.config.durations import duration
 from blumfeld.console import texts
 from blumfeld.console.page import Page
 from blumfeld.console.pages.access import Told, told
 from blumfeld.console.tables import Column, Table
 from blumfeld.console.templating import url
 from blumfeld.console.visit import Visit
-from blumfeld.env.times import duration
 
 page = Page("Tokens", "/access/tokens", menu="access", order=40)
 
