@@ -2,8 +2,8 @@
 
 Owns the links, by broker id, and where they lead to. Knows nothing of what is asked.
 
-Invariant: a link leads to where the metadata have its broker; what is in flight to one that has moved or is fenced
-fails at once, so that whoever waits looks for another.
+Invariant: every request goes to the broker's address in the current metadata. An owner that calls `brokers_changed`
+also fails the requests in flight to a broker that has moved or is fenced, so that they can be retried sooner.
 """
 
 from __future__ import annotations
@@ -42,6 +42,9 @@ class OtherBrokers:
         if address is None:
             raise Unreachable(f"broker {broker_id} is not there")
         link = self._links.get(broker_id)
+        if link is not None and (link.host, link.port) != address:  # the broker has moved
+            link.close()
+            link = None
         if link is None:
             link = self._links[broker_id] = Link(
                 self._env, *address, client_id=self._client_id, access=self._membership.access

@@ -79,7 +79,6 @@ class Groups:
 
     async def all(self) -> dict[str, Group]:
         """All that are coordinated by brokers that answer in time."""
-        self._others.brokers_changed()
         found: dict[str, Group] = {}
         brokers = [broker.id for broker in self._broker.image.cluster.brokers.values() if not broker.fenced]
         await asyncio.gather(*(self._coordinated_by(broker_id, found) for broker_id in brokers))
