@@ -5,7 +5,7 @@ BIN := $(VENV)/bin
 WORKERS ?= 2
 FRAMES ?= 100000
 
-.PHONY: run test test-full check bench bench-cluster chaos churn fuzz sim sim-cluster sim-groups sim-raft sim-shares sim-storage sim-transactions clean venv
+.PHONY: run test test-full test-install check bench bench-cluster chaos churn fuzz sim sim-cluster sim-groups sim-raft sim-shares sim-storage sim-transactions clean venv
 
 venv: $(VENV)/.installed
 
@@ -23,6 +23,11 @@ test: venv  ## run all tests
 
 test-full: venv  ## run all tests, and those that take long though others are like them
 	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal --full $(ARGS)
+
+test-install:  ## the README's `pip install .` without extras, in a new virtual environment, used by real clients
+	set -e; scratch=$$(mktemp -d); trap 'rm -rf "$$scratch"' EXIT; $(PYTHON) -m venv "$$scratch/venv"; \
+	"$$scratch/venv/bin/python" -m pip install --quiet --disable-pip-version-check . pytest confluent-kafka; \
+	cp tests/plain_install.py "$$scratch/test_plain_install.py"; cd "$$scratch"; venv/bin/python -m pytest -q
 
 check: venv  ## ruff on all code, mypy --strict on blumfeld/, import contracts, tests/style
 	$(BIN)/ruff check .

@@ -1,46 +1,46 @@
-"""Regular expressions that clients send: matched in time that grows with the text alone.
+"""Regular expressions that clients send, matched in time that grows linearly with the text.
 
-Python's own expressions can take for ever (`(a+)+$`), and everybody would wait. RE2, which Apache Kafka has too,
-cannot; it comes with `blumfeld[patterns]`, because not every platform has a wheel of it. Without it only plain patterns
-are taken: up to ten names, between them `|`, each with at most two `.*` in it.
+Python's own matcher can take exponential time (`(a+)+$`), which would block the event loop. Apache Kafka uses RE2. It
+is used here if the `patterns` extra is installed (it has no wheel for musl); otherwise `automaton.py` is, which lacks
+only rarely used syntax.
 """
 
 from __future__ import annotations
 
-import logging
-import re
 from collections.abc import Callable
-
-_log = logging.getLogger(__name__)
-
-_TEXT = r"(?:[\w\-]|\\\.|\.(?!\*))*"
-_PART = rf"{_TEXT}(?:\.\*{_TEXT}){{0,2}}"
-_PLAIN = re.compile(rf"{_PART}(?:\|{_PART}){{0,9}}")
+from functools import lru_cache
 
 
 def matcher(pattern: str) -> Callable[[str], bool] | None:
-    """Whether a whole text is what `pattern` says; None where that is no regular expression, or none for here."""
+    """Return a function that tests whether a whole text matches `pattern`, or None if the pattern cannot be used."""
+    compiled = _compile(pattern)
+    return None if isinstance(compiled, str) else compiled
+
+
+def complaint(pattern: str) -> str:
+    """Return the error message for a pattern that has no matcher."""
+    return f"{pattern:.200} {_compile(pattern)}"
+
+
+def _compile(pattern: str) -> Callable[[str], bool] | str:
     try:
-        import re2  # google-re2: 8 ms, for who asks
+        import re2  # google-re2 takes 8 ms to import
     except ImportError:
-        if not _PLAIN.fullmatch(pattern):
-            _log.warning("the pattern %.200r needs RE2: pip install 'blumfeld[patterns]'", pattern)
-            return None
-        plain = re.compile(pattern)
-        return lambda text: plain.fullmatch(text) is not None
+        return _compile_without_re2(pattern)
     options = re2.Options()
     options.log_errors = False
     try:
         compiled = re2.compile(pattern, options)
     except re2.error:
-        return None
+        return "is not a valid RE2 regular expression"
     return lambda text: compiled.fullmatch(text) is not None
 
 
-def complaint(pattern: str) -> str:
-    """What to tell somebody whose pattern has no matcher."""
+@lru_cache(16)
+def _compile_without_re2(pattern: str) -> Callable[[str], bool] | str:
+    from blumfeld.coordinator.automaton import Automaton, Unsupported
+
     try:
-        import re2  # noqa: F401
-    except ImportError:
-        return f"The pattern {pattern:.200} needs RE2 at the broker: pip install 'blumfeld[patterns]'"
-    return f"{pattern:.200} is no regular expression of RE2's"
+        return Automaton(pattern).matches
+    except Unsupported as error:
+        return f"cannot be used: {error}. For all of RE2's syntax, install google-re2 in the broker's environment"

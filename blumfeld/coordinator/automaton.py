@@ -1,0 +1,158 @@
+"""A regular expression matcher without backtracking, for installations that lack RE2.
+
+Python's parser reads the pattern. Matching runs a position automaton (Glushkov's construction): every character or
+class in the pattern is one bit of an integer, and each character of the text takes one step.
+
+Invariant: matching takes time proportional to the length of the text times the number of positions, which is limited.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Iterator
+from functools import lru_cache, reduce
+from re import _compiler, _parser  # type: ignore[attr-defined]  # the standard library has no public parser
+from typing import Any, Final, NamedTuple
+
+MAX_NODES: Final = 2_000
+"""Characters, classes and groups of a pattern, after counted repetitions such as `a{3}` are written out."""
+_MAX_PATTERN_LENGTH: Final = 10_000
+_START: Final = 1
+_POSIX_CLASSES: Final = {
+    "[:alnum:]": "0-9A-Za-z",
+    "[:alpha:]": "A-Za-z",
+    "[:digit:]": "0-9",
+    "[:lower:]": "a-z",
+    "[:upper:]": "A-Z",
+    "[:word:]": r"\w",
+    "[:xdigit:]": "0-9A-Fa-f",
+}
+_RE2_ONLY: Final = re.compile(r"\\Q(.*?)(?:\\E|$)|\\.|\[:\w+:\]|\(\?<(?=\w)", re.DOTALL)
+
+
+class Unsupported(ValueError):
+    """The pattern is invalid, too large, or uses syntax that this matcher lacks."""
+
+
+class _Fragment(NamedTuple):
+    """A part of a pattern: the positions where it can begin and end, and whether it matches the empty text."""
+
+    first: int = 0
+    last: int = 0
+    matches_empty: bool = True
+
+
+class Automaton:
+    """A compiled pattern. Raises `Unsupported`."""
+
+    def __init__(self, pattern: str) -> None:
+        self._follows = [0]
+        """For each position, the positions that can come next. Position 0 is the start."""
+        self._tests: dict[int, Callable[[str], object]] = {}
+        self._anchors = {"begin": 0, "end": 0}
+        self._nodes = 0
+        if len(pattern) > _MAX_PATTERN_LENGTH:
+            raise Unsupported(f"it is longer than {_MAX_PATTERN_LENGTH} characters")
+        try:
+            parsed = _parser.parse(_RE2_ONLY.sub(_translate, pattern), re.ASCII)
+            whole = self._join(_Fragment(0, _START, False), self._sequence(parsed, parsed.state.flags))
+        except Unsupported:
+            raise
+        except (re.error, ValueError, OverflowError, RecursionError, Warning) as error:
+            raise Unsupported(str(error)) from None
+        self._final = whole.last
+        self._next = lru_cache(4096)(self._find_next)
+        self._accepting = lru_cache(256)(self._find_accepting)
+
+    def matches(self, text: str) -> bool:
+        """Return whether the whole text matches."""
+        positions = self._pass_anchors(_START, "begin")
+        for character in text:
+            positions = self._next(positions) & self._accepting(character)
+            if not positions:
+                return False
+        return bool(self._pass_anchors(positions, "end") & self._final)
+
+    def _pass_anchors(self, positions: int, anchor: str) -> int:
+        while more := self._next(positions) & self._anchors[anchor] & ~positions:
+            positions |= more
+        return positions
+
+    def _find_next(self, positions: int) -> int:
+        return reduce(int.__or__, (self._follows[index] for index in _bits(positions)), 0)
+
+    def _find_accepting(self, character: str) -> int:
+        return sum(bit for bit, test in self._tests.items() if test(character))
+
+    def _sequence(self, nodes: Iterable[tuple[Any, Any]], flags: int) -> _Fragment:
+        self._nodes += 1
+        return reduce(self._join, (self._node(node, flags) for node in nodes), _Fragment())
+
+    def _node(self, node: tuple[Any, Any], flags: int) -> _Fragment:
+        self._count()
+        kind, value = node
+        match kind.name:
+            case "LITERAL" | "NOT_LITERAL" | "ANY" | "IN":
+                bit = self._new_position()
+                self._tests[bit] = _compiler.compile(_parser.SubPattern(_parser.State(), [node]), flags).match
+                return _Fragment(bit, bit, False)
+            case "AT" if value.name.startswith(("AT_BEGINNING", "AT_END")):
+                bit = self._new_position()
+                self._anchors["end" if value.name.startswith("AT_END") else "begin"] |= bit
+                return _Fragment(bit, bit, False)
+            case "SUBPATTERN":
+                _, added, removed, inner = value
+                return self._sequence(inner, (flags | added) & ~removed)
+            case "BRANCH":
+                options = [self._sequence(option, flags) for option in value[1]]
+                first, last, matches_empty = zip(*options, strict=True)
+                return _Fragment(sum(first), sum(last), any(matches_empty))
+            case "MAX_REPEAT" | "MIN_REPEAT":
+                least, most, inner = value
+                return self._repeat(least, most, inner, flags)
+        raise Unsupported("it has a word boundary, a lookaround, a backreference or a possessive quantifier")
+
+    def _repeat(self, least: int, most: int, inner: Iterable[tuple[Any, Any]], flags: int) -> _Fragment:
+        is_unbounded = most == _parser.MAXREPEAT
+        whole = copy = _Fragment()
+        for index in range(max(least, 1) if is_unbounded else most):
+            self._count()
+            copy = self._sequence(inner, flags)
+            whole = self._join(whole, copy if index < least else copy._replace(matches_empty=True))
+        if is_unbounded:
+            self._join(copy, copy)
+        return whole
+
+    def _join(self, left: _Fragment, right: _Fragment) -> _Fragment:
+        for index in _bits(left.last):
+            self._follows[index] |= right.first
+        return _Fragment(
+            left.first | (right.first if left.matches_empty else 0),
+            right.last | (left.last if right.matches_empty else 0),
+            left.matches_empty and right.matches_empty,
+        )
+
+    def _count(self) -> None:
+        self._nodes += 1
+        if self._nodes > MAX_NODES:
+            raise Unsupported("it is too large")
+
+    def _new_position(self) -> int:
+        self._follows.append(0)
+        return 1 << (len(self._follows) - 1)
+
+
+def _bits(number: int) -> Iterator[int]:
+    while number:
+        index = number.bit_length() - 1
+        yield index
+        number ^= 1 << index
+
+
+def _translate(found: re.Match[str]) -> str:
+    """Return Python's spelling of a piece of RE2 syntax."""
+    if found[1] is not None:
+        return re.escape(found[1])
+    if found[0].startswith("[:") and found[0] not in _POSIX_CLASSES:
+        raise Unsupported(f"it has the class {found[0]}")
+    return {r"\z": r"\Z", "(?<": "(?P<", **_POSIX_CLASSES}.get(found[0], found[0])

@@ -1,0 +1,47 @@
+"""Run by `make test-install` against an installation without extras; the development extras would hide these faults."""
+
+import importlib.util
+import subprocess
+import sys
+
+from confluent_kafka import Consumer, Producer
+
+import blumfeld
+from blumfeld.cli.main import COMMANDS
+
+
+def test_no_extra_is_installed():
+    assert "site-packages" in blumfeld.__file__
+    assert not [name for name in ("re2", "cryptography", "jwt", "fastavro") if importlib.util.find_spec(name)]
+
+
+def test_every_command_has_help():
+    for command in COMMANDS:
+        subprocess.run([sys.executable, "-m", "blumfeld", command, "--help"], check=True, capture_output=True)
+
+
+def test_a_pattern_subscription_with_the_consumer_protocol(kafka):
+    for topic in ("orders-eu", "orders-us", "payments-7", "other"):
+        kafka.produce(kafka.topic(topic), topic)
+    settings = {"group.id": "g", "group.protocol": "consumer", "auto.offset.reset": "earliest"}
+    consumer = Consumer({"bootstrap.servers": kafka.bootstrap_servers, **settings})
+    consumer.subscribe(["^orders.*", "^payments-[0-9]+$"])
+    assert {message.value() for message in consumer.consume(3, 60)} == {b"orders-eu", b"orders-us", b"payments-7"}
+    consumer.close()
+
+
+def test_every_codec_on_a_compacted_topic(kafka):
+    topic = kafka.topic(config={"cleanup.policy": "compact"})
+    for codec in ("gzip", "snappy", "lz4", "zstd"):
+        producer = Producer({"bootstrap.servers": kafka.bootstrap_servers, "compression.type": codec})
+        producer.produce(topic, b"x" * 1000, key=codec)
+        assert producer.flush(60) == 0
+    assert [record.key for record in kafka.consume(topic)] == [b"gzip", b"snappy", b"lz4", b"zstd"]
+
+
+def test_three_brokers_with_authentication(kafka_cluster):
+    cluster = kafka_cluster(brokers=3, user="alice:secret", timeout_s=60)
+    topic = cluster.kafka.topic("orders")
+    cluster.brokers[2].kill()
+    cluster.kafka.produce(topic, "kept")
+    assert [record.value for record in cluster.kafka.consume(topic)] == [b"kept"]
