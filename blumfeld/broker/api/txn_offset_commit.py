@@ -52,7 +52,7 @@ def txn_offset_commit(
 
 
 def _known(topics: TopicsImage, request: TxnOffsetCommitRequest) -> OffsetCommitRequest:
-    """The commit of those partitions that exist. Without topic ids, as Apache Kafka keeps it."""
+    """Return the commit of the partitions that exist. Topic ids are needed to accept an older epoch (KIP-1251)."""
     known = []
     for topic in request.topics:
         found = topics.get(topic.name)
@@ -66,8 +66,8 @@ def _known(topics: TopicsImage, request: TxnOffsetCommitRequest) -> OffsetCommit
             for p in topic.partitions
             if found is not None and p.partition_index in found.partitions
         ]
-        if partitions:
-            known.append(OffsetCommitRequest.Topic(name=topic.name, partitions=partitions))
+        if found is not None and partitions:
+            known.append(OffsetCommitRequest.Topic(name=topic.name, topic_id=found.id, partitions=partitions))
     return OffsetCommitRequest(
         group_id=request.group_id,
         generation_id_or_member_epoch=request.generation_id_or_member_epoch,

@@ -105,7 +105,7 @@ class Offsets:
         response = refused_commit(request, refusal)
         if refusal is not ErrorCode.NONE:
             return Decision(answers=[Answer(ticket, response)])
-        return Decision(self._records(request, response, now_ms, -1), [Answer(ticket, response)])
+        return Decision(self._records(request, response, now_ms, -1, with_topic_ids=False), [Answer(ticket, response)])
 
     def _records(
         self,
@@ -113,8 +113,13 @@ class Offsets:
         response: OffsetCommitResponse,
         now_ms: int,
         expire_timestamp_ms: int,
+        *,
+        with_topic_ids: bool = True,
     ) -> list[LogRecord]:
-        """The records of what can be committed; the rest is refused in `response`."""
+        """The records of what can be committed; the rest is refused in `response`.
+
+        Apache Kafka stores transactional commits without topic ids.
+        """
         to_write: list[LogRecord] = []
         for topic, answer in zip(request.topics, response.topics, strict=True):
             for partition, partition_answer in zip(topic.partitions, answer.partitions, strict=True):
@@ -128,7 +133,7 @@ class Offsets:
                     metadata,
                     now_ms,
                     expire_timestamp_ms,
-                    topic.topic_id,
+                    topic.topic_id if with_topic_ids else ZERO_UUID,
                 )
                 to_write.append(
                     records.offset_commit(request.group_id, topic.name, partition.partition_index, committed)

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from contextlib import closing
 from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest
@@ -139,3 +141,26 @@ async def test_a_member_of_an_older_generation_is_fenced(brokers: Brokers, verif
     assert errors(await brokers.call(1, commit(0, **by), 5)) == [NONE]
     by["generation_id_or_member_epoch"] -= 1
     assert errors(await brokers.call(1, commit(0, **by), 5)) == [ErrorCode.ILLEGAL_GENERATION]
+
+
+def test_an_older_member_epoch_is_accepted_for_partitions_that_the_member_kept(kafka):
+    """KIP-1251: another member joins between the poll and the commit."""
+    topic, other = kafka.topic(), kafka.topic()
+    settings = {"bootstrap.servers": kafka.bootstrap_servers, "group.id": topic, "group.protocol": "consumer"}
+    producer = Producer({"bootstrap.servers": kafka.bootstrap_servers, "transactional.id": topic})
+    producer.init_transactions(60)
+    with closing(Consumer(settings)) as first, closing(Consumer(settings)) as second:
+        first.subscribe([topic])
+        kafka.wait_until(lambda: first.poll(0.05) or first.assignment(), "the first member has its partition", 60)
+        before = first.consumer_group_metadata()
+        second.subscribe([other])
+        kafka.wait_until(lambda: second.poll(0.05) or second.assignment(), "the second member has its partition", 60)
+        kafka.wait_until(lambda: first.consumer_group_metadata() != before, "the first member has a new epoch", 60)
+        producer.begin_transaction()
+        producer.send_offsets_to_transaction([TopicPartition(topic, 0, 5)], before, 60)
+        producer.commit_transaction(60)
+        assert first.committed([TopicPartition(topic, 0)], 60)[0].offset == 5
+        producer.begin_transaction()
+        with pytest.raises(KafkaException, match="ILLEGAL_GENERATION"):
+            producer.send_offsets_to_transaction([TopicPartition(other, 0, 5)], before, 60)
+        producer.abort_transaction(60)
