@@ -53,6 +53,10 @@ def controller_table(authorizer: Authorizer | None = None) -> Mapping[int, Api]:
 
 def _load(row: ControllerApi, authorizer: Authorizer | None) -> Handler:
     handler = _handler(row)
+    if row.key is ApiKey.INCREMENTAL_ALTER_CONFIGS:
+        from blumfeld.broker.controller_loggers import with_log_levels
+
+        return with_log_levels(handler, authorizer)
     if authorizer is None or row.answers in (Answers.DECIDER, Answers.RAFT):
         return handler
     from blumfeld.broker.guards import BEFORE_LOGIN, stand_before

@@ -19,7 +19,7 @@ from blumfeld.security.principal import ANONYMOUS
 if TYPE_CHECKING:
     from collections.abc import Awaitable
 
-    from blumfeld.broker.context import Broker, Context
+    from blumfeld.broker.context import Context, Member
     from blumfeld.protocol.messages.metadata_log import DelegationTokenRecord
 
 MANY = 100
@@ -29,15 +29,15 @@ _Token = DescribeDelegationTokenResponse.Token
 
 
 def describe_delegation_token(
-    broker: Broker, context: Context, request: DescribeDelegationTokenRequest
+    member: Member, context: Context, request: DescribeDelegationTokenRequest
 ) -> DescribeDelegationTokenResponse | Awaitable[DescribeDelegationTokenResponse]:
     """The tokens that one of the principals asked for owns or may renew; all where none is named."""
-    secret = broker.config.optional_str("delegation.token.secret.key")
+    secret = member.config.optional_str("delegation.token.secret.key")
     if context.principal.by_token or context.principal == ANONYMOUS:
         return _refusal(ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED)
     if not secret:
         return _refusal(ErrorCode.DELEGATION_TOKEN_AUTH_DISABLED)
-    tokens = list(broker.image.security.tokens.values())
+    tokens = list(member.image.security.tokens.values())
     if request.owners is not None:
         owners = {f"{owner.principal_type}:{owner.principal_name}" for owner in request.owners}
         tokens = [token for token in tokens if token.owner in owners or owners.intersection(token.renewers)]
@@ -46,7 +46,7 @@ def describe_delegation_token(
         described = [_described(token, secret, context.api_version) for token in tokens]
         return DescribeDelegationTokenResponse(error_code=ErrorCode.NONE, tokens=described)
 
-    return broker.computing.do(describe) if len(tokens) > MANY else describe()
+    return member.computing.do(describe) if len(tokens) > MANY else describe()
 
 
 def _refusal(error: ErrorCode) -> DescribeDelegationTokenResponse:

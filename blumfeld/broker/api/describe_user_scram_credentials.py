@@ -12,17 +12,17 @@ from blumfeld.protocol.messages.describe_user_scram_credentials import (
 )
 
 if TYPE_CHECKING:
-    from blumfeld.broker.context import Broker, Context
+    from blumfeld.broker.context import Context, Member
 
 _Result = DescribeUserScramCredentialsResponse.Result
 
 
 def describe_user_scram_credentials(
-    broker: Broker, context: Context, request: DescribeUserScramCredentialsRequest
+    member: Member, context: Context, request: DescribeUserScramCredentialsRequest
 ) -> DescribeUserScramCredentialsResponse:
     """The users asked for, or all."""
     known: dict[str, list[_Result.CredentialInfo]] = {}
-    for (name, mechanism), credential in sorted(broker.image.security.scram.items()):
+    for (name, mechanism), credential in sorted(member.image.security.scram.items()):
         info = _Result.CredentialInfo(mechanism=mechanism, iterations=credential.iterations)
         known.setdefault(name, []).append(info)
     asked = Counter(user.name for user in request.users or ()) or Counter(list(known))

@@ -60,6 +60,7 @@ _ROWS = (
     _decided(ApiKey.CREATE_DELEGATION_TOKEN, 1, 3, "delegation_tokens:create_delegation_token", forwardable=True),
     _decided(ApiKey.RENEW_DELEGATION_TOKEN, 1, 2, "delegation_tokens:renew_delegation_token", forwardable=True),
     _decided(ApiKey.EXPIRE_DELEGATION_TOKEN, 1, 2, "delegation_tokens:expire_delegation_token", forwardable=True),
+    ControllerApi(ApiKey.DESCRIBE_DELEGATION_TOKEN, 1, 3, Answers.READING),
     _decided(ApiKey.ELECT_LEADERS, 0, 2, "elections:elect_leaders", forwardable=True),
     _decided(ApiKey.INCREMENTAL_ALTER_CONFIGS, 0, 1, "alter_configs:incremental_alter_configs", forwardable=True),
     _decided(
@@ -67,6 +68,7 @@ _ROWS = (
     ),
     _decided(ApiKey.LIST_PARTITION_REASSIGNMENTS, 0, 0, "reassignments:list_partition_reassignments", forwardable=True),
     _decided(ApiKey.ALTER_CLIENT_QUOTAS, 0, 1, "alter_client_quotas:alter_client_quotas", forwardable=True),
+    ControllerApi(ApiKey.DESCRIBE_USER_SCRAM_CREDENTIALS, 0, 0, Answers.READING),
     _decided(ApiKey.ALTER_USER_SCRAM_CREDENTIALS, 0, 0, "scram_users:alter_user_scram_credentials", forwardable=True),
     ControllerApi(ApiKey.VOTE, 0, 2, Answers.RAFT),
     ControllerApi(ApiKey.BEGIN_QUORUM_EPOCH, 0, 1, Answers.RAFT),
