@@ -20,7 +20,7 @@ import asyncio
 import inspect
 import struct
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, ClassVar, TypeAlias
 
 from blumfeld.broker.computing import OneThread
@@ -221,9 +221,7 @@ class Dispatcher:
         api, request_type, handler, counted = self._loaded.get(key) or self._load(key)
         if not api.first_version <= version <= api.last_version:
             if key != ApiKey.API_VERSIONS:
-                raise ProtocolError(
-                    f"{api.key.name} version {version} is not served, only {api.first_version} to {api.last_version}"
-                )
+                raise _unsupported_version(api, version, frame)
             return self._unsupported_api_versions(peer, frame, handler)
         if counted is not None:
             of_version = counted[version]
@@ -262,10 +260,13 @@ class Dispatcher:
         api = self._table.get(key)
         if api is None:
             raise ProtocolError(f"API key {key} is not served")
+        request_type = request_class(api.key)
+        # Produce advertises versions that it cannot decode (KAFKA-18659).
+        api = replace(api, first_version=max(api.first_version, request_type.VERSIONS.low))
         handler = api.load()
         if self._around is not None:
             handler = self._around(api.key, handler)
-        loaded = self._loaded[key] = (api, request_class(api.key), handler, None)
+        loaded = self._loaded[key] = (api, request_type, handler, None)
         return loaded
 
     def stand_around(self, around: Around | None) -> None:
@@ -281,6 +282,18 @@ class Dispatcher:
         answer = handler(self._subject, context, request)
         assert isinstance(answer, _ANSWERS)
         return encode_response(correlation_id, 0, answer)
+
+
+def _unsupported_version(api: Api, version: int, frame: bytearray) -> ProtocolError:
+    """Return the error that closes the connection. For a client that is too old, it names the client and the fix."""
+    problem = f"{api.key.name} version {version} is not served, only {api.first_version} to {api.last_version}"
+    if not 0 <= version < api.first_version:
+        return ProtocolError(problem)
+    client_id = decode_request_header(frame)[0].client_id or ""
+    return ProtocolError(
+        f"client {client_id[:60]!r} is too old: {problem} (as in Apache Kafka 4). Upgrade it to support Kafka 2.1 or"
+        " later, or remove its pinned version (api_version in kafka-python, Version in sarama)"
+    )
 
 
 def _wait(answer: Awaitable[Answer | None], version: int, correlation_id: int, *, is_produce: bool) -> Started:

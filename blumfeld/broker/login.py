@@ -269,6 +269,9 @@ class Login:
         return lifetime_ms or 0
 
     def _refuse(self, header: RequestHeader | None, response: Response | None, why: str) -> Awaitable[list[Buffer]]:
+        client = self._peer.introduction
+        if client.software:
+            why += f" (client software: {client.software[:50]} {client.version[:50]})"
         self._logins.failed(self._peer.host, self._client, self._mechanism, why)
         self._exchange = None
         return self._late(header, response)

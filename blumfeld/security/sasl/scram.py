@@ -209,6 +209,11 @@ class ScramServer:
 
     def _end(self, token: bytes, shown: UserScramCredentialRecord) -> Step:
         message = _CLIENT_LAST.fullmatch(token.decode("utf-8", "replace"))
+        if message is not None and message["nonce"] != self._nonce and message["nonce"].endswith(self._nonce):
+            raise LoginRefused(
+                "the client is too old: it repeats its SCRAM nonce, which Apache Kafka 4 rejects too. Upgrade"
+                " librdkafka (confluent-kafka, kcat, node-rdkafka) to 2.6.1 or newer"
+            )
         if message is None or message["nonce"] != self._nonce:
             raise LoginRefused("the client's last message does not belong to its first one")
         said = f"{self._said},{message['unproven']}".encode()
