@@ -28,6 +28,7 @@ def command(
     data: str | None,
     node: int | None,
     metrics_port: str | None,
+    as_version: str | None,
     profile: str | None,
     config_file: str | None,
     settings: tuple[str, ...],
@@ -58,7 +59,9 @@ def command(
             as_json=as_json,
         )
         return
-    request = Request(brokers, port, data, profile, config_file, sources.with_metrics(settings, metrics_port))
+    request = Request(
+        brokers, port, data, profile, config_file, sources.with_options(settings, metrics_port, as_version)
+    )
     with explained():
         config = resolve(request, os.environ, node_id=node, dry=True).config
     for warning in config.warnings:

@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 import click
 
 from blumfeld.config.profiles import PROFILES
+from blumfeld.config.tables.own import as_version_setting
 
 _Command = TypeVar("_Command", bound=Callable[..., Any])
 
@@ -52,13 +53,20 @@ _START = (
         help="Metrics for Prometheus, of the first broker; 0: any port.  [default: none]",
     ),
     click.option("--profile", type=profile_type, default=None, help="Defaults to start from.  [default: dev]"),
+    click.option(
+        "--as-version",
+        metavar="RELEASE",
+        help="Offer clients only the APIs and features of this Apache Kafka release, such as 3.9.",
+    ),
     config_file,
     settings,
 )
 
 
-def with_metrics(settings: tuple[str, ...], metrics_port: str | None) -> tuple[str, ...]:
-    """The settings, with what `--metrics-port` says."""
+def with_options(settings: tuple[str, ...], metrics_port: str | None, as_version: str | None) -> tuple[str, ...]:
+    """Return the settings with those that `--metrics-port` and `--as-version` stand for."""
+    if as_version is not None:
+        settings = (*settings, as_version_setting(as_version))
     return settings if metrics_port is None else (*settings, f"blumfeld.metrics.port={metrics_port}")
 
 

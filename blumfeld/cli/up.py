@@ -101,6 +101,7 @@ def command(
     data: str | None,
     node: int | None,
     metrics_port: str | None,
+    as_version: str | None,
     profile: str | None,
     config_file: str | None,
     settings: tuple[str, ...],
@@ -142,7 +143,7 @@ def command(
         raise click.UsageError("--sasl says how those of --user log in")
     if plan_file is None and node is not None and (data is None or not is_home(data)):
         raise click.UsageError("--node needs the --data of the cluster that it belongs to")
-    settings = sources.with_metrics(settings, metrics_port)
+    settings = sources.with_options(settings, metrics_port, as_version)
     request = Request(brokers, port, data, profile, config_file, settings)
     with explained():
         has_guard = is_guarded(data)

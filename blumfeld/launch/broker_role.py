@@ -319,6 +319,10 @@ class BrokerRole:
         for endpoint in self._listeners.broker:
             lost = self._lost_clients(endpoint.name)
             table: Mapping[int, Api] = lost.table if lost else SERVED
+            if release := config.optional_str("blumfeld.as.version"):
+                from blumfeld.broker.as_version import limited
+
+                table = limited(table, release)
             if self._authorizer is not None:
                 from blumfeld.broker.guards import guarded
 

@@ -14,6 +14,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
+from blumfeld.config.tables.own import as_version_setting
 from blumfeld.launch.plan import PLAN_FILE, Plan, is_guarded
 from blumfeld.launch.process import BrokerProcess
 from blumfeld.testing import arguments
@@ -175,6 +176,7 @@ class Cluster:
         seed: what a new cluster begins with, a file or a mapping: `{"topics": {"orders": {"records": ["a tea"]}}}`.
         requests: True: `requests()` tells all that clients have asked since the start.
         tls: True: clients speak TLS. `expired` or `wrong host`: with a certificate that they should refuse.
+        as_version: offer clients only the API versions and features of this Apache Kafka release, such as `"3.9"`.
     """
 
     def __init__(
@@ -191,10 +193,13 @@ class Cluster:
         tls: bool | TlsFault = False,
         requests: bool = False,
         seed: Given | None = None,
+        as_version: str | None = None,
     ) -> None:
         if arguments.number("brokers", brokers) < 1:
             raise ValueError(f"brokers: at least 1, not {brokers}")
         settings = tuple(f"{name}={value}" for name, value in arguments.configs(config).items())
+        if as_version is not None:
+            settings = (*settings, as_version_setting(str(as_version)))
         self._timeout_s = arguments.seconds("timeout_s", timeout_s)
         self._seed = None if seed is None else _read_seed(seed)
         directory = None if data is None else os.fspath(data)

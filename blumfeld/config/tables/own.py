@@ -1,10 +1,11 @@
-"""Options that Apache Kafka does not have; all begin with `blumfeld.`. Data only."""
+"""Options that Apache Kafka does not have; all begin with `blumfeld.`."""
 
 from __future__ import annotations
 
-from blumfeld.config.values import Between, Option, Type
+from blumfeld.config.values import Between, OneOf, Option, Type
 
 PREFIX = "blumfeld."
+KAFKA_RELEASES = (*(f"3.{minor}" for minor in range(10)), *(f"4.{minor}" for minor in range(4)))
 
 OPTIONS = (
     Option(
@@ -59,6 +60,20 @@ OPTIONS = (
         "Access control lists that a new cluster begins with: lines of `blumfeld acls > FILE`, without the header.",
     ),
     Option(
+        "blumfeld.initial.controllers",
+        Type.STRING,
+        None,
+        "The first voters of a new quorum, as id@host:port:directory-id,… (like `blumfeld format"
+        " --initial-controllers`). Ignored once the node is formatted.",
+    ),
+    Option(
+        "blumfeld.as.version",
+        Type.STRING,
+        None,
+        "Offer clients only the API versions and features of this Apache Kafka release (--as-version).",
+        OneOf(KAFKA_RELEASES),
+    ),
+    Option(
         "blumfeld.control.port",
         Type.INT,
         -1,
@@ -73,3 +88,8 @@ OPTIONS = (
         " `blumfeld up` starts, each next one has the next port.",
     ),
 )
+
+
+def as_version_setting(release: str) -> str:
+    """Return the setting for `--as-version`. A patch level is dropped: 3.9.1 serves the same APIs as 3.9."""
+    return "blumfeld.as.version=" + ".".join(release.split(".")[:2])
