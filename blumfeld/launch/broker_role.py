@@ -9,6 +9,7 @@ what is to be undone, in order.
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
@@ -26,6 +27,7 @@ from blumfeld.cluster.controller.settings import SUPPORTED_FEATURES
 from blumfeld.cluster.data_plane import DataPlane
 from blumfeld.cluster.image.cluster import Endpoint as RegisteredEndpoint
 from blumfeld.cluster.lifecycle import BrokerLifecycle, Identity
+from blumfeld.cluster.log_ends import LogEndReporter
 from blumfeld.cluster.pacing import Pace
 from blumfeld.cluster.waiting import Purgatory
 from blumfeld.config.listeners import Listeners
@@ -132,6 +134,9 @@ class BrokerRole:
             meter=member.meter,
             nearest=nearest,
         )
+        self.on_fault: Callable[[str], None] = logging.getLogger(__name__).error
+        """Called with the reason when the node must stop. The node replaces it."""
+        self._log_ends = LogEndReporter(self.data_plane.replicas)
         self._lifecycle = BrokerLifecycle(
             env,
             self._identity(),
@@ -141,6 +146,8 @@ class BrokerRole:
             on_registered=self.data_plane.registered,
             offline_directories=logs.offline_directory_ids,
             cordoned_directories=self._cordoned_directories,
+            log_ends=self._log_ends.report,
+            on_superseded=lambda message: self.on_fault(message),
         )
 
     def _identity(self) -> Identity:
@@ -211,8 +218,12 @@ class BrokerRole:
         self._pace.do(self._applying(delta, image))
 
     def _applying(self, delta: MetadataDelta, image: MetadataImage) -> Iterator[None]:
+        if self._lifecycle.check_superseded(image.cluster):
+            return
         new_controller = image.epoch != self.broker.image.epoch
         yield from self.data_plane.replicas.applying(delta, image)
+        if self._log_ends.apply(delta):
+            self._lifecycle.hurry()  # the controller may be waiting for this report to elect a leader
         if delta.cluster is not None:
             self.broker.recently_fenced.apply(delta.cluster)
         self._groups.apply(delta, image)

@@ -234,7 +234,9 @@ def _greet(
 
 def _set_up_logging() -> None:
     level = os.environ.get("BLUMFELD_LOG", "WARNING").upper()
-    logging.basicConfig(level=level, format=NICE_FORMAT, datefmt="%H:%M:%S", stream=sys.stderr)
+    logging.basicConfig(level=level, format=NICE_FORMAT, datefmt="%Y-%m-%d %H:%M:%S", stream=sys.stderr)
+    if "BLUMFELD_LOG" not in os.environ:  # elections and ISR changes are routine, but operators need to see them
+        logging.getLogger("blumfeld.cluster.controller.events").setLevel(logging.INFO)
     for handler in logging.getLogger().handlers:
         handler.addFilter(LogLimit())
 
