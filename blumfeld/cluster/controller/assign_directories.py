@@ -1,6 +1,6 @@
 """AssignReplicasToDirs (73): a broker says in which of its directories its replicas lie (KIP-858).
 
-Invariant: a replica said to lie in a directory that is offline leaves ISR and leadership in the same decision.
+Invariant: a replica said to lie in a directory that is offline leaves ISR, ELR and leadership in the same record.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from blumfeld.cluster.controller.brokers import check_broker_epoch
 from blumfeld.cluster.controller.decision import Decision, Turn
-from blumfeld.cluster.controller.elections import Changes, Placed, leader_and_isr_updates
+from blumfeld.cluster.controller.elections import Changes, Placed
 from blumfeld.cluster.controller.partition_change import Election, Target
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.assign_replicas_to_dirs import (
@@ -32,10 +32,8 @@ def assign_replicas_to_dirs(turn: Turn, request: AssignReplicasToDirsRequest) ->
         return Decision([], AssignReplicasToDirsResponse(error_code=stale, directories=[]))
     broker = turn.image.cluster.brokers[request.broker_id]
     records: list[Record] = []
-    offline: list[Placed] = []
     directories: list[_Directory] = []
     for wanted in request.directories:
-        is_online = broker.has_online_directory(wanted.id)
         topics: list[_Topic] = []
         for wanted_topic in wanted.topics:
             answers: list[_Partition] = []
@@ -45,11 +43,10 @@ def assign_replicas_to_dirs(turn: Turn, request: AssignReplicasToDirsRequest) ->
                 answers.append(_Partition(partition_index=asked.partition_index, error_code=error))
                 if isinstance(found, Placed):
                     _assign(turn, found, broker.id, wanted.id, records)
-                    if not is_online:
-                        offline.append(found)
             topics.append(_Topic(topic_id=wanted_topic.topic_id, partitions=answers))
         directories.append(_Directory(id=wanted.id, topics=topics))
-    records.extend(leader_and_isr_updates(turn, offline, gone=broker.id))
+    if any(not broker.has_online_directory(wanted.id) for wanted in request.directories):
+        turn.sessions.revision += 1  # an election may have been waiting for one of these replicas
     response = AssignReplicasToDirsResponse(error_code=ErrorCode.NONE, directories=directories)
     return Decision(records, response, atomic=False)
 
@@ -72,9 +69,13 @@ def _assign(turn: Turn, placed: Placed, broker_id: int, directory: bytes, record
 
     def may_lead(replica: int, known: bytes) -> bool:
         """From there, too, if nobody else does."""
-        return changes.may_lead(replica, directory if is_online and replica == broker_id else known)
+        return changes.may_lead(replica, directory if replica == broker_id else known)
 
     target = Target(directories={broker_id: directory})
+    if not is_online:
+        target = target._replace(
+            isr=[replica for replica in placed.partition.isr if replica != broker_id], lost=broker_id
+        )
     record = changes.change(placed, target, acceptable=may_lead, election=Election.ONLINE)
     if record is not None:
         records.append(record)

@@ -10,6 +10,7 @@ Invariants
   refused with STALE_BROKER_EPOCH when it is not the present one.
 - While one incarnation of a broker is in touch, another is refused (DUPLICATE_BROKER_REGISTRATION). One that is not,
   makes way for a successor that has its addresses and its log directories, which two live processes cannot share.
+- A superseded incarnation is refused, even while its successor is down.
 - A new incarnation loses what the former one led; its registration record is the last of its decision, so that a
   controller that fails in between leaves nothing half done.
 - Who does not name the epoch of the former incarnation, which a clean stop writes down, may have lost records: it is no
@@ -37,6 +38,7 @@ from blumfeld.cluster.controller.elections import (
 )
 from blumfeld.cluster.image.directories import RESERVED_DIRECTORIES
 from blumfeld.cluster.image.features import METADATA_VERSION
+from blumfeld.cluster.log_ends import LOG_ENDS_TAG
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.broker_heartbeat import BrokerHeartbeatRequest, BrokerHeartbeatResponse
 from blumfeld.protocol.messages.broker_registration import BrokerRegistrationRequest, BrokerRegistrationResponse
@@ -146,6 +148,8 @@ def _why_not_register(turn: Turn, request: BrokerRegistrationRequest) -> ApiErro
         return ApiError(
             ErrorCode.DUPLICATE_BROKER_REGISTRATION, "Another broker is registered with that broker id and is alive."
         )
+    if turn.sessions.is_superseded(request.broker_id, request.incarnation_id):
+        return ApiError(ErrorCode.DUPLICATE_BROKER_REGISTRATION, "A later process has served under that broker id.")
     if request.is_migrating_zk_broker:
         return ApiError(ErrorCode.BROKER_ID_NOT_REGISTERED, "Controller does not support registering ZK brokers.")
     return _why_not_these_directories(turn, request) or _why_not_these_features(turn, request)
@@ -217,7 +221,10 @@ def heartbeat(turn: Turn, request: BrokerHeartbeatRequest) -> Decision[BrokerHea
         return Decision([], BrokerHeartbeatResponse(error_code=stale, should_shut_down=False))
     broker = turn.image.cluster.brokers[request.broker_id]
     session = turn.sessions.touch(broker.id, broker.epoch, turn.now)
+    turn.sessions.note_report(session, (request.unknown_tagged_fields or {}).get(LOG_ENDS_TAG))
     current, following = _next_state(turn, broker, session, request)
+    if following is BrokerState.UNFENCED:
+        turn.sessions.note_serving(broker.id, broker.incarnation_id)
     records: list[Record] = []
     if current is not following:
         if following is BrokerState.UNFENCED:
@@ -368,7 +375,9 @@ def unregister_broker(turn: Turn, request: UnregisterBrokerRequest) -> Decision[
                 error_message=f"Broker ID {request.broker_id} is not currently registered",
             ),
         )
-    records = updates_without(turn, broker.id, lost=True)
+    others = {other.id: other for other in turn.image.cluster.brokers.values() if other.id != broker.id}
+    image = turn.image._replace(cluster=turn.image.cluster._replace(brokers=others))
+    records = updates_without(turn._replace(image=image), broker.id, lost=True)  # no election waits for its logs
     records.append(UnregisterBrokerRecord(broker_id=broker.id, broker_epoch=broker.epoch))
     turn.sessions.remove(broker.id)
     return Decision(records, UnregisterBrokerResponse(error_code=ErrorCode.NONE, error_message=None), atomic=False)

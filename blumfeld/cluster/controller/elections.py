@@ -9,22 +9,23 @@ counts as active although the image does not say so yet.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import islice
 from typing import TYPE_CHECKING, NamedTuple, cast
 
 from blumfeld.cluster.controller.decision import MAX_RECORDS_PER_OPERATION, NO_ERROR, ApiError, Decision, Turn
 from blumfeld.cluster.controller.partition_change import Election, Target, change_partition
 from blumfeld.cluster.controller.refusals import refusal
+from blumfeld.cluster.controller.unclean_recovery import Replica, Status, choose_automatically, choose_uncleanly, survey
 from blumfeld.cluster.image.directories import MIGRATING_DIRECTORY, UNASSIGNED_DIRECTORY
-from blumfeld.cluster.image.topics import NO_LEADER, PartitionRegistration, TopicImage
+from blumfeld.cluster.image.topics import NO_LEADER, RECOVERING, PartitionRegistration, TopicImage
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.elect_leaders import ElectLeadersRequest, ElectLeadersResponse
+from blumfeld.protocol.messages.metadata_log import PartitionChangeRecord
 
 if TYPE_CHECKING:
     from blumfeld.cluster.image.cluster import ClusterImage
     from blumfeld.cluster.image.image import MetadataImage
-    from blumfeld.protocol.messages.metadata_log import PartitionChangeRecord
     from blumfeld.protocol.schema import Record
 
 PREFERRED, UNCLEAN = 0, 1
@@ -121,7 +122,17 @@ class Changes:
         back: one that may, though the image does not say so yet.
     """
 
-    __slots__ = ("_back", "_brokers", "_configs", "_default_directory", "_gone", "_has_eligible", "_image")
+    __slots__ = (
+        "_back",
+        "_brokers",
+        "_configs",
+        "_default_directory",
+        "_gone",
+        "_has_eligible",
+        "_image",
+        "_now",
+        "_sessions",
+    )
 
     def __init__(self, turn: Turn, *, gone: int = NO_LEADER, back: int = NO_LEADER) -> None:
         self._image = turn.image
@@ -129,6 +140,8 @@ class Changes:
         self._brokers = turn.image.cluster.brokers
         self._default_directory = default_directory(turn.image.cluster)
         self._has_eligible = turn.image.features.has_eligible_replicas
+        self._sessions = turn.sessions
+        self._now = turn.now
         self._gone = gone
         self._back = back
 
@@ -146,16 +159,42 @@ class Changes:
         """
         topic, index, partition = placed
         rules = self._configs.for_elections(self._image, topic.name)
+        may_lead = acceptable or self.may_lead
+        election = election or (Election.UNCLEAN if rules.unclean else Election.ONLINE)
+
+        def recover(replica_ids: Sequence[int], trusted: Sequence[int], last_known: Sequence[int]) -> int:
+            replicas = self.survey(placed, replica_ids, may_lead)
+            choose = choose_uncleanly if election is Election.UNCLEAN else choose_automatically
+            return choose(replicas, (*trusted, *last_known))
+
         return change_partition(
             partition,
             topic.id,
             index,
             target,
-            acceptable=acceptable or self.may_lead,
+            acceptable=may_lead,
             default_directory=self._default_directory,
+            recover=recover,
+            is_alive=self.is_alive,
+            has_log=self._has_log,
             min_in_sync=rules.min_in_sync if self._has_eligible else None,
-            election=election or (Election.UNCLEAN if rules.unclean else Election.ONLINE),
+            election=election,
         )
+
+    def survey(
+        self, placed: Placed, replica_ids: Sequence[int], acceptable: Callable[[int, bytes], bool] | None = None
+    ) -> list[Replica]:
+        """Return what is known about the logs of these replicas."""
+        key, may_lead = (placed.topic.id, placed.partition_id), acceptable or self.may_lead
+        return survey(self._image.cluster, self._sessions, key, placed.partition, replica_ids, may_lead)
+
+    def is_alive(self, broker_id: int) -> bool:
+        """Return whether the broker's heartbeats are arriving."""
+        return self._sessions.is_alive(broker_id, self._now)
+
+    def _has_log(self, replica: int, directory: bytes) -> bool:
+        broker = self._brokers.get(replica)
+        return broker is not None and broker.has_online_directory(directory)
 
     def may_lead(self, replica: int, directory: bytes) -> bool:
         """Whether a replica that lies in that directory may lead: its broker is active, and the directory online."""
@@ -265,13 +304,48 @@ def _elect_leader(turn: Turn, name: str, index: int, election_type: int, records
     if partition.has_preferred_leader if preferred else partition.has_leader:
         return ApiError.of(ErrorCode.ELECTION_NOT_NEEDED)
     election = Election.PREFERRED if preferred else Election.UNCLEAN
-    record = Changes(turn).change(Placed(topic, index, partition), Target(), election=election)
+    changes, placed = Changes(turn), Placed(topic, index, partition)
+    record = changes.change(placed, Target(), election=election)
+    if record is not None and record.leader >= 0:
+        records.append(record)
+        return NO_ERROR
+    if preferred:
+        return ApiError.of(ErrorCode.PREFERRED_LEADER_NOT_AVAILABLE)
+    awaited = [replica.id for replica in changes.survey(placed, partition.replicas) if replica.status is Status.AWAITED]
+    if awaited:
+        message = f"Broker {awaited[0]} has not reported the end of its log yet. Try again in a few seconds."
+        return ApiError(ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE, message)
+    record = _recreate(turn.image.cluster, placed)
     if record is None:
-        return ApiError.of(
-            ErrorCode.PREFERRED_LEADER_NOT_AVAILABLE if preferred else ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE
-        )
+        return ApiError.of(ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE)
     records.append(record)
     return NO_ERROR
+
+
+def _recreate(cluster: ClusterImage, placed: Placed) -> PartitionChangeRecord | None:
+    """Accept the loss of a partition's logs: elect an active broker and assign the replica to a working directory.
+
+    The broker then creates the log. Only an explicit unclean election does this, since a disk may just be unmounted.
+    Return None if no replica is on an active broker.
+    """
+    partition = placed.partition
+    broker = next((cluster.brokers[replica] for replica in partition.replicas if cluster.is_active(replica)), None)
+    if broker is None or not broker.directories:
+        return None
+    usable = [each for each in broker.directories if each not in (broker.cordoned_directories or ())]
+    usable = usable or list(broker.directories)
+    directories = list(partition.directories)
+    directories[partition.replicas.index(broker.id)] = usable[placed.partition_id % len(usable)]
+    return PartitionChangeRecord(
+        topic_id=placed.topic.id,
+        partition_id=placed.partition_id,
+        leader=broker.id,
+        isr=[broker.id],
+        leader_recovery_state=RECOVERING,
+        directories=directories,
+        eligible_leader_replicas=[] if partition.elr else None,
+        last_known_elr=[] if partition.last_known_elr else None,
+    )
 
 
 # Periodic turns
@@ -291,12 +365,13 @@ def follow_brokers(turn: Turn, places: Places) -> Decision[bool]:
 
     def is_behind(partition: PartitionRegistration) -> bool:
         if partition.leader != NO_LEADER:
-            return bool(inactive) and not inactive.isdisjoint(partition.isr)
-        return not active.isdisjoint(partition.isr or partition.elr or partition.last_known_elr)
+            return bool(partition.last_known_elr) or (bool(inactive) and not inactive.isdisjoint(partition.isr))
+        return not active.isdisjoint(partition.replicas)
 
     changes = Changes(turn)
     records: list[Record] = []
-    for placed in places.take(turn.image, (active, inactive), is_behind, turn.settings.max_changes_per_turn):
+    purpose = (active, inactive, turn.sessions.revision)
+    for placed in places.take(turn.image, purpose, is_behind, turn.settings.max_changes_per_turn):
         isr = None
         if placed.partition.has_leader:
             isr = [replica for replica in placed.partition.isr if replica not in inactive]

@@ -5,13 +5,17 @@ it changes.
 
 Elections, in order, among replicas that are acceptable (active, directory online):
   the sitting leader if it is in the ISR (for PREFERRED: the preferred replica before it) → first replica in the ISR,
-  in replica order → where the ISR is empty, first eligible replica → where nobody is in either, who led last → with
-  UNCLEAN: any acceptable replica → nobody: leader −1. The last two may lose records: the new leader is the whole ISR,
-  and RECOVERING.
+  in replica order → where the ISR is empty, first eligible replica → the replica that `unclean_recovery.py` chooses by
+  comparing logs → nobody: leader −1. A leader chosen by comparing logs is the whole ISR, and RECOVERING.
 
 Eligible leader replicas (KIP-966, eligible.leader.replicas.version 1) left the ISR when it fell below
 min.insync.replicas, or after that. Since then no leader has committed anything, so they have all that is committed: a
 broker that died uncleanly excepted.
+
+The last known ELR lists the other replicas that held every committed record when they left the ISR or ELR. It is
+cleared as soon as a live leader can commit without them. A leader that the controller has not heard from may have died
+together with them, so it does not clear the list. Without a leader, the list begins with the last leader, which is all
+that Apache Kafka stores there.
 
 Invariants
 - With them, a replica is in the ISR, or eligible, or neither; none is eligible while the ISR is large enough. The ISR
@@ -40,7 +44,7 @@ class Election(Enum):
     PREFERRED = "preferred"
     """A member of the ISR; the preferred replica if it can."""
     UNCLEAN = "unclean"
-    """Anybody, if no member of the ISR can: acknowledged records may be lost."""
+    """The best active replica, if no member of the ISR can: acknowledged records may be lost."""
 
 
 class Target(NamedTuple):
@@ -56,6 +60,10 @@ class Target(NamedTuple):
     """A replica whose broker died uncleanly: what it had may be gone. (It is not in `isr` either.)"""
 
 
+Recovery = Callable[[Sequence[int], Sequence[int], Sequence[int]], int]
+"""(replicas, ISR or else ELR, last known ELR) → the leader chosen by comparing logs, or NO_LEADER."""
+
+
 def change_partition(
     partition: PartitionRegistration,
     topic_id: bytes,
@@ -64,6 +72,9 @@ def change_partition(
     *,
     acceptable: Callable[[int, bytes], bool],
     default_directory: Callable[[int], bytes],
+    recover: Recovery,
+    is_alive: Callable[[int], bool],
+    has_log: Callable[[int, bytes], bool],
     min_in_sync: int | None = None,
     election: Election = Election.ONLINE,
 ) -> PartitionChangeRecord | None:
@@ -72,6 +83,9 @@ def change_partition(
     Args:
         acceptable: whether a replica in that directory may lead at all: active, and the directory online.
         default_directory: where a broker puts a replica that is new to it.
+        recover: chooses the leader when no ISR or ELR member can lead.
+        is_alive: whether the controller currently receives heartbeats from a broker.
+        has_log: whether the log of a replica in that directory may still exist.
         min_in_sync: the topic's min.insync.replicas; None: there are no eligible leader replicas.
     """
     record = PartitionChangeRecord(topic_id=topic_id, partition_id=index)
@@ -86,8 +100,13 @@ def change_partition(
         removing = adding = ()
 
     eligible = _eligible(partition, replicas, isr, target.lost, min_in_sync)
-    last_known = () if min_in_sync is None else partition.last_known_elr
-    leader, unclean = _elect(partition, replicas, isr, eligible, last_known, acceptable, election)
+    last_known = () if min_in_sync is None else _last_known(partition, replicas, isr, eligible)
+    leader, unclean = _elect(partition, replicas, isr or eligible, acceptable, election), False
+    if leader == NO_LEADER:
+        if min_in_sync is not None:
+            last_known = _with_last_leader(partition, isr, last_known)
+        leader = recover(replicas, isr or eligible, last_known)
+        unclean = leader != NO_LEADER
     if leader != partition.leader:
         record.leader = leader
         if unclean or leader in eligible:
@@ -110,9 +129,14 @@ def change_partition(
         if set(eligible) != set(partition.elr):
             record.eligible_leader_replicas = eligible
     if min_in_sync is not None:
-        last = _led_last(partition, leader, isr)
-        if last != partition.last_known_elr:
-            record.last_known_elr = list(last)
+        if unclean:
+            last_known = ()
+        elif last_known and leader != NO_LEADER and is_alive(leader):
+            # A broker does not recreate a lost replica while it is listed, so that replica could never catch up.
+            may_commit = _may_commit(leader, isr, replicas, min_in_sync)
+            last_known = () if may_commit else tuple(r for r in last_known if has_log(r, partition.directory(r)))
+        if last_known != partition.last_known_elr:
+            record.last_known_elr = list(last_known)
     return record if _changes_something(record) else None
 
 
@@ -139,37 +163,35 @@ def _eligible(
 def _elect(
     partition: PartitionRegistration,
     replicas: Sequence[int],
-    isr: Sequence[int],
-    eligible: Sequence[int],
-    last_known: Sequence[int],
+    candidates: Sequence[int],
     acceptable: Callable[[int, bytes], bool],
     election: Election,
-) -> tuple[int, bool]:
-    """(leader, whether the election was unclean)."""
-    directory = partition.directory
-    candidates = isr or eligible
+) -> int:
+    """Return the leader among the ISR or ELR members in `candidates`, or NO_LEADER."""
     first = replicas[:1] if election is Election.PREFERRED else ()
     for replica in (*first, partition.leader, *replicas):
-        if replica in candidates and acceptable(replica, directory(replica)):
-            return replica, False
-    others = replicas if election is Election.UNCLEAN else ()
-    if not candidates and len(last_known) == 1 and last_known[0] in replicas:
-        others = (*last_known, *others)
-    for replica in others:
-        if acceptable(replica, directory(replica)):
-            return replica, True
-    return NO_LEADER, False
+        if replica in candidates and acceptable(replica, partition.directory(replica)):
+            return replica
+    return NO_LEADER
 
 
-def _led_last(partition: PartitionRegistration, leader: int, isr: Sequence[int]) -> tuple[int, ...]:
-    """Whom to wait for where nobody in sync or eligible is left: the leader before there was none."""
-    if leader != NO_LEADER:
-        return ()
-    if partition.last_known_elr:
-        return partition.last_known_elr
+def _last_known(
+    partition: PartitionRegistration, replicas: Sequence[int], isr: Sequence[int], eligible: Sequence[int]
+) -> tuple[int, ...]:
+    """Return the last known ELR, extended by the replicas that leave the ISR or ELR in this change."""
+    known = dict.fromkeys((*partition.last_known_elr, *partition.isr, *partition.elr))
+    return tuple([r for r in known if r not in isr and r not in eligible and r in replicas])
+
+
+def _with_last_leader(
+    partition: PartitionRegistration, isr: Sequence[int], last_known: tuple[int, ...]
+) -> tuple[int, ...]:
+    """Return the last known ELR of a partition without a leader: the last leader comes first."""
     if partition.has_leader:
-        return (partition.leader,)
-    return () if isr else partition.isr[:1]
+        first: tuple[int, ...] = (partition.leader,)
+    else:
+        first = partition.last_known_elr[:1] or (() if isr else partition.isr[:1])
+    return (*first, *(replica for replica in last_known if replica not in first))
 
 
 def _set_assignment(

@@ -63,6 +63,7 @@ class Periodic:
         self._sweep_at = now + self._sweep_interval_s
         self._followed: ClusterImage | None = None
         """The brokers that partitions have followed."""
+        self._followed_revision = sessions.revision
         self._follow_at = AT_ONCE
         self._places = Places()
 
@@ -107,7 +108,7 @@ class Periodic:
         if self._is_behind(image):
             if now < self._follow_at:
                 return
-            self._followed = image.cluster
+            self._followed, self._followed_revision = image.cluster, self._sessions.revision
             self._unclean_at = min(self._unclean_at, now)  # who is back may lead more than what it has all of
             yield self.follow
             if self._is_behind(image):
@@ -156,7 +157,7 @@ class Periodic:
 
     def _is_behind(self, image: MetadataImage) -> bool:
         """Whether partitions may be yet to follow their brokers. Those of a lone one, unless many, change with it."""
-        if image.cluster is self._followed:
+        if image.cluster is self._followed and self._sessions.revision == self._followed_revision:
             return False
         limit = self._settings.max_changes_per_turn
         topics = image.topics.by_id

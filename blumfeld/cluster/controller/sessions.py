@@ -12,14 +12,20 @@ Invariants
 - A shortened session is valid no more for keeping another incarnation out, since its process is known to be gone.
 - A broker is in touch only by its own heartbeats to this very controller, while the connection that carried the last
   one stands: a session inherited from the controller before proves nothing but that the broker was alive then.
+- A process that has served as a broker is superseded once a later process has served under the same id.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from blumfeld.cluster.log_ends import decode_log_ends
+
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from blumfeld.cluster.image.cluster import ClusterImage
+    from blumfeld.cluster.log_ends import LogEnd, PartitionKey
 
 UNREACHABLE_TIMEOUT_S: Final = 0.1
 """How long a broker whose process seems gone may take to show that it is not."""
@@ -28,11 +34,23 @@ UNREACHABLE_TIMEOUT_S: Final = 0.1
 OVER: Final = float("-inf")
 """The deadline of a session that nothing prolongs."""
 
+REMEMBERED_INCARNATIONS: Final = 16
+"""How many processes are remembered for each broker id."""
+
 
 class BrokerSession:
     """One broker in touch. `metadata_offset`: the last offset it has applied; offsets are -1 where nothing is known."""
 
-    __slots__ = ("broker_epoch", "controlled_shutdown_offset", "deadline", "in_touch", "metadata_offset", "unreachable")
+    __slots__ = (
+        "broker_epoch",
+        "controlled_shutdown_offset",
+        "deadline",
+        "in_touch",
+        "log_ends",
+        "metadata_offset",
+        "report",
+        "unreachable",
+    )
 
     def __init__(self, broker_epoch: int, deadline: float) -> None:
         self.broker_epoch = broker_epoch
@@ -41,6 +59,10 @@ class BrokerSession:
         self.controlled_shutdown_offset = -1
         self.in_touch = False
         self.unreachable = False
+        self.report: bytes | None = b""
+        """The log end report in the last heartbeat."""
+        self.log_ends: Mapping[PartitionKey, LogEnd] | None = {}
+        """The decoded report; None if the broker sends no reports."""
 
     @property
     def is_shutting_down(self) -> bool:
@@ -59,6 +81,9 @@ class BrokerSessions:
         self._timeout_s = timeout_s
         self._own_id = own_id
         self._sessions: dict[int, BrokerSession] = {}
+        self._incarnations: dict[int, list[bytes]] = {}
+        self.revision = 0
+        """Increases with every piece of news that may allow a partition to change although no broker has changed."""
 
     def start(self, cluster: ClusterImage, now: float) -> None:
         """A controller takes over: every unfenced broker gets a fresh session, but the one of this process."""
@@ -67,6 +92,9 @@ class BrokerSessions:
             for broker in cluster.brokers.values()
             if not broker.fenced and broker.id != self._own_id
         }
+        for broker in cluster.brokers.values():
+            if not broker.fenced:
+                self.note_serving(broker.id, broker.incarnation_id)
 
     def clear(self) -> None:
         self._sessions.clear()
@@ -79,10 +107,49 @@ class BrokerSessions:
         session = self._sessions.get(broker_id)
         if session is None or session.broker_epoch != broker_epoch:
             session = self._sessions[broker_id] = BrokerSession(broker_epoch, 0.0)
+        if not self.is_alive(broker_id, now):
+            self.revision += 1
         session.deadline = now + self._timeout_s
         session.unreachable = False
         session.in_touch = True
         return session
+
+    def note_report(self, session: BrokerSession, report: bytes | None) -> None:
+        """Store the log end report of a heartbeat; None if the heartbeat had none."""
+        if report == session.report:
+            return
+        before, after = session.log_ends, None if report is None else decode_log_ends(report)
+        session.report, session.log_ends = report, after
+        if after is None or before is None or not after.items() <= before.items():
+            self.revision += 1
+
+    def log_ends(self, broker_id: int, broker_epoch: int) -> Mapping[PartitionKey, LogEnd] | None:
+        """Return the log ends that a broker has reported so far, or None if it sends no reports."""
+        session = self._sessions.get(broker_id)
+        return session.log_ends if session is not None and session.broker_epoch == broker_epoch else {}
+
+    def note_serving(self, broker_id: int, incarnation_id: bytes) -> None:
+        """Remember that a process serves clients under this broker id."""
+        incarnations = self._incarnations.setdefault(broker_id, [])
+        if incarnation_id not in incarnations[-1:]:
+            incarnations[:] = [*incarnations[1 - REMEMBERED_INCARNATIONS :], incarnation_id]
+
+    def is_superseded(self, broker_id: int, incarnation_id: bytes) -> bool:
+        """Return whether this process has served under the broker id, and another process has done so since."""
+        return incarnation_id in self._incarnations.get(broker_id, ())[:-1]
+
+    def is_alive(self, broker_id: int, now: float) -> bool:
+        """Return whether the broker's heartbeats are arriving.
+
+        Brokers that fail together are fenced one after the other, so a session that is half over does not count.
+        """
+        session = self._sessions.get(broker_id)
+        return (
+            session is not None
+            and session.in_touch
+            and not session.unreachable
+            and session.deadline - now > self._timeout_s / 2
+        )
 
     def out_of_touch(self, broker_id: int) -> None:
         """The connection that carried the broker's heartbeats is gone. That shortens nothing."""

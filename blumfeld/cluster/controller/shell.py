@@ -30,6 +30,7 @@ from blumfeld.cluster.controller.activation import activation_records
 from blumfeld.cluster.controller.brokers import changes_many
 from blumfeld.cluster.controller.context import ControllerContext
 from blumfeld.cluster.controller.decision import MAX_RECORDS_PER_OPERATION, Decision, Turn
+from blumfeld.cluster.controller.events import EventLog
 from blumfeld.cluster.controller.periodic import Periodic, PeriodicDecider
 from blumfeld.cluster.controller.refusals import refusal
 from blumfeld.cluster.controller.sessions import BrokerSessions
@@ -109,6 +110,7 @@ class _Term(NamedTuple):
     epoch: int
     sessions: BrokerSessions
     periodic: Periodic
+    events: EventLog
 
 
 class QuorumController:
@@ -292,7 +294,7 @@ class QuorumController:
         self._last_appended = self._quorum.log_end_offset - 1
         sessions = BrokerSessions(self._settings.session_timeout_s, own_id=self._settings.node_id)
         sessions.start(self._image.cluster, now)
-        self._term = _Term(epoch, sessions, Periodic(self._settings, sessions, now))
+        self._term = _Term(epoch, sessions, Periodic(self._settings, sessions, now), EventLog(self._image))
         _log.info("controller %d is active in epoch %d", self._settings.node_id, epoch)
         try:
             records = activation_records(
@@ -330,6 +332,7 @@ class QuorumController:
     def _resign(self) -> None:
         if self._term is not None:
             _log.info("controller %d is active no more", self._settings.node_id)
+            self._term.events.close()
         self._term = None
         self._image = self._loader.image
         self._watch.forget()
@@ -409,6 +412,7 @@ class QuorumController:
             self._on_fault(f"records of the controller cannot be replayed: {error}")
             raise
         self._last_appended = last
+        term.events.record(delta, self._image)
         term.periodic.appended(self._now())
         self._release()
         return True

@@ -21,7 +21,7 @@ from tests.cluster.controller.test_features import SAFE, UPGRADE, update
 ELIGIBLE = "eligible.leader.replicas.version"
 MIN_IN_SYNC = "min.insync.replicas"
 State = tuple[int, tuple[int, ...], tuple[int, ...], tuple[int, ...]]
-"""Leader, ISR, eligible replicas, who led last."""
+"""Leader, ISR, ELR, last known ELR."""
 
 
 def of_three(min_in_sync: int = 2, **configs: str) -> Controller:
@@ -60,8 +60,8 @@ STORIES: dict[str, list[tuple[str, State]]] = {
         ("crash 1", (-1, (), (2,), (1,))),
         ("unfence 1", (-1, (), (2,), (1,))),
         ("fence 1", (-1, (), (2,), (1,))),
-        ("crash 2", (-1, (), (), (1,))),
-        ("unfence 2", (-1, (), (), (1,))),
+        ("crash 2", (-1, (), (), (1, 2))),
+        ("unfence 2", (-1, (), (), (1, 2))),
         ("unfence 1", (1, (1,), (), ())),
     ],
     "a clean restart keeps it": [

@@ -22,6 +22,7 @@ from blumfeld.cluster.image.delta import MetadataDelta
 from blumfeld.cluster.image.image import EMPTY_IMAGE, MetadataImage
 from blumfeld.cluster.isr_changes import IsrQueue
 from blumfeld.cluster.lifecycle import FORGOTTEN
+from blumfeld.cluster.log_ends import LOG_ENDS_TAG, LogEndReporter
 from blumfeld.cluster.partition import Partition
 from blumfeld.cluster.replicas import ReplicaManager
 from blumfeld.cluster.replication import FetchOptions, Replication
@@ -200,6 +201,7 @@ class SimBroker:
             propose=self._propose,
             note_directory=lambda *_: None,
         )
+        self.log_ends = LogEndReporter(self.replicas)
         self.broker = Broker(
             env=Env(self.clock, entropy, self.disk, RealNetwork()),
             config=_config(),
@@ -310,6 +312,7 @@ class SimBroker:
             current_metadata_offset=self.image.offset,
             want_fence=not self.caught_up,
             want_shut_down=self.leaving,
+            unknown_tagged_fields={LOG_ENDS_TAG: self.log_ends.report() if self.caught_up else b""},
         )
         self._ask_controller(request, self._heard, lambda: None)
 
@@ -343,6 +346,7 @@ class SimBroker:
         self.applied = target
         self.image = self.broker.image = controller.log[target - 1].image
         self.replicas.apply(delta, self.image)
+        self.log_ends.apply(delta)
         self._begin_if_caught_up()
         if self.applied < controller.committed:
             self.learn_soon()

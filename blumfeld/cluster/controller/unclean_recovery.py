@@ -1,0 +1,135 @@
+"""Choosing a leader by comparing logs, when no ISR or ELR member can lead (unclean recovery, KIP-966).
+
+The best log is the one whose last record has the highest leader epoch and, among those, the highest end offset. It
+holds every committed record that any other log holds. Brokers report their log ends in heartbeats (`log_ends.py`).
+
+A candidate is a replica that held every committed record when it left the ISR or ELR, but may have lost some since.
+The metadata lists the candidates as the last known ELR.
+
+Invariants
+- An automatic election waits for every candidate whose log may still exist, so the start order does not matter.
+- If another replica has a better log than every candidate, the candidates may have lost records. The election then
+  waits for all replicas.
+- An automatic election needs evidence that the winner is complete: a candidate's log survived, or the winner ends
+  exactly where a candidate's lost log ended at its clean shutdown. A blank log counts as a survivor only if no
+  other replica has records.
+- An unclean election waits only for the reports of active brokers, which are already on their way.
+- The log of a broker that sends no reports (Apache Kafka, older Blumfeld) is taken to be intact.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from enum import Enum, auto
+from typing import TYPE_CHECKING, NamedTuple
+
+from blumfeld.cluster.image.topics import NO_LEADER
+from blumfeld.cluster.log_ends import UNUSABLE
+
+if TYPE_CHECKING:
+    from blumfeld.cluster.controller.sessions import BrokerSessions
+    from blumfeld.cluster.image.cluster import ClusterImage
+    from blumfeld.cluster.image.topics import PartitionRegistration
+    from blumfeld.cluster.log_ends import PartitionKey
+
+
+class Status(Enum):
+    """What the controller knows about the log of a replica."""
+
+    REPORTED = auto()
+    """The broker is active and has reported the end of the log."""
+    UNKNOWN = auto()
+    """The broker is active, but does not send reports."""
+    AWAITED = auto()
+    """The broker is active, and its report has not arrived yet."""
+    OFFLINE = auto()
+    """The broker is fenced or shutting down. It may come back with the log."""
+    LOST = auto()
+    """The broker is unregistered, the log is damaged, or its log directory has failed or was replaced."""
+
+
+class Replica(NamedTuple):
+    """One replica in an election. For a LOST replica, `end_offset` is where its log ended, or -1 if that is unknown."""
+
+    id: int
+    status: Status
+    last_epoch: int = -1
+    end_offset: int = -1
+
+
+def survey(
+    cluster: ClusterImage,
+    sessions: BrokerSessions,
+    key: PartitionKey,
+    partition: PartitionRegistration,
+    replica_ids: Sequence[int],
+    acceptable: Callable[[int, bytes], bool],
+) -> list[Replica]:
+    """Return the state of the given replicas of a partition, in the same order."""
+    replicas = []
+    for replica_id in replica_ids:
+        broker, directory = cluster.brokers.get(replica_id), partition.directory(replica_id)
+        if broker is None:
+            replicas.append(Replica(replica_id, Status.LOST))
+            continue
+        report = sessions.log_ends(replica_id, broker.epoch)
+        end = None if report is None else report.get(key)
+        if end is not None and end.leader_epoch != partition.leader_epoch:
+            end = None
+        if end is not None and end.last_epoch == UNUSABLE:
+            replicas.append(Replica(replica_id, Status.LOST, end_offset=end.end_offset))
+        elif not acceptable(replica_id, directory):
+            replicas.append(
+                Replica(replica_id, Status.OFFLINE if broker.has_online_directory(directory) else Status.LOST)
+            )
+        elif end is not None:
+            replicas.append(Replica(replica_id, Status.REPORTED, end.last_epoch, end.end_offset))
+        else:
+            replicas.append(Replica(replica_id, Status.UNKNOWN if report is None else Status.AWAITED))
+    return replicas
+
+
+def choose_automatically(replicas: Sequence[Replica], candidates: Sequence[int]) -> int:
+    """Return the replica that can lead without an operator's consent, or NO_LEADER."""
+    surviving = [replica for replica in replicas if replica.status is not Status.LOST]
+    absent = {replica.id for replica in surviving if replica.status is Status.OFFLINE}
+    if not absent.isdisjoint(candidates):
+        return NO_LEADER
+    best = _best(replicas, candidates)
+    if best is None:
+        return NO_LEADER
+    if best.id in candidates:
+        return best.id
+    if absent:
+        return NO_LEADER
+    has_candidate = any(replica.id in candidates and replica.end_offset != 0 for replica in surviving)
+    lost_ends = {
+        replica.end_offset for replica in replicas if replica.status is Status.LOST and replica.id in candidates
+    }
+    is_complete = best.status is Status.REPORTED and (has_candidate or best.end_offset in lost_ends)
+    return best.id if is_complete else NO_LEADER
+
+
+def choose_uncleanly(replicas: Sequence[Replica], candidates: Sequence[int]) -> int:
+    """Return the best replica on an active broker. Return NO_LEADER if there is none, or a report is still due."""
+    best = _best(replicas, candidates)
+    return NO_LEADER if best is None else best.id
+
+
+def _best(replicas: Sequence[Replica], candidates: Sequence[int]) -> Replica | None:
+    """Return the best active replica. Ties go to the first candidate, then to the first replica."""
+    active = [replica for replica in replicas if replica.status not in (Status.OFFLINE, Status.LOST)]
+    if len(active) == 1:
+        return active[0]  # there is nothing to compare it with, so its report is not needed
+    if not active or any(replica.status is Status.AWAITED for replica in active):
+        return None
+    active.sort(key=lambda replica: candidates.index(replica.id) if replica.id in candidates else len(candidates))
+    reported = [replica for replica in active if replica.status is Status.REPORTED]
+    best = max(reported, key=lambda replica: (replica.last_epoch, replica.end_offset), default=None)
+    unknown = next((replica for replica in active if replica.status is Status.UNKNOWN), None)
+    if best is None or unknown is None:
+        return best or unknown
+    # These two logs cannot be compared. A blank log loses, and otherwise the order of the candidates decides.
+    if best.end_offset == 0 and (unknown.id in candidates or best.id not in candidates):
+        return unknown
+    return min(best, unknown, key=active.index)
