@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 
 from blumfeld.cluster.controller.config_rules import is_list, type_name
 from blumfeld.cluster.controller.decision import MAX_RECORDS_PER_OPERATION, NO_ERROR, ApiError, Decision, Turn
+from blumfeld.cluster.controller.default_replication import MIN_ISR, TARGET_MIN_ISR
 from blumfeld.cluster.controller.min_in_sync import after_changes, why_not
 from blumfeld.cluster.image.configs import ConfigResource, ConfigResourceType
 from blumfeld.protocol.errors import ErrorCode
@@ -152,6 +153,8 @@ def _change(turn: Turn, resource: ConfigResource, changes: Mapping[str, str | No
     if is_cordoning and not turn.image.features.has_cordoned_directories:
         return ApiError(ErrorCode.INVALID_CONFIG, _NO_CORDONING)
     present = turn.image.configs.of(resource)
+    if MIN_ISR in changes and TARGET_MIN_ISR in present:
+        changes = {**changes, TARGET_MIN_ISR: None}
     merged = {**present, **changes}
     error = turn.settings.configs.validate(
         turn.image, resource, {name: value for name, value in merged.items() if value is not None}

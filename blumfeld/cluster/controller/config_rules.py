@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from blumfeld.cluster.controller.config_texts import why_not
 from blumfeld.cluster.controller.decision import NO_ERROR, ApiError
+from blumfeld.cluster.controller.default_replication import TARGETS
 from blumfeld.cluster.controller.other_configs import validate_client_metrics, validate_group
 from blumfeld.cluster.controller.topic_names import invalid_topic_name
 from blumfeld.cluster.image.configs import ConfigResource, ConfigResourceType
@@ -112,7 +113,8 @@ class ConfigRules:
                 )
         match resource.type:
             case ConfigResourceType.TOPIC:
-                return self._validate_topic(image, resource.name, configs)
+                visible = {name: value for name, value in configs.items() if name not in TARGETS}
+                return self._validate_topic(image, resource.name, visible)
             case ConfigResourceType.BROKER:
                 return _validate_broker_name(resource.name)
             case ConfigResourceType.CLIENT_METRICS:

@@ -100,6 +100,7 @@ class _TopicCreator:
         self._cluster = turn.image.cluster
         self._collisions = CollisionIndex(turn.image.topics)
         self._placement = Placement(usable_brokers(self._cluster), turn.entropy)
+        self._default_factor = turn.settings.replication.factor(self._cluster, turn.settings.default_replication_factor)
         self._directory_of = default_directory(self._cluster)
         self._registrations: dict[tuple[int, ...], PartitionRegistration] = {}
         self._descriptions: dict[tuple[tuple[str, str], ...], list[CreateTopicsResponse.Topic.Config]] = {}
@@ -117,6 +118,9 @@ class _TopicCreator:
         refusal = self._turn.why_not_change(len(partitions))
         if refusal is not None:
             return refusal
+        if topic.replication_factor == -1 and not topic.assignments:
+            settings = self._turn.settings
+            configs |= settings.replication.targets(self._default_factor, len(settings.voter_ids))
         topic_id = self._turn.entropy.uuid()
         records: list[Record] = [TopicRecord(name=topic.name, topic_id=topic_id)]
         resource = ConfigResource.topic(topic.name)
@@ -187,7 +191,7 @@ class _TopicCreator:
             )
         settings = self._turn.settings
         count = settings.default_partitions if topic.num_partitions == -1 else topic.num_partitions
-        factor = settings.default_replication_factor if topic.replication_factor == -1 else topic.replication_factor
+        factor = self._default_factor if topic.replication_factor == -1 else topic.replication_factor
         assignments = self._placement.place(count, factor)
         if isinstance(assignments, ApiError):
             message = f"Unable to replicate the partition {factor} time(s): {assignments.message}"

@@ -27,6 +27,7 @@ from blumfeld.cluster.controller.elections import (
     needs_balancing,
     needs_unclean_election,
 )
+from blumfeld.cluster.controller.expansion import Expansion
 from blumfeld.protocol.messages.metadata_log import NoOpRecord
 
 if TYPE_CHECKING:
@@ -66,6 +67,7 @@ class Periodic:
         self._followed_revision = sessions.revision
         self._follow_at = AT_ONCE
         self._places = Places()
+        self._expansion = Expansion()
 
     def adopt(self, settings: ControllerSettings) -> None:
         """The quorum has other members."""
@@ -85,6 +87,8 @@ class Periodic:
             deadlines.append(self._no_op_at)
         if self._is_behind(image):
             return self._follow_at if session is None else min(self._follow_at, session)
+        if self._expansion.is_due(image):
+            deadlines.append(AT_ONCE)
         if len(image.cluster.brokers) > 1:
             if self._settings.balance_interval_s:
                 deadlines.append(self._balance_at)
@@ -113,6 +117,8 @@ class Periodic:
             yield self.follow
             if self._is_behind(image):
                 return  # there is more to follow, at once
+        if self._expansion.is_due(image):
+            yield self._expansion.expand
         if self._writes_no_ops(image) and self._no_op_at <= now:
             self._no_op_at = now + self._settings.no_op_interval_s
             yield write_no_op

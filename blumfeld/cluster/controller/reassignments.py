@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING
 from blumfeld.cluster.controller.assignments import why_not_this_assignment
 from blumfeld.cluster.controller.decision import MAX_RECORDS_PER_OPERATION, NO_ERROR, ApiError, Decision, Turn
 from blumfeld.cluster.controller.elections import Changes, Placed, allows_unclean_election
+from blumfeld.cluster.controller.expansion import after_reassignment
 from blumfeld.cluster.controller.partition_change import Election, Target
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_partition_reassignments import (
@@ -40,6 +41,7 @@ def alter_partition_reassignments(
 ) -> Decision[AlterPartitionReassignmentsResponse]:
     """Start, change or (replicas null) cancel reassignments; each partition has its own answer."""
     records: list[Record] = []
+    endings: dict[str, Record] = {}
     responses: list[AlterPartitionReassignmentsResponse.Topic] = []
     targets: defaultdict[tuple[str, int], set[tuple[int, ...] | None]] = defaultdict(set)
     for topic in request.topics:
@@ -55,12 +57,15 @@ def alter_partition_reassignments(
             else:
                 factor_may_change = request.allow_replication_factor_change
                 error = _alter(turn, topic.name, wanted, records, factor_may_change=factor_may_change)
+                if not error.is_failure and topic.name not in endings:
+                    endings |= after_reassignment(turn, topic.name, wanted.partition_index, wanted.replicas)
             answers.append(
                 AlterPartitionReassignmentsResponse.Topic.Partition(
                     partition_index=wanted.partition_index, error_code=error.code, error_message=error.message
                 )
             )
         responses.append(AlterPartitionReassignmentsResponse.Topic(name=topic.name, partitions=answers))
+    records += endings.values()
     error = NO_ERROR
     if len(records) > MAX_RECORDS_PER_OPERATION:
         records, responses = [], []

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.cluster.controller.config_rules import ConfigRules
+from blumfeld.cluster.controller.default_replication import ReplicationDefaults
 from blumfeld.cluster.image.cluster import VersionRange
 from blumfeld.cluster.image.features import (
     KRAFT_VERSION,
@@ -39,6 +40,7 @@ class ControllerSettings(NamedTuple):
     configs: ConfigRules
     default_partitions: int = 1
     default_replication_factor: int = 1
+    replication: ReplicationDefaults = ReplicationDefaults()
     delete_topics_enabled: bool = True
     session_timeout_s: float = 9.0
     balance_interval_s: float = 300.0
@@ -73,6 +75,7 @@ class ControllerSettings(NamedTuple):
             configs=ConfigRules(config, node_id),
             default_partitions=config.int("num.partitions"),
             default_replication_factor=config.int("default.replication.factor"),
+            replication=ReplicationDefaults.from_config(config),
             delete_topics_enabled=config.bool("delete.topic.enable"),
             session_timeout_s=config.int("broker.session.timeout.ms") / 1000,
             balance_interval_s=config.int("leader.imbalance.check.interval.seconds") if balance else 0.0,

@@ -1,0 +1,73 @@
+"""Replication factors that nobody configured: they follow the number of brokers, up to three.
+
+The number of brokers is often unknown when a topic is created. A topic that should get more replicas later carries two
+hidden topic configs, which are removed when they have been applied:
+
+- `TARGET_FACTOR`: the controller adds replicas as brokers join, until every partition has that many.
+- `TARGET_MIN_ISR`: the topic's `min.insync.replicas` once it has three replicas. It is 1 until then, so that a second
+  replica that is still catching up, or is down, does not stop the writes that one replica accepted before.
+
+Invariants
+- A topic without `TARGET_FACTOR` is never expanded. Replicas are only added, and only on active brokers.
+- An explicit change of the replication factor or of `min.insync.replicas` removes the matching target.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from blumfeld.cluster.controller.placement import usable_brokers
+from blumfeld.config.sources import is_proposed
+
+if TYPE_CHECKING:
+    from blumfeld.cluster.image.cluster import ClusterImage
+    from blumfeld.config.sources import Config
+
+FULL_FACTOR: Final = 3
+FULL_MIN_ISR: Final = 2
+TARGET_FACTOR: Final = "blumfeld.target.replication.factor"
+TARGET_MIN_ISR: Final = "blumfeld.target.min.insync.replicas"
+TARGETS: Final = frozenset({TARGET_FACTOR, TARGET_MIN_ISR})
+CLUSTER_DEFAULT: Final = "default"
+"""A value of `TARGET_MIN_ISR`: the topic ends up without a `min.insync.replicas` of its own."""
+MIN_ISR: Final = "min.insync.replicas"
+_DEFAULT_FACTOR: Final = "default.replication.factor"
+
+
+def is_defaulted(config: Config, name: str) -> bool:
+    """Return whether a property has a value that the user did not choose."""
+    return not config.is_given(name) or is_proposed(config.origin(name))
+
+
+def factor_for(cluster: ClusterImage, minimum: int) -> int:
+    """Return the defaulted replication factor of a new topic. Brokers that are down count."""
+    return max(minimum, min(FULL_FACTOR, len(usable_brokers(cluster))))
+
+
+class ReplicationDefaults(NamedTuple):
+    """The properties of a controller that decide defaulted replication factors."""
+
+    follows_brokers: bool = False
+    """Whether `default.replication.factor` comes from a profile or a plan, and is therefore only a minimum."""
+    is_broker: bool = False
+    min_isr_is_defaulted: bool = True
+
+    @classmethod
+    def from_config(cls, config: Config) -> ReplicationDefaults:
+        return cls(
+            follows_brokers=is_proposed(config.origin(_DEFAULT_FACTOR)),
+            is_broker="broker" in config.list("process.roles"),
+            min_isr_is_defaulted=is_defaulted(config, MIN_ISR),
+        )
+
+    def factor(self, cluster: ClusterImage, configured: int) -> int:
+        """Return the replication factor of a topic that is created without one."""
+        return factor_for(cluster, configured) if self.follows_brokers else configured
+
+    def targets(self, factor: int, voters: int) -> dict[str, str]:
+        """Return the hidden configs of a topic that was created without a replication factor and got `factor`.
+
+        If this controller is also a broker, the other voters are probably brokers that have not registered yet.
+        """
+        expected = min(FULL_FACTOR, voters) if self.follows_brokers and self.is_broker else 0
+        return {TARGET_FACTOR: str(expected)} if factor < expected else {}

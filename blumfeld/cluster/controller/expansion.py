@@ -1,0 +1,145 @@
+"""Adds replicas to topics whose replication factor was defaulted, as brokers join.
+
+`default_replication.py` describes the targets that such topics carry. An expansion is an ordinary reassignment that
+only adds replicas. A partition that is offline, or is being reassigned, is expanded afterwards.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING
+
+from blumfeld.cluster.controller.decision import Decision, Turn
+from blumfeld.cluster.controller.default_replication import (
+    FULL_FACTOR,
+    FULL_MIN_ISR,
+    MIN_ISR,
+    TARGET_FACTOR,
+    TARGET_MIN_ISR,
+    TARGETS,
+)
+from blumfeld.cluster.controller.elections import Changes, Placed
+from blumfeld.cluster.controller.min_in_sync import after_changes
+from blumfeld.cluster.controller.partition_change import Election, Target
+from blumfeld.cluster.image.configs import ConfigResourceType
+from blumfeld.protocol.messages.metadata_log import ConfigRecord
+
+if TYPE_CHECKING:
+    from blumfeld.cluster.image.cluster import ClusterImage
+    from blumfeld.cluster.image.configs import ConfigsImage
+    from blumfeld.cluster.image.image import MetadataImage
+    from blumfeld.cluster.image.topics import TopicImage
+    from blumfeld.protocol.schema import Record
+
+
+class Expansion:
+    """Tracks, for one active controller, whether the topics that have targets need another look."""
+
+    def __init__(self) -> None:
+        self._configs: ConfigsImage | None = None
+        self._names: list[str] = []
+        self._checked: Sequence[object] = ()
+
+    def is_due(self, image: MetadataImage) -> bool:
+        """Return whether brokers, or topics that have targets, changed since `expand` last ran."""
+        if len(image.cluster.brokers) <= 1 or not self._with_targets(image.configs):
+            return False
+        state = self._state(image)
+        return len(state) != len(self._checked) or any(a is not b for a, b in zip(state, self._checked, strict=True))
+
+    def expand(self, turn: Turn) -> Decision[bool]:
+        """Start the reassignments that are possible now, and remove the targets that have been reached."""
+        self._checked = self._state(turn.image)
+        records: list[Record] = []
+        for name in self._with_targets(turn.image.configs):
+            topic = turn.image.topics.get(name)
+            if topic is not None and len(records) < turn.settings.max_changes_per_turn:
+                records += _next_step(turn, topic)
+        return Decision(records, False, atomic=False)  # records change the state, so a remainder is due again
+
+    def _state(self, image: MetadataImage) -> Sequence[object]:
+        return [image.cluster, image.configs, *map(image.topics.get, self._with_targets(image.configs))]
+
+    def _with_targets(self, configs: ConfigsImage) -> list[str]:
+        if configs is not self._configs:
+            self._configs = configs
+            self._names = [
+                resource.name
+                for resource, values in configs.resources.items()
+                if resource.type == ConfigResourceType.TOPIC and not TARGETS.isdisjoint(values)
+            ]
+        return self._names
+
+
+def _next_step(turn: Turn, topic: TopicImage) -> list[Record]:
+    configs = turn.image.configs.of_topic(topic.name)
+    settled = min(0 if partition.is_reassigning else len(partition.replicas) for partition in topic.partitions.values())
+    if TARGET_MIN_ISR in configs:
+        records = list(_min_isr_changes(turn, topic.name, configs, is_full=settled >= FULL_FACTOR))
+        if records:  # in a step of their own, so that the partition changes see the new value
+            return records + after_changes(turn, records)
+    if TARGET_FACTOR not in configs:
+        return []
+    target = next((count for count in range(FULL_FACTOR + 1) if configs[TARGET_FACTOR] == str(count)), 0)
+    if settled >= target:
+        return [_set(topic.name, TARGET_FACTOR, None)]
+    return _added_replicas(turn, topic, target)
+
+
+def _min_isr_changes(turn: Turn, name: str, configs: Mapping[str, str], *, is_full: bool) -> Iterator[Record]:
+    if is_full:
+        final = configs[TARGET_MIN_ISR] if configs[TARGET_MIN_ISR] == str(FULL_MIN_ISR) else None
+        if configs.get(MIN_ISR) != final:
+            yield _set(name, MIN_ISR, final)
+        yield _set(name, TARGET_MIN_ISR, None)
+    elif MIN_ISR not in configs and turn.settings.replication.min_isr_is_defaulted:
+        rules = turn.settings.configs
+        if 1 < rules.for_elections(turn.image, name).min_in_sync == rules.static_min_in_sync:
+            yield _set(name, MIN_ISR, "1")
+
+
+def _added_replicas(turn: Turn, topic: TopicImage, target: int) -> list[Record]:
+    cluster, changes = turn.image.cluster, Changes(turn)
+    load = Counter(replica for partition in topic.partitions.values() for replica in partition.replicas)
+    records: list[Record] = []
+    for index, partition in topic.partitions.items():
+        if len(records) >= turn.settings.max_changes_per_turn:
+            break
+        if partition.is_reassigning or not partition.has_leader:
+            continue
+        adding = _choose_brokers(cluster, partition.replicas, target, load)
+        if adding:
+            wanted = Target(replicas=[*partition.replicas, *adding], removing=[], adding=adding)
+            record = changes.change(Placed(topic, index, partition), wanted, election=Election.ONLINE)
+            if record is not None:
+                records.append(record)
+    return records
+
+
+def _choose_brokers(cluster: ClusterImage, replicas: Sequence[int], target: int, load: Counter[int]) -> list[int]:
+    """Choose brokers for the missing replicas: unused racks first, then the brokers with the least `load`."""
+    candidates = [b for b in cluster.brokers.values() if b.active and b.takes_replicas and b.id not in replicas]
+    racks = {cluster.brokers[replica].rack for replica in replicas if replica in cluster.brokers}
+    chosen: list[int] = []
+    while candidates and len(replicas) + len(chosen) < target:
+        best = min(candidates, key=lambda broker: (broker.rack in racks, load[broker.id], broker.id))
+        candidates.remove(best)
+        racks.add(best.rack)
+        load[best.id] += 1
+        chosen.append(best.id)
+    return chosen
+
+
+def after_reassignment(turn: Turn, name: str, index: int, replicas: Sequence[int] | None) -> dict[str, Record]:
+    """Return, by topic name, the record that ends an expansion because a user chose another factor or cancelled."""
+    topic = turn.image.topics.get(name)
+    if topic is None or TARGET_FACTOR not in turn.image.configs.of_topic(name):
+        return {}
+    partition = topic.partitions[index]
+    is_move = replicas is not None and len(replicas) == len(partition.replicas) and not partition.is_reassigning
+    return {} if is_move else {name: _set(name, TARGET_FACTOR, None)}
+
+
+def _set(topic: str, name: str, value: str | None) -> ConfigRecord:
+    return ConfigRecord(resource_type=ConfigResourceType.TOPIC, resource_name=topic, name=name, value=value)
