@@ -3,6 +3,8 @@ PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
 WORKERS ?= 2
+# Most tests wait for processes, so twice as many workers as processors finish sooner.
+TEST_WORKERS ?= $(shell expr 2 \* $(WORKERS))
 FRAMES ?= 100000
 
 .PHONY: run test test-full test-install check bench bench-cluster chaos churn fuzz sim sim-cluster sim-groups sim-raft sim-shares sim-storage sim-transactions clean venv
@@ -19,10 +21,10 @@ run: venv  ## start one broker on 127.0.0.1:9092 (make run ARGS="--port 0")
 	$(BIN)/blumfeld up --own-foreground $(ARGS)
 
 test: venv  ## run all tests
-	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal $(ARGS)
+	$(BIN)/python -m pytest -n $(TEST_WORKERS) --dist worksteal $(ARGS)
 
 test-full: venv  ## run all tests, and those that take long though others are like them
-	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal --full $(ARGS)
+	$(BIN)/python -m pytest -n $(TEST_WORKERS) --dist worksteal --full $(ARGS)
 
 test-install:  ## the README's `pip install .` without extras, in a new virtual environment, used by real clients
 	set -e; scratch=$$(mktemp -d); trap 'rm -rf "$$scratch"' EXIT; $(PYTHON) -m venv "$$scratch/venv"; \

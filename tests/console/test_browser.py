@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
+from playwright.async_api import expect
 
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.group_offsets import GroupOffsets, Move
@@ -118,9 +119,10 @@ async def test_a_search_shows_what_it_finds_and_pages_renew_themselves(browser: 
     await page.keyboard.press("/")
     await page.keyboard.type(names[7])
     row = page.locator("tbody tr")
-    await row.filter(has_not_text=names[7]).first.wait_for(state="detached")
-    assert await row.count() == 1
-    assert page.url.endswith(f"?q={names[7]}")
+    # A pause in the typing searches for a prefix, and the table may not list the newest topics yet.
+    await page.wait_for_url(f"**/topics?q={names[7]}")
+    await expect(row).to_contain_text([names[7]], timeout=20_000)
+    await expect(row).to_have_count(1, timeout=20_000)
     kafka.produce(names[7], "a", "b", "c")
     await row.locator("[data-title=records]", has_text="3").wait_for()
     assert await page.locator("input[type=search]").input_value() == names[7]
