@@ -95,7 +95,7 @@ def _home(owner: Owner, name: str) -> str:
             return url("topics", name, "configs")
         case Owner.BROKER:
             return url("brokers", name)
-        case Owner.GROUP:
+        case _:
             return url("groups", "configs", id=name)
 
 
