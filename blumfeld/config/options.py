@@ -53,8 +53,8 @@ OF_AUTHORIZERS = frozenset({"allow.everyone.if.no.acl.found", "super.users"})
 
 
 def is_known(name: str) -> bool:
-    """Whether a broker property is in the table, by itself or for one listener."""
-    return name in OF_AUTHORIZERS or option_behind(name) is not None
+    """Whether a broker property is in the table, by itself or for one listener, or configures a config provider."""
+    return name in OF_AUTHORIZERS or name.startswith("config.providers.") or option_behind(name) is not None
 
 
 def shown(name: str, text: str) -> str:

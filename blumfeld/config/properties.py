@@ -32,7 +32,7 @@ def parse_properties(content: bytes, source: str = "properties file") -> dict[st
         assert match is not None, "every line is a name and a value, if empty ones"
         name, value = match.groups()
         try:
-            properties[_unescape(name)] = _unescape(value)
+            properties[unescape(name)] = unescape(value)
         except ValueError:
             from blumfeld.config.options import shown
 
@@ -76,8 +76,8 @@ def _logical_lines(text: str) -> Iterator[tuple[int, str]]:
         yield first, logical
 
 
-def _unescape(text: str) -> str:
-    """Raises ValueError for a malformed `\\u`."""
+def unescape(text: str) -> str:
+    """Apply the backslash escapes of a name or value. Raises ValueError for a malformed `\\u`."""
     if "\\" not in text:
         return text
     plain = _ESCAPE.sub(_character, text)

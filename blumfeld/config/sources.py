@@ -11,7 +11,7 @@ refused; a `Config` never changes, `with_dynamic` makes another one.
 from __future__ import annotations
 
 import re
-from collections.abc import Container, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from enum import IntEnum
 from typing import NamedTuple, TypeAlias
 
@@ -298,6 +298,7 @@ def load(
     environment: Mapping[str, str] | None = None,
     command: Sequence[Layer] = (),
     settings: Sequence[str] = (),
+    expand: Callable[[Sequence[Layer]], Sequence[Layer]] | None = None,
 ) -> Config:
     """The configuration from all static sources, the weakest first.
 
@@ -311,6 +312,7 @@ def load(
         environment: the process's environment; `KAFKA_*` counts.
         command: what options of the command line say.
         settings: `name=value` texts, as given to `--set`.
+        expand: resolves placeholders in the layers before their values are parsed.
 
     Raises ConfigError.
     """
@@ -327,7 +329,7 @@ def load(
     layers += command
     if settings:
         layers.append(Layer("--set", parse_settings(settings)))
-    return Config(layers)
+    return Config(layers if expand is None else expand(layers))
 
 
 def parse_settings(settings: Sequence[str]) -> dict[str, str]:

@@ -1,13 +1,15 @@
 """Environment variables as broker properties, by the rules of the images that people have.
 
 Owns the names: `KAFKA_X` (Apache Kafka's image), `KAFKA_CFG_X` (Bitnami's), `BLUMFELD_DEFAULT_X` (what an image of ours
-states as its defaults), and the few that are no property. Pure; knows no property's meaning.
+states as its defaults), and the few that are no property. Pure.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+
+from blumfeld.config.options import LISTENER_PREFIX, option_behind
 
 PREFIX = "KAFKA_"
 LONG_PREFIX = "KAFKA_CFG_"
@@ -37,9 +39,50 @@ USERS = tuple(
 )
 """Of Bitnami's image: see `launch/mounted_users.py`."""
 
+OLD_USERS = ("KAFKA_BROKER_USER", "KAFKA_BROKER_PASSWORD")
+"""Bitnami's former names for KAFKA_CLIENT_USERS and KAFKA_CLIENT_PASSWORDS."""
+INITIAL_CONTROLLERS = "KAFKA_INITIAL_CONTROLLERS"
+INITIAL_CONTROLLERS_PROPERTY = "blumfeld.initial.controllers"
+MOUNTED_CONF_DIR = "KAFKA_MOUNTED_CONF_DIR"
+"""Bitnami's image: the directory with server.properties, kafka_jaas.conf and certs/."""
+ALLOW_PLAINTEXT = "ALLOW_PLAINTEXT_LISTENER"
+"""Bitnami's image: `no` demands a listener with SASL or TLS."""
+_BITNAMI_ONLY = ("KAFKA_TLS_", "KAFKA_CERTIFICATE_PASSWORD", MOUNTED_CONF_DIR, ALLOW_PLAINTEXT)
+FILE_VARIABLES = (
+    *(name for name in USERS if name.endswith("_FILE")),
+    *(f"{name}_FILE" for name in CLUSTER_ID_SYNONYMS),
+    "JAVA_TOOL_OPTIONS_FILE",
+    "KAFKA_CERTIFICATE_PASSWORD_FILE",
+    "KAFKA_CFG_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS_FILE",
+    "KAFKA_CFG_SASL_ENABLED_MECHANISMS_FILE",
+    "KAFKA_INITIAL_CONTROLLERS_FILE",
+    "KAFKA_MOUNTED_CONF_DIR_FILE",
+    "KAFKA_OPTS_FILE",
+    "KAFKA_TLS_CLIENT_AUTH_FILE",
+    "KAFKA_TLS_TRUSTSTORE_FILE_FILE",
+    "KAFKA_TLS_TYPE_FILE",
+)
+"""Bitnami's image: each names a file that holds the value of the variable without `_FILE`."""
+JAVA_OPTIONS = (
+    "JAVA_TOOL_OPTIONS",
+    "JDK_JAVA_OPTIONS",
+    "KAFKA_HEAP_OPTS",
+    "KAFKA_JVM_PERFORMANCE_OPTS",
+    "KAFKA_JMX_OPTS",
+    "KAFKA_LOG4J_OPTS",
+    "KAFKA_OPTS",
+    "EXTRA_ARGS",
+    "_JAVA_OPTIONS",
+)
+"""The variables from which a Java broker gets system properties, from the weakest to the strongest."""
+
 _NOT_PROPERTIES = frozenset(
     {
         *USERS,
+        *OLD_USERS,
+        MOUNTED_CONF_DIR,
+        "KAFKA_CLIENT_LISTENER",
+        "KAFKA_CLIENT_SASL_MECHANISM",
         "KAFKA_CLIENT_LISTENER_NAME",
         *CLUSTER_ID_SYNONYMS,
         CREATE_TOPICS_SEPARATOR,
@@ -61,6 +104,7 @@ _NOT_PROPERTIES = frozenset(
         "KAFKA_VERSION",
     }
 )
+_CLIENT_AUTH = r"KAFKA_TLS_(?:(.+)_)?CLIENT_AUTH"
 _UNDERSCORES = "_+"
 _SEPARATORS = {"_": ".", "__": "_", "___": "-"}
 _NODE = frozenset(
@@ -83,6 +127,7 @@ _NODE = frozenset(
         "process.roles",
         "security.inter.broker.protocol",
         CREATE_TOPICS_PROPERTY,
+        INITIAL_CONTROLLERS_PROPERTY,
     }
 )
 """Properties that say who a node is, where it is reached, where its data are and what it begins with."""
@@ -95,16 +140,44 @@ def environment_properties(environment: Mapping[str, str]) -> dict[str, str | li
     """
     properties: dict[str, str | list[str]] = {}
     long = {}
+    client_auth = {}
     for variable, value in environment.items():
         if variable == CREATE_TOPICS:
             properties[CREATE_TOPICS_PROPERTY] = _topics(value, environment.get(CREATE_TOPICS_SEPARATOR))
+        elif variable == INITIAL_CONTROLLERS:
+            properties[INITIAL_CONTROLLERS_PROPERTY] = value
+        elif variable.startswith("KAFKA_TLS_") and (match := re.fullmatch(_CLIENT_AUTH, variable)):
+            if value:
+                client_auth[f"{LISTENER_PREFIX}{match[1].lower()}." if match[1] else ""] = value
         elif variable.startswith(LONG_PREFIX):
             long[_property(variable, LONG_PREFIX)] = value
         elif variable.startswith(PREFIX) and variable not in _NOT_PROPERTIES:
             properties[_property(variable, PREFIX)] = value
     properties.update(long)
     _name_advertised(properties)
+    _restore_listener_names(properties)
+    for prefix, value in client_auth.items():
+        properties.setdefault(f"{prefix}ssl.client.auth", value)
     return properties
+
+
+def _restore_listener_names(properties: dict[str, str | list[str]]) -> None:
+    """Undo the dots that single underscores put into listener names such as SASL_SSL, and into SCRAM mechanisms."""
+    names = [name for name in properties if name.startswith(LISTENER_PREFIX)]
+    if not names:
+        return
+    mapped = str(properties.get("listener.security.protocol.map", "")).lower().split(",")
+    listeners = {"sasl_ssl", "sasl_plaintext", *(pair.partition(":")[0].strip() for pair in mapped)}
+    for name in names:
+        restored = name.replace(".scram.sha.", ".scram-sha-")
+        for listener in sorted(listeners, key=len, reverse=True):
+            dotted = f"{LISTENER_PREFIX}{listener.replace('_', '.').replace('-', '.')}."
+            candidate = f"{LISTENER_PREFIX}{listener}.{restored.removeprefix(dotted)}"
+            if restored.startswith(dotted) and option_behind(candidate) is not None:
+                restored = candidate
+                break
+        if restored != name:
+            properties.setdefault(restored, properties.pop(name))
 
 
 def _name_advertised(properties: dict[str, str | list[str]]) -> None:
@@ -129,9 +202,11 @@ def without_node(environment: Mapping[str, str]) -> dict[str, str]:
 
 
 def _names_a_node(variable: str) -> bool:
-    if variable in (CLUSTER_ID, *CLUSTER_ID_SYNONYMS, CREATE_TOPICS, CREATE_TOPICS_SEPARATOR):
+    if variable in (CLUSTER_ID, *CLUSTER_ID_SYNONYMS, CREATE_TOPICS, CREATE_TOPICS_SEPARATOR, INITIAL_CONTROLLERS):
         return True
-    if variable.startswith((DEFAULT_PREFIX, MOUNTED_CONFIG, MOUNTED_DATA)):
+    if variable.startswith((DEFAULT_PREFIX, MOUNTED_CONFIG, MOUNTED_DATA, *_BITNAMI_ONLY)):
+        return True
+    if variable in FILE_VARIABLES and variable not in USERS:
         return True
     prefix = LONG_PREFIX if variable.startswith(LONG_PREFIX) else PREFIX
     return variable.startswith(prefix) and _property(variable, prefix) in _NODE

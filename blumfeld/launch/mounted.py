@@ -10,18 +10,61 @@ import os
 from collections.abc import Mapping
 from contextlib import suppress
 
-from blumfeld.config.variables import MOUNTED_CONFIG, MOUNTED_DATA
+from blumfeld.config.values import ConfigError
+from blumfeld.config.variables import MOUNTED_CONF_DIR, MOUNTED_CONFIG, MOUNTED_DATA
 from blumfeld.launch.plan import holds_data
 
 MOUNTS = "/proc/self/mountinfo"
 MOUNT_POINT = 4
 """The field of that table."""
+BITNAMI_MOUNT = "/bitnami/kafka/config"
+BITNAMI_CONFIG = "/opt/bitnami/kafka/config"
+"""Bitnami's image copies `BITNAMI_MOUNT` here at start. Files are also mounted here directly."""
 
 
 def mounted_config(environment: Mapping[str, str]) -> str | None:
-    """The properties file that somebody mounted, if there is one."""
-    path = environment.get(MOUNTED_CONFIG)
-    return path if path and os.path.exists(path) else None
+    """Return the properties file mounted for this image, Apache's or Bitnami's, if there is one.
+
+    Raises:
+        ConfigError: Files are mounted for both Apache's and Bitnami's image, so one would be ignored.
+    """
+    own = environment.get(MOUNTED_CONFIG)
+    if not own and not environment.get(MOUNTED_CONF_DIR):  # not in a container
+        return None
+    bitnami = bitnami_file("server.properties", environment) or bitnami_file("kraft/server.properties", environment)
+    if not own or not _may_exist(own):
+        return bitnami
+    if bitnami is not None and not os.path.samefile(own, bitnami):
+        allowed = f"the only mounted properties file, but {own} exists too: remove one, or choose one with --config"
+        raise ConfigError("server.properties", bitnami, "mounted file", allowed)
+    return own
+
+
+def bitnami_mount(environment: Mapping[str, str]) -> str:
+    """Return the directory in which Bitnami's image expects mounted configuration files."""
+    return environment.get(MOUNTED_CONF_DIR) or BITNAMI_MOUNT
+
+
+def bitnami_file(name: str, environment: Mapping[str, str]) -> str | None:
+    """Return the path of a file in one of Bitnami's configuration directories, or None if neither has it."""
+    paths = (os.path.join(directory, name) for directory in (bitnami_mount(environment), BITNAMI_CONFIG))
+    return next((os.path.normpath(path) for path in paths if _may_exist(path)), None)
+
+
+def copied_path(path: str, environment: Mapping[str, str]) -> str:
+    """Return the mounted file that Bitnami's image would have copied to `path`, or else `path`."""
+    if not path.startswith(f"{BITNAMI_CONFIG}/") or os.path.exists(path):
+        return path
+    return bitnami_file(os.path.relpath(path, BITNAMI_CONFIG), environment) or path
+
+
+def _may_exist(path: str) -> bool:
+    """Count a broken link or an unreadable directory as a file: reading it then fails, and it is not skipped."""
+    try:
+        os.lstat(path)
+    except OSError as error:
+        return isinstance(error, PermissionError)
+    return True
 
 
 def mounted_data(environment: Mapping[str, str]) -> str | None:

@@ -8,7 +8,11 @@ means; those that are given themselves win.
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
+
+from blumfeld.config.variables import variable_of
+from blumfeld.launch.mounted import bitnami_mount, copied_path
+from blumfeld.launch.text_files import read_text_file
 
 SECRETS = "/etc/kafka/secrets"
 CERTIFICATES = ("/opt/bitnami/kafka/config/certs", "/bitnami/kafka/config/certs")
@@ -26,10 +30,26 @@ _AUTH, _TRUSTED = "KAFKA_TLS_CLIENT_AUTH", "KAFKA_TLS_TRUSTSTORE_FILE"
 _WAYS = frozenset({*_FILES, *_CREDENTIALS, _TYPE, _PASSWORD, _AUTH, _TRUSTED, "KAFKA_CERTS_DIR"})
 
 
-def with_mounted_keys(environment: Mapping[str, str]) -> Mapping[str, str]:
-    """The environment with variables of `ssl.*` properties in place of those. Raises OSError for a file that is named
-    and not there."""
-    found = {**dict(_of_bitnami(environment)), **dict(_of_apache(environment))}
+def with_mounted_keys(environment: Mapping[str, str], from_file: Collection[str] = ()) -> Mapping[str, str]:
+    """Return the environment with the variables of `ssl.*` properties in place of the image-specific ones.
+
+    Args:
+        environment: The variables of the process.
+        from_file: The names of the properties in the properties file. Bitnami's defaults do not override them.
+
+    Raises:
+        OSError: A named file cannot be read.
+    """
+    in_file = {variable_of(name) for name in from_file}
+    has_own_store = any(name.endswith(("ssl.keystore.location", "ssl.keystore.key")) for name in from_file)
+    names_tls = any("SSL" in value.upper() for name, value in environment.items() if "LISTENER" in name)
+    found = dict(_of_bitnami(environment)) if names_tls or not has_own_store else {}
+    if not found:
+        found = dict(_bitnami_trust_store(environment))
+    found = {name: value for name, value in found.items() if name not in in_file}
+    if environment.get(_AUTH):
+        found["KAFKA_SSL_CLIENT_AUTH"] = environment[_AUTH]
+    found |= _of_apache(environment)
     return {**found, **{name: value for name, value in environment.items() if name not in _WAYS}}
 
 
@@ -39,34 +59,41 @@ def _of_apache(environment: Mapping[str, str]) -> Iterator[tuple[str, str]]:
             yield meant, os.path.join(SECRETS, environment[name])
     for name, meant in _CREDENTIALS.items():
         if environment.get(name):
-            yield meant, _read(os.path.join(SECRETS, environment[name])).rstrip("\n")
+            yield meant, read_text_file(os.path.join(SECRETS, environment[name])).rstrip("\n")
+
+
+def _bitnami_trust_store(environment: Mapping[str, str]) -> Iterator[tuple[str, str]]:
+    """Apply KAFKA_TLS_TRUSTSTORE_FILE beside a key store that is configured by properties."""
+    if not environment.get(_TRUSTED):
+        return
+    kind = (environment.get(_TYPE) or "JKS").upper()
+    yield "KAFKA_SSL_TRUSTSTORE_TYPE", kind
+    yield "KAFKA_SSL_TRUSTSTORE_LOCATION", environment[_TRUSTED]
+    if kind != "PEM" and environment.get(_PASSWORD):
+        yield "KAFKA_SSL_TRUSTSTORE_PASSWORD", environment[_PASSWORD]
 
 
 def _of_bitnami(environment: Mapping[str, str]) -> Iterator[tuple[str, str]]:
-    kind = environment.get(_TYPE, "JKS").upper()
+    kind = (environment.get(_TYPE) or "JKS").upper()
     suffix = "pem" if kind == "PEM" else "jks"
-    place = next((place for place in CERTIFICATES if os.path.exists(f"{place}/kafka.keystore.{suffix}")), None)
+    places = (*CERTIFICATES, f"{bitnami_mount(environment)}/certs")
+    place = next((place for place in places if os.path.exists(f"{place}/kafka.keystore.{suffix}")), None)
     if place is None:
         return
-    trusted = environment.get(_TRUSTED) or f"{place}/kafka.truststore.{suffix}"
-    yield "KAFKA_SSL_CLIENT_AUTH", environment.get(_AUTH, "required")
+    trusted = copied_path(environment.get(_TRUSTED, ""), environment) or f"{place}/kafka.truststore.{suffix}"
+    yield "KAFKA_SSL_CLIENT_AUTH", "required"
     yield "KAFKA_SSL_KEYSTORE_TYPE", kind
     yield "KAFKA_SSL_TRUSTSTORE_TYPE", kind
     password = environment.get(_PASSWORD)
     if password:
         yield "KAFKA_SSL_KEY_PASSWORD", password
     if kind == "PEM":
-        yield "KAFKA_SSL_KEYSTORE_KEY", _read(f"{place}/kafka.keystore.key")
-        yield "KAFKA_SSL_KEYSTORE_CERTIFICATE_CHAIN", _read(f"{place}/kafka.keystore.pem")
-        yield "KAFKA_SSL_TRUSTSTORE_CERTIFICATES", _read(trusted)
+        yield "KAFKA_SSL_KEYSTORE_KEY", read_text_file(f"{place}/kafka.keystore.key")
+        yield "KAFKA_SSL_KEYSTORE_CERTIFICATE_CHAIN", read_text_file(f"{place}/kafka.keystore.pem")
+        yield "KAFKA_SSL_TRUSTSTORE_CERTIFICATES", read_text_file(trusted)
         return
     yield "KAFKA_SSL_KEYSTORE_LOCATION", f"{place}/kafka.keystore.jks"
     yield "KAFKA_SSL_TRUSTSTORE_LOCATION", trusted
     if password:
         yield "KAFKA_SSL_KEYSTORE_PASSWORD", password
         yield "KAFKA_SSL_TRUSTSTORE_PASSWORD", password
-
-
-def _read(path: str) -> str:
-    with open(path, encoding="utf-8") as file:
-        return file.read()

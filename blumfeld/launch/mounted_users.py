@@ -1,7 +1,7 @@
-"""Users as Bitnami's image has them in variables: of clients, of brokers among themselves, of controllers.
+"""SASL as Bitnami's image configures it: users of clients, brokers and controllers in variables, and its defaults.
 
-What they mean there are login modules of each listener with SASL, and SCRAM users of a new cluster. Properties that are
-given themselves win. Each variable may stand in a file, which `…_FILE` names.
+The variables become the login modules of each SASL listener, and the SCRAM users of a new cluster. Explicit properties
+win.
 """
 
 from __future__ import annotations
@@ -10,76 +10,106 @@ from collections.abc import Mapping
 from typing import Final
 
 from blumfeld.config.sources import Layer
-from blumfeld.config.variables import environment_properties
+from blumfeld.config.values import HIDDEN, ConfigError, split_list
+from blumfeld.config.variables import OLD_USERS, USERS, environment_properties
+from blumfeld.launch.mounted import bitnami_file
 from blumfeld.security.sasl.jaas import written
-from blumfeld.security.sasl.plain import MODULE_CLASS, USER_PREFIX
+from blumfeld.security.sasl.plain import MODULE, MODULE_CLASS, USER_PREFIX
 from blumfeld.security.sasl.scram import MODULE_CLASS as SCRAM_CLASS
 
 ENABLED: Final = "sasl.enabled.mechanisms"
-_MECHANISMS: Final = "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512"
+_SCRAM: Final = "SCRAM-SHA-256,SCRAM-SHA-512"
 _ORIGIN: Final = "users in KAFKA_CLIENT_USERS, KAFKA_INTER_BROKER_USER, KAFKA_CONTROLLER_USER"
+_DEFAULTS: Final = "default for KAFKA_CFG_ variables"
+
+_Properties = Mapping[str, str | list[str]]
 
 
-def users_of_bitnami(environment: Mapping[str, str]) -> Layer:
-    """The properties that those variables mean. Raises OSError for a file that is named and not there."""
-    given = environment_properties(environment)
-    clients = dict(
-        zip(
-            _listed(_value(environment, "KAFKA_CLIENT_USERS")),
-            _listed(_value(environment, "KAFKA_CLIENT_PASSWORDS")),
-            strict=False,
-        )
-    )
-    broker = _value(environment, "KAFKA_INTER_BROKER_USER", "user"), _value(environment, "KAFKA_INTER_BROKER_PASSWORD")
-    controller = (
-        _value(environment, "KAFKA_CONTROLLER_USER", "controller_user"),
-        _value(environment, "KAFKA_CONTROLLER_PASSWORD"),
-    )
-    mechanisms = [name.strip() for name in str(given.get(ENABLED, _MECHANISMS)).split(",")]
+def users_of_bitnami(
+    environment: Mapping[str, str], given: _Properties | None = None, jaas: Layer | None = None
+) -> Layer:
+    """Return the properties that the variables stand for.
+
+    Args:
+        environment: The variables, with those ending in `_FILE` already read.
+        given: The explicit properties of all sources.
+        jaas: The properties of the JAAS file, if there is one.
+
+    Raises:
+        ConfigError: The numbers of client users and passwords differ.
+    """
+    given = given or environment_properties(environment)
+    listeners = _with_sasl(given)
+    clients = _clients(environment, is_needed=bool(listeners))
+    broker = _account(environment, "KAFKA_INTER_BROKER", "user")
+    controller = _account(environment, "KAFKA_CONTROLLER", "controller_user")
+    has_users = any(environment.get(name) for name in (*USERS, *OLD_USERS))
+    # A JAAS file at Bitnami's path replaces the login modules that the variables would give.
+    is_replaced = jaas is not None and jaas.origin == bitnami_file("kafka_jaas.conf", environment)
+    has_plain = jaas is None or (has_users and not is_replaced) or MODULE in str(jaas.properties)
+    mechanisms = split_list(str(given.get(ENABLED, f"PLAIN,{_SCRAM}" if has_plain else _SCRAM)))
+    of_controllers = split_list(str(given.get("sasl.mechanism.controller.protocol", "")))
     properties: dict[str, str | list[str]] = {ENABLED: ",".join(mechanisms)}
     between = str(given.get("inter.broker.listener.name", "")).upper()
-    controllers = str(given.get("controller.listener.names", "CONTROLLER")).upper().split(",")
-    for listener in _with_sasl(given):
-        own, known = None, clients
+    controllers = split_list(str(given.get("controller.listener.names", "CONTROLLER")).upper())
+    for listener in listeners:
+        prefix = f"listener.name.{listener.lower()}."
+        enabled, own, known = mechanisms, broker if listener == between or not between else {}, clients
         if listener in controllers:
-            own, known = controller, {}
-        elif listener == between or not between:
-            own = broker
-        if own is not None and own[1]:
-            known = {**known, own[0]: own[1]}
-        else:
-            own = None
-        for mechanism in mechanisms:
-            is_plain = mechanism == "PLAIN"
-            options = [] if own is None else [("username", own[0]), ("password", own[1])]
-            if is_plain:
-                options += [(USER_PREFIX + name, password) for name, password in known.items()]
-            if options:
-                text = written(MODULE_CLASS if is_plain else SCRAM_CLASS, options)
-                properties[f"listener.name.{listener.lower()}.{mechanism.lower()}.sasl.jaas.config"] = text
-    users = {**clients, **({broker[0]: broker[1]} if broker[1] else {})}
-    scram = [mechanism for mechanism in mechanisms if mechanism.startswith("SCRAM-")]
-    lines = [f"{mechanism}=[name={name},password={users[name]}]" for mechanism in scram for name in users]
+            enabled, own, known = of_controllers or mechanisms, controller, {}
+            if of_controllers:
+                properties[prefix + ENABLED] = ",".join(of_controllers)
+        for mechanism in () if is_replaced else split_list(str(given.get(prefix + ENABLED, ""))) or enabled:
+            if module := _login_module(mechanism, own, known):
+                properties[f"{prefix}{mechanism.lower()}.sasl.jaas.config"] = module
+    lines = [
+        f"{mechanism}=[name={name},password={password}]"
+        for mechanism in dict.fromkeys((*mechanisms, *of_controllers))
+        if mechanism.startswith("SCRAM-")
+        for name, password in {**(controller if mechanism in of_controllers else {}), **clients, **broker}.items()
+    ]
     if lines:
         properties["blumfeld.create.users"] = "\n".join(lines)
-    return Layer(_ORIGIN, properties)
+    return Layer(_ORIGIN if has_users else _DEFAULTS, properties)
 
 
-def _with_sasl(given: Mapping[str, str | list[str]]) -> list[str]:
-    """The listeners where somebody logs in."""
+def _clients(environment: Mapping[str, str], *, is_needed: bool) -> dict[str, str]:
+    passwords = _listed(environment.get("KAFKA_CLIENT_PASSWORDS") or environment.get("KAFKA_BROKER_PASSWORD", ""))
+    users = _listed(environment.get("KAFKA_CLIENT_USERS") or environment.get("KAFKA_BROKER_USER", ""))
+    if is_needed and passwords and not users:
+        users = ["user"]
+    if is_needed and len(users) != len(passwords):
+        allowed = (
+            f"one password for each of the {len(users)} users in KAFKA_CLIENT_USERS, not {len(passwords)};"
+            " commas, semicolons and spaces separate them"
+        )
+        raise ConfigError("KAFKA_CLIENT_PASSWORDS", HIDDEN if passwords else None, "environment", allowed)
+    return dict(zip(users, passwords, strict=False))
+
+
+def _account(environment: Mapping[str, str], prefix: str, default_user: str) -> dict[str, str]:
+    """Return the user and password of a node, or nothing if it has no password."""
+    password = environment.get(f"{prefix}_PASSWORD")
+    return {environment.get(f"{prefix}_USER") or default_user: password} if password else {}
+
+
+def _login_module(mechanism: str, own: Mapping[str, str], others: Mapping[str, str]) -> str | None:
+    options = [option for user, password in own.items() for option in (("username", user), ("password", password))]
+    if mechanism == "PLAIN":
+        options += [(USER_PREFIX + user, password) for user, password in {**others, **own}.items()]
+    elif not mechanism.startswith("SCRAM-"):
+        return None
+    return written(MODULE_CLASS if mechanism == "PLAIN" else SCRAM_CLASS, options) if options else None
+
+
+def _with_sasl(given: _Properties) -> list[str]:
+    """Return the names of the listeners that use SASL."""
     pairs = [pair.partition(":") for pair in str(given.get("listener.security.protocol.map", "")).upper().split(",")]
     protocols = {name.strip(): protocol.strip() for name, _, protocol in pairs if name.strip()}
     if not protocols:
-        protocols = {name: name for name in ("SASL_PLAINTEXT", "SASL_SSL")}
+        addresses = f"{given.get('listeners', '')},{given.get('advertised.listeners', '')}".upper()
+        protocols = {name: name for name in ("SASL_PLAINTEXT", "SASL_SSL") if name in addresses}
     return [name for name, protocol in protocols.items() if protocol.startswith("SASL_")]
-
-
-def _value(environment: Mapping[str, str], name: str, default: str = "") -> str:
-    path = environment.get(f"{name}_FILE")
-    if path:
-        with open(path, encoding="utf-8") as file:
-            return file.read().rstrip("\n")
-    return environment.get(name) or default
 
 
 def _listed(text: str) -> list[str]:

@@ -200,14 +200,14 @@ OPTIONS = (
         "create.topic.policy.class.name",
         Type.CLASS,
         None,
-        "A class that may refuse new topics.",
+        "A Java class that validates new topics. Setting this stops the start, because it cannot be enforced.",
         effect=False,
     ),
     Option(
         "alter.config.policy.class.name",
         Type.CLASS,
         None,
-        "A class that may refuse configuration changes.",
+        "A Java class that validates config changes. Setting this stops the start, because it cannot be enforced.",
         effect=False,
     ),
     Option("background.threads", Type.INT, 10, "Threads for background work.", Between(1), _CLUSTER, effect=False),
@@ -226,5 +226,20 @@ OPTIONS = (
         "The class that decides who may do what; org.apache.kafka.metadata.authorizer.StandardAuthorizer has access "
         "control lists followed. Without it everybody may do everything.",
     ),
+    Option(
+        "config.providers",
+        Type.LIST,
+        [],
+        "The names of the config providers that resolve ${name:[path:]key} in property values. Apache Kafka's env, "
+        "file and directory providers are supported.",
+    ),
+    Option(
+        "security.providers",
+        Type.STRING,
+        None,
+        "Java security providers. Setting this stops the start if a listener uses TLS or SASL.",
+        effect=False,
+    ),
+    Option("client.quota.callback.class", Type.CLASS, None, "A Java class that assigns quotas.", effect=False),
     Option("telemetry.max.bytes", Type.INT, 1 << 20, "The largest push of client metrics.", Between(1), effect=False),
 )

@@ -61,6 +61,15 @@ def parse_jaas(text: str) -> list[LoginModule]:
     return modules
 
 
+def is_jaas(text: str) -> bool:
+    """Return whether a text is a valid `sasl.jaas.config`."""
+    try:
+        parse_jaas(text)
+    except JaasError:
+        return False
+    return True
+
+
 def parse_jaas_file(text: str) -> dict[str, list[LoginModule]]:
     """The sections of a JAAS file (`KafkaServer { … };`) by name. Raises JaasError."""
     return _Parser(text).sections()

@@ -1,0 +1,46 @@
+"""The syntax of config provider placeholders: `${provider:key}` and `${provider:path:key}` (KIP-421).
+
+`launch/providers.py` resolves them. This module decides which unresolved ones are errors. Pure.
+
+Invariant: the text of a placeholder is never accepted as a password.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+PROVIDERS: Final = "config.providers"
+_PACKAGE: Final = "org.apache.kafka.common.config.provider."
+ENV: Final = f"{_PACKAGE}EnvVarConfigProvider"
+FILE: Final = f"{_PACKAGE}FileConfigProvider"
+DIRECTORY: Final = f"{_PACKAGE}DirectoryConfigProvider"
+USUAL_NAMES: Final = {"env": ENV, "file": FILE, "dir": DIRECTORY, "directory": DIRECTORY}
+"""The names under which Apache Kafka's documentation declares its providers."""
+
+_BRACES: Final = r"\$\{([^{}]*)\}"
+
+
+class Placeholder(NamedTuple):
+    """One placeholder and its position in a property value."""
+
+    provider: str
+    path: str
+    key: str
+    start: int
+    end: int
+
+
+def find_placeholders(text: str) -> Iterator[Placeholder]:
+    """Yield the placeholders in a property value, from left to right."""
+    for match in re.finditer(_BRACES, text):
+        provider, *rest = match[1].split(":", 2)
+        if rest:
+            yield Placeholder(provider, rest[0] if len(rest) > 1 else "", rest[-1], match.start(), match.end())
+
+
+def is_intended(placeholder: Placeholder, text: str) -> bool:
+    """Tell a placeholder with an undeclared provider from a generated password that happens to contain `${a:b}`."""
+    before, after = text[: placeholder.start].rstrip()[-1:], text[placeholder.end :].lstrip()[:1]
+    return placeholder.provider in USUAL_NAMES or (before == after and before in ("", '"', "'"))

@@ -1,0 +1,147 @@
+"""Read the configuration that lies outside the command line: the properties file, variables and mounted files.
+
+Translates the conventions of Apache's, Confluent's and Bitnami's images into plain properties. Each translation is
+imported only when its input is present.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Final, NamedTuple
+
+from blumfeld.config.placeholders import PROVIDERS
+from blumfeld.config.properties import parse_properties
+from blumfeld.config.sources import Config, Layer, parse_settings
+from blumfeld.config.variables import (
+    ALLOW_PLAINTEXT,
+    FILE_VARIABLES,
+    JAVA_OPTIONS,
+    LONG_PREFIX,
+    OLD_USERS,
+    PREFIX,
+    USERS,
+    environment_properties,
+)
+from blumfeld.launch.mounted import BITNAMI_CONFIG, copied_path, mounted_config
+
+_LISTENERS: Final = ("listeners", "advertised.listeners", "listener.security.protocol.map")
+
+
+class Inputs(NamedTuple):
+    """The arguments of `config.sources.load` that come from files and variables.
+
+    Attributes:
+        environment: The variables, with image-specific ones replaced by the `KAFKA_*` variables they stand for.
+        file: The name and content of the properties file.
+        layers: Properties derived from JAAS files and user variables. Explicit properties override them.
+        original: The unchanged variables, for the env config provider.
+    """
+
+    environment: Mapping[str, str]
+    file: tuple[str, bytes] | None
+    layers: list[Layer]
+    original: Mapping[str, str]
+
+    def expand(self, layers: Sequence[Layer]) -> Sequence[Layer]:
+        """Resolve placeholders, and paths into Bitnami's copy of the mounted directory. Raises ConfigError."""
+        return [_with_copied_paths(layer, self.environment) for layer in _resolved(layers, self.original)]
+
+    def check(self, config: Config) -> None:
+        """Raise ConfigError if a variable or Java option restricts access and the configuration does not apply it."""
+        if ALLOW_PLAINTEXT in self.environment or any(name in self.environment for name in JAVA_OPTIONS):
+            from blumfeld.launch.variable_checks import check_variables
+
+            check_variables(config, self.environment)
+
+
+def read_inputs(config_file: str | None, settings: Sequence[str], original: Mapping[str, str]) -> Inputs:
+    """Read the inputs of one start.
+
+    Args:
+        config_file: The properties file named on the command line, or None to look for a mounted one.
+        settings: The `name=value` texts of `--set`.
+        original: The environment of the process.
+
+    Raises:
+        ConfigError: An input is invalid, or two inputs contradict each other.
+        OSError: A named or mounted file cannot be read.
+    """
+    environment = _with_file_variables(original)
+    if any("\\" in value for name, value in environment.items() if name.startswith(PREFIX)):
+        from blumfeld.launch.variable_escapes import with_escapes_applied
+
+        environment = with_escapes_applied(environment)
+    path = config_file or mounted_config(environment)
+    file = None if path is None else _read(path)
+    from_file = {} if file is None else parse_properties(file[1], file[0])
+    from_variables = environment_properties(environment)
+    if path is not None and config_file is None:
+        from blumfeld.launch.variable_checks import check_mounted_file
+
+        check_mounted_file(path, from_file, environment)
+    explicit = [
+        Layer(path or "", from_file),
+        Layer("environment", from_variables),
+        Layer("--set", parse_settings(settings)),
+    ]
+    given = {name: text for layer in _resolved(explicit, original) for name, text in layer.properties.items()}
+    listeners = " ".join(str(given.get(name, "")) for name in _LISTENERS).upper()
+    if "SSL" in listeners:
+        from blumfeld.launch.mounted_keys import with_mounted_keys
+
+        environment = with_mounted_keys(environment, from_file)
+    return Inputs(environment, file, _sasl_layers(environment, given, uses_sasl="SASL_" in listeners), original)
+
+
+def _read(path: str) -> tuple[str, bytes]:
+    from blumfeld.launch.text_files import read_text_file
+
+    return path, read_text_file(path).encode()
+
+
+def _with_file_variables(environment: Mapping[str, str]) -> Mapping[str, str]:
+    """Replace Bitnami's `NAME_FILE` variables with `NAME` and the content of the file."""
+    named = [name for name in FILE_VARIABLES if name in environment]
+    if not named:
+        return environment
+    from blumfeld.launch.text_files import read_text_file
+
+    replaced = dict(environment)
+    for name in named:
+        if path := replaced.pop(name):
+            replaced[name.removesuffix("_FILE")] = read_text_file(path).rstrip("\n")
+    return replaced
+
+
+def _sasl_layers(
+    environment: Mapping[str, str], given: Mapping[str, str | list[str]], *, uses_sasl: bool
+) -> list[Layer]:
+    jaas = None
+    if uses_sasl or any("java.security.auth" in environment.get(name, "") for name in JAVA_OPTIONS):
+        from blumfeld.launch.java_options import login_file
+
+        jaas = login_file(environment, uses_sasl=uses_sasl)
+    layers = [] if jaas is None else [jaas]
+    is_bitnami = uses_sasl and any(name.startswith((LONG_PREFIX, *OLD_USERS)) for name in environment)
+    if is_bitnami or any(environment.get(name) for name in USERS):
+        from blumfeld.launch.mounted_users import users_of_bitnami
+
+        layers.append(users_of_bitnami(environment, given, jaas))
+    return layers
+
+
+def _resolved(layers: Sequence[Layer], environment: Mapping[str, str]) -> Sequence[Layer]:
+    if not any(name == PROVIDERS or "${" in text for layer in layers for name, text in layer.properties.items()):
+        return layers
+    from blumfeld.launch.providers import resolve_layers
+
+    return resolve_layers(layers, environment)
+
+
+def _with_copied_paths(layer: Layer, environment: Mapping[str, str]) -> Layer:
+    moved = {
+        name: copied_path(text, environment)
+        for name, text in layer.properties.items()
+        if name.endswith("store.location") and isinstance(text, str) and text.startswith(BITNAMI_CONFIG)
+    }
+    return layer._replace(properties={**layer.properties, **moved}) if moved else layer

@@ -1,0 +1,206 @@
+"""Resolve `${provider:[path:]key}` in property values with Apache Kafka's env, file and directory config providers.
+
+Apache Kafka keeps the text of a placeholder that it cannot resolve, which turns that text into a password. Here it is
+an error.
+
+Invariants: resolved values are not searched for further placeholders; no error message contains a resolved value.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import PurePath
+from typing import TYPE_CHECKING, Final
+
+from blumfeld.config.java_patterns import compile_java_pattern
+from blumfeld.config.options import option_behind, shown
+from blumfeld.config.placeholders import DIRECTORY, ENV, FILE, PROVIDERS, USUAL_NAMES, find_placeholders, is_intended
+from blumfeld.config.properties import parse_properties
+from blumfeld.config.sources import Layer
+from blumfeld.config.values import ConfigError, parse, split_list
+from blumfeld.launch.java_options import system_properties
+from blumfeld.launch.text_files import read_text_file
+
+if TYPE_CHECKING:
+    from blumfeld.config.placeholders import Placeholder
+
+ALLOWED_CLASSES: Final = "org.apache.kafka.automatic.config.providers"
+"""The Java system property that limits the provider classes."""
+_PARAMETERS: Final = {ENV: "param.allowlist.pattern", FILE: "param.allowed.paths", DIRECTORY: "param.allowed.paths"}
+
+_Lookup = Callable[[str, str], str]
+"""Return the value for a path and a key, or raise LookupError with the cause."""
+
+
+def resolve_providers(properties: Mapping[str, str], environment: Mapping[str, str], source: str) -> dict[str, str]:
+    """Return the properties of one file with their placeholders resolved.
+
+    Args:
+        properties: The properties, including `config.providers` and its settings.
+        environment: The variables that the env provider reads.
+        source: The name of the file, for error messages.
+
+    Raises:
+        ConfigError: A provider is not supported, or a placeholder cannot be resolved.
+    """
+    (layer,) = resolve_layers([Layer(source, properties)], environment)
+    return {name: str(value) for name, value in layer.properties.items()}
+
+
+def resolve_layers(layers: Sequence[Layer], environment: Mapping[str, str]) -> list[Layer]:
+    """Resolve the placeholders in all layers. A provider declared in one layer serves all of them.
+
+    Raises:
+        ConfigError: A provider is not supported, or a placeholder cannot be resolved.
+    """
+    strongest = {name: layer for layer in layers for name in layer.properties}
+    providers = _Declarations(strongest, environment).providers()
+    resolved = []
+    for layer in layers:
+        properties = dict(layer.properties)
+        for name, text in layer.properties.items():
+            if not isinstance(text, str) or not any(find_placeholders(text)):
+                continue
+            if strongest[name] is layer:
+                properties[name] = _resolve(name, text, layer.origin, providers)
+            else:  # overridden, so its variable or file need not exist
+                del properties[name]
+        resolved.append(layer._replace(properties=properties))
+    return resolved
+
+
+def _resolve(name: str, text: str, origin: str, providers: Mapping[str, _Lookup]) -> str:
+    parts, position = [], 0
+    for placeholder in find_placeholders(text):
+        lookup = providers.get(placeholder.provider)
+        if lookup is None:
+            if option_behind(name) is not None and (providers or is_intended(placeholder, text)):
+                raise ConfigError(name, shown(name, text), origin, _undeclared(placeholder))
+            continue
+        try:
+            value = lookup(placeholder.path, placeholder.key)
+        except LookupError as error:
+            allowed = f"resolvable, but {text[placeholder.start : placeholder.end]} is not: {error}"
+            raise ConfigError(name, shown(name, text), origin, allowed) from None
+        parts += [text[position : placeholder.start], value]
+        position = placeholder.end
+    if not parts:
+        return text
+    resolved = "".join(parts) + text[position:]
+    _check_resolved(name, text, resolved, origin)
+    return resolved
+
+
+def _undeclared(placeholder: Placeholder) -> str:
+    name = placeholder.provider
+    if name in USUAL_NAMES:
+        return f"used with a declared config provider: add {name} to {PROVIDERS}"
+    return f"used with a declared config provider: {name!r} is not in {PROVIDERS} (supported: env, file, directory)"
+
+
+def _check_resolved(name: str, text: str, resolved: str, origin: str) -> None:
+    """Validate the value now, because a later error would quote it or a part of it."""
+    option = option_behind(name)
+    if option is None:
+        return
+    try:
+        parse(option, resolved, origin)
+    except ConfigError:
+        raise ConfigError(name, shown(name, text), origin, f"resolved to {option.allowed}") from None
+    if option.name == "sasl.jaas.config":
+        from blumfeld.security.sasl.jaas import is_jaas
+
+        if not is_jaas(resolved):
+            allowed = "a valid JAAS configuration once resolved: check the quotes, also in the provided values"
+            raise ConfigError(name, shown(name, text), origin, allowed)
+
+
+class _Declarations:
+    """The `config.providers` properties of a configuration."""
+
+    def __init__(self, strongest: Mapping[str, Layer], environment: Mapping[str, str]) -> None:
+        self._layers = {name: layer for name, layer in strongest.items() if name.startswith(PROVIDERS)}
+        self._environment = environment
+
+    def providers(self) -> dict[str, _Lookup]:
+        return {name: self._provider(name) for name in split_list(self._get(PROVIDERS) or "") if name}
+
+    def _get(self, name: str) -> str | None:
+        layer = self._layers.get(name)
+        return None if layer is None else str(layer.properties[name]).strip()
+
+    def _error(self, name: str, allowed: str) -> ConfigError:
+        return ConfigError(name, self._get(name), self._layers.get(name, self._layers[PROVIDERS]).origin, allowed)
+
+    def _provider(self, name: str) -> _Lookup:
+        prefix = f"{PROVIDERS}.{name}."
+        kind = self._get(f"{prefix}class") or USUAL_NAMES.get(name, "")
+        if kind not in _PARAMETERS:
+            allowed = f"one of {', '.join(_PARAMETERS)}: other config providers are Java classes, which cannot run here"
+            raise self._error(f"{prefix}class", allowed)
+        classes = system_properties(self._environment).get(ALLOWED_CLASSES)
+        if classes is not None and kind not in split_list(classes):
+            raise self._error(f"{prefix}class", f"listed in -D{ALLOWED_CLASSES}")
+        limit = prefix + _PARAMETERS[kind]
+        for given, layer in self._layers.items():
+            if given.startswith(prefix) and given not in (limit, f"{prefix}class"):  # may be a misspelled allow-list
+                raise ConfigError(given, shown(given, ""), layer.origin, f"removed: the only parameter is {limit}")
+        if kind == ENV:
+            return self._variables(limit)
+        roots = self._allowed_paths(limit)
+        read = _read_property if kind == FILE else _read_directory_entry
+
+        def lookup(path: str, key: str) -> str:
+            if not path:
+                raise LookupError(f"the path is missing; write ${{{name}:PATH:KEY}}")
+            if roots:
+                path = os.path.normpath(path)
+                if not any(PurePath(path).is_relative_to(root) for root in roots):
+                    raise LookupError(f"{path} is outside {limit}")
+            try:
+                return read(path, key)
+            except OSError as error:
+                raise LookupError(f"cannot read {error.filename or path}: {error.strerror}") from error
+            except ValueError as error:
+                raise LookupError("the path is invalid, or the file has a malformed \\u escape") from error
+
+        return lookup
+
+    def _variables(self, limit: str) -> _Lookup:
+        text = self._get(limit)
+        try:
+            pattern = compile_java_pattern(".*" if text is None else text)
+        except re.error as error:
+            raise self._error(limit, f"a regular expression: {error}") from error
+
+        def lookup(path: str, key: str) -> str:
+            if path:
+                raise LookupError("the env provider takes a variable name only, without a path or a default")
+            if not pattern.fullmatch(key):
+                raise LookupError(f"{key} does not match {limit}")
+            if key not in self._environment:
+                raise LookupError(f"the environment variable {key} is not set")
+            return self._environment[key]
+
+        return lookup
+
+    def _allowed_paths(self, limit: str) -> list[str]:
+        roots = split_list(self._get(limit) or "")
+        if not all(os.path.isabs(root) and os.path.exists(root) for root in roots):
+            raise self._error(limit, "a comma-separated list of absolute paths that exist")
+        return [os.path.normpath(root) for root in roots]
+
+
+def _read_property(path: str, key: str) -> str:
+    properties = parse_properties(read_text_file(path).encode(), path)
+    if key not in properties:
+        raise LookupError(f"{path} has no property {key}")
+    return properties[key]
+
+
+def _read_directory_entry(path: str, key: str) -> str:
+    if os.path.basename(key) != key:
+        raise LookupError(f"{key} is not the name of a file directly in {path}")
+    return read_text_file(os.path.join(path, key)).rstrip("\n")

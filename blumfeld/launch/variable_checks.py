@@ -1,0 +1,80 @@
+"""Stop the start if an environment variable or Java option would leave the broker more open than in other images."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Final
+
+from blumfeld.config.listeners import parse_listeners
+from blumfeld.config.options import OF_AUTHORIZERS, shown
+from blumfeld.config.properties import parse_properties
+from blumfeld.config.values import ConfigError, split_list
+from blumfeld.config.variables import ALLOW_PLAINTEXT, environment_properties
+from blumfeld.launch.java_options import system_properties
+from blumfeld.launch.mounted import bitnami_mount
+from blumfeld.launch.text_files import read_text_file
+
+if TYPE_CHECKING:
+    from blumfeld.config.sources import Config
+
+_SECURITY: Final = ("ssl.", "sasl.", "listener.", "security.", "authorizer.", "principal.", *OF_AUTHORIZERS)
+_TLS_LIMITS: Final = {
+    "jdk.tls.server.cipherSuites": "set ssl.cipher.suites instead",
+    "jdk.tls.server.protocols": "set ssl.enabled.protocols instead",
+    "jdk.tls.disabledAlgorithms": "set ssl.enabled.protocols and ssl.cipher.suites instead",
+    "jdk.certpath.disabledAlgorithms": "OpenSSL's security level decides which certificates are too weak",
+    "com.sun.net.ssl.checkRevocation": "certificate revocation is not checked",
+    "ocsp.enable": "certificate revocation is not checked",
+}
+"""Java system and security properties that make a TLS listener reject clients, each with the alternative."""
+
+
+def check_variables(config: Config, environment: Mapping[str, str]) -> None:
+    """Raise ConfigError for a restriction in the environment that the listeners of this node would not enforce."""
+    listeners = parse_listeners(config)
+    endpoints = (*listeners.broker, *listeners.controller)
+    allowed = environment.get(ALLOW_PLAINTEXT, "")
+    if allowed.lower() in ("no", "false", "0") and all(end.security_protocol == "PLAINTEXT" for end in endpoints):
+        fix = "yes, because every listener is PLAINTEXT; or configure a listener with SASL or TLS"
+        raise ConfigError(ALLOW_PLAINTEXT, allowed, "environment", fix)
+    with_tls = [config.for_listener(end.name) for end in endpoints if end.security_protocol.endswith("SSL")]
+    if not with_tls:
+        return
+    defined = system_properties(environment)
+    _check_tls_limits(defined, "Java options")
+    if path := defined.get("java.security.properties", "").removeprefix("=").removeprefix("file:"):
+        _check_tls_limits(parse_properties(read_text_file(path).encode(), path), path)
+    store = defined.get("javax.net.ssl.trustStore")
+    for own in with_tls if store else ():
+        has_store = own["ssl.truststore.location"] or own["ssl.truststore.certificates"]
+        if own.str("ssl.client.auth") != "none" and not has_store:
+            fix = "given as ssl.truststore.location: otherwise every certificate authority of this system is trusted"
+            raise ConfigError("javax.net.ssl.trustStore", store, "Java options", fix)
+
+
+def _check_tls_limits(defined: Mapping[str, str], origin: str) -> None:
+    for name, alternative in _TLS_LIMITS.items():
+        if defined.get(name, "").lower() not in ("", "false"):
+            fix = f"removed, because this Java setting cannot be enforced; {alternative}"
+            raise ConfigError(name, defined[name], origin, fix)
+
+
+def check_mounted_file(path: str, from_file: Mapping[str, str], environment: Mapping[str, str]) -> None:
+    """Raise ConfigError if a variable overrides a security setting of the file mounted for Bitnami's image.
+
+    That image ignores all variables when the file is mounted, so a compose file may still have old, open ones.
+    """
+    if os.path.dirname(path) != os.path.normpath(bitnami_mount(environment)):
+        return
+    for name, value in environment_properties(environment).items():
+        if name in from_file and _security_part(name, from_file[name]) != _security_part(name, str(value)):
+            fix = f"removed, or equal to the value in {path}: Bitnami's image ignores variables if that file exists"
+            raise ConfigError(name, shown(name, str(value)), "environment", fix)
+
+
+def _security_part(name: str, text: str) -> set[str]:
+    """Reduce a value to the part that decides which clients are accepted."""
+    if name == "listeners":
+        return {listener.partition(":")[0].upper() for listener in split_list(text)}
+    return set(split_list(text)) if name.startswith(_SECURITY) else set()
