@@ -9,6 +9,7 @@ import logging
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.broker.published import wait_for_metadata
+from blumfeld.cluster.controller.default_replication import is_defaulted
 from blumfeld.cluster.controller.topic_names import invalid_topic_name
 from blumfeld.cluster.controller_channel import ControllerUnavailable
 from blumfeld.protocol.errors import ErrorCode
@@ -63,7 +64,7 @@ def have_leaders(image: MetadataImage, names: Sequence[str]) -> bool:
 def _topic(broker: Broker, name: str) -> CreateTopicsRequest.Topic:
     """With this broker's defaults where it was given any, else with the controller's."""
     config = broker.config
-    given = config.is_given("num.partitions"), config.is_given("default.replication.factor")
+    given = config.is_given("num.partitions"), not is_defaulted(config, "default.replication.factor")
     return CreateTopicsRequest.Topic(
         name=name,
         num_partitions=config.int("num.partitions") if given[0] else -1,

@@ -1,7 +1,7 @@
 """Profiles: what a test, a developer's machine and a small deployment want without saying so.
 
-Data only. A profile is the weakest source: everything else overrides it. Replication factors never exceed the
-number of brokers that the cluster is configured to have, or nothing could be created.
+Data only. A profile is the weakest source: everything else overrides it. Its replication factors are minimums
+for the brokers that a plan is known to have; they rise with the brokers that register (`default_replication.py`).
 """
 
 from __future__ import annotations

@@ -20,7 +20,7 @@ from blumfeld.coordinator.group.offsets import refused_commit
 from blumfeld.coordinator.group.overview import undescribed
 from blumfeld.coordinator.group.rebalance import refused_join, refused_sync
 from blumfeld.coordinator.group_metadata import ImageMetadata, changed_topics
-from blumfeld.coordinator.internal_topic import InternalTopic
+from blumfeld.coordinator.internal_topic import InternalTopic, replication_of
 from blumfeld.coordinator.replica_log import ReplicaLog
 from blumfeld.coordinator.runtime import CoordinatorRuntime
 from blumfeld.protocol.compression import Codec
@@ -102,7 +102,7 @@ class GroupCoordinator:
         self.topic = InternalTopic(
             OFFSETS_TOPIC,
             partitions=config.int("offsets.topic.num.partitions"),
-            replication_factor=config.int("offsets.topic.replication.factor"),
+            replication=lambda: replication_of(config, replicas.image.cluster, "offsets.topic"),
             configs={
                 "cleanup.policy": "compact",
                 "compression.type": "producer",

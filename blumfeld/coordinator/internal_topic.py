@@ -9,9 +9,20 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Mapping
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING, NamedTuple
 
+from blumfeld.cluster.controller.default_replication import (
+    CLUSTER_DEFAULT,
+    FULL_FACTOR,
+    FULL_MIN_ISR,
+    MIN_ISR,
+    TARGET_FACTOR,
+    TARGET_MIN_ISR,
+    TARGETS,
+    factor_for,
+    is_defaulted,
+)
 from blumfeld.cluster.controller_channel import ControllerUnavailable
 from blumfeld.coordinator.partitioning import partition_for
 from blumfeld.protocol.errors import ErrorCode
@@ -19,7 +30,10 @@ from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
 
 if TYPE_CHECKING:
     from blumfeld.cluster.controller_channel import ControllerChannel
+    from blumfeld.cluster.image.cluster import ClusterImage
     from blumfeld.cluster.image.topics import TopicsImage
+    from blumfeld.config.sources import Config
+    from blumfeld.protocol.messages.create_topics import CreateTopicsResponse
 
 _log = logging.getLogger(__name__)
 
@@ -27,12 +41,51 @@ CREATE_TIMEOUT_MS = 30_000
 _ACCEPTED = (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS)
 
 
+class Replication(NamedTuple):
+    """The replication factor of a new internal topic, and the topic configs that depend on it."""
+
+    factor: int
+    configs: Mapping[str, str]
+
+
+def replication_of(config: Config, cluster: ClusterImage, prefix: str) -> Replication:
+    """Return how an internal topic is replicated if it is created now.
+
+    A factor that the user set is used as it is. A defaulted one follows the registered brokers, and the controller
+    adds replicas as more brokers join.
+
+    Args:
+        config: The broker's configuration.
+        cluster: The registered brokers.
+        prefix: The start of the topic's broker properties, such as `transaction.state.log`.
+    """
+    factor_name, min_isr_name = f"{prefix}.replication.factor", f"{prefix}.min.isr"
+    factor, expands, is_size_known = config.int(factor_name), False, True
+    if is_defaulted(config, factor_name):
+        minimum = factor if config.is_given(factor_name) else 1
+        factor = factor_for(cluster, minimum)
+        expands, is_size_known = factor < FULL_FACTOR, minimum > 1
+    configs = {TARGET_FACTOR: str(FULL_FACTOR)} if expands else {}
+    if min_isr_name not in config:
+        if expands and not is_size_known:
+            configs[TARGET_MIN_ISR] = CLUSTER_DEFAULT
+    elif not is_defaulted(config, min_isr_name):
+        configs[MIN_ISR] = str(min(config.int(min_isr_name), FULL_FACTOR if expands else factor))
+    else:
+        min_isr = FULL_MIN_ISR if factor >= FULL_FACTOR else config.int(min_isr_name) if is_size_known else 1
+        configs[MIN_ISR] = str(min(min_isr, factor))
+        if expands and min_isr < FULL_MIN_ISR:
+            configs[TARGET_MIN_ISR] = str(FULL_MIN_ISR)
+    return Replication(factor, configs)
+
+
 class InternalTopic:
     """One internal topic.
 
     Args:
         name: its name.
-        partitions, replication_factor, configs: what it is created with.
+        partitions, configs: what it is created with.
+        replication: Returns how the topic is replicated; called when the topic is created.
         controller: who creates it.
     """
 
@@ -41,13 +94,13 @@ class InternalTopic:
         name: str,
         *,
         partitions: int,
-        replication_factor: int,
+        replication: Callable[[], Replication],
         configs: Mapping[str, str],
         controller: ControllerChannel,
     ) -> None:
         self.name = name
         self._partitions = partitions
-        self._replication_factor = replication_factor
+        self._replication = replication
         self._configs = configs
         self._controller = controller
         self._exists = False
@@ -108,29 +161,32 @@ class InternalTopic:
             await self._known.wait()
 
     async def _create(self) -> bool:
-        request = CreateTopicsRequest(
-            topics=[
-                CreateTopicsRequest.Topic(
-                    name=self.name,
-                    num_partitions=self._partitions,
-                    replication_factor=self._replication_factor,
-                    assignments=[],
-                    configs=[
-                        CreateTopicsRequest.Topic.Config(name=name, value=value)
-                        for name, value in self._configs.items()
-                    ],
-                )
-            ],
-            timeout_ms=CREATE_TIMEOUT_MS,
-        )
+        factor, configs = self._replication()
         try:
-            response = await self._controller.send(request, timeout_ms=CREATE_TIMEOUT_MS)
+            result = await self._send(factor, configs)
+            if result.error_code == ErrorCode.INVALID_CONFIG and not TARGETS.isdisjoint(configs):
+                # Controllers of Apache Kafka and of earlier releases do not expand topics, and reject the targets.
+                result = await self._send(factor, {name: configs[name] for name in configs if name not in TARGETS})
         except ControllerUnavailable as error:
             return self._failed(str(error))
-        result = response.topics[0]
         if result.error_code in _ACCEPTED:
             return True
         return self._failed(result.error_message or ErrorCode(result.error_code).text)
+
+    async def _send(self, factor: int, configs: Mapping[str, str]) -> CreateTopicsResponse.Topic:
+        topic = CreateTopicsRequest.Topic(
+            name=self.name,
+            num_partitions=self._partitions,
+            replication_factor=factor,
+            assignments=[],
+            configs=[
+                CreateTopicsRequest.Topic.Config(name=name, value=value)
+                for name, value in {**self._configs, **configs}.items()
+            ],
+        )
+        request = CreateTopicsRequest(topics=[topic], timeout_ms=CREATE_TIMEOUT_MS)
+        response: CreateTopicsResponse = await self._controller.send(request, timeout_ms=CREATE_TIMEOUT_MS)
+        return response.topics[0]
 
     def _failed(self, obstacle: str) -> bool:
         if obstacle != self._obstacle:

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, TypeAlias, TypeVar
 
 from blumfeld.config.topics import internal_segment_bytes
-from blumfeld.coordinator.internal_topic import InternalTopic
+from blumfeld.coordinator.internal_topic import InternalTopic, replication_of
 from blumfeld.coordinator.replica_log import ReplicaLog
 from blumfeld.coordinator.runtime import CoordinatorRuntime
 from blumfeld.coordinator.share.config import ShareStateConfig
@@ -148,17 +148,13 @@ class _Surroundings:
 
 def _topic(config: Config, replicas: ReplicaManager, controller: ControllerChannel) -> InternalTopic:
     """`__share_group_state`: what is not configured follows the brokers that there are, so that one is enough."""
-    factor = config.int("share.coordinator.state.topic.replication.factor")
-    if not config.is_given("share.coordinator.state.topic.replication.factor"):
-        factor = min(factor, max(len(replicas.image.cluster.brokers), 1))
     return InternalTopic(
         SHARES_TOPIC,
         partitions=config.int("share.coordinator.state.topic.num.partitions"),
-        replication_factor=factor,
+        replication=lambda: replication_of(config, replicas.image.cluster, "share.coordinator.state.topic"),
         configs={
             "cleanup.policy": "delete",
             "compression.type": "producer",
-            "min.insync.replicas": str(min(config.int("share.coordinator.state.topic.min.isr"), factor)),
             "retention.ms": "-1",
             "segment.bytes": internal_segment_bytes(config, "share.coordinator.state.topic.segment.bytes"),
         },

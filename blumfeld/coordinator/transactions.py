@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, TypeAlias, TypeVar
 
 from blumfeld.cluster.image.features import TRANSACTION_VERSION
 from blumfeld.config.topics import internal_segment_bytes
-from blumfeld.coordinator.internal_topic import InternalTopic
+from blumfeld.coordinator.internal_topic import InternalTopic, replication_of
 from blumfeld.coordinator.later import Later
 from blumfeld.coordinator.marker_writing import MarkerWriter
 from blumfeld.coordinator.marking import MarkerSender
@@ -329,17 +329,13 @@ class _Surroundings:
 
 def _topic(config: Config, replicas: ReplicaManager, controller: ControllerChannel) -> InternalTopic:
     """`__transaction_state`: what is not configured follows the brokers that there are, so that one is enough."""
-    factor = config.int("transaction.state.log.replication.factor")
-    if not config.is_given("transaction.state.log.replication.factor"):
-        factor = min(factor, max(len(replicas.image.cluster.brokers), 1))
     return InternalTopic(
         TRANSACTIONS_TOPIC,
         partitions=config.int("transaction.state.log.num.partitions"),
-        replication_factor=factor,
+        replication=lambda: replication_of(config, replicas.image.cluster, "transaction.state.log"),
         configs={
             "cleanup.policy": "compact",
             "compression.type": "uncompressed",
-            "min.insync.replicas": str(min(config.int("transaction.state.log.min.isr"), factor)),
             "segment.bytes": internal_segment_bytes(config, "transaction.state.log.segment.bytes"),
             "unclean.leader.election.enable": "false",
         },

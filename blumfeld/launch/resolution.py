@@ -220,9 +220,8 @@ def _alone(sources: _Sources, given: Config, *, dry: bool) -> Resolved:
 
         planned |= {**guarded_listeners(LOOPBACK, DEFAULT_PORT, "", alone=True), **request.guard.node_properties}
     command = [] if request.data is None else [Layer("--data", {"log.dirs": [os.path.abspath(request.data)]})]
-    quorum = max(len(parse_voters(given)), len(parse_bootstrap(given)), 1)
     port = free_port(LOOPBACK) if request.port == 0 and not dry else request.port
-    config = settle(sources.config(profile, brokers=quorum, planned=planned, command=command), port)
+    config = settle(sources.config(profile, planned=planned, command=command), port)
     environment = sources.environment
     if request.guard is not None:
         _check_guarded(config)

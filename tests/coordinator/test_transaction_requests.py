@@ -150,6 +150,8 @@ async def test_one_broker_is_enough_without_a_setting(make_brokers: Make) -> Non
     (made,) = brokers.controller.asked[0].topics
     assert (made.name, made.replication_factor) == (TRANSACTIONS_TOPIC, 1)
     assert {c.name: c.value for c in made.configs} == {
+        "blumfeld.target.min.insync.replicas": "2",
+        "blumfeld.target.replication.factor": "3",
         "cleanup.policy": "compact",
         "compression.type": "uncompressed",
         "min.insync.replicas": "1",

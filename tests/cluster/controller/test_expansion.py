@@ -1,0 +1,136 @@
+"""Defaulted replication factors follow the brokers; explicit ones never change."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from blumfeld.cluster.controller.default_replication import (
+    MIN_ISR,
+    TARGET_FACTOR,
+    TARGET_MIN_ISR,
+    ReplicationDefaults,
+)
+from blumfeld.config.sources import load
+from blumfeld.coordinator.internal_topic import replication_of
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
+from tests.cluster.controller.story import Controller
+from tests.cluster.controller.test_reassignments import reassign
+
+OFFSETS, TRANSACTIONS = "offsets.topic", "transaction.state.log"
+
+
+def durable(*brokers: int, voters: tuple[int, ...] = (9,), is_broker: bool = False, **changes: Any) -> Controller:
+    """Return a controller with the defaults of the durable profile."""
+    replication = ReplicationDefaults(follows_brokers=True, is_broker=is_broker)
+    return Controller({MIN_ISR: "2"}, voter_ids=voters, replication=replication).with_brokers(*brokers, **changes)
+
+
+def create(controller: Controller, prefix: str, *settings: str) -> None:
+    """Create the topic `t` as a coordinator creates its internal topic."""
+    factor, configs = replication_of(load(profile="durable", settings=settings), controller.image.cluster, prefix)
+    controller.with_topic("t", 1, factor, configs=configs)
+
+
+def join(controller: Controller, *brokers: int, **changes: Any) -> None:
+    """Add brokers, and let the new replicas catch up."""
+    controller.with_brokers(*brokers, **changes).pass_time(0.1)
+    if controller.partition("t").is_reassigning:
+        assert controller.alter_isr("t", controller.partition("t").replicas).error_code == ErrorCode.NONE
+    controller.pass_time(0.1)
+
+
+def min_isr(controller: Controller) -> int:
+    return controller.settings.configs.for_elections(controller.image, "t").min_in_sync
+
+
+@pytest.mark.parametrize(("prefix", "final"), [(OFFSETS, {}), (TRANSACTIONS, {MIN_ISR: "2"})])
+def test_an_internal_topic_expands_to_three_replicas(prefix: str, final: dict[str, str]) -> None:
+    controller = durable(1)
+    create(controller, prefix)
+    join(controller, 2)
+    assert (controller.partition("t").replicas, min_isr(controller)) == ((1, 2), 1)
+    controller.with_brokers(3).pass_time(0.1)
+    assert (controller.partition("t").adding_replicas, min_isr(controller)) == ((3,), 1)
+    join(controller, 4)
+    assert (controller.partition("t").replicas, min_isr(controller)) == ((1, 2, 3), 2)
+    assert controller.image.configs.of_topic("t") == final
+
+
+def test_an_explicit_factor_is_not_expanded() -> None:
+    controller = durable(1)
+    create(controller, OFFSETS, "offsets.topic.replication.factor=1")
+    join(controller, 2, 3)
+    assert controller.partition("t").replicas == (1,)
+
+
+def test_a_fenced_broker_gets_its_replica_when_it_is_unfenced() -> None:
+    controller = durable(1)
+    create(controller, OFFSETS)
+    controller.register(2)
+    join(controller)
+    assert controller.partition("t").replicas == (1,)
+    controller.unfence(2)
+    join(controller)
+    assert controller.partition("t").replicas == (1, 2)
+
+
+def test_new_replicas_prefer_unused_racks() -> None:
+    racks = {1: "a", 2: "a", 3: "b", 4: "c"}
+    controller = durable(1, racks=racks)
+    create(controller, OFFSETS)
+    join(controller, 2, 3, 4, racks=racks)
+    assert controller.partition("t").replicas == (1, 3, 4)
+
+
+def test_a_reassignment_to_another_factor_ends_the_expansion() -> None:
+    controller = durable(1)
+    create(controller, OFFSETS)
+    join(controller, 2)
+    assert reassign(controller, [2, 1], name="t")[0] == ErrorCode.NONE
+    assert TARGET_FACTOR in controller.image.configs.of_topic("t")
+    assert reassign(controller, [1], name="t")[0] == ErrorCode.NONE
+    join(controller, 3)
+    assert controller.partition("t").replicas == (1,)
+
+
+def test_an_explicit_min_isr_is_kept() -> None:
+    controller = durable(1)
+    create(controller, TRANSACTIONS)
+    resource = IncrementalAlterConfigsRequest.Resource
+    change = resource(
+        resource_type=2, resource_name="t", configs=[resource.Config(name=MIN_ISR, config_operation=0, value="1")]
+    )
+    assert controller.send(IncrementalAlterConfigsRequest(resources=[change])).responses[0].error_code == 0
+    assert TARGET_MIN_ISR not in controller.image.configs.of_topic("t")
+    join(controller, 2, 3)
+    assert (len(controller.partition("t").replicas), min_isr(controller)) == (3, 1)
+
+
+@pytest.mark.parametrize(("brokers", "factor"), [(1, 1), (2, 2), (3, 3), (5, 3)])
+def test_a_new_topic_follows_brokers_and_not_voters(brokers: int, factor: int) -> None:
+    controller = durable(*range(1, brokers + 1), voters=(7, 8, 9))
+    assert controller.create("t").replication_factor == factor
+    assert controller.image.configs.of_topic("t") == {}
+
+
+def test_a_broker_that_is_down_still_counts() -> None:
+    controller = durable(1, 2, 3)
+    controller.fence(3)
+    assert controller.create("user").replication_factor == 3
+    create(controller, TRANSACTIONS)
+    assert (len(controller.partition("t").replicas), min_isr(controller)) == (3, 2)
+
+
+def test_a_topic_created_before_all_combined_nodes_registered_is_completed() -> None:
+    controller = durable(8, 9, voters=(7, 8, 9), is_broker=True).with_topic("t").with_topic("explicit", 1, 2)
+    join(controller, 7)
+    assert sorted(controller.partition("t").replicas) == [7, 8, 9]
+    assert len(controller.partition("explicit").replicas) == 2
+
+
+def test_an_explicit_default_factor_does_not_follow_brokers() -> None:
+    assert ReplicationDefaults.from_config(load(profile="durable")).follows_brokers
+    assert not ReplicationDefaults.from_config(load(settings=["default.replication.factor=1"])).follows_brokers
