@@ -27,8 +27,13 @@ def bring_certificates(context: Context, resource: ConfigResource, names: Iterab
 
     Of who may not, no file is looked at, and nothing is told of any: the controller refuses the change.
     """
-    is_about_one = resource.type == ConfigResourceType.BROKER and bool(resource.name)
-    if not is_about_one or not any(name.startswith(LISTENER_PREFIX) and ".ssl." in name for name in names):
+    is_about_tls = any(name.startswith(LISTENER_PREFIX) and ".ssl." in name for name in names)
+    return is_about_tls and may_alter_broker(context, resource)
+
+
+def may_alter_broker(context: Context, resource: ConfigResource) -> bool:
+    """Return whether the resource is a single broker and the client is authorized to alter its configs."""
+    if resource.type != ConfigResourceType.BROKER or not resource.name:
         return False
     access = context.access
     return access is None or access.rules.allow(Operation.ALTER_CONFIGS, ResourceType.CLUSTER, CLUSTER_NAME)

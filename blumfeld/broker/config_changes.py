@@ -11,6 +11,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Generic, TypeVar
 
+from blumfeld.broker.admission import Admission
 from blumfeld.broker.published import wait_for_changes
 from blumfeld.cluster.controller.config_texts import why_not
 from blumfeld.cluster.controller.decision import ApiError
@@ -19,7 +20,7 @@ from blumfeld.config.options import LISTENER_PREFIX, option_behind
 from blumfeld.config.rules import refusals
 from blumfeld.config.sources import Layer, Source
 from blumfeld.config.tables import oauth, sasl, tls
-from blumfeld.config.values import Dynamic
+from blumfeld.config.values import ConfigError, Dynamic
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_configs import AlterConfigsRequest, AlterConfigsResponse
 from blumfeld.protocol.messages.incremental_alter_configs import (
@@ -177,4 +178,8 @@ def why_not_broker_configs(static: Config, configs: Mapping[str, str], *, per_br
     for error in refusals(together):
         if error.name in configs:
             return ApiError(ErrorCode.INVALID_REQUEST, str(error))
+    try:
+        Admission(together)  # parses the connection limits
+    except ConfigError as error:
+        return ApiError(ErrorCode.INVALID_REQUEST, str(error))
     return None

@@ -30,9 +30,10 @@ from blumfeld.cluster.lifecycle import BrokerLifecycle, Identity
 from blumfeld.cluster.log_ends import LogEndReporter
 from blumfeld.cluster.pacing import Pace
 from blumfeld.cluster.waiting import Purgatory
-from blumfeld.config.listeners import Listeners
+from blumfeld.config.listeners import Endpoint, Listeners
 from blumfeld.config.tables.replication import RACK_AWARE
 from blumfeld.coordinator.groups import GroupCoordinator
+from blumfeld.launch.broker_listeners import BrokerListeners
 from blumfeld.launch.listening import dispatching, listen
 from blumfeld.launch.own_addresses import check_brokers_meet, told
 from blumfeld.security.access import OPEN
@@ -102,7 +103,8 @@ class BrokerRole:
         self._host = host
         self._logs = logs
         self._authorizer = authorizer
-        self._serving: list[Listener] = []
+        self._open = BrokerListeners(config, listeners.broker, self._open_listener, self._listeners_changed)
+        self._serving = self._open.serving
         self._throttling: Throttling | None = None
         self._outside: Around | None = None
         self._pace = Pace(env.clock.monotonic, METADATA_TURN_S)
@@ -188,11 +190,16 @@ class BrokerRole:
 
     def _registered(self) -> list[RegisteredEndpoint]:
         """The listeners as the metadata have them: as advertised, else as they are bound."""
-        bound = [
-            end._replace(port=serving.port) for end, serving in zip(self._listeners.broker, self._serving, strict=True)
-        ]
-        known = told((self._listeners.advertised.get(end.name, end) for end in bound), self._host)
+        known = told((self._listeners.advertised.get(end.name, end) for end in self._open.bound), self._host)
         return [RegisteredEndpoint(end.name, end.host, end.port, end.security_protocol_id) for end in known]
+
+    def _listeners_changed(self) -> None:
+        self._lifecycle.update_listeners(self._registered())
+
+    @property
+    def endpoints(self) -> Sequence[Endpoint]:
+        """The open listeners, with dynamic changes applied."""
+        return self._open.bound
 
     @property
     def waits_for(self) -> str | None:
@@ -244,6 +251,7 @@ class BrokerRole:
                 self._lifecycle.hurry()
             self._groups.reconfigure(config)
             self.data_plane.membership.access.configure(config)
+            self._open.configure(config)
             for serving in self._serving:
                 if serving.encryption is not None:
                     serving.encryption.configure(config)
@@ -306,57 +314,57 @@ class BrokerRole:
 
     async def start(self, undo: Undo) -> None:
         """Register and serve. What is to be undone is added to `undo`, at once where the start may still fail."""
-        await self._listen(undo)
+        await self.admission.look_up(self.broker.config, self.broker.env.network)
+        undo.append(self._open.stop)
+        await self._open.start()
         undo.append(self._lifecycle.stop)
-        listeners = self._registered()
-        self._lifecycle.start(listeners)
+        self._lifecycle.start(self._registered())
         await self._lifecycle.caught_up()
+        await self._open.follow()
         undo += [self.data_plane.stop, self._groups.stop, self._stop_transactions, self._shares.stop, self._pace.stop]
         await self._pace.done(self.data_plane.starting())
         self.data_plane.replicas.remove_strays()
         await self.data_plane.lost_replicas_reported()
         self._lifecycle.ready()
         await self._lifecycle.unfenced()
-        own = next(end for end in listeners if end.name == self._inter_broker)
+        own = next(end for end in self._registered() if end.name == self._inter_broker)
         await check_brokers_meet(self.broker.image.cluster, self.broker.node_id, own, self.broker.env.network.names)
         # Not before: metadata without this broker makes librdkafka forget it, and not always find it again.
-        for serving in self._serving:
-            serving.serve()
+        self._open.serve()
         undo.append(self._leave)
 
-    async def _listen(self, undo: Undo) -> None:
-        env, config = self.broker.env, self.broker.config
-        await self.admission.look_up(config, env.network)
-        for endpoint in self._listeners.broker:
-            lost = self._lost_clients(endpoint.name)
-            table: Mapping[int, Api] = lost.table if lost else SERVED
-            if release := config.optional_str("blumfeld.as.version"):
-                from blumfeld.broker.as_version import limited
+    async def _open_listener(self, endpoint: Endpoint, config: Config) -> Listener:
+        """Bind a listener that holds its requests. Raises StartError and ConfigError."""
+        env = self.broker.env
+        lost = self._lost_clients(endpoint.name)
+        table: Mapping[int, Api] = lost.table if lost else SERVED
+        if release := config.optional_str("blumfeld.as.version"):
+            from blumfeld.broker.as_version import limited
 
-                table = limited(table, release)
-            if self._authorizer is not None:
-                from blumfeld.broker.guards import guarded
+            table = limited(table, release)
+        if self._authorizer is not None:
+            from blumfeld.broker.guards import guarded
 
-                table = guarded(table, self._authorizer)
-            dispatcher = dispatching(self.broker, table, self.broker.meter)
-            on_closed = partial(self._shares.connection_closed, endpoint.name)
-            listener = await listen(
-                endpoint,
-                env,
-                config,
-                dispatcher,
-                self.admission,
-                undo,
-                lambda: self.broker.image.security,
-                on_closed,
-            )
-            if lost:
-                lost.look_after(listener)
-            listener.hold()
-            if listener.encryption is not None:  # metadata that are here already may have other certificates
-                listener.encryption.configure(current_config(self.broker))
-            self._serving.append(listener)
-            dispatcher.stand_around(self._around)  # metadata may have come while it was being bound
+            table = guarded(table, self._authorizer)
+        dispatcher = dispatching(self.broker, table, self.broker.meter)
+        on_closed = partial(self._shares.connection_closed, endpoint.name)
+        listener = await listen(
+            endpoint,
+            env,
+            config,
+            dispatcher,
+            self.admission,
+            [],  # BrokerListeners stops it
+            lambda: self.broker.image.security,
+            on_closed,
+        )
+        if lost:
+            lost.look_after(listener)
+        listener.hold()
+        if listener.encryption is not None:  # metadata that are here already may have other certificates
+            listener.encryption.configure(current_config(self.broker))
+        dispatcher.stand_around(self._around)  # metadata may have come while it was being bound
+        return listener
 
     def _lost_clients(self, listener: str) -> LostClients | None:
         """Clients can only get lost where they are sent elsewhere than they came."""

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from blumfeld.broker.certificate_changes import bring_certificates, why_not_certificates
 from blumfeld.broker.config_changes import Changes, why_not_broker_configs, why_not_resource
 from blumfeld.broker.forwarding import forward
+from blumfeld.broker.listener_changes import why_not_listeners
 from blumfeld.cluster.controller.decision import ApiError
 from blumfeld.cluster.image.configs import ConfigResource, ConfigResourceType
 from blumfeld.protocol.errors import ErrorCode
@@ -24,7 +25,7 @@ if TYPE_CHECKING:
 async def alter_configs(broker: Broker, context: Context, request: AlterConfigsRequest) -> AlterConfigsResponse:
     """Refuse what can be refused here, pass the rest on, answer in the order asked."""
     changes = Changes(request.resources, lambda resource, wanted: _why_not(broker, resource, wanted))
-    await changes.look_closer(lambda resource, wanted: _why_not_certificates(broker, context, resource, wanted))
+    await changes.look_closer(lambda resource, wanted: _why_not_usable(broker, context, resource, wanted))
     if changes.passed_on:
         inner = AlterConfigsRequest(resources=changes.passed_on, validate_only=request.validate_only)
         before = broker.image
@@ -61,8 +62,11 @@ def _why_not(broker: Broker, resource: ConfigResource, wanted: AlterConfigsReque
     return error
 
 
-async def _why_not_certificates(
+async def _why_not_usable(
     broker: Broker, context: Context, resource: ConfigResource, wanted: AlterConfigsRequest.Resource
 ) -> ApiError | None:
     configs = {config.name: config.value for config in wanted.configs if config.value is not None}
-    return await why_not_certificates(broker, configs) if bring_certificates(context, resource, configs) else None
+    error = await why_not_listeners(broker, context, resource, configs)
+    if error is None and bring_certificates(context, resource, configs):
+        return await why_not_certificates(broker, configs)
+    return error

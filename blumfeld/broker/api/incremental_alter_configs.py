@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 from blumfeld.broker.certificate_changes import bring_certificates, why_not_certificates
 from blumfeld.broker.config_changes import Changes, why_not_broker_configs, why_not_resource
 from blumfeld.broker.forwarding import forward
+from blumfeld.broker.listener_changes import why_not_listeners
 from blumfeld.broker.loggers import change_levels
 from blumfeld.cluster.controller.alter_configs import Operation, incremental_changes
 from blumfeld.cluster.controller.config_rules import is_list
@@ -38,7 +39,7 @@ async def incremental_alter_configs(
     """Refuse what can be refused here, change this process's loggers, pass the rest on; answer in the order asked."""
     dry = request.validate_only
     changes = Changes(request.resources, lambda resource, wanted: _answer_here(broker, resource, wanted, dry=dry))
-    await changes.look_closer(lambda resource, wanted: _why_not_certificates(broker, context, resource, wanted))
+    await changes.look_closer(lambda resource, wanted: _why_not_usable(broker, context, resource, wanted))
     if changes.passed_on:
         inner = IncrementalAlterConfigsRequest(resources=changes.passed_on, validate_only=request.validate_only)
         before = broker.image
@@ -95,13 +96,18 @@ def _merged(
     return {name: value for name, value in {**present, **changes}.items() if value is not None}
 
 
-async def _why_not_certificates(
+async def _why_not_usable(
     broker: Broker, context: Context, resource: ConfigResource, wanted: IncrementalAlterConfigsRequest.Resource
 ) -> ApiError | None:
-    if not bring_certificates(context, resource, (config.name for config in wanted.configs)):
+    if resource.type != ConfigResourceType.BROKER:
         return None
     merged = _merged(broker, resource, wanted)
-    return merged if isinstance(merged, ApiError) else await why_not_certificates(broker, merged)
+    if isinstance(merged, ApiError):
+        return merged
+    error = await why_not_listeners(broker, context, resource, merged)
+    if error is None and bring_certificates(context, resource, (config.name for config in wanted.configs)):
+        return await why_not_certificates(broker, merged)
+    return error
 
 
 def _no_list(name: str, operation: Operation) -> ApiError:
