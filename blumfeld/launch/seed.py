@@ -11,9 +11,10 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from difflib import get_close_matches
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
@@ -26,6 +27,8 @@ if TYPE_CHECKING:
 
 TIMEOUT_S: Final = 30.0
 LARGEST_BYTES: Final = 256 << 20
+MAX_NAME_PARTS: Final = 8
+_TOPIC_KEYS: Final = ("partitions", "replication_factor", "config", "records")
 Given: TypeAlias = str | os.PathLike[str] | Mapping[str, Any]
 """A file, or what could be in one."""
 
@@ -84,9 +87,11 @@ def _parsed(path: str) -> Any:
             return tomllib.loads(text.replace("\r\n", "\n"))
         except tomllib.TOMLDecodeError as error:
             raise SeedError(f"{path}: no TOML: {error}") from None
+        except RecursionError:
+            raise SeedError(f"{path}: nested too deeply") from None
     if text.lstrip()[:1] == "{":
         try:
-            return json.loads(text)
+            return json.loads(text, object_pairs_hook=partial(_without_duplicates, where=path))
         except json.JSONDecodeError as error:
             if path.lower().endswith(".json"):
                 raise SeedError(f"{path}, line {error.lineno}: no JSON: {error.msg}") from None
@@ -98,6 +103,29 @@ def _parsed(path: str) -> Any:
         return parse(text)
     except NotYaml as error:
         raise SeedError(f"{path}, {error}") from None
+
+
+def _without_duplicates(pairs: Iterable[tuple[str, Any]], where: str) -> dict[str, Any]:
+    """Return the pairs as a dict. Raises SeedError for a repeated key, whose first value would be lost."""
+    found: dict[str, Any] = {}
+    for key, value in pairs:
+        if key in found:
+            raise SeedError(f"{where}: duplicate key {key!r}: remove one of the two")
+        found[key] = value
+    return found
+
+
+def _dotted(given: Mapping[str, Any], where: str, prefix: str = "") -> Iterator[tuple[str, Any]]:
+    """Yield the values of nested mappings under dotted names: TOML reads `retention.ms = 1` as nested tables."""
+    for key, value in given.items():
+        if isinstance(value, Mapping) and value and prefix.count(".") < MAX_NAME_PARTS:
+            yield from _dotted(_mapping(value, where), where, f"{prefix}{key}.")
+        else:
+            yield prefix + key, value
+
+
+def _flattened(given: Any, where: str) -> dict[str, Any]:
+    return _without_duplicates(_dotted(_mapping(given, where), where), where)
 
 
 # --- from values to a seed ---------------------------------------------------------------------------------------
@@ -112,6 +140,7 @@ def _seed(given: Any, where: str) -> Seed:
         pairs = [(each.get("name"), {k: v for k, v in each.items() if k != "name"}) for each in named]
     else:
         pairs = list(_mapping(topics, f"{where}: topics").items())
+        pairs = list(_dotted_topics(pairs)) if where.lower().endswith(".toml") else pairs
     for name, settings in pairs:
         if not isinstance(name, str) or not name:
             raise SeedError(f"{where}: topics: one has no name; write `- name: orders`, or `orders: {{partitions: 3}}`")
@@ -120,8 +149,9 @@ def _seed(given: Any, where: str) -> Seed:
         seed.topics.append(_topic(name, settings or {}, f"{where}: topics.{name}"))
     users = found.get("users") or {}
     if isinstance(users, list):
-        users = dict(_text(user, f"{where}: users").partition(":")[::2] for user in users)
-    for name, password in _mapping(users, f"{where}: users").items():
+        listed = (_text(user, f"{where}: users").partition(":")[::2] for user in users)
+        users = _without_duplicates(listed, f"{where}: users")
+    for name, password in _flattened(users, f"{where}: users").items():
         if not password or ":" in name:
             raise SeedError(f"{where}: users.{name}: needs a password, and no colon in the name; write `alice: secret`")
         seed.users[name] = _text(password, f"{where}: users.{name}")
@@ -132,12 +162,33 @@ def _seed(given: Any, where: str) -> Seed:
     return seed
 
 
+def _dotted_topics(pairs: Iterable[tuple[Any, Any]], depth: int = 0) -> Iterator[tuple[Any, Any]]:
+    """Yield topics by their dotted names: TOML reads `[topics.orders.eu]` as a table inside the topic `orders`."""
+    for name, settings in pairs:
+        nested = {}
+        if isinstance(settings, Mapping) and depth < MAX_NAME_PARTS:
+            nested = {key: value for key, value in settings.items() if key not in _TOPIC_KEYS and _is_topic(value)}
+        if not nested:
+            yield name, settings
+            continue
+        if len(nested) < len(settings):
+            yield name, {key: value for key, value in settings.items() if key not in nested}
+        yield from _dotted_topics(((f"{name}.{key}", value) for key, value in nested.items()), depth + 1)
+
+
+def _is_topic(table: Any, depth: int = 0) -> bool:
+    """Return whether a table describes topics, as opposed to a misspelled `config`."""
+    if not isinstance(table, Mapping) or depth > MAX_NAME_PARTS:
+        return False
+    return all(key in _TOPIC_KEYS or _is_topic(value, depth + 1) for key, value in table.items())
+
+
 def _topic(name: str, given: Any, where: str) -> SeedTopic:
-    found = _mapping(given, where, ("partitions", "replication_factor", "config", "records"))
+    found = _mapping(given, where, _TOPIC_KEYS)
     records = found.get("records") or []
     if not isinstance(records, list):
         raise SeedError(f"{where}.records: a list is expected: `- two coffees`, or `- {{key: table 4, value: a tea}}`")
-    config = _mapping(found.get("config") or {}, f"{where}.config")
+    config = _flattened(found.get("config") or {}, f"{where}.config")
     return SeedTopic(
         name,
         _number(found.get("partitions", -1), f"{where}.partitions"),

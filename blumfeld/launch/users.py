@@ -12,6 +12,7 @@ from secrets import token_bytes
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.launch.errors import StartError
+from blumfeld.launch.text_files import read_text_file
 from blumfeld.security.sasl.jaas import written
 from blumfeld.security.sasl.plain import MODULE_CLASS, USER_PREFIX
 from blumfeld.security.sasl.scram import FEWEST_ITERATIONS, KINDS
@@ -37,18 +38,33 @@ def read_users(given: Iterable[str], ask: Callable[[str], str]) -> dict[str, str
     """
     users = {}
     for text in given:
-        lines = [text]
-        if text.startswith("@"):
-            with open(text[1:], encoding="utf-8") as file:
-                lines = [line.rstrip("\r\n") for line in file if line.strip()]
-        for line in lines:
+        for place, line in _lines_of(text[1:]) if text.startswith("@") else [("", text)]:
             name, colon, password = line.partition(":")
             users[name] = password if colon else ask(name)
             if not name or not users[name]:
-                raise StartError(
-                    f"--user is written NAME:PASSWORD, neither empty{' (@FILE)' if lines != [text] else ''}"
-                )
+                raise StartError(f"--user is written NAME:PASSWORD, neither empty{place}")
     return users
+
+
+def _lines_of(path: str) -> list[tuple[str, str]]:
+    """Return the user lines of a file, each after its place for error messages. Comments start with `#`.
+
+    Raises StartError if the file names no user, since the broker would then start without authentication.
+    """
+    lines = [
+        (f" (@FILE: {path}, line {number})", line.lstrip())
+        for number, line in enumerate(read_text_file(path).split("\n"), 1)
+        if line.strip() and not line.lstrip().startswith("#")
+    ]
+    if not lines:
+        raise StartError(
+            f"--user @{path}: the file contains no users. Add a NAME:PASSWORD line, or omit --user to start"
+            " without authentication"
+        )
+    for place, line in lines:
+        if not line.partition(":")[0].isprintable():
+            raise StartError(f"--user: a user name contains control characters{place}. Save the file as UTF-8 text")
+    return lines
 
 
 def admit(guard: Guard, users: Mapping[str, str], mechanism: str | None = None, *, is_new: bool = True) -> None:
