@@ -32,6 +32,8 @@ def command(
     profile: str | None,
     config_file: str | None,
     settings: tuple[str, ...],
+    unset: tuple[str, ...],
+    no_config: bool,
     as_json: bool,
 ) -> None:
     """Show what `blumfeld up` would use with the same options, and where each value comes from.
@@ -59,9 +61,9 @@ def command(
             as_json=as_json,
         )
         return
-    request = Request(
-        brokers, port, data, profile, config_file, sources.with_options(settings, metrics_port, as_version)
-    )
+    settings = sources.with_options(settings, metrics_port, as_version)
+    config_file = sources.check_removals(config_file, settings, unset, no_config=no_config)
+    request = Request(brokers, port, data, profile, config_file, settings, unset=unset)
     with explained():
         config = resolve(request, os.environ, node_id=node, dry=True).config
     for warning in config.warnings:

@@ -25,9 +25,10 @@ if TYPE_CHECKING:
     from blumfeld.launch.ready import Ready
 
 START_TIMEOUT_S: Final = 90.0
+KEPT_WITHIN_LINES: Final = 200
 NOT_FOUND, SIGNALLED = 127, 128
 """Exit codes as shells have them; the number of the signal is added."""
-_OURS: Final = frozenset({"ready_file", "plan_file", "stop_with_stdin", "own_foreground"})
+_OURS: Final = frozenset({"ready_file", "plan_file", "stop_with_stdin", "own_foreground", "default_profile"})
 """Options of `up` that are for who starts it."""
 _OF_OTHER_CLUSTERS: Final = ("BLUMFELD_COMMAND_CONFIG", "BLUMFELD_TOKEN", "BLUMFELD_CONTROL")
 
@@ -46,7 +47,7 @@ class _Run(click.Command):
             if ctx.params.get("port") is None:
                 for_up += ["--port", "0"]
             if ctx.params.get("profile") is None and ctx.params.get("data") is None:
-                for_up += ["--profile", "test"]
+                for_up += ["--default-profile", "test"]
         ctx.params = {"words": words, "for_up": for_up}
         return rest
 
@@ -76,6 +77,7 @@ def _run(words: Sequence[str], for_up: Sequence[str]) -> None:
             ready = broker.wait_ready(START_TIMEOUT_S)
         except StartFailed as error:
             raise click.ClickException(str(error)) from error
+        _show_kept_settings(broker.tail(KEPT_WITHIN_LINES))
         if ready.console:
             click.echo(f"console  {ready.console}", err=True)
         code = passing_on.run(words, _environment(ready, ready_file))
@@ -86,6 +88,15 @@ def _run(words: Sequence[str], for_up: Sequence[str]) -> None:
         broker.stop()
         shutil.rmtree(scratch, ignore_errors=True)
     sys.exit(code)
+
+
+def _show_kept_settings(output: str) -> None:
+    """Repeat the broker's lines about kept settings, unless there is only a profile: its output is not shown."""
+    from blumfeld.launch.kept_settings import LINE_PREFIX
+
+    lines = [line.strip() for line in output.splitlines() if line.startswith(LINE_PREFIX)]
+    if len(lines) > 1:
+        click.echo("\n".join(lines), err=True)
 
 
 def _environment(ready: Ready, ready_file: str) -> Mapping[str, str]:

@@ -52,7 +52,12 @@ _START = (
         metavar="[HOST:]PORT",
         help="Metrics for Prometheus, of the first broker; 0: any port.  [default: none]",
     ),
-    click.option("--profile", type=profile_type, default=None, help="Defaults to start from.  [default: dev]"),
+    click.option(
+        "--profile",
+        type=profile_type,
+        default=None,
+        help="Defaults to start from.  [default: the one kept in --data, or dev]",
+    ),
     click.option(
         "--as-version",
         metavar="RELEASE",
@@ -60,6 +65,14 @@ _START = (
     ),
     config_file,
     settings,
+    click.option(
+        "--unset",
+        multiple=True,
+        metavar="NAME",
+        shell_complete=properties,
+        help="Remove a --set setting that the data directory keeps; repeatable.",
+    ),
+    click.option("--no-config", is_flag=True, help="Stop using the --config file that the data directory keeps."),
 )
 
 
@@ -68,6 +81,23 @@ def with_options(settings: tuple[str, ...], metrics_port: str | None, as_version
     if as_version is not None:
         settings = (*settings, as_version_setting(as_version))
     return settings if metrics_port is None else (*settings, f"blumfeld.metrics.port={metrics_port}")
+
+
+def check_removals(
+    config_file: str | None, settings: tuple[str, ...], unset: tuple[str, ...], *, no_config: bool
+) -> str | None:
+    """Reject options that both give and remove something, and return the `config_file` of the request."""
+    from blumfeld.launch.kept_settings import NO_FILE
+
+    if no_config and config_file is not None:
+        raise click.UsageError("--config and --no-config cannot be used together")
+    names = {setting.partition("=")[0].strip() for setting in settings}
+    for name in unset:
+        if "=" in name:
+            raise click.UsageError(f"--unset takes a name without a value: --unset {name.partition('=')[0]}")
+        if name in names:
+            raise click.UsageError(f"{name} is both set and unset: remove one of the two options")
+    return NO_FILE if no_config else config_file
 
 
 def start(command: _Command) -> _Command:

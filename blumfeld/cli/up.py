@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
     from blumfeld.launch.console import Console
     from blumfeld.launch.guard import Guard
-    from blumfeld.launch.resolution import Resolved
+    from blumfeld.launch.resolution import Request, Resolved
     from blumfeld.launch.seed import Seed
 
 PASSWORD = "BLUMFELD_PASSWORD"  # noqa: S105  a variable's name
@@ -92,6 +92,8 @@ class _Up(click.Command):
     help="Web pages about the cluster, beside it.  [port: 9080, or a free one]",
 )
 @click.option("--restart", is_flag=True, help="With several brokers: start one again that ended by itself.")
+@click.option("--grow", is_flag=True, help="Add brokers to the stopped cluster in --data until it has --brokers.")
+@click.option("--default-profile", type=sources.profile_type, hidden=True)
 @click.option("--plan", "plan_file", type=click.Path(exists=True, dir_okay=False), hidden=True)
 @click.option("--stop-with-stdin", is_flag=True, hidden=True)
 @click.option("--own-foreground", is_flag=True, hidden=True, help="Ctrl-C is for us, not for who started us.")
@@ -105,6 +107,8 @@ def command(
     profile: str | None,
     config_file: str | None,
     settings: tuple[str, ...],
+    unset: tuple[str, ...],
+    no_config: bool,
     ready_file: str | None,
     users: tuple[str, ...],
     sasl: str | None,
@@ -114,6 +118,8 @@ def command(
     seed_file: str | None,
     console_at: str | None,
     restart: bool,
+    grow: bool,
+    default_profile: str | None,
     plan_file: str | None,
     stop_with_stdin: bool,
     own_foreground: bool,
@@ -144,7 +150,12 @@ def command(
     if plan_file is None and node is not None and (data is None or not is_home(data)):
         raise click.UsageError("--node needs the --data of the cluster that it belongs to")
     settings = sources.with_options(settings, metrics_port, as_version)
-    request = Request(brokers, port, data, profile, config_file, settings)
+    if grow and (brokers is None or data is None or node is not None or not is_home(data)):
+        raise click.UsageError("--grow needs --brokers and the --data of an existing cluster, without --node")
+    config_file = sources.check_removals(config_file, settings, unset, no_config=no_config)
+    request = Request(
+        brokers, port, data, profile, config_file, settings, unset=unset, grow=grow, default_profile=default_profile
+    )
     with explained():
         has_guard = is_guarded(data)
         guards = bool(users or oauth or tls or (seed and seed.users)) or (
@@ -152,7 +163,7 @@ def command(
         )
         if guards or has_guard:
             os.umask(0o077)  # also what brokers keep of passwords is for nobody else
-        guard = _guard(data, users, sasl, seed, acls, settings, oauth=oauth, tls=tls) if guards else None
+        guard = _guard(request, users, sasl, seed, acls, oauth=oauth, tls=tls) if guards else None
         if acls and not (guard and guard.mechanisms):
             raise click.UsageError("ACLs need clients that log in: add --user alice:secret, or --oauth")
         request = request._replace(guard=guard)
@@ -168,6 +179,8 @@ def command(
                 resolved.plan.keep(resolved.home)
             if guard is not None:
                 _set_up(guard, resolved)
+        for warning in resolved.kept.warnings if resolved.kept else ():
+            click.echo(f"Warning: {warning}", err=True)
         plant = None if seed is None else _planter(seed, guard)
         console = None if console_at is None else _console(console_at, guard)
         if len(resolved.plan.nodes) == 1 or node is not None:
@@ -181,8 +194,11 @@ def command(
                     clients={} if guard is None else guard.client_files,
                     plant=plant,
                     console=console,
+                    kept=resolved.kept,
                 )
             )
+        if resolved.kept is not None:
+            resolved.kept.save()
         _run_all(resolved, ready_file, restart, {} if guard is None else guard.client_files, plant, console)
 
 
@@ -206,12 +222,11 @@ def _console(address: str, guard: Guard | None) -> Console:
 
 
 def _guard(
-    data: str | None,
+    request: Request,
     users: tuple[str, ...],
     sasl: str | None,
     seed: Seed | None,
     acls: tuple[str, ...],
-    settings: tuple[str, ...],
     *,
     oauth: bool,
     tls: bool,
@@ -223,9 +238,12 @@ def _guard(
 
     def advertised() -> list[str]:
         from blumfeld.config.sources import load
+        from blumfeld.launch.kept_settings import of_data
 
+        settings = of_data(data).then(request.changes).values
         return load(environment=os.environ, settings=settings).list("advertised.listeners")
 
+    data = request.data
     context = click.get_current_context()
     guard = context.with_resource(Guard.beside(data))
     issuer = put_up(
@@ -323,6 +341,7 @@ def _run_all(
                 click.echo(
                     f"blumfeld  {len(ready.brokers)} brokers ready\n"
                     f"  bootstrap  {ready.bootstrap_servers}\n  data  {where}"
+                    + "".join(f"\n{line}" for line in (resolved.kept.describe() if resolved.kept else ()))
                     + (f"\n  console  {ready.console}" if ready.console else "")
                     + (f"\n  metrics for Prometheus at  {', '.join(ready.metrics.values())}" if ready.metrics else "")
                     + (f"\n  clients get in by the files in  {os.path.dirname(clients['java'])}" if clients else "")

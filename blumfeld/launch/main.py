@@ -30,6 +30,7 @@ from blumfeld.launch.ready import GREETING, IN_DATA, Ready, ReadyBroker
 if TYPE_CHECKING:
     from blumfeld.config.sources import Config
     from blumfeld.launch.console import Console
+    from blumfeld.launch.kept_settings import Kept
     from blumfeld.launch.node import Node
     from blumfeld.launch.plan import Plan
 
@@ -69,18 +70,20 @@ def serve(
     clients: Mapping[str, str] = NOBODY,
     plant: Callable[[str], Awaitable[object]] | None = None,
     console: Console | None = None,
+    kept: Kept | None = None,
 ) -> int:
     """Run one node until it is told to stop; the process's exit code. Raises StartError.
 
     `clients`: files by which they get in, where there is a guard. `plant`: is given the broker's address, and done
     before it is said to be ready; may raise StartError. `console`: is started once the node serves.
+    `kept`: settings that are saved and printed once the node serves, when it holds the lock of its directories.
     """
     started = time.monotonic()
     _set_up_logging()
     config = bound_open_files(config, raise_open_files())
     for warning in (*config.warnings, *rules.advice(config), *unserved.advice(config)):
         _log.warning("%s", warning)
-    return _run(_serve(plan, node_id, config, ready_file, stop_with_stdin, started, clients, plant, console))
+    return _run(_serve(plan, node_id, config, ready_file, stop_with_stdin, started, clients, plant, console, kept))
 
 
 async def _serve(
@@ -93,6 +96,7 @@ async def _serve(
     clients: Mapping[str, str],
     plant: Callable[[str], Awaitable[object]] | None,
     console: Console | None,
+    kept: Kept | None,
 ) -> int:
     from blumfeld.launch.formatting import metadata_directory
     from blumfeld.launch.node import Node
@@ -117,6 +121,12 @@ async def _serve(
         if faults:
             raise StartError(faults[0])
         return 0
+    try:
+        if kept is not None:
+            kept.save()
+    except OSError as error:
+        await take_down(node)
+        raise StartError(f"cannot save the settings for the next start: {explain_os_error(error)}") from error
     here = ReadyBroker(node_id, os.getpid(), node.host, node.port, node.has_tls)
     if plant is not None:
         try:
@@ -140,7 +150,7 @@ async def _serve(
     if console is not None:
         console.start(ready)
     _greet(
-        here, node, config, time.monotonic() - started, clients, pages
+        here, node, config, time.monotonic() - started, clients, pages, kept
     )  # first: who waits for the file has all that was said before
     beside_data = os.path.join(config.log_dirs[0], IN_DATA) if config.keeps_data else None
     ready_files = [ready_file] if ready_file else []
@@ -194,7 +204,13 @@ async def take_down(node: Node) -> bool:
 
 
 def _greet(
-    here: ReadyBroker, node: Node, config: Config, elapsed_s: float, clients: Mapping[str, str], pages: str
+    here: ReadyBroker,
+    node: Node,
+    config: Config,
+    elapsed_s: float,
+    clients: Mapping[str, str],
+    pages: str,
+    kept: Kept | None,
 ) -> None:
     import blumfeld
     from blumfeld.cluster.controller.settings import SUPPORTED_FEATURES
@@ -204,6 +220,7 @@ def _greet(
     address = f"bootstrap  {here.address}" if node.is_broker else f"controller  {here.address}"
     first = f"blumfeld {blumfeld.__version__}  node {here.id}{GREETING}{elapsed_s:.2f} s"
     second = f"  {address}      data  {where}" + (f"      topics  {topics}" if node.is_broker else "")
+    second += "".join(f"\n{line}" for line in (kept.describe() if kept else ()))
     if node.is_broker and config.is_given("advertised.listeners"):
         second += f"\n  clients are sent to  {', '.join(node.advertised)}"
     if node.control is not None and node.control.count("/") == len("//"):  # no secret is told to whoever reads logs

@@ -18,7 +18,7 @@ from blumfeld.config.listeners import parse_listeners
 from blumfeld.config.values import ConfigError
 from blumfeld.env.disk import DiskBusy, RealDisk, make_durable_directories
 from blumfeld.env.entropy import SystemEntropy
-from blumfeld.launch.ports import free_port
+from blumfeld.launch.ports import free_port, is_free
 from blumfeld.protocol.primitives import uuid_from_text, uuid_to_text
 from blumfeld.storage.checkpoint import LOCK, META_PROPERTIES, decode_properties
 
@@ -29,6 +29,7 @@ PLAN_FILE = "cluster.json"
 BEGUN = ".begun"
 """`DIR/3.begun` beside a plan: its node 3 has had a directory. If that is gone, the node's votes must not count on."""
 LOOPBACK = "127.0.0.1"
+HIGHEST_PORT = 65_535
 
 
 CLUSTER_IDS = "ASCII letters, digits and signs, without blanks and backslashes"
@@ -75,6 +76,10 @@ class Plan:
     """The directory of what keeps others out (`guard.py`), if something does."""
     is_temporary: bool = False
     """Its data go with who started it, so nothing waits for the device: they outlive a killed process, no power cut."""
+    address_settings: tuple[str, ...] = ()
+    """The `--set` settings from which the nodes' `addresses` were derived, kept for the next start."""
+    allows_control: bool = True
+    """False if the latest start did not ask for a control port, so that a kept profile or file opens none."""
 
     @classmethod
     def make(
@@ -88,25 +93,33 @@ class Plan:
         settings: tuple[str, ...] = (),
         cluster_id: str | None = None,
         node_id: int = 1,
+        grow: bool = False,
         pick: Callable[[str, set[int]], int] = free_port,
     ) -> Plan:
         """A new plan, or the one that `data` keeps with this call's profile and settings.
 
-        `node_id` is the first node's. `pick` finds ports that nobody uses.
+        `node_id` is the first node's. `grow` adds nodes to the kept plan until it has `brokers`. `pick` finds ports
+        that nobody uses.
 
         Raises PlanError where `data` keeps a cluster of another size or id, OSError where no port is free.
         """
         if data is not None and os.path.exists(os.path.join(data, PLAN_FILE)):
             kept = cls.load(os.path.join(data, PLAN_FILE))
-            if brokers is not None and brokers != len(kept.nodes):
+            is_larger = brokers is not None and brokers > len(kept.nodes)
+            if brokers is not None and brokers != len(kept.nodes) and not (grow and is_larger):
+                hint = "add --grow to add brokers, " if is_larger else ""
                 raise PlanError(
                     f"{data} holds a cluster of {len(kept.nodes)} broker(s), not {brokers}:"
-                    " leave --brokers out, or choose another --data"
+                    f" leave --brokers out, {hint}or choose another --data"
                 )
             if cluster_id not in (None, kept.cluster_id):
                 raise PlanError(f"{data} holds the cluster {kept.cluster_id}, not {cluster_id}: choose another --data")
             nodes = tuple(replace(n, port=port + i if port else n.port, addresses={}) for i, n in enumerate(kept.nodes))
-            return replace(kept, profile=profile, settings=settings, nodes=nodes)
+            while len(nodes) < (brokers or 0):
+                nodes += (_added_node(nodes, data, pick),)
+            return replace(
+                kept, profile=profile, settings=settings, nodes=nodes, address_settings=(), allows_control=True
+            )
         entropy = SystemEntropy()
         count = brokers or 1
         taken: set[int] = {port + i for i in range(count)} if port else set()
@@ -156,11 +169,13 @@ class Plan:
         return cls(
             str(found["cluster_id"]),
             str(found["profile"]),
-            tuple(found["settings"]),
+            tuple(map(str, found["settings"])),
             nodes,
             None if config_file is None else str(config_file),
             os.path.join(home, found["guard"]) if found.get("guard") else None,
             bool(found.get("temporary")),
+            tuple(map(str, found.get("address_settings", ()))),
+            bool(found.get("control", True)),
         )
 
     @classmethod
@@ -197,6 +212,8 @@ class Plan:
             **({"config_file": self.config_file} if self.config_file else {}),
             **({"guard": self._guard_beside(path)} if self.guard else {}),
             **({"temporary": True} if self.is_temporary else {}),
+            **({"address_settings": list(self.address_settings)} if self.address_settings else {}),
+            **({} if self.allows_control else {"control": False}),
             "durable": all(node.directory is not None for node in self.nodes),
             "nodes": [
                 {
@@ -286,6 +303,16 @@ class Plan:
         if node.directory is not None:
             properties["log.dirs"] = [node.directory]
         return properties
+
+
+def _added_node(nodes: tuple[NodePlan, ...], data: str, pick: Callable[[str, set[int]], int]) -> NodePlan:
+    """Plan one more node for an existing cluster, on the next port if that is free."""
+    taken = {port for node in nodes for port in (node.port, node.controller_port)}
+    node_id, host, port = max(node.id for node in nodes) + 1, nodes[0].host, nodes[0].port + len(nodes)
+    if port in taken or port > HIGHEST_PORT or not is_free(host, port):
+        port = pick(host, taken)
+    directory = os.path.join(os.path.abspath(data), str(node_id))
+    return NodePlan(node_id, host, port, pick(LOOPBACK, {*taken, port}), SystemEntropy().uuid(), directory, joins=True)
 
 
 def kept_cluster_id(directory: str) -> str | None:

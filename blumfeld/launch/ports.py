@@ -33,12 +33,13 @@ def free_port(host: str, taken: set[int] | None = None) -> int:
     chance = random.SystemRandom()
     for _ in range(TRIES):
         port = chance.randint(FIRST_PORT, LAST_PORT)
-        if (taken is None or port not in taken) and _is_free(host, port) and _claim(port):
+        if (taken is None or port not in taken) and is_free(host, port) and _claim(port):
             return port
     raise OSError(f"no free port on {host} between {FIRST_PORT} and {LAST_PORT}")
 
 
-def _is_free(host: str, port: int) -> bool:
+def is_free(host: str, port: int) -> bool:
+    """Return whether a listener can bind the address now."""
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     with socket.socket(family, socket.SOCK_STREAM) as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

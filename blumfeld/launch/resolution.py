@@ -1,7 +1,8 @@
 """From what was asked for to the nodes that run: their plan, and the properties of each.
 
 Owns which source says what: `up` starts what `resolve` finds, `config` shows it, `format` and `health` go by it.
-The command line wins over the environment, that over the properties file, that over what an image or a plan proposes.
+The command line wins over the settings that the data directory keeps (`kept_settings.py`), those over the environment,
+that over the properties file, that over what an image or a plan proposes.
 
 One node is what its properties describe; with `--data`, or several brokers, the plan says who and where each one is
 (ids, directories, controllers), and addresses that were configured are those of the first, the others' follow.
@@ -21,6 +22,8 @@ from blumfeld.config.sources import IMAGE, Config, Layer, load, parse_settings
 from blumfeld.config.unserved import check_served
 from blumfeld.config.values import ConfigError, split_list
 from blumfeld.config.variables import CLUSTER_ID, CLUSTER_ID_SYNONYMS, USERS, default_properties
+from blumfeld.launch import kept_settings
+from blumfeld.launch.kept_settings import CONTROL_PORT, Kept, Settings, without_names
 from blumfeld.launch.misplaced import check_new, check_place
 from blumfeld.launch.mounted import mounted_config, mounted_data
 from blumfeld.launch.plan import (
@@ -49,6 +52,7 @@ _FACTORS = (
     "default.replication.factor",
 )
 _DIRECTORIES = ("log.dirs", "log.dir")
+_KEPT = "--set of an earlier start"
 _QUORUM = ("controller.quorum.voters", "controller.quorum.bootstrap.servers")
 
 
@@ -63,6 +67,17 @@ class Request(NamedTuple):
     settings: tuple[str, ...] = ()
     cluster_id: str | None = None
     guard: Guard | None = None
+    unset: tuple[str, ...] = ()
+    """Names of kept settings to remove. A `config_file` of `NO_FILE` removes the kept file."""
+    grow: bool = False
+    default_profile: str | None = None
+    """The profile to use if none is given or kept."""
+
+    @property
+    def changes(self) -> Settings:
+        """The changes to the settings that the data directory keeps."""
+        path = self.config_file and os.path.abspath(self.config_file)
+        return Settings(self.profile, path, self.settings, self.unset)
 
 
 class Resolved(NamedTuple):
@@ -73,6 +88,8 @@ class Resolved(NamedTuple):
     config: Config
     home: str | None
     """The directory that keeps the plan."""
+    kept: Kept | None = None
+    """The settings to keep for the next start; None without a data directory."""
 
 
 class _Sources(NamedTuple):
@@ -82,6 +99,8 @@ class _Sources(NamedTuple):
     environment: Mapping[str, str]
     file: tuple[str, bytes] | None
     image: list[Layer]
+    inherited: Settings = Settings()
+    """The kept settings that this start does not replace."""
 
     @classmethod
     def read(cls, request: Request, environment: Mapping[str, str], *, mounted: bool = True) -> _Sources:
@@ -108,6 +127,20 @@ class _Sources(NamedTuple):
         path = request.config_file or mounted_config(environment)
         return cls(request, environment, None if path is None else _read(path), layers)
 
+    def inheriting(self, kept: Settings, directory: str) -> _Sources:
+        """Return these sources with the settings that `directory` keeps. Raises PlanError and OSError."""
+        inherited = kept.without(self.request.changes)
+        inherited.check_config_file(directory)
+        sources = self
+        if inherited.config_file:
+            sources = self.read(self.request._replace(config_file=inherited.config_file), self.environment)
+        return sources._replace(request=self.request, inherited=inherited)
+
+    @property
+    def profile(self) -> str | None:
+        """The profile that is given or kept."""
+        return self.request.profile or self.inherited.profile or self.request.default_profile
+
     def config(
         self,
         profile: str = "none",
@@ -116,6 +149,7 @@ class _Sources(NamedTuple):
         planned: Mapping[str, str | list[str]] | None = None,
         command: list[Layer] | None = None,
     ) -> Config:
+        kept = [Layer(_KEPT, parse_settings(self.inherited.values))] if self.inherited.values else []
         return load(
             profile=profile,
             brokers=brokers,
@@ -123,7 +157,7 @@ class _Sources(NamedTuple):
             defaults=self.image,
             file=self.file,
             environment=self.environment,
-            command=command or [],
+            command=[*kept, *(command or [])],
             settings=self.request.settings,
         )
 
@@ -148,37 +182,120 @@ def resolve(
     """
     if node_id is not None and request.data is not None and is_home(request.data):
         plan = Plan.load(os.path.join(request.data, PLAN_FILE))
-        return resolve_planned(plan, node_id, request, environment)
+        return resolve_planned(plan, node_id, request, environment, is_new_start=True)
     sources = _Sources.read(request, environment)
     given = sources.config()
     home = _home(request, given)
-    count = request.brokers or (len(Plan.load(os.path.join(home, PLAN_FILE)).nodes) if home and is_home(home) else 1)
+    existing = Plan.load(os.path.join(home, PLAN_FILE)) if home and is_home(home) else None
+    count = request.brokers or (len(existing.nodes) if existing else 1)
     if home is None and count == 1:
-        resolved = _alone(sources, given, dry=dry)
+        resolved = _alone_with_kept(sources, given, dry=dry)
     else:
-        plan = _plan(sources, given, home, count, dry=dry)
-        wanted = plan.nodes[0].id if node_id is None else node_id
-        sources = sources._replace(request=request._replace(settings=plan.settings))
-        resolved = Resolved(plan, wanted, _planned(sources, plan, wanted), home)
-        if count == 1:
-            resolved = resolved._replace(plan=_with_port(plan, resolved.config))
+        resolved = _cluster(sources, given, home, existing, count, node_id, dry=dry)
+    if not _asks_for_control(request, given):
+        resolved = resolved._replace(
+            plan=replace(resolved.plan, allows_control=False), config=_without_control(resolved.config)
+        )
     _check(resolved.config, resolved.node_id, alone=count == 1)
     return resolved
 
 
-def resolve_planned(plan: Plan, node_id: int, request: Request, environment: Mapping[str, str]) -> Resolved:
-    """One node of a plan that is made already, with what is said beside it. Raises as `resolve`."""
+def _cluster(
+    sources: _Sources,
+    given: Config,
+    home: str | None,
+    existing: Plan | None,
+    count: int,
+    node: int | None,
+    *,
+    dry: bool,
+) -> Resolved:
+    """Resolve the nodes of a plan. `existing` is the plan that `home` already has."""
+    request = sources.request
+    before = Settings() if existing is None else kept_settings.of_cluster(existing)
+    if count > 1:  # a single broker that grows may have kept its id
+        before = before._replace(values=without_names(("node.id", "broker.id"), before.values))
+    if home is not None and existing is not None:
+        sources = sources.inheriting(before, home)
+        given = sources.config()
+    plan = _plan(sources, given, home, count, dry=dry)
+    wanted = plan.nodes[0].id if node is None else node
+    if count > 1:
+        sources = sources._replace(request=request._replace(settings=plan.settings), inherited=Settings())
+    config = _planned(sources, plan, wanted)
+    kept = None
+    if home is not None:
+        overrides = kept_settings.remaining_overrides(plan, request.changes)
+        settings = Settings(plan.profile, plan.config_file, (*plan.settings, *plan.address_settings))
+        own = (value for each in plan.nodes for value in kept_settings.of_node(each).values)
+        kept = Kept(settings, overrides, _not_kept(request, (*before.values, *own)), lists_nodes=count > 1)
+    return Resolved(_with_port(plan, config) if count == 1 else plan, wanted, config, home, kept)
+
+
+def _alone_with_kept(sources: _Sources, given: Config, *, dry: bool) -> Resolved:
+    """Resolve a node that is not part of a plan, with the settings that its log directories keep."""
+    request = sources.request
+    directories = [request.data] if request.data is not None else list(given.log_dirs) if given.keeps_data else []
+    if not directories:
+        return _alone(sources, given, dry=dry)
+    before = kept_settings.of_log_directories(directories)
+    if any(before):
+        sources = sources.inheriting(before, directories[0])
+        given = sources.config()
+    is_redirected = request.data is None and list(given.log_dirs) != directories  # by a kept file
+    resolved = _alone(sources, given, directories if is_redirected else None, dry=dry)
+    after = before.then(request.changes)
+    profile = after.profile or (None if resolved.plan.profile == "dev" else resolved.plan.profile)
+    settings = Settings(profile, after.config_file or None, without_names(_DIRECTORIES, after.values))
+    files = [(os.path.join(path, kept_settings.LOG_DIRECTORY_FILE), settings) for path in resolved.config.log_dirs]
+    return resolved._replace(kept=Kept(settings, files, _not_kept(request, before.values), are_copies=True))
+
+
+def _not_kept(request: Request, values: tuple[str, ...]) -> list[str]:
+    """Return a warning for each name of `--unset` that is not among the kept `values`."""
+    names = parse_settings(values)
+    return [f"--unset {name} has no effect: no such setting is kept" for name in request.unset if name not in names]
+
+
+def _asks_for_control(request: Request, given: Config) -> bool:
+    """Return whether this start itself asks for a control port. `given` contains no kept settings."""
+    return "test" in (request.profile, request.default_profile) or given.int(CONTROL_PORT) >= 0
+
+
+def _without_control(config: Config) -> Config:
+    if config.int(CONTROL_PORT) < 0:
+        return config
+    return config.with_layer(Layer("not inherited from an earlier start", {CONTROL_PORT: "-1"}))
+
+
+def resolve_planned(
+    plan: Plan, node_id: int, request: Request, environment: Mapping[str, str], *, is_new_start: bool = False
+) -> Resolved:
+    """Resolve one node of an existing plan, with its own kept settings and those of `request`.
+
+    `is_new_start` is true for a user's `--node`, and false for a child process of the command that saved the plan.
+    Raises as `resolve`.
+    """
     if request.brokers not in (None, len(plan.nodes)):
         raise PlanError(f"that cluster has {len(plan.nodes)} broker(s), not {request.brokers}: leave --brokers out")
-    plan = replace(plan, profile=request.profile or plan.profile)
-    request = request._replace(
-        config_file=request.config_file or plan.config_file,
-        settings=(*plan.settings, *request.settings),
-    )
-    sources = _Sources.read(request, environment, mounted=False)
-    resolved = Resolved(plan, node_id, _planned(sources, plan, node_id), None)
-    _check(resolved.config, node_id, alone=len(plan.nodes) == 1)
-    return resolved
+    node = plan.node(node_id)
+    own = kept_settings.of_node(node)
+    before = Settings(plan.profile, plan.config_file, plan.settings).then(own)
+    before.without(request.changes).check_config_file(os.path.dirname(node.directory or "") or "the cluster")
+    settings = before.then(request.changes)
+    # The plan's control port belongs to the start that saved the plan.
+    control = () if is_new_start else tuple(text for text in plan.settings if not without_names([CONTROL_PORT], [text]))
+    plan = replace(plan, profile=settings.profile or plan.profile)
+    merged = request._replace(config_file=settings.config_file, settings=(*control, *settings.values))
+    config = _planned(_Sources.read(merged, environment, mounted=False), plan, node_id)
+    is_inherited = config.int(CONTROL_PORT) >= 0 and (is_new_start or not plan.allows_control)
+    if is_inherited and not _asks_for_control(request, _Sources.read(request, environment, mounted=False).config()):
+        config = _without_control(config)
+    _check(config, node_id, alone=len(plan.nodes) == 1)
+    if not is_new_start or node.directory is None:
+        return Resolved(plan, node_id, config, None)
+    files = [(node.directory + kept_settings.NODE_SUFFIX, own.then(request.changes))]
+    return Resolved(plan, node_id, config, None, Kept(settings, files, _not_kept(request, before.values)))
 
 
 def _home(request: Request, given: Config) -> str | None:
@@ -208,18 +325,20 @@ def _is_described(given: Config) -> bool:
     return any(given.is_given(name) for name in _DESCRIBES)
 
 
-def _alone(sources: _Sources, given: Config, *, dry: bool) -> Resolved:
-    """One node, wherever its properties say."""
+def _alone(sources: _Sources, given: Config, directories: list[str] | None = None, *, dry: bool) -> Resolved:
+    """One node, wherever its properties say, or in `directories`."""
     request = sources.request
     described = _is_described(given)
     is_bare = described and (request.brokers, request.port, request.data) == (None, None, None)
-    profile = request.profile or ("durable" if sources.image or is_bare else "dev")
+    profile = sources.profile or ("durable" if sources.image or is_bare else "dev")
     planned = None if described else _proposal(given.node_id, profile)
     if planned is not None and request.guard is not None:
         from blumfeld.launch.guard import guarded_listeners
 
         planned |= {**guarded_listeners(LOOPBACK, DEFAULT_PORT, "", alone=True), **request.guard.node_properties}
     command = [] if request.data is None else [Layer("--data", {"log.dirs": [os.path.abspath(request.data)]})]
+    if directories is not None:
+        command.append(Layer("data directory", {"log.dirs": directories}))
     port = free_port(LOOPBACK) if request.port == 0 and not dry else request.port
     config = settle(sources.config(profile, planned=planned, command=command), port)
     environment = sources.environment
@@ -255,21 +374,22 @@ def _plan(sources: _Sources, given: Config, home: str | None, count: int, *, dry
     new_id = None if kept else _first(sources.environment, (CLUSTER_ID, *CLUSTER_ID_SYNONYMS))
     if new_id is not None and not is_cluster_id(new_id):
         new_id = None  # somebody else's
+    settings = sources.inherited.then(request.changes)
     plan = Plan.make(
         brokers=request.brokers,
         port=DEFAULT_PORT if request.port is None and not kept else request.port or 0,
         data=home,
-        profile=request.profile or ("durable" if sources.image else "dev"),
-        settings=request.settings,
+        profile=sources.profile or ("durable" if sources.image else "dev"),
+        settings=settings.values,
+        grow=request.grow,
         cluster_id=request.cluster_id or new_id,
         node_id=first,
         pick=(lambda host, taken: 0) if dry else free_port,
     )
     if home is not None and not kept:
         check_new(plan, home)
-    config_file = None if request.config_file is None else os.path.abspath(request.config_file)
     guard = plan.guard if request.guard is None else request.guard.directory
-    plan = replace(plan, config_file=config_file, guard=guard)
+    plan = replace(plan, config_file=settings.config_file or None, guard=guard)
     if count == 1:
         if given.node_id not in (None, plan.nodes[0].id):
             raise PlanError(
@@ -279,19 +399,17 @@ def _plan(sources: _Sources, given: Config, home: str | None, count: int, *, dry
         return plan
     _check_several(request, given, count)
     if not any(given.is_given(name) for name in ("listeners", "advertised.listeners")):
-        return replace(plan, settings=_without(_DIRECTORIES, plan.settings))
+        return replace(plan, settings=without_names(_DIRECTORIES, plan.settings))
     one = {"process.roles": "broker,controller", "node.id": "1"}
-    port = None if request.port is None else plan.nodes[0].port
+    keeps_ports = request.port is None or (request.port == 0 and given.origin("listeners") == _KEPT)
+    port = None if keeps_ports else plan.nodes[0].port
     planned = {"listeners": f"PLAINTEXT://{LOOPBACK}:{DEFAULT_PORT}"}
     described = settle(sources.config(planned=planned, command=[Layer("--brokers", one)]), port)
     addresses = spread(described, [node.controller_port for node in plan.nodes], LOOPBACK)
     nodes = tuple(replace(node, addresses=found) for node, found in zip(plan.nodes, addresses, strict=True))
-    return replace(plan, nodes=nodes, settings=_without((*_DIRECTORIES, *addresses[0]), plan.settings))
-
-
-def _without(names: Iterable[str], settings: tuple[str, ...]) -> tuple[str, ...]:
-    """The settings that are for all nodes alike: the others went into the plan."""
-    return tuple(setting for setting in settings if parse_settings([setting]).keys().isdisjoint(names))
+    given_addresses = tuple(text for text in plan.settings if not without_names(addresses[0], [text]))
+    for_all = without_names((*_DIRECTORIES, *addresses[0]), plan.settings)
+    return replace(plan, nodes=nodes, settings=for_all, address_settings=given_addresses)
 
 
 def _planned(sources: _Sources, plan: Plan, node_id: int) -> Config:
@@ -299,6 +417,8 @@ def _planned(sources: _Sources, plan: Plan, node_id: int) -> Config:
     node, several = plan.node(node_id), len(plan.nodes) > 1
     given = sources.config()
     port = sources.request.port
+    if port == 0 and node.addresses:
+        port = None
     if port is not None:  # of the first broker; 0: as planned
         port = port + plan.nodes.index(node) if port else node.port
     decided = {"node.id": str(node.id), "broker.id": str(node.id)}

@@ -15,7 +15,8 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from blumfeld.config.tables.own import as_version_setting
-from blumfeld.launch.plan import PLAN_FILE, Plan, is_guarded
+from blumfeld.launch.kept_settings import CONTROL_PORT, Kept, Settings, of_data, remaining_overrides
+from blumfeld.launch.plan import PLAN_FILE, Plan, is_guarded, is_home
 from blumfeld.launch.process import BrokerProcess
 from blumfeld.testing import arguments
 from blumfeld.testing.arguments import Configs, Seconds
@@ -166,7 +167,8 @@ class Cluster:
     Args:
         brokers: how many.
         data: directory to keep data in; None: in memory where there is one broker, else a temporary directory.
-        profile: `test`, `dev`, `durable` or `none`.
+            It keeps its profile, `config` and properties file for later starts.
+        profile: `test`, `dev`, `durable` or `none`; None: the one that `data` keeps, or `test`.
         config: broker properties by Kafka's names, for all brokers; numbers, booleans, lists and paths are fine.
         port: port of the first broker, the next ones follow; 0: free ones.
         timeout_s: how long calls retry and waiting waits.
@@ -184,7 +186,7 @@ class Cluster:
         brokers: int = 1,
         *,
         data: str | os.PathLike[str] | None = None,
-        profile: str = "test",
+        profile: str | None = None,
         config: Configs | None = None,
         port: int = 0,
         timeout_s: Seconds = DEFAULT_TIMEOUT_S,
@@ -207,14 +209,20 @@ class Cluster:
         """Made by `start`, gone after `stop`."""
         if directory is None and brokers > 1:
             directory = os.path.join(self._scratch, "data")
+        self._changes = Settings(profile, None, settings)
+        kept = of_data(directory) if directory is not None and is_home(directory) else Settings()
+        kept.check_config_file(directory or "")
+        merged = kept.then(self._changes)
+        if profile is None and merged.profile not in (None, "test"):  # faults and the clock need a control port
+            merged = merged._replace(values=(f"{CONTROL_PORT}=0", *merged.values))
         self._plan = Plan.make(
             brokers=brokers,
             port=arguments.number("port", port),
             data=directory,
-            profile=profile,
-            settings=settings,
+            profile=merged.profile or "test",
+            settings=merged.values,
         )
-        self._plan = replace(self._plan, is_temporary=data is None)
+        self._plan = replace(self._plan, config_file=merged.config_file or None, is_temporary=data is None)
         self._fault = arguments.tls_fault(tls)
         self._issuer: Issuer | None = None
         self._is_issuing = False
@@ -239,6 +247,7 @@ class Cluster:
                 self._guard.save()
             if not self.brokers or not os.path.exists(self._plan_file):
                 self._plan.save(self._plan_file)
+                Kept(self._changes, remaining_overrides(self._plan, self._changes)).save()
             self.brokers = self.brokers or Brokers((node.id, self._handle(node.id)) for node in self._plan.nodes)
             self.resume()
             stopped = [broker for broker in self.brokers.values() if not broker.is_running]

@@ -1,0 +1,197 @@
+"""The profile, `--set` settings and `--config` file that a data directory keeps until the user changes them.
+
+A start that omits them must not fall back to defaults, because the default retention would delete old records.
+
+| Scope | File |
+|---|---|
+| a cluster in `--data DIR` | `DIR/cluster.json` (`plan.py`) |
+| overrides given with `--node 2` | `DIR/2.settings.json` |
+| a node that properties describe | `blumfeld-settings.json` in each of its log directories |
+
+Invariant: an open control port is never inherited, whether a setting, the profile or the file opened it.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Container, Iterable, Sequence
+from typing import Final, NamedTuple
+
+from blumfeld.config.options import option_behind
+from blumfeld.config.profiles import PROFILES
+from blumfeld.config.sources import parse_settings
+from blumfeld.config.values import HIDDEN
+from blumfeld.launch.plan import PLAN_FILE, NodePlan, Plan, PlanError, is_home
+
+LOG_DIRECTORY_FILE: Final = "blumfeld-settings.json"
+NODE_SUFFIX: Final = ".settings.json"
+CONTROL_PORT: Final = "blumfeld.control.port"
+NO_FILE: Final = ""
+"""A `config_file` that removes the kept one."""
+LINE_PREFIX: Final = "  kept "
+"""The start of each line that reports kept settings."""
+
+
+class Settings(NamedTuple):
+    """The options of one start, or of several starts combined. None means that the option was not given."""
+
+    profile: str | None = None
+    config_file: str | None = None
+    values: tuple[str, ...] = ()
+    """`name=value` texts."""
+    unset: tuple[str, ...] = ()
+
+    def without(self, newer: Settings) -> Settings:
+        """Return the part of these settings that a later start with `newer` inherits."""
+        replaced = {*parse_settings(newer.values), *newer.unset}
+        values = (text for text in without_names(replaced, self.values) if not _opens_control_port(text))
+        return Settings(
+            self.profile if newer.profile is None else None,
+            self.config_file if newer.config_file is None else None,
+            tuple(values),
+            tuple(name for name in self.unset if name not in replaced),
+        )
+
+    def then(self, newer: Settings) -> Settings:
+        """Return the settings of a later start with `newer`."""
+        older = self.without(newer)
+        return Settings(
+            newer.profile or older.profile,
+            older.config_file if newer.config_file is None else newer.config_file,
+            (*older.values, *newer.values),
+            (*older.unset, *newer.unset),
+        )
+
+    def check_config_file(self, directory: str) -> None:
+        """Raise PlanError if the file that `directory` keeps no longer exists."""
+        if self.config_file and not os.path.isfile(self.config_file):
+            raise PlanError(
+                f"{directory} was last started with --config {self.config_file}, and that file no longer exists."
+                " Starting with defaults could delete records. Restore the file, give its new path with --config,"
+                " or start without it with --no-config"
+            )
+
+    def describe(self, scope: str = "") -> list[str]:
+        """Return the lines that show these settings at start-up. Unknown properties may be secrets, and are masked."""
+        lines = [f"profile  {self.profile}"] if self.profile else []
+        if self.config_file:
+            lines.append(f"config  {self.config_file}  (--no-config removes it)")
+        shown = []
+        for name, value in parse_settings(self.values).items():
+            option = option_behind(name)
+            if not _opens_control_port(f"{name}={value}"):
+                shown.append(f"{name}={HIDDEN if option is None or option.sensitive else ' '.join(value.split())}")
+        if shown:
+            lines.append(f"settings  {'  '.join(shown)}  (--unset NAME removes one)")
+        if scope and (removed := [*self.unset, *(["--config"] if self.config_file == NO_FILE else [])]):
+            lines.append(f"without  {'  '.join(removed)}")
+        return [LINE_PREFIX + scope + line for line in lines]
+
+
+class Kept(NamedTuple):
+    """The settings of a start that has a data directory, and the files that have to record them."""
+
+    settings: Settings
+    files: Sequence[tuple[str, Settings]] = ()
+    """Paths with their new contents."""
+    warnings: Sequence[str] = ()
+    are_copies: bool = False
+    """Whether all files have the same contents, so that a failed log directory may miss its copy."""
+    lists_nodes: bool = False
+    """Whether the files are overrides that `settings` does not include."""
+
+    def describe(self) -> list[str]:
+        """Return the lines to print at start-up, with the overrides of single nodes."""
+        lines = self.settings.describe()
+        for path, settings in self.files if self.lists_nodes else ():
+            node = os.path.basename(path).removesuffix(NODE_SUFFIX)
+            lines += settings.describe(f"for node {node}: ")
+        return lines
+
+    def save(self) -> None:
+        """Write the files durably. Raises OSError."""
+        errors = []
+        for path, settings in self.files:
+            try:
+                _write(path, settings)
+            except OSError as error:
+                errors.append(error)
+        if errors and (not self.are_copies or len(errors) == len(self.files)):
+            raise errors[0]
+
+
+def without_names(names: Container[str], values: Iterable[str]) -> tuple[str, ...]:
+    """Return the `name=value` texts whose name is not in `names`."""
+    return tuple(text for text in values if text.partition("=")[0].strip() not in names)
+
+
+def _opens_control_port(text: str) -> bool:
+    name, _, value = text.partition("=")
+    return name.strip() == CONTROL_PORT and value.strip() != "-1"
+
+
+def of_cluster(plan: Plan) -> Settings:
+    """Return the settings that a cluster keeps for all its nodes. Raises PlanError and OSError."""
+    settings = Settings(plan.profile, plan.config_file, (*plan.settings, *plan.address_settings))
+    return settings.then(of_node(plan.nodes[0])) if len(plan.nodes) == 1 else settings
+
+
+def of_data(data: str | None) -> Settings:
+    """Return the settings that `--data` keeps, be it a cluster or a log directory. Raises PlanError and OSError."""
+    if data is None:
+        return Settings()
+    return of_cluster(Plan.load(os.path.join(data, PLAN_FILE))) if is_home(data) else of_log_directories([data])
+
+
+def of_node(node: NodePlan) -> Settings:
+    """Return the overrides that one node of a cluster keeps. Raises PlanError and OSError."""
+    return Settings() if node.directory is None else _read(node.directory + NODE_SUFFIX)
+
+
+def of_log_directories(directories: Iterable[str]) -> Settings:
+    """Return the settings of a node that is not part of a plan. Raises PlanError."""
+    for directory in directories:
+        try:
+            settings = _read(os.path.join(directory, LOG_DIRECTORY_FILE))
+        except OSError:  # the log manager reports a failed directory, and the other directories have copies
+            continue
+        if any(settings):
+            return settings
+    return Settings()
+
+
+def remaining_overrides(plan: Plan, newer: Settings) -> list[tuple[str, Settings]]:
+    """Return the nodes' override files after a start of the whole cluster with `newer`, which replaces them."""
+    nodes = [(node.directory, of_node(node)) for node in plan.nodes]
+    return [(path + NODE_SUFFIX, own.without(newer)) for path, own in nodes if path is not None and own != Settings()]
+
+
+def _read(path: str) -> Settings:
+    try:
+        with open(path, encoding="utf-8") as file:
+            found = json.load(file)
+        settings = Settings(found["profile"], found["config_file"], tuple(found["settings"]), tuple(found["unset"]))
+        texts = (settings.config_file or "", *settings.values, *settings.unset)
+        if settings.profile not in (None, *PROFILES) or not all(isinstance(text, str) for text in texts):
+            raise ValueError("unexpected value")
+    except (FileNotFoundError, NotADirectoryError):
+        return Settings()
+    except (ValueError, KeyError, TypeError) as error:
+        raise PlanError(
+            f"cannot read the kept settings in {path} ({type(error).__name__}: {error}). Restore the file from a"
+            " backup, or delete it and give --profile, --config and --set again"
+        ) from error
+    return settings
+
+
+def _write(path: str, settings: Settings) -> None:
+    settings = settings.without(Settings())
+    if settings == _read(path):
+        return
+    from blumfeld.env.disk import RealDisk
+    from blumfeld.launch.private_files import write_privately
+
+    contents = dict(zip(("profile", "config_file", "settings", "unset"), settings, strict=True))
+    write_privately(path, json.dumps(contents, indent=2), sync=True)
+    RealDisk().sync_directory(os.path.dirname(os.path.abspath(path)))
