@@ -42,6 +42,7 @@ def command(
     """
     from blumfeld.config.document import describe_option
     from blumfeld.config.options import BROKER_OPTIONS
+    from blumfeld.config.unserved import advice
     from blumfeld.config.values import format_value
     from blumfeld.launch.resolution import Request, resolve
 
@@ -66,7 +67,7 @@ def command(
     request = Request(brokers, port, data, profile, config_file, settings, unset=unset)
     with explained():
         config = resolve(request, os.environ, node_id=node, dry=True).config
-    for warning in config.warnings:
+    for warning in (*config.warnings, *advice(config)):
         click.echo(f"Warning: {warning}", err=True)
     if names and not as_json:
         for name in names:

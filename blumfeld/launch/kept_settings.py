@@ -89,6 +89,9 @@ class Settings(NamedTuple):
         return [LINE_PREFIX + scope + line for line in lines]
 
 
+NOTHING: Final = Settings()
+
+
 class Kept(NamedTuple):
     """The settings of a start that has a data directory, and the files that have to record them."""
 
@@ -140,31 +143,53 @@ def of_cluster(plan: Plan) -> Settings:
 def of_data(data: str | None) -> Settings:
     """Return the settings that `--data` keeps, be it a cluster or a log directory. Raises PlanError and OSError."""
     if data is None:
-        return Settings()
+        return NOTHING
     return of_cluster(Plan.load(os.path.join(data, PLAN_FILE))) if is_home(data) else of_log_directories([data])
 
 
 def of_node(node: NodePlan) -> Settings:
     """Return the overrides that one node of a cluster keeps. Raises PlanError and OSError."""
-    return Settings() if node.directory is None else _read(node.directory + NODE_SUFFIX)
+    return NOTHING if node.directory is None else _read(node.directory + NODE_SUFFIX)
 
 
 def of_log_directories(directories: Iterable[str]) -> Settings:
-    """Return the settings of a node that is not part of a plan. Raises PlanError."""
+    """Return the settings of a node that is started by its log directories. Raises PlanError."""
     for directory in directories:
         try:
+            if (planned := _planned_node(directory)) is not None:
+                plan, node = planned
+                return Settings(plan.profile, plan.config_file, plan.settings).then(of_node(node))
             settings = _read(os.path.join(directory, LOG_DIRECTORY_FILE))
         except OSError:  # the log manager reports a failed directory, and the other directories have copies
             continue
         if any(settings):
             return settings
-    return Settings()
+    return NOTHING
+
+
+def files_of_log_directories(
+    directories: Sequence[str], settings: Settings, changes: Settings
+) -> list[tuple[str, Settings]]:
+    """Return the files that record `settings`. A node of a plan records only its `changes`, beside that plan."""
+    planned = _planned_node(directories[0])
+    if planned is not None:
+        return [(f"{planned[1].directory}{NODE_SUFFIX}", of_node(planned[1]).then(changes))]
+    return [(os.path.join(directory, LOG_DIRECTORY_FILE), settings) for directory in directories]
+
+
+def _planned_node(directory: str) -> tuple[Plan, NodePlan] | None:
+    """Return the plan and the node that own a log directory, if it is `DIR/<id>` of a cluster in DIR."""
+    path = os.path.abspath(directory)
+    if not is_home(os.path.dirname(path)):
+        return None
+    plan = Plan.load(os.path.join(os.path.dirname(path), PLAN_FILE))
+    return next(((plan, node) for node in plan.nodes if node.directory == path), None)
 
 
 def remaining_overrides(plan: Plan, newer: Settings) -> list[tuple[str, Settings]]:
     """Return the nodes' override files after a start of the whole cluster with `newer`, which replaces them."""
     nodes = [(node.directory, of_node(node)) for node in plan.nodes]
-    return [(path + NODE_SUFFIX, own.without(newer)) for path, own in nodes if path is not None and own != Settings()]
+    return [(path + NODE_SUFFIX, own.without(newer)) for path, own in nodes if path is not None and own != NOTHING]
 
 
 def _read(path: str) -> Settings:
@@ -176,7 +201,7 @@ def _read(path: str) -> Settings:
         if settings.profile not in (None, *PROFILES) or not all(isinstance(text, str) for text in texts):
             raise ValueError("unexpected value")
     except (FileNotFoundError, NotADirectoryError):
-        return Settings()
+        return NOTHING
     except (ValueError, KeyError, TypeError) as error:
         raise PlanError(
             f"cannot read the kept settings in {path} ({type(error).__name__}: {error}). Restore the file from a"
@@ -186,7 +211,7 @@ def _read(path: str) -> Settings:
 
 
 def _write(path: str, settings: Settings) -> None:
-    settings = settings.without(Settings())
+    settings = settings.without(NOTHING)
     if settings == _read(path):
         return
     from blumfeld.env.disk import RealDisk

@@ -31,6 +31,7 @@ _log = logging.getLogger("blumfeld")
 _Found = TypeVar("_Found")
 
 LOOPBACK = "127.0.0.1"
+_LOCALHOST = ("localhost", LOOPBACK, "::1")
 PATIENCE_S = 2.0
 """How long names may take that a start has to know."""
 
@@ -70,11 +71,25 @@ async def own_host(config: Config, listeners: Listeners, names: Names) -> str:
 async def is_own_quorum(config: Config, listeners: Listeners, names: Names) -> bool:
     """Whether no other controller is named: no bootstrap server, or none but our own addresses."""
     own = {(end.host, end.port) for end in (*listeners.controller, *listeners.controller_advertised)}
-    ports = {port for _, port in own}
     for host, port in parse_bootstrap(config):
-        if (host, port) not in own and (port not in ports or not await _is_here(names, host)):
+        if (host, port) in own:
+            continue
+        is_own_port = any(own_port == port for _, own_port in own)
+        if not is_own_port or not any([await _accepts(names, end.host, host) for end in listeners.controller]):
             return False
     return True
+
+
+async def _accepts(names: Names, bound: str, host: str) -> bool:
+    """Return whether a listener bound to the host `bound` receives the connections made to `host`.
+
+    Other processes on this machine can use the same port on other addresses, such as 127.0.0.2.
+    """
+    if is_every_address(bound):
+        return await _is_here(names, host)
+    if bound in _LOCALHOST and host in (*_LOCALHOST, socket.gethostname()):
+        return True
+    return not set(await _addresses(names, bound)).isdisjoint(await _addresses(names, host))
 
 
 async def check_controllers_are_found(config: Config, listeners: Listeners, node_id: int, names: Names) -> None:

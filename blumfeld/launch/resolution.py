@@ -21,11 +21,12 @@ from blumfeld.config.rules import check_rules
 from blumfeld.config.sources import IMAGE, Config, Layer, load, parse_settings
 from blumfeld.config.unserved import check_served
 from blumfeld.config.values import ConfigError, split_list
-from blumfeld.config.variables import CLUSTER_ID, CLUSTER_ID_SYNONYMS, USERS, default_properties
+from blumfeld.config.variables import CLUSTER_ID, CLUSTER_ID_SYNONYMS, default_properties
 from blumfeld.launch import kept_settings
-from blumfeld.launch.kept_settings import CONTROL_PORT, Kept, Settings, without_names
+from blumfeld.launch.inputs import Inputs, read_inputs
+from blumfeld.launch.kept_settings import CONTROL_PORT, NOTHING, Kept, Settings, without_names
 from blumfeld.launch.misplaced import check_new, check_place
-from blumfeld.launch.mounted import mounted_config, mounted_data
+from blumfeld.launch.mounted import mounted_data
 from blumfeld.launch.plan import (
     LOOPBACK,
     PLAN_FILE,
@@ -97,44 +98,37 @@ class _Sources(NamedTuple):
 
     request: Request
     environment: Mapping[str, str]
-    file: tuple[str, bytes] | None
+    inputs: Inputs
     image: list[Layer]
-    inherited: Settings = Settings()
+    inherited: Settings
     """The kept settings that this start does not replace."""
 
     @classmethod
-    def read(cls, request: Request, environment: Mapping[str, str], *, mounted: bool = True) -> _Sources:
+    def read(
+        cls, request: Request, environment: Mapping[str, str], inherited: Settings = NOTHING, *, mounted: bool = True
+    ) -> _Sources:
         """`mounted`: whether data go to what is mounted, where nobody says where."""
-        if any("SSL" in value for name, value in environment.items() if "LISTENER" in name):
-            from blumfeld.launch.mounted_keys import with_mounted_keys
-
-            environment = with_mounted_keys(environment)
+        path = inherited.config_file or request.config_file
+        inputs = read_inputs(path, (*inherited.values, *request.settings), environment)
+        environment = inputs.environment
         image = default_properties(environment)
         layers = [Layer(IMAGE, image)] if image else []
         directory = mounted_data(environment) if mounted else None
         if directory is not None:  # log.dir gives way to anybody's; not so log.dirs, where data would be left behind
             name = "log.dirs" if holds_data(directory) else "log.dir"
             layers.append(Layer(IMAGE, {name: [directory]}))
-        if "java.security.auth" in environment.get("KAFKA_OPTS", ""):
-            from blumfeld.launch.java_options import login_file
-
-            logins = login_file(environment)
-            layers += [logins] if logins else []
-        if any(environment.get(name) for name in USERS):
-            from blumfeld.launch.mounted_users import users_of_bitnami
-
-            layers.append(users_of_bitnami(environment))
-        path = request.config_file or mounted_config(environment)
-        return cls(request, environment, None if path is None else _read(path), layers)
+        return cls(request, environment, inputs, [*layers, *inputs.layers], inherited)
 
     def inheriting(self, kept: Settings, directory: str) -> _Sources:
-        """Return these sources with the settings that `directory` keeps. Raises PlanError and OSError."""
-        inherited = kept.without(self.request.changes)
-        inherited.check_config_file(directory)
-        sources = self
-        if inherited.config_file:
-            sources = self.read(self.request._replace(config_file=inherited.config_file), self.environment)
-        return sources._replace(request=self.request, inherited=inherited)
+        """Return these sources with the settings kept in a directory that they name. Raises as `resolve`."""
+        request = self.request
+        if request.data is not None:  # `resolve` has read them already
+            return self
+        inherited = _inherited(kept, request, directory)
+        is_pipe = request.config_file and not os.path.isfile(request.config_file)  # can be read only once
+        if is_pipe or not (inherited.config_file or inherited.values):
+            return self._replace(inherited=inherited)
+        return self.read(request, self.inputs.original, inherited)
 
     @property
     def profile(self) -> str | None:
@@ -155,16 +149,21 @@ class _Sources(NamedTuple):
             brokers=brokers,
             planned=planned,
             defaults=self.image,
-            file=self.file,
+            file=self.inputs.file,
             environment=self.environment,
             command=[*kept, *(command or [])],
             settings=self.request.settings,
+            expand=self.inputs.expand,
         )
 
 
-def _read(path: str) -> tuple[str, bytes]:
-    with open(path, "rb") as source:
-        return path, source.read()
+def _inherited(kept: Settings, request: Request, directory: str) -> Settings:
+    """Return the kept settings that a start inherits. Raises PlanError if the kept file is missing."""
+    inherited = kept.without(request.changes)
+    inherited.check_config_file(directory)
+    if (request.brokers or 1) > 1:  # a single broker that grows may have kept its id
+        inherited = inherited._replace(values=without_names(("node.id", "broker.id"), inherited.values))
+    return inherited
 
 
 def resolve(
@@ -183,7 +182,8 @@ def resolve(
     if node_id is not None and request.data is not None and is_home(request.data):
         plan = Plan.load(os.path.join(request.data, PLAN_FILE))
         return resolve_planned(plan, node_id, request, environment, is_new_start=True)
-    sources = _Sources.read(request, environment)
+    inherited = _inherited(kept_settings.of_data(request.data), request, request.data or "")
+    sources = _Sources.read(request, environment, inherited)
     given = sources.config()
     home = _home(request, given)
     existing = Plan.load(os.path.join(home, PLAN_FILE)) if home and is_home(home) else None
@@ -192,11 +192,12 @@ def resolve(
         resolved = _alone_with_kept(sources, given, dry=dry)
     else:
         resolved = _cluster(sources, given, home, existing, count, node_id, dry=dry)
-    if not _asks_for_control(request, given):
-        resolved = resolved._replace(
-            plan=replace(resolved.plan, allows_control=False), config=_without_control(resolved.config)
-        )
+    if resolved.kept is not None:
+        config = _without_inherited_control(resolved.config, request, resolved.kept.settings)
+        plan = replace(resolved.plan, allows_control=config.int(CONTROL_PORT) >= 0)
+        resolved = resolved._replace(plan=plan, config=config)
     _check(resolved.config, resolved.node_id, alone=count == 1)
+    sources.inputs.check(resolved.config)
     return resolved
 
 
@@ -212,16 +213,14 @@ def _cluster(
 ) -> Resolved:
     """Resolve the nodes of a plan. `existing` is the plan that `home` already has."""
     request = sources.request
-    before = Settings() if existing is None else kept_settings.of_cluster(existing)
-    if count > 1:  # a single broker that grows may have kept its id
-        before = before._replace(values=without_names(("node.id", "broker.id"), before.values))
+    before = NOTHING if existing is None else kept_settings.of_cluster(existing)
     if home is not None and existing is not None:
         sources = sources.inheriting(before, home)
         given = sources.config()
     plan = _plan(sources, given, home, count, dry=dry)
     wanted = plan.nodes[0].id if node is None else node
     if count > 1:
-        sources = sources._replace(request=request._replace(settings=plan.settings), inherited=Settings())
+        sources = sources._replace(request=request._replace(settings=plan.settings), inherited=NOTHING)
     config = _planned(sources, plan, wanted)
     kept = None
     if home is not None:
@@ -247,7 +246,8 @@ def _alone_with_kept(sources: _Sources, given: Config, *, dry: bool) -> Resolved
     after = before.then(request.changes)
     profile = after.profile or (None if resolved.plan.profile == "dev" else resolved.plan.profile)
     settings = Settings(profile, after.config_file or None, without_names(_DIRECTORIES, after.values))
-    files = [(os.path.join(path, kept_settings.LOG_DIRECTORY_FILE), settings) for path in resolved.config.log_dirs]
+    changes = request.changes._replace(values=without_names(_DIRECTORIES, request.settings))
+    files = kept_settings.files_of_log_directories(resolved.config.log_dirs, settings, changes)
     return resolved._replace(kept=Kept(settings, files, _not_kept(request, before.values), are_copies=True))
 
 
@@ -257,13 +257,13 @@ def _not_kept(request: Request, values: tuple[str, ...]) -> list[str]:
     return [f"--unset {name} has no effect: no such setting is kept" for name in request.unset if name not in names]
 
 
-def _asks_for_control(request: Request, given: Config) -> bool:
-    """Return whether this start itself asks for a control port. `given` contains no kept settings."""
-    return "test" in (request.profile, request.default_profile) or given.int(CONTROL_PORT) >= 0
-
-
-def _without_control(config: Config) -> Config:
-    if config.int(CONTROL_PORT) < 0:
+def _without_inherited_control(config: Config, request: Request, settings: Settings) -> Config:
+    """Close a control port that only the kept profile or the kept file opens. `settings` includes `request`."""
+    origin = config.origin(CONTROL_PORT)
+    is_inherited = origin == f"profile {settings.profile}" or (
+        origin == settings.config_file and not request.config_file
+    )
+    if not is_inherited or "test" in (request.profile, request.default_profile):
         return config
     return config.with_layer(Layer("not inherited from an earlier start", {CONTROL_PORT: "-1"}))
 
@@ -287,11 +287,12 @@ def resolve_planned(
     control = () if is_new_start else tuple(text for text in plan.settings if not without_names([CONTROL_PORT], [text]))
     plan = replace(plan, profile=settings.profile or plan.profile)
     merged = request._replace(config_file=settings.config_file, settings=(*control, *settings.values))
-    config = _planned(_Sources.read(merged, environment, mounted=False), plan, node_id)
-    is_inherited = config.int(CONTROL_PORT) >= 0 and (is_new_start or not plan.allows_control)
-    if is_inherited and not _asks_for_control(request, _Sources.read(request, environment, mounted=False).config()):
-        config = _without_control(config)
+    sources = _Sources.read(merged, environment, mounted=False)
+    config = _planned(sources, plan, node_id)
+    if is_new_start or not plan.allows_control:
+        config = _without_inherited_control(config, request, settings)
     _check(config, node_id, alone=len(plan.nodes) == 1)
+    sources.inputs.check(config)
     if not is_new_start or node.directory is None:
         return Resolved(plan, node_id, config, None)
     files = [(node.directory + kept_settings.NODE_SUFFIX, own.then(request.changes))]
