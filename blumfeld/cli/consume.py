@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import json
+import shlex
 import sys
-from collections.abc import AsyncGenerator, Mapping
-from contextlib import aclosing, suppress
+from collections.abc import AsyncGenerator, Iterator, Mapping
+from contextlib import aclosing, contextmanager, suppress
 
 import click
 
@@ -15,6 +16,7 @@ from blumfeld.cli.session import NOTHING, client_command, escaped
 from blumfeld.cli.sources import Whole
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consuming import EARLIEST, LATEST, Consumed, Consumer
+from blumfeld.client.errors import CorruptRecords
 from blumfeld.client.filters import Content, Filter
 from blumfeld.client.record_json import text, to_fields
 
@@ -105,8 +107,9 @@ async def command(
     if group is not None:
         reset = EARLIEST if from_start else LATEST
         async with aclosing(_shared(cluster, topic, group, reset, count, read_committed=read_committed)) as shared:
-            async for record in shared:
-                show(record)
+            with _explaining_corruption(group):
+                async for record in shared:
+                    show(record)
         return
     consumer = Consumer(cluster, read_committed=read_committed)
     partitions = None if partition is None else [partition]
@@ -125,7 +128,7 @@ async def command(
     if sys.stdout.isatty() and sys.stderr.isatty():
         _say_what_to_expect(topic, from_past=from_past, nothing=stops and not total)
     left = count
-    with Bar("consuming", total, "records", wanted=stops and not sys.stdout.isatty()) as bar:
+    with _explaining_corruption(), Bar("consuming", total, "records", wanted=stops and not sys.stdout.isatty()) as bar:
         async for record in consumer.records(topic, positions, stop_at=ends if stops else None):
             bar.advance()
             if where and not where.matches(Content(record)):
@@ -134,6 +137,22 @@ async def command(
             left = None if left is None else left - 1
             if left == 0:
                 break
+
+
+@contextmanager
+def _explaining_corruption(group: str | None = None) -> Iterator[None]:
+    """Add the command that skips a corrupt batch to its error."""
+    try:
+        yield
+    except CorruptRecords as error:
+        topic, partition, offset = error.topic, error.partition, error.next_offset
+        skip = f"consume {topic} --partition {partition} --offset {offset}"
+        if group is not None:
+            skip = f"groups {shlex.quote(group)} --reset --topic {topic}:{partition} --to-offset {offset} --execute"
+        raise click.ClickException(
+            f"{error}\nTo skip the batch, run `blumfeld {skip}`."
+            " Other replicas may have an intact copy: `blumfeld dump-log` verifies their log files."
+        ) from error
 
 
 async def _shared(

@@ -1,23 +1,31 @@
 """Why a client cannot connect: what one finds out by doing as clients do, step by step, with the cure of each finding.
 
-Owns the steps: name, port, protocol, login, cluster, the brokers where the cluster says they are. Each needs the one
-before it. Asks only the addresses that it is given, and those that the cluster advertises.
+Owns the steps: name, port, protocol, login, cluster, the brokers where the cluster says they are, replication.
+Each needs the one before it. Asks only the addresses that it is given, and those that the cluster advertises.
 """
 
 from __future__ import annotations
 
 import asyncio
+import shlex
 import ssl
 from collections import deque
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from blumfeld import __version__
+from blumfeld.cli.replication_checks import Problem, ReplicationChecks
+from blumfeld.client.cluster import ClusterClient
+from blumfeld.client.errors import ClientError, RequestFailed
+from blumfeld.client.nodes import quorum
+from blumfeld.client.reassignments import list_reassignments
+from blumfeld.client.topology import describe_brokers, describe_partitions
 from blumfeld.cluster.image.releases import release_of
-from blumfeld.cluster.link import Closed, HandshakeFailed, Link, LinkError, TimedOut, UnsupportedByPeer, probe
+from blumfeld.cluster.link import Closed, HandshakeFailed, Link, LinkError, Refused, TimedOut, UnsupportedByPeer, probe
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
+from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
 from blumfeld.protocol.messages.metadata import MetadataRequest, MetadataResponse
 from blumfeld.protocol.messages.sasl_handshake import WHICH_ONES, SaslHandshakeRequest
 from blumfeld.security.access import OPEN, Access
@@ -31,6 +39,7 @@ CLIENT_ID: Final = "blumfeld-doctor"
 AT_ONCE: Final = 16
 """Brokers that are asked at the same time."""
 KIP_896_FETCH: Final = 4
+RECHECK_S: Final = 0.25
 
 
 class Finding(NamedTuple):
@@ -48,9 +57,18 @@ class Diagnosis:
     Args:
         access: a client's settings, where there are some.
         tell: is called with each finding when it is made.
+        command_config: The file that `access` was read from, for the suggested commands.
     """
 
-    def __init__(self, env: Env, access: Access | None, timeout_s: float, tell: Callable[[Finding], object]) -> None:
+    def __init__(
+        self,
+        env: Env,
+        access: Access | None,
+        timeout_s: float,
+        tell: Callable[[Finding], object],
+        command_config: str | None = None,
+    ) -> None:
+        self._command_config = command_config
         self._env = env
         self._access = access
         self._timeout_ms = timeout_s * 1000
@@ -70,6 +88,7 @@ class Diagnosis:
             if self._cluster_id is None:
                 self._cluster_id = metadata.cluster_id
                 await self._check_brokers(address, metadata, access)
+                await self._check_replication(address, access)
             elif self._cluster_id != metadata.cluster_id:
                 self._tell(
                     Finding(
@@ -234,6 +253,8 @@ class Diagnosis:
         try:
             own: MetadataResponse = await link.send(MetadataRequest(topics=[], allow_auto_topic_creation=False))
         except (LinkError, ProtocolError) as error:
+            if address != asked and isinstance(error, Refused | TimedOut):
+                cure = f"start or restart {name} if it has stopped; otherwise {cure}"
             return Finding(address, "broker", f"clients are sent there for {name}, in vain: {error}", cure)
         finally:
             link.close()
@@ -241,6 +262,39 @@ class Diagnosis:
             other = f"clients are sent there for {name}, but another cluster answers ({own.cluster_id})"
             return Finding(address, "broker", other, cure)
         return Finding(address, "broker", f"{name} is there")
+
+    async def _check_replication(self, address: str, access: Access) -> None:
+        """Report problems of the quorum, the brokers and the partitions. A healthy cluster adds no finding."""
+        timeout_s = self._timeout_ms / 1000
+        options = f"-b {shlex.quote(address)}"
+        if self._command_config is not None:
+            options += f" --command-config {shlex.quote(self._command_config)}"
+        cluster = ClusterClient(
+            self._env,
+            address,
+            client_id=CLIENT_ID,
+            timeout_s=timeout_s,
+            request_timeout_ms=int(self._timeout_ms),
+            connect_timeout_ms=self._timeout_ms,
+            access=access,
+        )
+        try:
+            problems = await _quorum_problems(cluster)
+            has_quorum = not problems
+            # New partitions and restarted brokers are briefly behind, so report only what lasts for the timeout.
+            deadline = self._env.clock.monotonic() + (timeout_s if has_quorum else 0)
+            while found := await _replication_problems(cluster, options, has_quorum=has_quorum):
+                if self._env.clock.monotonic() >= deadline:
+                    break
+                await asyncio.sleep(RECHECK_S)
+            problems += found
+        except (ClientError, LinkError, ProtocolError) as error:
+            cure = "check the log of this broker, or allow more time with --timeout"
+            problems = [Problem("replication", f"could not read the state of the partitions: {error}", cure)]
+        finally:
+            await cluster.close()
+        for problem in problems:
+            self._tell(Finding(problem.address or address, problem.check, problem.found, problem.cure))
 
     def _link(self, host: str, port: int, access: Access) -> Link:
         return Link(
@@ -252,6 +306,33 @@ class Diagnosis:
             connect_timeout_ms=self._timeout_ms,
             access=access,
         )
+
+
+async def _quorum_problems(cluster: ClusterClient) -> list[Problem]:
+    """Check for an active controller. Without one, the metadata still shows dead brokers as running."""
+    if not await cluster.supports(DescribeQuorumRequest, 0):
+        return []
+    try:
+        await quorum(cluster)
+    except (ClientError, LinkError) as error:
+        if isinstance(error, RequestFailed) and not error.code.retriable:
+            return []  # for example, the client may not describe the cluster
+        found = "the controller quorum has no leader, so the cluster cannot elect partition leaders or change metadata"
+        cure = (
+            "start the controllers that are down, until a majority runs; if the majority is lost for good, stop all"
+            " nodes and run `blumfeld recover quorum` on a surviving controller"
+        )
+        return [Problem("quorum", found, cure)]
+    return []
+
+
+async def _replication_problems(cluster: ClusterClient, options: str, *, has_quorum: bool) -> list[Problem]:
+    brokers, partitions = await describe_brokers(cluster), await describe_partitions(cluster)
+    problems = ReplicationChecks(brokers, partitions, {}, options).problems()
+    if problems and has_quorum:
+        with suppress(ClientError, LinkError):
+            problems = ReplicationChecks(brokers, partitions, await list_reassignments(cluster), options).problems()
+    return problems
 
 
 async def _mechanisms(link: Link) -> tuple[str, ...]:

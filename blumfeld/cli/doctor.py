@@ -1,4 +1,4 @@
-"""`blumfeld doctor HOST:PORT`: why clients cannot connect, and what helps."""
+"""`blumfeld doctor HOST:PORT`: check connectivity and replication, and show how to fix each problem."""
 
 from __future__ import annotations
 
@@ -18,10 +18,11 @@ from blumfeld.cli.session import access_by, bootstrap_option, command_config_opt
 @click.option("--timeout", "timeout_s", type=click.FloatRange(0.1, 60), default=3.0, show_default=True, help="Seconds.")
 @json_option
 def command(servers: str | None, bootstrap: str, command_config: str | None, timeout_s: float, as_json: bool) -> None:
-    """Say why clients of this machine cannot connect to a cluster, and what helps.
+    """Check that clients can connect to a cluster and that its partitions are replicated.
 
     Looks up the name, dials the port, finds out whether it wants TLS or a login, and tries every address that the
-    cluster sends clients to. The exit code is 0 where all is well, else 1.
+    cluster sends clients to. Then reports dead brokers, offline and under-replicated partitions, and internal topics
+    with one replica. Each problem comes with its fix. The exit code is 1 if there is a problem.
     """
     from blumfeld.cli.diagnosis import Diagnosis, Finding
     from blumfeld.client.cluster import parse_servers
@@ -42,7 +43,9 @@ def command(servers: str | None, bootstrap: str, command_config: str | None, tim
         access = access_by(command_config)
     except ValueError as error:
         raise click.ClickException(str(error)) from error
-    asyncio.run(Diagnosis(Env.real(), None if access is OPEN else access, timeout_s, tell).examine(named))
+    asyncio.run(
+        Diagnosis(Env.real(), None if access is OPEN else access, timeout_s, tell, command_config).examine(named)
+    )
     if as_json:
         click.echo(json.dumps([{**finding._asdict(), "ok": not finding.cure} for finding in findings], indent=2))
     if any(finding.cure for finding in findings):

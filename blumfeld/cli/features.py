@@ -6,22 +6,32 @@ import click
 
 from blumfeld.cli.session import client_command, json_option, show
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.features import features_of, move_features
-from blumfeld.cluster.image.features import CHANGED_RECORDS, LEVELS, METADATA_VERSION, first_levels
+from blumfeld.client.features import Feature, features_of, move_features
+from blumfeld.cluster.image.features import CHANGED_RECORDS, KRAFT_VERSION, LEVELS, METADATA_VERSION, first_levels
 from blumfeld.cluster.image.releases import level_of, release_of
 
 
 @click.command("features")
 @click.option("--release", metavar="4.3", help="Have the features of that Apache Kafka; says only what would change.")
+@click.option(
+    "--dynamic-quorum", is_flag=True, help="Raise kraft.version to 1, so that voters can be added and removed."
+)
 @click.option("--execute", is_flag=True, help="Do that.")
 @json_option
 @client_command
-async def command(cluster: ClusterClient, release: str | None, execute: bool, as_json: bool) -> None:
+async def command(
+    cluster: ClusterClient, release: str | None, dynamic_quorum: bool, execute: bool, as_json: bool
+) -> None:
     """List the features of a cluster, with the levels that its brokers know; or raise and lower them.
 
     What is raised may not go down again: it is said before.
     """
     present = await features_of(cluster)
+    if dynamic_quorum:
+        if release is not None:
+            raise click.UsageError("--dynamic-quorum cannot be combined with --release")
+        await _enable_dynamic_quorum(cluster, present, execute=execute, as_json=as_json)
+        return
     if release is None:
         if execute:
             raise click.UsageError("--execute needs to know what to do: name a --release")
@@ -49,3 +59,15 @@ async def command(cluster: ClusterClient, release: str | None, execute: bool, as
         )
     if moves and not execute and not as_json:
         click.echo("Nothing was changed: --execute does it, when no older broker is left", err=True)
+
+
+async def _enable_dynamic_quorum(
+    cluster: ClusterClient, present: list[Feature], *, execute: bool, as_json: bool
+) -> None:
+    is_static = not any(feature.name == KRAFT_VERSION and feature.level for feature in present)
+    if is_static:
+        await move_features(cluster, {KRAFT_VERSION: 1}, validate_only=not execute)
+    rows = [(KRAFT_VERSION, 0, 1)] if is_static else []
+    show(rows, ("feature", "level", "new level"), as_json=as_json, nothing="The quorum is already dynamic.")
+    if is_static and not execute and not as_json:
+        click.echo("Nothing was changed. Add --execute to apply this; it cannot be undone.", err=True)

@@ -24,14 +24,18 @@ COMMANDS = {
     "format": ("blumfeld.cli.format", "Format log directories before the first start, for who wants to say more."),
     "health": ("blumfeld.cli.health", "Say whether the node that this environment describes serves."),
     "clone": ("blumfeld.cli.clone", "Start a broker with the topics of another cluster, and their last records."),
-    "doctor": ("blumfeld.cli.doctor", "Say why clients cannot connect to a cluster, and what helps."),
+    "doctor": ("blumfeld.cli.doctor", "Check connectivity and replication, and show how to fix each problem."),
     "console": ("blumfeld.cli.console", "Serve web pages about a cluster."),
-    "topics": ("blumfeld.cli.topics", "List, create and delete topics."),
+    "topics": ("blumfeld.cli.topics", "List, create, alter and delete topics."),
     "describe": ("blumfeld.cli.describe", "Show one topic: partitions, leaders, replicas, configs."),
     "produce": ("blumfeld.cli.produce", "Produce lines of standard input, or the values given."),
     "consume": ("blumfeld.cli.consume", "Print records of a topic."),
     "groups": ("blumfeld.cli.groups", "List groups, or show one with its lag."),
     "transactions": ("blumfeld.cli.transactions", "List transactions, show what one holds up, or end it."),
+    "brokers": ("blumfeld.cli.brokers", "List brokers; show and change their configs while they run."),
+    "reassign": ("blumfeld.cli.reassign", "Move or rebalance replicas, or change the replication factor."),
+    "decommission": ("blumfeld.cli.decommission", "Move all replicas off a broker and unregister it."),
+    "elect-leaders": ("blumfeld.cli.elect_leaders", "Elect preferred leaders, or force an unclean election."),
     "quorum": ("blumfeld.cli.quorum", "List the controllers that vote on metadata; add and remove one."),
     "features": ("blumfeld.cli.features", "List the features of a cluster; have those of another release."),
     "acls": ("blumfeld.cli.acls", "List who may do what; add and remove ACLs."),
@@ -46,7 +50,15 @@ COMMANDS = {
     "completion": ("blumfeld.cli.completion", "Print the script for shell completion (bash, zsh, fish)."),
 }
 
-OTHER_WORDS = {"list": "topics", "create": "topics create", "delete": "topics delete", "start": "up"}
+OTHER_WORDS = {
+    "list": "topics",
+    "create": "topics create",
+    "alter": "topics alter",
+    "delete": "topics delete",
+    "start": "up",
+    "rebalance": "reassign",
+    "unregister": "decommission",
+}
 """What people try, and the command that does it."""
 
 

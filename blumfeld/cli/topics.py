@@ -1,10 +1,13 @@
-"""`blumfeld topics`: list them, create one, delete some."""
+"""`blumfeld topics`: list, create, alter and delete topics."""
 
 from __future__ import annotations
+
+import json
 
 import click
 
 from blumfeld.cli.completion import topics as topics_like
+from blumfeld.cli.config_changes import apply_changes, change_options, parse_changes, report, warn_of_unknown_names
 from blumfeld.cli.handing_on import HandingOnGroup
 from blumfeld.cli.session import (
     bootstrap_option,
@@ -15,7 +18,9 @@ from blumfeld.cli.session import (
     pair,
     show,
 )
+from blumfeld.cli.sources import Whole
 from blumfeld.client.cluster import ClusterClient
+from blumfeld.client.configs import Configs, Owner
 from blumfeld.client.errors import RequestFailed
 
 internal_option = click.option("--internal", is_flag=True, help="Internal topics too.")
@@ -30,7 +35,7 @@ internal_option = click.option("--internal", is_flag=True, help="Internal topics
 @command_config_option
 @click.pass_context
 def command(context: click.Context, as_json: bool, internal: bool, bootstrap: str, command_config: str | None) -> None:
-    """List topics; with a subcommand: create one, or delete some.
+    """List topics; with a subcommand: create, alter or delete them.
 
     Options count before the subcommand and after it; where both say something, the one after it does.
     """
@@ -87,6 +92,53 @@ async def create(
         show([(name, len(made), len(made[0].replica_nodes))], ("topic", "partitions", "replicas"), as_json=True)
     else:
         click.echo(f"created {name}")
+
+
+@command.command("alter")
+@click.argument("name", shell_complete=topics_like)
+@click.option(
+    "-p", "--partitions", type=Whole(min=1, max=2**31 - 1), help="Add partitions until the topic has this many."
+)
+@change_options
+@click.option("-r", "--replication-factor", type=int, hidden=True)
+@json_option
+@client_command
+async def alter(
+    cluster: ClusterClient,
+    name: str,
+    partitions: int | None,
+    configs: tuple[tuple[str, str], ...],
+    deleted: tuple[str, ...],
+    replication_factor: int | None,
+    as_json: bool,
+) -> None:
+    """Change the configs of a topic, or add partitions.
+
+    Adding partitions changes which partition a key is written to. `blumfeld reassign` changes the replication factor.
+    """
+    if replication_factor is not None:
+        command = f"blumfeld reassign --topic {name} --replication-factor {replication_factor} --execute"
+        raise click.UsageError(f"Changing the replication factor copies data. Use `{command}`")
+    changes = parse_changes(configs, deleted)
+    if not changes and partitions is None:
+        raise click.UsageError("Nothing to change: give --config, --delete-config or --partitions")
+    count = len((await cluster.topic(name, leading=())).partitions)
+    if partitions is not None and partitions < count:
+        raise click.ClickException(f"Topic {name} has {count} partitions, and partitions cannot be removed.")
+    values = {}
+    if changes:
+        values = await apply_changes(cluster, Owner.TOPIC, name, changes)
+        warn_of_unknown_names(
+            deleted, [each.name for each in await Configs(cluster).of(Owner.TOPIC, name)], Owner.TOPIC
+        )
+        if not as_json:
+            report(name, changes, values)
+    if partitions is not None and partitions > count:
+        await cluster.add_partitions(name, partitions)
+    if as_json:
+        click.echo(json.dumps({"topic": name, "partitions": partitions or count, "configs": values}, indent=2))
+    elif partitions is not None:
+        click.echo(f"{name}: {partitions} partitions")
 
 
 @command.command("delete")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from enum import IntEnum
+from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from blumfeld.client.errors import check
@@ -23,6 +24,7 @@ class Owner(IntEnum):
 
     TOPIC = 2
     BROKER = 4
+    BROKER_LOGGER = 8
     GROUP = 32
 
 
@@ -58,9 +60,11 @@ class ConfigChange(NamedTuple):
 
 EVERY_BROKER: Final = ""
 """The name of what all brokers have in common."""
+_TOPICS_PER_REQUEST: Final = 250
 _OWN: Final = {
     Owner.TOPIC: Source.TOPIC,
     Owner.BROKER: Source.BROKER,
+    Owner.BROKER_LOGGER: Source.LOGGER,
     Owner.GROUP: Source.GROUP,
 }
 
@@ -77,6 +81,8 @@ class Setting:
     is_read_only: bool
     is_secret: bool
     documentation: str
+    synonyms: tuple[tuple[int, str, str | None], ...] = ()
+    """The (source, name, value) of each config that can supply the value, highest precedence first."""
 
 
 class Configs:
@@ -88,7 +94,7 @@ class Configs:
     async def of(self, owner: Owner, name: str) -> list[Setting]:
         """All configs of a topic, a broker (its id, or EVERY_BROKER) or a group, by name."""
         resource = DescribeConfigsRequest.Resource(resource_type=owner, resource_name=name, configuration_keys=None)
-        request = DescribeConfigsRequest(resources=[resource], include_documentation=True)
+        request = DescribeConfigsRequest(resources=[resource], include_synonyms=True, include_documentation=True)
 
         async def attempt() -> list[Setting]:
             result = (await self._ask(owner, name, request)).results[0]
@@ -96,6 +102,20 @@ class Configs:
             return sorted((_setting(_own(owner, name), each) for each in result.configs), key=lambda each: each.name)
 
         return await self._cluster.retry(attempt)
+
+    async def of_topics(self, topics: Iterable[str], keys: Iterable[str]) -> dict[str, dict[str, str | None]]:
+        """Return some configs of many topics. Topics that do not exist or may not be described are left out."""
+        wanted = list(keys)
+        kind = DescribeConfigsRequest.Resource
+        resources = [kind(resource_type=Owner.TOPIC, resource_name=name, configuration_keys=wanted) for name in topics]
+        values = {}
+        for start in range(0, len(resources), _TOPICS_PER_REQUEST):
+            request = DescribeConfigsRequest(resources=resources[start : start + _TOPICS_PER_REQUEST])
+            response = await self._cluster.retry(partial(self._cluster.any_broker, request))
+            for result in response.results:
+                if not result.error_code:
+                    values[result.resource_name] = {each.name: each.value for each in result.configs}
+        return values
 
     async def change(self, owner: Owner, name: str, changes: Mapping[str, str | None]) -> None:
         """Set some configs, and leave the others; None: no value of its own any more."""
@@ -126,7 +146,7 @@ class Configs:
 
     async def _ask(self, owner: Owner, name: str, request: Request) -> Any:
         """A broker alone knows its configs; the others' all do."""
-        if owner is Owner.BROKER and name != EVERY_BROKER:
+        if owner in (Owner.BROKER, Owner.BROKER_LOGGER) and name != EVERY_BROKER:
             await self._cluster.metadata([])
             return await self._cluster.broker(int(name), request)
         return await self._cluster.any_broker(request)
@@ -145,4 +165,5 @@ def _setting(own: Source, config: DescribeConfigsResponse.Result.Config) -> Sett
         is_read_only=config.read_only,
         is_secret=config.is_sensitive,
         documentation=config.documentation or "",
+        synonyms=tuple((each.source, each.name, each.value) for each in config.synonyms),
     )

@@ -5,19 +5,20 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import AsyncGenerator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from blumfeld.client.errors import ClientError, check, no_such_partition
-from blumfeld.protocol.batch import iterate_batches
+from blumfeld.client.errors import ClientError, CorruptRecords, check, no_such_partition
+from blumfeld.protocol.batch import CorruptBatch, RecordBatch, iterate_batches
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.fetch import FetchRequest
 from blumfeld.protocol.messages.list_offsets import ListOffsetsRequest
 from blumfeld.protocol.records import read_records
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Sequence
+    from collections.abc import Collection, Iterable, Iterator, Sequence
 
     from blumfeld.client.cluster import ClusterClient
     from blumfeld.cluster.link import Link
@@ -259,13 +260,14 @@ def _open(
     """Records of whole batches from `position` on, without control batches and aborted ones; and what comes next.
 
     The last batch may be cut off, as Apache Kafka does at the limit of a fetch: it comes whole with the next one.
+    Raises CorruptRecords if the first batch is damaged.
     """
     consumed: list[Consumed] = []
     following = position
     beginnings = deque(sorted(aborted, key=lambda transaction: transaction[1]))
     ongoing: set[int] = set()
     """Producers whose records are aborted from here on to their next marker."""
-    for batch in iterate_batches(data, torn_tail=True):
+    for batch in _intact_batches(topic, partition, data, position):
         following = max(following, batch.next_offset)
         while beginnings and beginnings[0][1] < batch.next_offset:
             ongoing.add(beginnings.popleft()[0])
@@ -278,3 +280,28 @@ def _open(
                 if r.offset >= position
             ]
     return consumed, following
+
+
+def _intact_batches(topic: str, partition: int, data: Buffer, position: int) -> Iterator[RecordBatch]:
+    """Yield the batches before the first damaged one, which the next fetch then starts with.
+
+    Raises CorruptRecords if no intact batch precedes the damaged one.
+    """
+    batches = iterate_batches(data, torn_tail=True)
+    has_progressed = False
+    next_offset = position + 1
+    try:
+        for batch in batches:
+            if not batch.is_valid_crc():
+                cause, next_offset = "its CRC does not match its contents", batch.next_offset
+                with suppress(CorruptBatch, StopIteration):
+                    next_offset = next(batches).base_offset  # the offsets of the damaged header may be wrong
+                break
+            has_progressed = has_progressed or batch.next_offset > position
+            yield batch
+        else:
+            return
+    except CorruptBatch as error:
+        cause = str(error)
+    if not has_progressed:
+        raise CorruptRecords(topic, partition, position, max(next_offset, position + 1), cause)

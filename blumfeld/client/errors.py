@@ -3,6 +3,7 @@
 ClientError
 ├── RequestFailed      the broker answered with an error code
 │   └── Rebalanced     a commit came too late: the group has gone on
+├── CorruptRecords     a fetched batch is damaged
 ├── NoKafka            what answers is no Kafka broker
 └── NoBroker           none of the bootstrap servers, or not the one needed, could be reached
     └── OutOfReach     a broker that the cluster names, at the address that it names
@@ -28,6 +29,7 @@ from blumfeld.protocol.errors import ErrorCode
 __all__ = [
     "ClientError",
     "Closed",
+    "CorruptRecords",
     "HandshakeFailed",
     "LinkError",
     "LoginFailed",
@@ -59,6 +61,17 @@ class RequestFailed(ClientError):
 
 class Rebalanced(RequestFailed):
     """Positions were not committed, as the group has given partitions out anew: `poll` says which are ours now."""
+
+
+class CorruptRecords(ClientError):
+    """A fetched batch is damaged. `offset` is its first unread offset and `next_offset` follows it."""
+
+    def __init__(self, topic: str, partition: int, offset: int, next_offset: int, cause: str) -> None:
+        self.topic = topic
+        self.partition = partition
+        self.offset = offset
+        self.next_offset = next_offset
+        super().__init__(f"the batch at offset {offset} of topic {topic}, partition {partition} is corrupt: {cause}")
 
 
 class NoKafka(ClientError):

@@ -44,7 +44,13 @@ async def list_users(cluster: ClusterClient) -> list[User]:
     return await cluster.retry(attempt)
 
 
-async def set_password(cluster: ClusterClient, name: str, password: str, mechanism: str = MECHANISMS[0]) -> None:
+async def set_password(
+    cluster: ClusterClient,
+    name: str,
+    password: str,
+    mechanism: str = MECHANISMS[0],
+    iterations: int = FEWEST_ITERATIONS,
+) -> None:
     """Have a user log in by this password from now on, or make the user. Raises ValueError where that can't work."""
     if not name or not name.isascii() or not name.isprintable():
         raise ValueError("a user's name is in ASCII, and not empty: others cannot log in by SCRAM")
@@ -56,9 +62,9 @@ async def set_password(cluster: ClusterClient, name: str, password: str, mechani
     change = _Upsertion(
         name=name,
         mechanism=KINDS[mechanism].number,
-        iterations=FEWEST_ITERATIONS,
+        iterations=iterations,
         salt=salt,
-        salted_password=KINDS[mechanism].salted(password, salt, FEWEST_ITERATIONS),
+        salted_password=KINDS[mechanism].salted(password, salt, iterations),
     )
     await _alter(cluster, AlterUserScramCredentialsRequest(deletions=[], upsertions=[change]))
 

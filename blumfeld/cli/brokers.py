@@ -1,0 +1,137 @@
+"""`blumfeld brokers`: list brokers, and show and change their dynamic configs."""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+
+import click
+
+from blumfeld.cli.config_changes import (
+    apply_changes,
+    change_options,
+    parse_changes,
+    report,
+    shown_value,
+    warn_of_unknown_names,
+)
+from blumfeld.cli.handing_on import HandingOnGroup
+from blumfeld.cli.session import NOTHING, bootstrap_option, client_command, command_config_option, json_option, show
+from blumfeld.cli.sources import Whole
+from blumfeld.client.cluster import ClusterClient
+from blumfeld.client.configs import EVERY_BROKER, Configs, Owner, Source
+from blumfeld.client.topology import describe_brokers, describe_partitions
+
+_SOURCES: dict[int, str] = {
+    Source.BROKER: "broker",
+    Source.ALL_BROKERS: "cluster",
+    Source.FILE: "static",
+    Source.DEFAULT: "default",
+}
+
+broker_argument = click.argument("broker", type=Whole(min=0), required=False)
+all_option = click.option("--all", "all_brokers", is_flag=True, help="The cluster-wide defaults for all brokers.")
+
+
+@click.group(
+    "brokers",
+    cls=HandingOnGroup,
+    otherwise="`blumfeld brokers describe ID` shows one broker",
+    invoke_without_command=True,
+)
+@json_option
+@bootstrap_option
+@command_config_option
+@click.pass_context
+def command(context: click.Context, as_json: bool, bootstrap: str, command_config: str | None) -> None:
+    """List brokers; with a subcommand: show or change their configs while they run."""
+    if context.invoked_subcommand is None:
+        context.invoke(list_brokers, as_json=as_json, bootstrap=bootstrap, command_config=command_config)
+
+
+@command.command("list")
+@json_option
+@client_command
+async def list_brokers(cluster: ClusterClient, as_json: bool) -> None:
+    """List the registered brokers with their number of replicas and led partitions."""
+    brokers = await describe_brokers(cluster)
+    partitions = (await describe_partitions(cluster)).values()
+    replicas = Counter(broker for state in partitions for broker in state.replicas)
+    leaders = Counter(state.leader for state in partitions)
+    rows = [
+        (
+            each.id,
+            each.address,
+            each.rack if as_json else each.rack or NOTHING,
+            "down" if each.is_fenced else "up",
+            replicas[each.id],
+            leaders[each.id],
+        )
+        for each in brokers.values()
+    ]
+    show(rows, ("broker", "address", "rack", "state", "replicas", "leaders"), as_json=as_json)
+
+
+@command.command("describe")
+@broker_argument
+@all_option
+@click.option("--all-configs", is_flag=True, help="Include configs that have their default value.")
+@json_option
+@client_command
+async def describe(
+    cluster: ClusterClient, broker: int | None, all_brokers: bool, all_configs: bool, as_json: bool
+) -> None:
+    """Show the configs of BROKER and where each value comes from."""
+    name, _ = await _resource(cluster, broker, all_brokers)
+    missing = None if as_json else NOTHING
+    rows = [
+        (each.name, missing if (value := shown_value(each)) is None else value, _SOURCES.get(each.source, "unknown"))
+        for each in await Configs(cluster).of(Owner.BROKER, name)
+        if all_configs or each.source != Source.DEFAULT
+    ]
+    show(rows, ("name", "value", "source"), as_json=as_json, nothing="No configs are set.")
+
+
+@command.command("alter")
+@broker_argument
+@all_option
+@change_options
+@json_option
+@client_command
+async def alter(
+    cluster: ClusterClient,
+    broker: int | None,
+    all_brokers: bool,
+    configs: tuple[tuple[str, str], ...],
+    deleted: tuple[str, ...],
+    as_json: bool,
+) -> None:
+    """Change configs of BROKER, or of --all brokers, without a restart.
+
+    The cluster stores the values, and they override the properties that a broker starts with.
+    """
+    changes = parse_changes(configs, deleted)
+    if not changes:
+        raise click.UsageError("Nothing to change: give --config or --delete-config")
+    name, running = await _resource(cluster, broker, all_brokers)
+    known = [each.name for each in await Configs(cluster).of(Owner.BROKER, str(running))]
+    values = await apply_changes(cluster, Owner.BROKER, name, changes)
+    warn_of_unknown_names(changes, known, Owner.BROKER)
+    if as_json:
+        click.echo(json.dumps({"broker": broker, "configs": values}, indent=2))
+    else:
+        report("all brokers" if all_brokers else f"broker {broker}", changes, values)
+
+
+async def _resource(cluster: ClusterClient, broker: int | None, all_brokers: bool) -> tuple[str, int]:
+    """Return the name of the config resource and the ID of a running broker that it applies to."""
+    if all_brokers == (broker is not None):
+        raise click.UsageError("Give either a broker ID or --all")
+    brokers = await describe_brokers(cluster)
+    if broker is None:
+        return EVERY_BROKER, min(brokers, key=lambda each: brokers[each].is_fenced)
+    if broker not in brokers:
+        raise click.ClickException(f"Broker {broker} is not registered. The brokers are {','.join(map(str, brokers))}.")
+    if brokers[broker].is_fenced:
+        raise click.ClickException(f"Broker {broker} is down. Start it first: only the broker can serve its configs.")
+    return str(broker), broker

@@ -1,0 +1,98 @@
+"""The options and output that `blumfeld topics alter` and `blumfeld brokers alter` share."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Mapping
+from contextlib import suppress
+from difflib import get_close_matches
+from typing import TYPE_CHECKING, Any, TypeVar
+
+import click
+
+from blumfeld.cli.session import pair
+from blumfeld.client.configs import Configs, Owner, Setting, Source
+from blumfeld.client.errors import RequestFailed
+from blumfeld.protocol.errors import ErrorCode
+
+if TYPE_CHECKING:
+    from blumfeld.client.cluster import ClusterClient
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+HIDDEN = "[hidden]"
+VISIBLE_S = 2.0
+"""How long to wait until a broker has applied a change from the controller."""
+
+
+def change_options(function: F) -> F:
+    """Add --config and --delete-config to a command."""
+    function = click.option(
+        "--delete-config", "deleted", multiple=True, metavar="NAME", help="Restore the default of a config; repeatable."
+    )(function)
+    return click.option(
+        "-c",
+        "--config",
+        "--set",
+        "configs",
+        multiple=True,
+        type=pair,
+        metavar="NAME=VALUE",
+        help="Set a config; repeatable.",
+    )(function)
+
+
+def parse_changes(configs: Iterable[tuple[str, str]], deleted: Iterable[str]) -> dict[str, str | None]:
+    """Return the new value of each config, or None to delete it."""
+    changes: dict[str, str | None] = dict(configs)
+    for name in deleted:
+        if changes.setdefault(name, None) is not None:
+            raise click.UsageError(f"{name} is given to both --config and --delete-config")
+    return changes
+
+
+async def apply_changes(
+    cluster: ClusterClient, owner: Owner, name: str, changes: Mapping[str, str | None]
+) -> dict[str, str | None]:
+    """Apply the changes, wait briefly until a broker reports them, and return the resulting value of each config."""
+    configs = Configs(cluster)
+    await configs.change(owner, name, changes)
+    settings: dict[str, Setting] = {}
+
+    async def attempt() -> None:
+        settings.clear()
+        settings.update((each.name, each) for each in await configs.of(owner, name))
+        for key, value in changes.items():
+            if not _shows(settings.get(key), value):
+                raise RequestFailed(ErrorCode.REQUEST_TIMED_OUT, "waiting for the new configs")
+
+    with suppress(RequestFailed):  # a broker can report a value in another spelling
+        await cluster.patient(VISIBLE_S).retry(attempt)
+    return {key: shown_value(settings[key]) if key in settings else None for key in changes}
+
+
+def shown_value(setting: Setting) -> str | None:
+    """Return the value to print. Brokers do not report secrets."""
+    return HIDDEN if setting.is_secret and setting.source != Source.DEFAULT else setting.value
+
+
+def warn_of_unknown_names(names: Iterable[str], known: Collection[str], owner: Owner) -> None:
+    """Warn of likely misspellings. Clusters accept any broker config, and the deletion of any config, without error."""
+    for name in names:
+        if name not in known and not name.startswith("listener.name.") and ".throttled." not in name:
+            hint = "".join(f" Did you mean {each}?" for each in get_close_matches(name, known, n=1))
+            click.echo(f"Warning: {name} is not a known {owner.name.lower()} config.{hint}", err=True)
+
+
+def report(resource: str, changes: Mapping[str, str | None], values: Mapping[str, str | None]) -> None:
+    """Print one line for each changed config."""
+    for key, value in changes.items():
+        if value is not None:
+            click.echo(f"{resource}: set {key}" + ("" if values[key] is None else f"={values[key]}"))
+        else:
+            click.echo(f"{resource}: deleted {key}" + ("" if values[key] is None else f", now {values[key]}"))
+
+
+def _shows(setting: Setting | None, value: str | None) -> bool:
+    if setting is None or not setting.is_own:
+        return value is None
+    return value is not None and setting.value in (None, value)

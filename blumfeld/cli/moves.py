@@ -1,0 +1,192 @@
+"""Show and execute a reassignment plan, for `blumfeld reassign` and `blumfeld decommission`."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import sys
+from collections.abc import Callable, Collection, Iterable, Mapping
+from itertools import islice
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+import click
+
+from blumfeld.cli.progress import BYTES, Bar
+from blumfeld.cli.session import NOTHING, show
+from blumfeld.client.elections import elect_leaders
+from blumfeld.client.reassignments import Move, alter_reassignments, remove_throttle, set_throttle
+from blumfeld.client.rebalancing import (
+    Layout,
+    ReassignmentIncomplete,
+    replica_sizes,
+    wait_for_metadata,
+    wait_for_reassignments,
+)
+
+if TYPE_CHECKING:
+    from blumfeld.client.cluster import ClusterClient
+    from blumfeld.client.topology import TopicPartition
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+MAX_ERRORS_SHOWN: Final = 10
+_UNITS: Final = {"": 1, "K": 1 << 10, "M": 1 << 20, "G": 1 << 30}
+_STILL_RUNNING: Final = (
+    "The reassignment continues in the cluster. `blumfeld reassign --wait` follows it and"
+    " `blumfeld reassign --cancel` reverts it; both remove the throttle."
+)
+
+
+def rate(text: str) -> int:
+    """Parse a number of bytes per second, such as `500000` or `10M`."""
+    found = re.fullmatch(r"([0-9]{1,9}|[0-9]{1,18}$)(?:([KMG])I?B?)?", text.upper())
+    if found is None or int(found[1]) == 0:
+        raise click.BadParameter(f"{text!r} is not a positive number of bytes per second, such as 500000 or 10M")
+    return int(found[1]) * _UNITS[found[2] or ""]
+
+
+def execution_options(function: F) -> F:
+    """Add --execute, --throttle and --timeout to a command."""
+    function = click.option(
+        "--timeout",
+        "timeout_s",
+        type=click.FloatRange(min=0),
+        metavar="SECONDS",
+        help="Stop waiting after this time, with exit code 1. The reassignment continues.",
+    )(function)
+    function = click.option(
+        "--throttle",
+        type=rate,
+        metavar="RATE",
+        help="Copy at most RATE bytes per second to and from each broker, such as 10M.",
+    )(function)
+    return click.option("--execute", is_flag=True, help="Apply the plan. Without this, nothing is changed.")(function)
+
+
+def ids(brokers: Iterable[int]) -> str:
+    """Format broker IDs as `1,2,3`."""
+    return ",".join(map(str, brokers)) or NOTHING
+
+
+class Plan:
+    """Reassignments to apply, with the size of each partition where its leader reports it."""
+
+    def __init__(
+        self,
+        cluster: ClusterClient,
+        layout: Layout,
+        moves: dict[TopicPartition, Move],
+        sizes: Mapping[TopicPartition, int],
+    ) -> None:
+        self._cluster = cluster
+        self._layout = layout
+        self._sizes = sizes
+        self.moves = moves
+
+    @classmethod
+    async def of(
+        cls, cluster: ClusterClient, layout: Layout, targets: Mapping[TopicPartition, tuple[int, ...]]
+    ) -> Plan:
+        """Build the plan that gives partitions of `layout` their target replicas."""
+        moves = layout.moves(targets)
+        leaders = [(key, layout.partitions[key].leader) for key, move in moves.items() if move.adding]
+        sizes = await replica_sizes(cluster, leaders)
+        return cls(cluster, layout, moves, {partition: size for (partition, _), size in sizes.items()})
+
+    def as_json(self) -> list[dict[str, Any]]:
+        return [
+            {
+                "topic": key.topic,
+                "partition": key.partition,
+                "replicas": move.source,
+                "new_replicas": move.target,
+                "bytes_to_copy": self._bytes_to_copy(key),
+            }
+            for key, move in self.moves.items()
+        ]
+
+    def show(self, nothing: str) -> None:
+        """Print the plan as a table, and a summary on stderr."""
+        if not self.moves:
+            click.echo(nothing, err=True)
+            return
+        rows = [
+            (*key, ids(move.source), ids(move.target), NOTHING if (size := self._bytes_to_copy(key)) is None else size)
+            for key, move in self.moves.items()
+        ]
+        show(rows, ("topic", "partition", "replicas", "new replicas", "bytes to copy"), as_json=False)
+        added = sum(len(move.adding) for move in self.moves.values())
+        removed = sum(len(move.removing) for move in self.moves.values())
+        click.echo(
+            f"{len(self.moves)} partition(s) change: {added} replica(s) to add ({self._total_bytes():,} bytes to copy),"
+            f" {removed} to remove.",
+            err=True,
+        )
+
+    async def start(self, throttle: int | None) -> None:
+        """Submit the reassignments. Raises ClickException if the controller rejects any."""
+        if throttle is not None:
+            await self.set_throttle(throttle)
+        errors = await alter_reassignments(self._cluster, {key: move.target for key, move in self.moves.items()})
+        if not errors:
+            return
+        text = _listed(f"The controller rejected {len(errors)} of {len(self.moves)} reassignment(s):", errors.values())
+        if len(errors) < len(self.moves):
+            raise click.ClickException(f"{text}\n{_STILL_RUNNING}")
+        if throttle is not None:
+            await self.remove_throttle()
+        raise click.ClickException(text)
+
+    async def wait(self, timeout_s: float | None) -> None:
+        """Wait for the reassignments with a progress bar, then elect the preferred leaders.
+
+        Raises ClickException if they do not complete, also on Ctrl-C: a script must not continue as if they had.
+        """
+        if not self.moves:
+            return
+        total = self._total_bytes()
+        with Bar("reassigning", total or len(self.moves), BYTES if total else "partitions") as bar:
+
+            async def advance(pending: Collection[TopicPartition]) -> None:
+                done = total - await self._bytes_left(pending) if total else len(self.moves) - len(pending)
+                bar.advance(max(done - bar.done, 0))
+
+            try:
+                on_poll = advance if sys.stderr.isatty() else None
+                await wait_for_reassignments(self._cluster, self.moves, timeout_s=timeout_s, on_poll=on_poll)
+            except ReassignmentIncomplete as error:
+                raise click.ClickException(f"{error}.\n{_STILL_RUNNING}" if error.is_running else str(error)) from error
+            except asyncio.CancelledError:
+                raise click.ClickException(f"Interrupted. {_STILL_RUNNING}") from None
+        # A partition whose preferred replica is down keeps its leader, so failures are expected here.
+        await elect_leaders(self._cluster, list(self.moves))
+
+    async def cancel(self) -> None:
+        """Cancel the reassignments, which are in progress. Raises ClickException if the controller rejects that."""
+        errors = await alter_reassignments(self._cluster, dict.fromkeys(self.moves))
+        if errors:
+            raise click.ClickException(_listed(f"Could not cancel {len(errors)} reassignment(s):", errors.values()))
+        # A move can complete before the cancellation arrives, so its target is a valid result too.
+        await wait_for_metadata(self._cluster, {key: (move.source, move.target) for key, move in self.moves.items()})
+
+    async def set_throttle(self, bytes_per_s: int) -> None:
+        await set_throttle(self._cluster, {**self._layout.in_progress, **self.moves}, bytes_per_s)
+
+    async def remove_throttle(self) -> None:
+        await remove_throttle(self._cluster, sorted({key.topic for key in (*self._layout.in_progress, *self.moves)}))
+
+    def _bytes_to_copy(self, partition: TopicPartition) -> int | None:
+        copies = len(self.moves[partition].adding)
+        return None if copies and partition not in self._sizes else copies * self._sizes.get(partition, 0)
+
+    def _total_bytes(self) -> int:
+        return sum(self._bytes_to_copy(partition) or 0 for partition in self.moves)
+
+    async def _bytes_left(self, pending: Collection[TopicPartition]) -> int:
+        copies = [(key, broker) for key in pending for broker in self.moves[key].adding]
+        copied = await replica_sizes(self._cluster, copies)
+        return sum(max(self._sizes.get(copy[0], 0) - copied.get(copy, 0), 0) for copy in copies)
+
+
+def _listed(heading: str, errors: Iterable[Exception]) -> str:
+    return "\n  ".join([heading, *map(str, islice(errors, MAX_ERRORS_SHOWN))])

@@ -1,0 +1,152 @@
+"""The cluster checks of `blumfeld doctor`: dead brokers, and offline, under-replicated and unreplicated partitions.
+
+This module does no I/O. A healthy cluster has no problems, and each problem names the command that fixes it.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from blumfeld.client.topology import Broker, PartitionState, TopicPartition, by_topic
+
+if TYPE_CHECKING:
+    from blumfeld.client.reassignments import Move
+
+MAX_NAMED: Final = 5
+"""Partitions or topics that one problem lists by name."""
+INTERNAL_REPLICATION_FACTOR: Final = 3
+
+
+class Problem(NamedTuple):
+    """A problem and its fix. `address` is that of the broker concerned, if there is one."""
+
+    check: str
+    found: str
+    cure: str
+    address: str | None = None
+
+
+class ReplicationChecks:
+    """Finds the problems in one view of a cluster.
+
+    Args:
+        options: Appended to each suggested command, so that it reaches the same cluster.
+    """
+
+    def __init__(
+        self,
+        brokers: Mapping[int, Broker],
+        partitions: Mapping[TopicPartition, PartitionState],
+        reassignments: Mapping[TopicPartition, Move],
+        options: str,
+    ) -> None:
+        self._brokers = brokers
+        self._partitions = partitions
+        self._reassignments = reassignments
+        self._options = options
+        self._running = {each.id for each in brokers.values() if not each.is_fenced}
+        self._held: defaultdict[int, list[PartitionState]] = defaultdict(list)
+        for state in partitions.values():
+            for broker in state.replicas:
+                self._held[broker].append(state)
+
+    def problems(self) -> list[Problem]:
+        return [*self._dead_brokers(), *self._offline(), *self._under_replicated(), *self._unreplicated_internal()]
+
+    def _dead_brokers(self) -> Iterator[Problem]:
+        for broker in sorted({*self._brokers, *self._held} - self._running):
+            registration = self._brokers.get(broker)
+            yield Problem(
+                "dead-broker",
+                f"broker {broker} is down and holds {len(self._held[broker])} replica(s)",
+                f"start it (in a cluster of `up --data DIR`: `blumfeld up --data DIR --node {broker}`);"
+                f" if it is gone for good: {self._decommission(broker)}",
+                None if registration is None else registration.address,
+            )
+
+    def _offline(self) -> Iterator[Problem]:
+        groups: defaultdict[tuple[tuple[int, ...], bool], list[TopicPartition]] = defaultdict(list)
+        for partition, state in self._partitions.items():
+            if state.is_offline:
+                down = tuple(sorted(set(state.replicas) - self._running))
+                groups[down, len(down) < len(state.replicas)].append(partition)
+        for (down, has_running_replica), partitions in groups.items():
+            if not has_running_replica:
+                last_resort = self._decommission(down[0])
+            elif len(topics := by_topic(partitions)) > MAX_NAMED:
+                last_resort = self._command("elect-leaders --unclean --all")
+            elif len(partitions) == 1:
+                topic, index = partitions[0]
+                last_resort = self._command(f"elect-leaders --unclean --topic {topic} --partition {index}")
+            else:
+                last_resort = self._command(f"elect-leaders --unclean {_topic_options(topics)}")
+            first = f"start broker {' or '.join(map(str, down))}" if down else "restore the disk that held the records"
+            yield Problem(
+                "offline-partitions",
+                f"{len(partitions)} partition(s) have no leader and are offline: {_named(partitions)}",
+                f"{first}; if that is impossible, accept the loss of records: {last_resort}",
+            )
+
+    def _under_replicated(self) -> Iterator[Problem]:
+        behind: defaultdict[int, list[TopicPartition]] = defaultdict(list)
+        for partition, state in self._partitions.items():
+            move = self._reassignments.get(partition)
+            for broker in () if state.is_offline else state.replicas:
+                # A replica that a reassignment adds is expected to be behind.
+                if broker not in state.isr and (move is None or broker not in move.adding):
+                    behind[broker].append(partition)
+        for broker, partitions in sorted(behind.items()):
+            if broker in self._running:
+                cure = (
+                    f"wait while broker {broker} catches up; if it does not, its log names the cause."
+                    f" To move its replicas to other brokers: {self._decommission(broker)}"
+                )
+            else:
+                cure = f"start broker {broker}, or replace its replicas: {self._decommission(broker)}"
+            yield Problem(
+                "under-replicated-partitions",
+                f"{len(partitions)} partition(s) are under-replicated, because broker {broker} is not in sync:"
+                f" {_named(partitions)}",
+                cure,
+            )
+
+    def _unreplicated_internal(self) -> Iterator[Problem]:
+        topics = by_topic(
+            partition for partition, state in self._partitions.items() if state.is_internal and len(state.replicas) == 1
+        )
+        if topics and len(self._running) > 1:
+            factor = min(INTERNAL_REPLICATION_FACTOR, len(self._running))
+            yield Problem(
+                "internal-topics",
+                f"internal topics have only one replica, so consumer groups or transactions stop when one of the"
+                f" {len(self._running)} brokers does: {', '.join(topics)}",
+                "replicate them: "
+                + self._command(f"reassign {_topic_options(topics)} --replication-factor {factor} --execute"),
+            )
+
+    def _decommission(self, broker: int) -> str:
+        held, remaining = self._held[broker], self._running - {broker}
+        words = f"decommission {broker}"
+        possible = [len(({*state.replicas} & self._brokers.keys() | remaining) - {broker}) for state in held]
+        if too_few := [count for count, state in zip(possible, held, strict=True) if count < len(state.replicas)]:
+            words += f" --replication-factor {max(min(too_few), 1)}"
+        if any(state.is_offline for state in held):
+            return f"{self._command(f'{words} --unclean --execute')} (loses records of offline partitions)"
+        return self._command(f"{words} --execute")
+
+    def _command(self, words: str) -> str:
+        return f"`blumfeld {words} {self._options}`"
+
+
+def _topic_options(topics: Iterable[str]) -> str:
+    return " ".join(f"--topic {topic}" for topic in topics)
+
+
+def _named(partitions: Sequence[TopicPartition]) -> str:
+    """List some of the partitions, one of each topic first."""
+    firsts = {TopicPartition(topic, indexes[0]) for topic, indexes in by_topic(partitions).items()}
+    named = sorted(sorted(partitions, key=lambda each: each not in firsts)[:MAX_NAMED])
+    more = len(partitions) - len(named)
+    return ", ".join(map(str, named)) + (f" and {more} more" if more else "")
