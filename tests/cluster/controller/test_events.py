@@ -1,0 +1,103 @@
+"""The controller's log of fencing, elections, ISR changes and offline partitions."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Sequence
+
+import pytest
+
+from blumfeld.cluster.controller import events
+from blumfeld.cluster.image.delta import MetadataDelta
+from blumfeld.protocol.schema import Record
+from tests.cluster.controller.test_unclean_recovery import BLANK, COMPLETE, NEW_DISK, SHORT, Outage
+
+
+class Logged(Outage):
+    """Passes every change to an event log, once there is one."""
+
+    log: events.EventLog | None = None
+
+    def watch(self) -> events.EventLog:
+        self.log = events.EventLog(self.image)
+        return self.log
+
+    def append(self, records: Sequence[Record]) -> None:
+        delta = MetadataDelta(self.image).replay_all(records)
+        super().append(records)
+        if self.log is not None:
+            self.log.record(delta, self.image)
+
+
+@pytest.fixture(autouse=True)
+def _capture(caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> None:
+    caplog.set_level(logging.INFO, events.__name__)
+    monkeypatch.setattr(events, "OFFLINE_DELAY_S", 0.0)
+
+
+async def offline_report(caplog: pytest.LogCaptureFixture) -> str:
+    async with asyncio.timeout(30):
+        while not (lines := [line for line in caplog.messages if " offline (" in line]):
+            await asyncio.sleep(0)
+    [line] = lines
+    return line
+
+
+async def test_a_failover_is_logged(caplog: pytest.LogCaptureFixture) -> None:
+    cluster = Logged()
+    log = cluster.watch()
+    cluster.kill(1)
+    log.close()
+    assert caplog.messages == [
+        "Broker 1 is fenced: it has stopped or its session expired",
+        "Elected a leader for 1 partition: orders-0 (broker 2, epoch 1)",
+        "The ISR changed for 1 partition: orders-0 [1, 2, 3] -> [2, 3]",
+    ]
+
+
+async def test_many_changes_are_summarised(caplog: pytest.LogCaptureFixture) -> None:
+    cluster = Logged(partitions=1000)
+    log = cluster.watch()
+    cluster.kill(1)
+    log.close()
+    first, rest = [line for line in caplog.messages if line.startswith("Elected")]
+    assert first.startswith("Elected a leader for 200 partitions: orders-0 (broker 2, epoch 1), orders-1")
+    assert rest.endswith("and 795 more")
+    assert len(caplog.messages) == 5
+
+
+async def test_a_recovery_is_not_reported_as_a_loss(caplog: pytest.LogCaptureFixture) -> None:
+    cluster = Logged()
+    log = cluster.watch()
+    cluster.kill(1, 2, 3)
+    for broker_id, end in ((1, SHORT), (2, COMPLETE), (3, BLANK)):
+        cluster.start(broker_id, end)
+    log.close()
+    assert "Elected the most complete surviving replica of 1 partition: orders-0 (broker 2, epoch 4)" in caplog.messages
+    assert not [record for record in caplog.records if record.levelno >= logging.WARNING]
+
+
+async def test_the_awaited_brokers_and_the_command_are_named(caplog: pytest.LogCaptureFixture) -> None:
+    cluster = Logged()
+    log = cluster.watch()
+    cluster.kill(1, 2, 3)
+    cluster.start(1, COMPLETE)
+    assert (await offline_report(caplog)).endswith(
+        "Start brokers 2, 3, or accept the loss of records with:"
+        " blumfeld elect-leaders --unclean --topic orders --partition 0"
+    )
+    cluster.elect_unclean()
+    log.close()
+    assert "Unclean leader election for 1 partition; acknowledged records may be lost: orders-0" in caplog.text
+
+
+async def test_a_new_controller_reports_a_replaced_disk(caplog: pytest.LogCaptureFixture) -> None:
+    cluster = Logged(replicas=(1,))
+    cluster.kill(1)
+    cluster.start(1, BLANK, disk=NEW_DISK)
+    log = cluster.watch()
+    assert "Bring back the missing log directory, or accept" in await offline_report(caplog)
+    cluster.elect_unclean()
+    log.close()
+    assert "Unclean leader election for 1 partition" in caplog.text

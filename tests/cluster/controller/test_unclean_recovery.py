@@ -1,0 +1,267 @@
+"""Elections by comparing logs, when no ISR or ELR member can lead."""
+
+from __future__ import annotations
+
+from itertools import permutations
+from typing import Any
+
+import pytest
+
+from blumfeld.cluster.image.directories import LOST_DIRECTORY
+from blumfeld.cluster.image.features import first_levels
+from blumfeld.cluster.image.topics import RECOVERING
+from blumfeld.cluster.log_ends import LOG_ENDS_TAG, UNUSABLE, LogEnd, encode_log_end
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.messages.assign_replicas_to_dirs import AssignReplicasToDirsRequest
+from blumfeld.protocol.messages.broker_heartbeat import BrokerHeartbeatResponse
+from tests.cluster.controller.story import AT_KAFKA_4_0, Controller, uuid
+from tests.cluster.controller.test_elections import UNCLEAN, elect
+
+BROKERS = (1, 2, 3)
+BLANK, SHORT, COMPLETE = (-1, 0), (0, 40), (0, 100)
+"""Logs, as (epoch of the last record, end offset)."""
+NEW_DISK = uuid(5000)
+
+
+class Outage(Controller):
+    """A topic on brokers that report their log ends. A broker whose entry in `logs` is None sends no reports."""
+
+    def __init__(
+        self,
+        min_in_sync: int = 2,
+        replicas: tuple[int, ...] = BROKERS,
+        *,
+        partitions: int = 1,
+        has_elr: bool = True,
+        unclean: bool = False,
+    ) -> None:
+        super().__init__(levels=first_levels() if has_elr else AT_KAFKA_4_0)
+        self.logs: dict[int, tuple[int, int] | None] = dict.fromkeys(BROKERS, COMPLETE)
+        self.running = set(BROKERS)
+        configs = {"min.insync.replicas": str(min_in_sync), "unclean.leader.election.enable": str(unclean)}
+        self.with_brokers(*BROKERS).with_topic("orders", assignments=[replicas] * partitions, configs=configs)
+
+    def heartbeat(self, broker_id: int, **changes: Any) -> BrokerHeartbeatResponse:
+        log, topic = self.logs[broker_id], self.image.topics.get("orders")
+        if log is not None:
+            entries = [
+                encode_log_end((topic.id, index), LogEnd(partition.leader_epoch, *log))
+                for index, partition in (topic.partitions.items() if topic else ())
+                if topic and not partition.has_leader
+            ]
+            changes.setdefault("unknown_tagged_fields", {LOG_ENDS_TAG: b"".join(entries)})
+        return super().heartbeat(broker_id, **changes)
+
+    def settle(self) -> None:
+        for _ in range(3):
+            for broker_id in sorted(self.running):
+                self.heartbeat(broker_id)
+            self.pass_time(0.5)
+
+    def kill(self, *broker_ids: int) -> None:
+        """Kill brokers at the same moment. The controller fences them in the given order."""
+        for number, broker_id in enumerate(broker_ids):
+            self.running.remove(broker_id)
+            self.sessions.shorten(broker_id, self.now + number / 100)
+        self.settle()
+
+    def start(
+        self, broker_id: int, log: tuple[int, int] | None, *, clean: bool = False, disk: bytes | None = None
+    ) -> None:
+        self.logs[broker_id] = log
+        response = self.register(
+            broker_id,
+            incarnation=uuid(100 + self.offset),
+            previous_broker_epoch=self.epoch_of(broker_id) if clean else -1,
+            log_dirs=[disk or uuid(1000 + broker_id)],
+        )
+        assert response.error_code == ErrorCode.NONE
+        if log is not None and log[0] == UNUSABLE:
+            self.assign(broker_id, LOST_DIRECTORY)
+        self.running.add(broker_id)
+        self.settle()
+
+    def assign(self, broker_id: int, directory: bytes) -> None:
+        kind = AssignReplicasToDirsRequest.Directory
+        topic = kind.Topic(topic_id=self.topic_id("orders"), partitions=[kind.Topic.Partition(partition_index=0)])
+        directories = [kind(id=directory, topics=[topic])]
+        epoch = self.epoch_of(broker_id)
+        self.send(AssignReplicasToDirsRequest(broker_id=broker_id, broker_epoch=epoch, directories=directories))
+
+    def elect_unclean(self) -> ErrorCode:
+        code: ErrorCode = elect(self, UNCLEAN, orders=[0])["orders", 0]
+        return code
+
+    @property
+    def leader(self) -> int:
+        return self.partition("orders").leader
+
+
+@pytest.mark.parametrize("min_in_sync", [1, 2])
+@pytest.mark.parametrize("damage", ["new disk", "blank", "short"])
+def test_the_only_complete_log_wins_in_every_fencing_and_start_order(damage: str, min_in_sync: int) -> None:
+    for fencing in permutations(BROKERS):
+        for starting in permutations(BROKERS):
+            cluster = Outage(min_in_sync)
+            cluster.kill(*fencing)
+            for broker_id in starting:
+                assert cluster.leader == -1
+                if broker_id == 2:
+                    cluster.start(2, COMPLETE)
+                elif damage == "new disk":
+                    cluster.start(broker_id, BLANK, disk=uuid(5000 + broker_id))
+                else:
+                    cluster.start(broker_id, BLANK if damage == "blank" else SHORT)
+            partition = cluster.partition("orders")
+            assert (partition.leader, partition.isr, partition.last_known_elr) == (2, (2,), ()), (fencing, starting)
+
+
+def test_brokers_whose_sessions_expire_together_all_remain_candidates() -> None:
+    cluster = Outage()
+    cluster.pass_time(20)
+    partition = cluster.partition("orders")
+    assert {*partition.elr, *partition.last_known_elr} == set(BROKERS)
+
+
+def test_a_higher_epoch_beats_a_higher_offset() -> None:
+    cluster = Outage()
+    cluster.kill(1, 2, 3)
+    for broker_id, log in ((1, (0, 500)), (2, (1, 90)), (3, (1, 80))):
+        cluster.start(broker_id, log)
+    assert cluster.leader == 2
+
+
+def test_a_replica_that_left_under_a_live_leader_is_not_waited_for() -> None:
+    cluster = Outage()
+    cluster.kill(3)
+    cluster.kill(1, 2)
+    cluster.start(1, SHORT)
+    cluster.start(2, COMPLETE)
+    assert cluster.leader == 2
+
+
+def test_candidates_are_dropped_when_the_leader_turns_out_to_be_alive() -> None:
+    cluster = Outage()
+    cluster.sessions.out_of_touch(1)
+    cluster.fence(3)
+    assert cluster.partition("orders").last_known_elr == (3,)
+    cluster.running.remove(3)
+    cluster.settle()
+    assert cluster.partition("orders").last_known_elr == ()
+
+
+@pytest.mark.parametrize("has_new_disks", [True, False])
+def test_a_stale_survivor_leads_only_after_an_unclean_election(has_new_disks: bool) -> None:
+    cluster = Outage()
+    cluster.kill(3)
+    cluster.kill(1, 2)
+    cluster.start(3, SHORT)
+    for broker_id in (1, 2):
+        cluster.start(broker_id, BLANK, disk=uuid(5000 + broker_id) if has_new_disks else None)
+    assert cluster.leader == -1
+    assert (cluster.elect_unclean(), cluster.leader) == (ErrorCode.NONE, 3)
+
+
+@pytest.mark.parametrize("has_elr", [True, False])
+@pytest.mark.parametrize(("survivor", "leader"), [(COMPLETE, 2), ((0, 99), -1)])
+def test_a_survivor_that_ends_where_the_lost_log_ended_is_complete(
+    survivor: tuple[int, int], leader: int, has_elr: bool
+) -> None:
+    cluster = Outage(min_in_sync=1, has_elr=has_elr)
+    for broker_id in BROKERS:
+        cluster.kill(broker_id)
+    cluster.start(3, (UNUSABLE, 100), clean=True)
+    cluster.start(1, SHORT, clean=True)
+    assert cluster.leader == -1
+    cluster.start(2, survivor, clean=True)
+    assert cluster.leader == leader
+
+
+def test_a_lost_replica_leaves_the_elr() -> None:
+    cluster = Outage()
+    for broker_id in BROKERS:
+        cluster.kill(broker_id)
+    cluster.start(3, (UNUSABLE, 100), clean=True)
+    assert (cluster.leader, cluster.partition("orders").elr) == (-1, (2,))
+    cluster.start(2, COMPLETE, clean=True)
+    partition = cluster.partition("orders")
+    assert (partition.leader, partition.last_known_elr) == (2, ())
+
+
+@pytest.mark.parametrize("automatic", [True, False])
+def test_an_unclean_election_picks_the_best_running_replica(automatic: bool) -> None:
+    cluster = Outage(min_in_sync=1, unclean=automatic)
+    cluster.logs |= {2: BLANK, 3: SHORT}
+    cluster.alter_isr("orders", [1])
+    cluster.kill(1)
+    if not automatic:
+        assert (cluster.leader, cluster.elect_unclean()) == (-1, ErrorCode.NONE)
+    assert cluster.leader == 3
+
+
+def test_an_unclean_election_ignores_reports_from_an_earlier_leader_epoch() -> None:
+    cluster = Outage(min_in_sync=1)
+    cluster.alter_isr("orders", [1])
+    cluster.kill(1)
+    cluster.unfence(1)
+    cluster.fence(1)
+    assert cluster.elect_unclean() == ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE
+    cluster.settle()
+    assert cluster.elect_unclean() == ErrorCode.NONE
+
+
+@pytest.mark.parametrize("has_elr", [True, False])
+@pytest.mark.parametrize("allows_unclean", [True, False])
+def test_only_an_explicit_election_recreates_a_lost_single_replica(allows_unclean: bool, has_elr: bool) -> None:
+    cluster = Outage(replicas=(1,), has_elr=has_elr, unclean=allows_unclean)
+    cluster.kill(1)
+    assert cluster.elect_unclean() == ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE
+    cluster.start(1, BLANK, disk=NEW_DISK)
+    assert cluster.leader == -1
+    assert cluster.elect_unclean() == ErrorCode.NONE
+    partition = cluster.partition("orders")
+    assert (partition.leader, partition.isr, partition.directories) == (1, (1,), (NEW_DISK,))
+    assert (partition.leader_recovery_state, partition.last_known_elr) == (RECOVERING, ())
+
+
+def test_a_single_replica_leads_again_when_its_log_is_restored() -> None:
+    cluster = Outage(replicas=(1,))
+    cluster.assign(1, LOST_DIRECTORY)
+    assert cluster.leader == -1
+    cluster.assign(1, uuid(1001))
+    assert cluster.leader == 1
+
+
+@pytest.mark.parametrize(
+    ("logs", "leader"), [((None, None, None), 3), ((None, None, BLANK), 2), ((COMPLETE, None, SHORT), 2), ((None, COMPLETE, SHORT), 2)]
+)
+def test_brokers_that_send_no_reports_do_not_block_the_election(logs: tuple[Any, ...], leader: int) -> None:
+    cluster = Outage()
+    cluster.kill(2, 1, 3)
+    for broker_id, log in zip(BROKERS, logs, strict=True):
+        cluster.start(broker_id, log)
+    assert cluster.leader == leader
+
+
+def test_a_malformed_report_counts_as_none() -> None:
+    cluster = Outage()
+    assert cluster.heartbeat(1, unknown_tagged_fields={LOG_ENDS_TAG: b"odd"}).error_code == ErrorCode.NONE
+    assert cluster.sessions.log_ends(1, cluster.epoch_of(1)) is None
+
+
+def test_more_partitions_than_one_turn_changes_are_all_recovered() -> None:
+    cluster = Outage(partitions=450)
+    cluster.kill(1, 2, 3)
+    for broker_id, log in ((2, COMPLETE), (1, SHORT), (3, BLANK)):
+        cluster.start(broker_id, log)
+    assert {cluster.partition("orders", index).leader for index in range(450)} == {2}
+
+
+def test_a_superseded_process_is_refused_while_its_successor_is_down() -> None:
+    cluster = Outage()
+    frozen = cluster.incarnations[1]
+    cluster.kill(1)
+    cluster.start(1, COMPLETE)
+    cluster.kill(1)
+    assert cluster.register(1, incarnation=frozen).error_code == ErrorCode.DUPLICATE_BROKER_REGISTRATION
+    cluster.start(1, COMPLETE)

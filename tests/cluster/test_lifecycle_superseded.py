@@ -1,0 +1,72 @@
+"""A broker whose id another process has taken, and a broker that amends its listeners."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from blumfeld.cluster.image.cluster import BrokerRegistration, ClusterImage, Endpoint
+from blumfeld.cluster.lifecycle import State
+from blumfeld.protocol.errors import ErrorCode
+from tests.cluster.test_lifecycle import EPOCH, LISTENERS, Life, life, until
+
+__all__ = ["life"]
+
+OTHER_PROCESS = b"o" * 16
+
+
+def listing(epoch: int, incarnation_id: bytes) -> ClusterImage:
+    return ClusterImage({3: BrokerRegistration(3, epoch, incarnation_id, {"A": Endpoint("A", "other", 1)}, {})})
+
+
+async def catch_up(life: Life) -> None:
+    life.lifecycle.start(LISTENERS)
+    await until(lambda: life.epochs == [EPOCH])
+    assert not life.lifecycle.check_superseded(listing(EPOCH, life.lifecycle.incarnation_id))
+    life.apply(EPOCH)
+    await life.lifecycle.caught_up()
+
+
+async def reject_two_heartbeats(life: Life) -> None:
+    life.controller.heartbeat_errors = [ErrorCode.STALE_BROKER_EPOCH] * 1000
+    await until(lambda: len(life.controller.heartbeat_errors) <= 998)
+
+
+async def test_a_superseded_broker_never_registers_again(life: Life, caplog: pytest.LogCaptureFixture) -> None:
+    await catch_up(life)
+    await reject_two_heartbeats(life)
+    assert life.lifecycle.check_superseded(listing(EPOCH + 5, OTHER_PROCESS))
+    assert life.lifecycle.check_superseded(ClusterImage())
+    assert life.lifecycle.state is State.SHUTTING_DOWN
+    assert not await life.lifecycle.controlled_shutdown(30)
+    assert len(life.controller.registrations) == 1
+    assert caplog.text.count("Another process (other:1) has registered as broker 3") == 1
+
+
+async def test_an_unregistered_broker_registers_again_once_the_metadata_shows_it(life: Life) -> None:
+    await catch_up(life)
+    await reject_two_heartbeats(life)
+    assert len(life.controller.registrations) == 1
+    assert not life.lifecycle.check_superseded(ClusterImage())
+    await until(lambda: len(life.controller.registrations) > 1)
+
+
+async def test_a_starting_broker_is_not_superseded_by_a_late_request_of_its_predecessor(life: Life) -> None:
+    life.lifecycle.start(LISTENERS)
+    await until(lambda: life.epochs == [EPOCH])
+    assert not life.lifecycle.check_superseded(listing(EPOCH + 1, OTHER_PROCESS))
+    life.controller.heartbeat_errors = [ErrorCode.STALE_BROKER_EPOCH]
+    life.apply(EPOCH + 1)
+    await until(lambda: len(life.controller.registrations) == 2)
+
+
+async def test_new_listeners_are_registered_before_the_broker_is_unfenced(life: Life) -> None:
+    await catch_up(life)
+    life.controller.refusals = [ErrorCode.UNKNOWN_SERVER_ERROR]
+    life.lifecycle.update_listeners([Endpoint("NEW", "host", 7)])
+    life.lifecycle.ready()
+    await asyncio.wait_for(life.lifecycle.unfenced(), 30)
+    first, _, amended = life.controller.registrations
+    assert (amended.incarnation_id, amended.listeners[0].name) == (first.incarnation_id, "NEW")
+    assert life.epochs == [EPOCH]

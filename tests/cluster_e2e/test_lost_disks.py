@@ -1,0 +1,164 @@
+"""Real processes that lose their disks or their broker id."""
+
+from __future__ import annotations
+
+import shutil
+import signal
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from blumfeld.launch.ports import free_port
+from blumfeld.launch.process import BrokerProcess
+from blumfeld.protocol.messages.elect_leaders import ElectLeadersRequest
+from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
+from blumfeld.testing import Cluster, Kafka
+from tests.cluster_e2e.story import wait_until
+from tests.launch.test_quorum import ask
+from tests.launch.test_roles import CLUSTER_ID, options
+
+HOST = "127.0.0.1"
+CONTROLLER = "controller"
+TIMEOUT_S = 60.0
+SHORT_SESSIONS = {"broker.heartbeat.interval.ms": "500", "broker.session.timeout.ms": "3000"}
+VALUES = [b"%d" % number for number in range(20)]
+
+
+class Nodes:
+    """Processes by name. A name also selects a data directory and a port."""
+
+    def __init__(self, home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+        monkeypatch.setenv("CLUSTER_ID", CLUSTER_ID)
+        self.home = home
+        self.processes: dict[str, BrokerProcess] = {}
+        self.ports: dict[str, int] = {}
+
+    def launch(self, name: str, node_id: int | None = None) -> BrokerProcess:
+        if name not in self.ports:
+            self.ports[name] = free_port(HOST, set(self.ports.values()))
+        is_controller = name == CONTROLLER
+        properties = {
+            "node.id": "100" if is_controller else str(node_id or name),
+            "process.roles": "controller" if is_controller else "broker",
+            "listeners": f"{'CONTROLLER' if is_controller else 'PLAINTEXT'}://{HOST}:{self.ports[name]}",
+            "controller.listener.names": "CONTROLLER",
+            "controller.quorum.voters": f"100@{HOST}:{self.ports[CONTROLLER]}",
+            "log.dirs": str(self.home / name),
+            "offsets.topic.num.partitions": "2",
+            "offsets.topic.replication.factor": "1",
+            **SHORT_SESSIONS,
+        }
+        process = self.processes[name] = BrokerProcess(
+            ["up", *options(properties)],
+            ready_file=str(self.home / f"{name}.ready"),
+            log_file=str(self.home / f"{name}.log"),
+        )
+        process.start()
+        return process
+
+    def start(self, *names: str) -> None:
+        for process in [self.launch(name) for name in names]:
+            process.wait_ready(TIMEOUT_S)
+
+    def client(self, name: str) -> Kafka:
+        return Kafka(f"{HOST}:{self.ports[name]}", timeout_s=TIMEOUT_S)
+
+    def wait_for_log(self, name: str, text: str) -> None:
+        wait_until(lambda: text in self.processes[name].tail(500), f"{name} logs {text!r}")
+
+
+@pytest.fixture
+def nodes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Nodes]:
+    nodes = Nodes(tmp_path, monkeypatch)
+    yield nodes
+    for name, process in nodes.processes.items():
+        process.kill()
+        print(f"--- {name}\n{process.tail(60)}")
+
+
+def values(kafka: Kafka, topic: str, partition: int = 0) -> list[bytes | None]:
+    return [record.value for record in kafka.consume(topic, partition=partition)]
+
+
+def test_survivors_lead_after_all_brokers_are_killed_and_one_volume_is_wiped(tmp_path: Path) -> None:
+    config = {"min.insync.replicas": "2", **SHORT_SESSIONS}
+    with Cluster(3, data=tmp_path, config=config, timeout_s=TIMEOUT_S) as cluster:
+        topic = cluster.kafka.topic(partitions=3, replication_factor=3)
+        for partition in range(3):
+            cluster.kafka.produce(topic, *VALUES, partition=partition)
+        cluster.kill()
+        [log] = [path for path in tmp_path.rglob(f"{topic}-0") if "3" in str(path.parent.relative_to(tmp_path))]
+        shutil.rmtree(log.parent)
+        for node_id in (1, 2, 3):
+            cluster.brokers[node_id].start()
+        for broker in cluster.brokers.values():
+            broker.wait_ready(TIMEOUT_S)
+        for partition in range(3):
+            wait_until(lambda: cluster.kafka.isr(topic, partition) == [1, 2, 3], "all replicas are in sync")  # noqa: B023
+            assert values(cluster.kafka, topic, partition) == VALUES
+        assert "Elected the most complete surviving replica" in cluster.logs
+
+
+def test_a_stale_survivor_needs_the_logged_command(nodes: Nodes) -> None:
+    nodes.start(CONTROLLER, "1", "2")
+    with nodes.client("2") as kafka:
+        kafka.topic("orders", replication_factor=2, config={"min.insync.replicas": "1"})
+        kafka.produce("orders", *VALUES)
+        nodes.processes["1"].kill()
+        wait_until(lambda: kafka.isr("orders") == [2], "broker 1 has left the ISR")
+        kafka.produce("orders", b"only on broker 2")
+    nodes.processes["2"].kill()
+    shutil.rmtree(nodes.home / "2")
+    nodes.start("2", "1")
+    nodes.wait_for_log(CONTROLLER, "missing log directory, or accept the loss of records with: blumfeld elect-leaders")
+    with nodes.client("1") as kafka:
+        assert kafka.leaders("orders") == {0: -1}
+        assert kafka.elect_unclean("orders") == len(VALUES)
+        wait_until(lambda: kafka.isr("orders") == [1, 2], "the blank replica has caught up")
+        assert values(kafka, "orders") == VALUES
+    for text in ("Broker 1 is fenced", "The ISR changed for 1 partition", "Unclean leader election for 1 partition"):
+        nodes.wait_for_log(CONTROLLER, text)
+
+
+def test_an_unclean_election_recreates_single_replicas_after_a_disk_is_replaced(nodes: Nodes) -> None:
+    def has_coordinator() -> bool:
+        response = ask(nodes.ports["1"], FindCoordinatorRequest(key_type=0, coordinator_keys=["billing"]))
+        return bool(response.coordinators[0].node_id == 1)
+
+    nodes.start(CONTROLLER, "1")
+    with nodes.client("1") as kafka:
+        kafka.topic("orders")
+        kafka.produce("orders", *VALUES)
+    wait_until(has_coordinator, "the group has a coordinator")
+    assert nodes.processes["1"].stop() == 0
+    shutil.rmtree(nodes.home / "1")
+    nodes.start("1")
+    nodes.wait_for_log(CONTROLLER, "blumfeld elect-leaders --unclean --topic")
+    assert not has_coordinator()
+    ask(nodes.ports["1"], ElectLeadersRequest(election_type=1, topic_partitions=None, timeout_ms=30_000))
+    wait_until(has_coordinator, "the group has a coordinator again")
+    with nodes.client("1") as kafka:
+        assert kafka.produce("orders", b"new") == [(0, 0)]
+        assert kafka.committed("billing") == {}
+
+
+def test_a_frozen_broker_does_not_take_its_id_back_from_a_copy_of_its_disk(nodes: Nodes) -> None:
+    nodes.start(CONTROLLER, "1")
+    with nodes.client("1") as kafka:
+        kafka.topic("orders")
+        kafka.produce("orders", b"before")
+    frozen = nodes.processes["1"]
+    frozen.signal(signal.SIGSTOP)
+    shutil.copytree(nodes.home / "1", nodes.home / "copy")
+    nodes.launch("copy", 1).wait_ready(TIMEOUT_S)
+    with nodes.client("copy") as kafka:
+        kafka.produce("orders", b"after")
+    assert nodes.processes["copy"].stop() == 0
+    frozen.signal(signal.SIGCONT)
+    wait_until(lambda: not frozen.is_running, "the superseded process has stopped")
+    assert frozen.exit_code == 70
+    assert "has registered as broker 1, so this process is fenced" in frozen.tail(50)
+    nodes.launch("copy", 1).wait_ready(TIMEOUT_S)
+    with nodes.client("copy") as kafka:
+        assert values(kafka, "orders") == [b"before", b"after"]
