@@ -163,9 +163,10 @@ class Changes:
         election = election or (Election.UNCLEAN if rules.unclean else Election.ONLINE)
 
         def recover(replica_ids: Sequence[int], trusted: Sequence[int], last_known: Sequence[int]) -> int:
-            replicas = self.survey(placed, replica_ids, may_lead)
-            choose = choose_uncleanly if election is Election.UNCLEAN else choose_automatically
-            return choose(replicas, (*trusted, *last_known))
+            replicas, candidates = self.survey(placed, replica_ids, may_lead), (*trusted, *last_known)
+            if election is Election.UNCLEAN:
+                return choose_uncleanly(replicas, candidates)
+            return choose_automatically(replicas, candidates, self._sessions.is_new)
 
         return change_partition(
             partition,

@@ -48,6 +48,7 @@ class BrokerSession:
         "in_touch",
         "log_ends",
         "metadata_offset",
+        "new_until",
         "report",
         "unreachable",
     )
@@ -55,6 +56,8 @@ class BrokerSession:
     def __init__(self, broker_epoch: int, deadline: float) -> None:
         self.broker_epoch = broker_epoch
         self.deadline = deadline
+        self.new_until: float | None = deadline
+        """The session is new for its first timeout. None once a heartbeat has arrived after that."""
         self.metadata_offset = -1
         self.controlled_shutdown_offset = -1
         self.in_touch = False
@@ -106,7 +109,10 @@ class BrokerSessions:
         """The broker was heard of just now."""
         session = self._sessions.get(broker_id)
         if session is None or session.broker_epoch != broker_epoch:
-            session = self._sessions[broker_id] = BrokerSession(broker_epoch, 0.0)
+            session = self._sessions[broker_id] = BrokerSession(broker_epoch, now + self._timeout_s)
+        if session.new_until is not None and now >= session.new_until:
+            session.new_until = None
+            self.revision += 1
         if not self.is_alive(broker_id, now):
             self.revision += 1
         session.deadline = now + self._timeout_s
@@ -137,6 +143,11 @@ class BrokerSessions:
     def is_superseded(self, broker_id: int, incarnation_id: bytes) -> bool:
         """Return whether this process has served under the broker id, and another process has done so since."""
         return incarnation_id in self._incarnations.get(broker_id, ())[:-1]
+
+    def is_new(self, broker_id: int) -> bool:
+        """Return whether the broker has been sending heartbeats to this controller for less than a session timeout."""
+        session = self._sessions.get(broker_id)
+        return session is None or session.new_until is not None
 
     def is_alive(self, broker_id: int, now: float) -> bool:
         """Return whether the broker's heartbeats are arriving.

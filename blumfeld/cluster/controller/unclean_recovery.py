@@ -10,6 +10,8 @@ Invariants
 - An automatic election waits for every candidate whose log may still exist, so the start order does not matter.
 - If another replica has a better log than every candidate, the candidates may have lost records. The election then
   waits for all replicas.
+- A killed broker cannot always tell that its log was shortened. While other replicas are offline, a candidate that has
+  just started therefore waits one session timeout for them, unless a second replica has the same records.
 - An automatic election needs evidence that the winner is complete: a candidate's log survived, or the winner ends
   exactly where a candidate's lost log ended at its clean shutdown. A blank log counts as a survivor only if no
   other replica has records.
@@ -89,7 +91,9 @@ def survey(
     return replicas
 
 
-def choose_automatically(replicas: Sequence[Replica], candidates: Sequence[int]) -> int:
+def choose_automatically(
+    replicas: Sequence[Replica], candidates: Sequence[int], has_just_started: Callable[[int], bool]
+) -> int:
     """Return the replica that can lead without an operator's consent, or NO_LEADER."""
     surviving = [replica for replica in replicas if replica.status is not Status.LOST]
     absent = {replica.id for replica in surviving if replica.status is Status.OFFLINE}
@@ -99,7 +103,8 @@ def choose_automatically(replicas: Sequence[Replica], candidates: Sequence[int])
     if best is None:
         return NO_LEADER
     if best.id in candidates:
-        return best.id
+        should_wait = absent and has_just_started(best.id) and _is_unconfirmed(best, surviving)
+        return NO_LEADER if should_wait else best.id
     if absent:
         return NO_LEADER
     has_candidate = any(replica.id in candidates and replica.end_offset != 0 for replica in surviving)
@@ -108,6 +113,14 @@ def choose_automatically(replicas: Sequence[Replica], candidates: Sequence[int])
     }
     is_complete = best.status is Status.REPORTED and (has_candidate or best.end_offset in lost_ends)
     return best.id if is_complete else NO_LEADER
+
+
+def _is_unconfirmed(best: Replica, surviving: Sequence[Replica]) -> bool:
+    """Return whether a comparison with more logs could still reveal that `best` has lost records."""
+    if best.status is Status.UNKNOWN:
+        return False
+    end = (best.last_epoch, best.end_offset)
+    return best.end_offset <= 0 or sum((each.last_epoch, each.end_offset) == end for each in surviving) == 1
 
 
 def choose_uncleanly(replicas: Sequence[Replica], candidates: Sequence[int]) -> int:
