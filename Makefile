@@ -7,7 +7,7 @@ WORKERS ?= 2
 TEST_WORKERS ?= $(shell expr 2 \* $(WORKERS))
 FRAMES ?= 100000
 
-.PHONY: run test test-full test-install check bench bench-cluster chaos churn fuzz sim sim-cluster sim-groups sim-raft sim-shares sim-storage sim-transactions clean venv
+.PHONY: run test test-full test-install test-containers check bench bench-cluster chaos churn fuzz sim sim-cluster sim-groups sim-raft sim-shares sim-storage sim-transactions clean venv
 
 venv: $(VENV)/.installed
 
@@ -30,6 +30,9 @@ test-install:  ## the README's `pip install .` without extras, in a new virtual 
 	set -e; scratch=$$(mktemp -d); trap 'rm -rf "$$scratch"' EXIT; $(PYTHON) -m venv "$$scratch/venv"; \
 	"$$scratch/venv/bin/python" -m pip install --quiet --disable-pip-version-check . pytest confluent-kafka; \
 	cp tests/plain_install.py "$$scratch/test_plain_install.py"; cd "$$scratch"; venv/bin/python -m pytest -q
+
+test-containers: venv  ## the real Testcontainers modules start the image; needs Docker or podman (ARGS="--engine podman java go")
+	$(BIN)/python -m tests.testcontainers_modules $(ARGS)
 
 check: venv  ## ruff on all code, mypy --strict on blumfeld/, import contracts, tests/style
 	$(BIN)/ruff check .
