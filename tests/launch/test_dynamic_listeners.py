@@ -1,0 +1,119 @@
+"""Dynamic changes of `listeners`, and the addresses that listeners are advertised under."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from confluent_kafka import KafkaException
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
+
+from blumfeld.launch.ports import free_port
+from blumfeld.testing import Kafka
+from tests.certificates import Certificates
+from tests.launch.brokers import Running, running
+
+HOST = "127.0.0.1"
+TIMEOUT_S = 60
+PROTOCOLS = "PLAINTEXT:PLAINTEXT,OLD:PLAINTEXT,NEW:PLAINTEXT,TLS:SSL,LOGIN:SASL_PLAINTEXT"
+JAAS = "listener.name.login.plain.sasl.jaas.config"
+
+
+def alter(address: str, changes: dict[str, str | None]) -> None:
+    """Set dynamic configs of broker 1. None deletes one."""
+    entries = [
+        ConfigEntry(name, value, incremental_operation=AlterConfigOpType["DELETE" if value is None else "SET"])
+        for name, value in changes.items()
+    ]
+    admin = AdminClient({"bootstrap.servers": address})
+    for future in admin.incremental_alter_configs(
+        [ConfigResource("broker", "1", incremental_configs=entries)]
+    ).values():
+        future.result(TIMEOUT_S)
+
+
+def advertised(address: str, timeout_s: float = TIMEOUT_S, **settings: str) -> list[tuple[str, int]]:
+    brokers = AdminClient({"bootstrap.servers": address, **settings}).list_topics(timeout=timeout_s).brokers
+    return [(broker.host, broker.port) for broker in brokers.values()]
+
+
+def is_open(port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex((HOST, port)) == 0
+
+
+def test_removed_ports_close_and_added_ones_serve_also_after_a_restart(tmp_path: Path) -> None:
+    main, old, new = (free_port(HOST) for _ in range(3))
+    address, first = f"{HOST}:{main}", f"PLAINTEXT://{HOST}:{main}"
+    arguments = ["--data", str(tmp_path / "data"), "--set", f"listener.security.protocol.map={PROTOCOLS}"]
+    arguments += ["--set", f"listeners={first},OLD://{HOST}:{old}"]
+    with running(tmp_path, *arguments) as broker, socket.create_connection((HOST, old), TIMEOUT_S) as connection:
+        alter(address, {"listeners": f"{first},NEW://{HOST}:{new}"})
+        assert connection.recv(1) == b""
+        broker.kafka.wait_until(lambda: not is_open(old) and is_open(new))
+        broker.kafka.wait_until(lambda: advertised(f"{HOST}:{new}") == [(HOST, new)])
+        with Kafka(f"{HOST}:{new}") as kafka:
+            kafka.produce(kafka.topic("orders"), b"a")
+        broker.process.kill()
+    with running(tmp_path, *arguments) as broker:
+        assert not is_open(old)
+        assert advertised(f"{HOST}:{new}") == [(HOST, new)]
+        alter(address, {"listeners": None})
+        broker.kafka.wait_until(lambda: is_open(old) and not is_open(new))
+        with Kafka(f"{HOST}:{old}") as kafka:
+            assert [record.value for record in kafka.consume("orders")] == [b"a"]
+
+
+@pytest.fixture(scope="module")
+def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Running]:
+    with running(tmp_path_factory.mktemp("broker"), "--set", f"listener.security.protocol.map={PROTOCOLS}") as found:
+        yield found
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "reason"),
+    [
+        ("listeners", "nonsense", "NAME://host:port"),
+        ("listeners", "{first},UNKNOWN://127.0.0.1:0", "of names in listener.security.protocol.map"),
+        ("listeners", "NEW://127.0.0.1:0", "inter-broker listener PLAINTEXT"),
+        ("listeners", "{first},NEW://127.0.0.1:{busy}", "can bind"),
+        ("listeners", "{first},TLS://127.0.0.1:0", "ssl.keystore"),
+        ("listeners", "{first},LOGIN://127.0.0.1:0", "sasl"),
+        ("listener.security.protocol.map", "nonsense", "NAME:PROTOCOL"),
+        ("listener.security.protocol.map", "PLAINTEXT:SSL", "keeps PLAINTEXT:PLAINTEXT"),
+        ("max.connections.per.ip.overrides", "nonsense", "max.connections.per.ip.overrides"),
+    ],
+)
+def test_an_invalid_dynamic_value_is_rejected(broker: Running, name: str, value: str, reason: str) -> None:
+    address = broker.kafka.bootstrap_servers
+    with socket.create_server((HOST, 0)) as busy, pytest.raises(KafkaException, match=reason):
+        alter(address, {name: value.format(first=f"PLAINTEXT://{address}", busy=busy.getsockname()[1])})
+
+
+def test_an_added_sasl_listener_authenticates_clients(broker: Running) -> None:
+    address, port = broker.kafka.bootstrap_servers, free_port(HOST)
+    jaas = 'org.apache.kafka.common.security.plain.PlainLoginModule required user_sam="secret";'
+    listeners = f"PLAINTEXT://{address},LOGIN://{HOST}:{port}"
+    alter(address, {"listeners": listeners, JAAS: jaas, "listener.name.login.sasl.enabled.mechanisms": "PLAIN"})
+    sam = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": "sam"}
+    right = {**sam, "sasl.password": "secret"}
+    broker.kafka.wait_until(lambda: advertised(f"{HOST}:{port}", TIMEOUT_S, **right) == [(HOST, port)])
+    with pytest.raises(KafkaException):
+        advertised(f"{HOST}:{port}", 0.5, **sam, **{"sasl.password": "wrong"})
+    with pytest.raises(KafkaException, match="unchanged while its listener is open"):
+        alter(address, {JAAS: jaas.replace("secret", "other")})
+    alter(address, {"listeners": None, JAAS: None, "listener.name.login.sasl.enabled.mechanisms": None})
+
+
+def test_a_tls_listener_is_advertised_under_its_host_name(tmp_path: Path) -> None:
+    certificates, port = Certificates(tmp_path), free_port(HOST)
+    settings = [
+        f"listeners=PLAINTEXT://{HOST}:0,SSL://localhost:{port}",
+        "ssl.keystore.type=PEM",
+        f"ssl.keystore.location={certificates.issue('named.pem', 'localhost', ['localhost'])}",
+    ]
+    with running(tmp_path, *(word for setting in settings for word in ("--set", setting))):
+        client = {"security.protocol": "SSL", "ssl.ca.location": certificates.ca, "broker.address.family": "v4"}
+        assert advertised(f"localhost:{port}", TIMEOUT_S, **client) == [("localhost", port)]

@@ -1,0 +1,105 @@
+"""User files and seed files, as people write and save them."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from confluent_kafka import KafkaException
+from confluent_kafka.admin import AdminClient
+
+from blumfeld.launch.errors import StartError
+from blumfeld.launch.process import BrokerProcess
+from blumfeld.launch.seed import Seed, SeedError, read_seed
+from blumfeld.launch.users import read_users
+from tests.launch.brokers import refused
+
+
+def users_of(path: Path, content: bytes) -> dict[str, str]:
+    path.write_bytes(content)
+    return read_users([f"@{path}"], lambda name: "")
+
+
+def seed_of(path: Path, text: str) -> Seed:
+    path.write_text(text)
+    return read_seed(path)
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "latin-1"])
+def test_a_user_file_is_read_in_any_common_encoding(tmp_path: Path, encoding: str) -> None:
+    text = "sam:grüße\r\n#bob:old\r\n\r\n  # note\r\nada:with # sign\r\n"
+    assert users_of(tmp_path / "users", text.encode(encoding)) == {"sam": "grüße", "ada": "with # sign"}
+
+
+@pytest.mark.parametrize("content", [b"", b"\xef\xbb\xbf\r\n", b"#bob:old\n"])
+def test_a_user_file_without_users_is_rejected(tmp_path: Path, content: bytes) -> None:
+    with pytest.raises(StartError, match="contains no users"):
+        users_of(tmp_path / "users", content)
+
+
+def test_an_invalid_user_line_is_named_without_its_password(tmp_path: Path) -> None:
+    with pytest.raises(StartError, match="line 2") as raised:
+        users_of(tmp_path / "users", b"sam:secret\n:hush\n")
+    assert "hush" not in str(raised.value)
+
+
+def test_only_the_users_of_the_file_can_authenticate(tmp_path: Path) -> None:
+    file = tmp_path / "users"
+    file.write_bytes(b"")
+    assert "contains no users" in refused("--user", f"@{file}")
+    file.write_bytes(b"\xef\xbb\xbfsam:secret\r\n#bob:old\r\n")
+    arguments = ["up", "--port", "0", "--user", f"@{file}", "--sasl", "plain"]
+    broker = BrokerProcess(arguments, ready_file=str(tmp_path / "ready"), log_file=str(tmp_path / "log"))
+    broker.start()
+
+    def list_brokers(name: str, password: str, timeout_s: float) -> list[int]:
+        login = {"sasl.mechanism": "PLAIN", "sasl.username": name, "sasl.password": password}
+        admin = AdminClient({"bootstrap.servers": address, "security.protocol": "SASL_PLAINTEXT", **login})
+        return list(admin.list_topics(timeout=timeout_s).brokers)
+
+    try:
+        address = broker.wait_ready(60).bootstrap_servers
+        assert list_brokers("sam", "secret", 60) == [1]
+        with pytest.raises(KafkaException):
+            list_brokers("#bob", "old", 1)
+    finally:
+        broker.stop()
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        ("seed.json", '{"topics": {"t": {"records": ["a"]}, "t": {"records": ["b"]}}}'),
+        ("seed.json", '{"topics": {"t": {"records": [{"value": "a", "value": "b"}]}}}'),
+        ("seed.yaml", '{"topics": {"t": {}, "t": {}}}'),
+        ("seed.yaml", "topics:\n  t: {}\n  t: {}\n"),
+        ("seed.yaml", "users: ['a:x', 'a:y']\n"),
+        ("seed.toml", '[topics.t.config]\nretention.ms = 1\n"retention.ms" = 2\n'),
+        ("seed.toml", '[topics.a.b]\n[topics."a.b"]\n'),
+    ],
+)
+def test_a_duplicate_key_in_a_seed_is_rejected(tmp_path: Path, name: str, text: str) -> None:
+    with pytest.raises(SeedError, match=r"duplicate key|twice"):
+        seed_of(tmp_path / name, text)
+
+
+def test_dotted_toml_keys_are_names(tmp_path: Path) -> None:
+    text = """
+        users.ada.lovelace = "secret"
+        [topics.t.config]
+        retention.ms = 3600000
+        min.insync.replicas = 1
+        [topics.orders.eu]
+        partitions = 2
+    """
+    seed = seed_of(tmp_path / "seed.toml", text)
+    assert [(topic.name, topic.partitions, topic.config) for topic in seed.topics] == [
+        ("t", -1, {"retention.ms": "3600000", "min.insync.replicas": "1"}),
+        ("orders.eu", 2, {}),
+    ]
+    assert seed.users == {"ada.lovelace": "secret"}
+
+
+def test_a_misspelled_toml_table_is_not_taken_for_a_topic(tmp_path: Path) -> None:
+    with pytest.raises(SeedError, match="did you mean config"):
+        seed_of(tmp_path / "seed.toml", "[topics.t.confg]\nretention.ms = 1\n")
