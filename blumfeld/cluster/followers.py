@@ -90,6 +90,7 @@ class Follower:
         "last_fetch_leader_end",
         "log_end_offset",
         "log_start_offset",
+        "repeated_fetches",
     )
 
     def __init__(self, broker_id: int) -> None:
@@ -104,6 +105,8 @@ class Follower:
         self.last_fetch = NEVER
         self.last_caught_up = last_caught_up
         self.broker_epoch: int | None = None
+        self.repeated_fetches = 0
+        """How often in a row it has fetched the same offset again although the leader had records there."""
 
     def new_epoch(self, leader_end_offset: int, now: float) -> None:
         """The same leader in a new leader epoch, for a member of the ISR."""
@@ -118,6 +121,8 @@ class Follower:
             self.last_caught_up = max(self.last_caught_up, now)
         elif offset >= self.last_fetch_leader_end:
             self.last_caught_up = max(self.last_caught_up, self.last_fetch)
+        is_repeated = offset == self.log_end_offset and offset < self.last_fetch_leader_end
+        self.repeated_fetches = self.repeated_fetches + 1 if is_repeated else 0
         self.log_end_offset = offset
         self.log_start_offset = log_start_offset
         self.last_fetch_leader_end = max(self.last_fetch_leader_end, leader_end_offset)

@@ -20,9 +20,11 @@ Invariants
 
 from __future__ import annotations
 
+import logging
 from enum import IntEnum
 from typing import TYPE_CHECKING, Final
 
+from blumfeld.cluster.corrupt_batches import STUCK_AFTER_FETCHES, check_on_leader
 from blumfeld.cluster.followers import NO_BROKER_EPOCH, Follower, Membership
 from blumfeld.cluster.leadership import Leadership
 from blumfeld.cluster.reading import Reading, refused, unchanged
@@ -40,6 +42,8 @@ if TYPE_CHECKING:
     from blumfeld.storage.log import Log
     from blumfeld.storage.producers import Verification
     from blumfeld.storage.validate import Origin
+
+_log = logging.getLogger(__name__)
 
 NO_LEADER: Final = -1
 ALL_IN_SYNC: Final = -1
@@ -388,6 +392,8 @@ class Partition:
         if reading.error is ErrorCode.NONE and now is not None:
             self.leadership.fetched(replica_id, offset, log_start_offset, end, broker_epoch, now)
             reading.high_watermark = self.log.high_watermark
+            if offset < end and self.leadership.followers[replica_id].repeated_fetches == STUCK_AFTER_FETCHES:
+                check_on_leader(self, replica_id, offset)
         return reading
 
     def _check_follower(self, replica_id: int, broker_epoch: int, current_leader_epoch: int) -> ErrorCode:
@@ -481,8 +487,22 @@ class Partition:
     def truncate_to(self, offset: int) -> bool:
         """Drop what the leader does not have, from `offset` on; False where the disk failed (the log is offline)."""
         assert self.role is Role.FOLLOWER
+        log, high_watermark = self.log, self.log.high_watermark
         try:
-            self.log.truncate_to(offset)
+            if offset >= high_watermark or not log.home.keeps_strays:
+                log.truncate_to(offset)
+            else:
+                # A follower cannot tell an unclean election from a leader that lost records unnoticed.
+                path = log.truncate_and_save(offset)
+                _log.error(
+                    "Leader %d of %s lacks the committed offsets %d to %d, because of an unclean election or lost "
+                    "files. This replica follows the leader and has saved those records in %s",
+                    self.leader_id,
+                    log.topic_partition,
+                    offset,
+                    high_watermark - 1,
+                    path,
+                )
         except OSError:
             return False
         return True

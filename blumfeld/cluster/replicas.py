@@ -29,6 +29,7 @@ from blumfeld.cluster.image.delta import difference
 from blumfeld.cluster.image.directories import LOST_DIRECTORY, MIGRATING_DIRECTORY, UNASSIGNED_DIRECTORY
 from blumfeld.cluster.image.image import EMPTY_IMAGE
 from blumfeld.cluster.partition import NO_LEADER, Partition, Role
+from blumfeld.cluster.replica_logs import ReplicaLogs, advice
 from blumfeld.cluster.watching import PartitionWatcher, Signal
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.errors import StorageError
@@ -43,7 +44,6 @@ if TYPE_CHECKING:
     from blumfeld.cluster.replication_throttle import ReplicationThrottle
     from blumfeld.config.sources import Config
     from blumfeld.env.clock import Clock
-    from blumfeld.storage.log import Log
     from blumfeld.storage.manager import LogManager
 
 __all__ = ["Followed", "LeadershipListener", "PartitionWatcher", "ReplicaManager"]
@@ -126,7 +126,9 @@ class ReplicaManager:
         self._note_directory = note_directory
         self._by_id: dict[bytes, dict[int, Partition]] = {}
         self._by_name: dict[str, dict[int, Partition]] = {}
-        self._unusable: set[tuple[bytes, int]] = set()
+        self._replica_logs = ReplicaLogs(logs, membership.node_id)
+        self._unusable: dict[bytes, dict[int, str]] = {}
+        """The replicas that could not be opened, by topic id and partition, with the error that was logged."""
         self._listeners: list[LeadershipListener] = []
         self._begun = False
         self._moves: Moves | None = None
@@ -163,7 +165,7 @@ class ReplicaManager:
         known = self.image.topics.get(topic)
         if known is None or index not in known.partitions:
             return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-        if (known.id, index) in self._unusable:
+        if index in self._unusable.get(known.id, ()):
             return ErrorCode.KAFKA_STORAGE_ERROR
         return ErrorCode.NOT_LEADER_OR_FOLLOWER
 
@@ -298,6 +300,10 @@ class ReplicaManager:
         """The same step by step, for who has others to serve meanwhile; deltas one after the other."""
         self.image = image
         self.membership.cluster = image.cluster
+        if delta.topics is not None:
+            self._replica_logs.note(
+                delta.topics, lambda topic_id: topic_id in self._by_id or topic_id in self._unusable
+            )
         if self._begun:
             yield from self._act_on(delta)
 
@@ -348,19 +354,11 @@ class ReplicaManager:
             self._moves.directory_failed()
 
     def remove_strays(self) -> int:
-        """Delete logs that metadata does not place here. Call it only with metadata that is caught up."""
-        futures = self.logs.futures if self.logs.has_futures else ()
-        strays = [log for log in (*self.logs.logs(), *futures) if log.topic != METADATA_TOPIC and self._is_stray(log)]
-        for log in strays:
-            _log.info("deleting the log of %s: metadata places no such replica here", log.topic_partition)
-            self.logs.delete(log.topic, log.partition)
-        return len(strays)
+        """Remove the logs that the metadata does not assign to this broker. Call it once the metadata is caught up.
 
-    def _is_stray(self, log: Log) -> bool:
-        """No replica here is of that partition; nor is there one that can't be used for now."""
-        if log.topic_id is None:
-            return True
-        return self.find(log.topic_id, log.partition) is None and (log.topic_id, log.partition) not in self._unusable
+        A log is deleted if its removal was recorded, and renamed to a stray log otherwise. Returns their number.
+        """
+        return self._replica_logs.remove_unassigned(self.image.topics)
 
     def _reconfigure_all(self) -> None:
         """Dynamic configs of brokers changed: topics may have other defaults."""
@@ -402,6 +400,9 @@ class ReplicaManager:
             self._remove(topic, topic_id, index, registration.leader_epoch)
             return
         partition = self.find(topic_id, index)
+        if partition is not None and partition.log.offline and self._replica_logs.is_loss_accepted(registration):
+            self._retire(partition, registration.leader_epoch)  # it is recreated in a directory that works
+            partition = None
         if partition is None:
             partition = self._create(topic, topic_id, index, registration)
             if partition is None:
@@ -444,18 +445,16 @@ class ReplicaManager:
         overrides = self.image.configs.of_topic(topic)
         directory = registration.directory(self.membership.node_id)
         try:
-            if self.logs.has_futures:
-                self.logs.futures.choose(topic, index, topic_id, directory)
-            self._make_room(topic, topic_id, index, is_counted_on=self._is_counted_on(registration))
-            holds_data = self._holds_data(registration, directory)
-            log = self.logs.create(topic, index, topic_id, overrides, directory_id=directory, holds_data=holds_data)
+            log = self._replica_logs.open(topic, topic_id, index, registration, overrides)
         except (StorageError, OSError) as error:
-            _log.error("no replica of %s-%d here: %s", topic, index, error)
-            self._unusable.add((topic_id, index))
+            unusable = self._unusable.setdefault(topic_id, {})
+            if unusable.get(index) != str(error):
+                _log.error("no replica of %s-%d here: %s. %s", topic, index, error, advice(topic, index, registration))
+            unusable[index] = str(error)
             if directory in (UNASSIGNED_DIRECTORY, MIGRATING_DIRECTORY, *self.logs.directory_ids()):
                 self._note_directory(topic_id, index, LOST_DIRECTORY)
             return None
-        self._unusable.discard((topic_id, index))
+        self._clear_unusable(topic_id, index)
         if self.logs.directory_of(log) != directory:
             self._note_directory(topic_id, index, self.logs.directory_of(log))
         partition = Partition(
@@ -473,38 +472,24 @@ class ReplicaManager:
             self.moves.resume(partition)
         return partition
 
-    def _holds_data(self, registration: PartitionRegistration, directory: bytes) -> bool:
-        """Whether somebody counts on what our replica has: it is in sync or may lead yet, and not just being made."""
-        is_new = directory == UNASSIGNED_DIRECTORY and registration.partition_epoch == 0
-        return self._is_counted_on(registration) and not is_new
-
-    def _is_counted_on(self, registration: PartitionRegistration) -> bool:
-        """Whether our replica is in sync, or may lead yet."""
-        return self.membership.node_id in (*registration.isr, *registration.elr, *registration.last_known_elr)
-
-    def _make_room(self, topic: str, topic_id: bytes, index: int, *, is_counted_on: bool) -> None:
-        """Delete the log of an earlier topic of that name, which was deleted while this broker was away.
-
-        Which topic a log is of may be forgotten in a power cut that leaves its records: then it stays only where
-        somebody counts on them."""
-        standing = self.logs.get(topic, index)
-        if standing is None or standing.topic_id == topic_id:
-            return
-        if standing.topic_id is not None:
-            _log.info("deleting the log of %s: it belongs to an earlier topic of that name", standing.topic_partition)
-        elif is_counted_on:
-            return
-        else:
-            _log.warning("fetching %s anew: nothing says that its log is of this topic", standing.topic_partition)
-        self.logs.delete(topic, index)
+    def _clear_unusable(self, topic_id: bytes, index: int) -> bool:
+        """Stop listing a replica as unusable, and return whether it was listed."""
+        unusable = self._unusable.get(topic_id)
+        if unusable is None or unusable.pop(index, None) is None:
+            return False
+        if not unusable:
+            del self._unusable[topic_id]
+        return True
 
     def _remove(self, topic: str, topic_id: bytes, index: int, leader_epoch: int | None = None) -> None:
         partition = self.find(topic_id, index)
-        if partition is None:
-            if (topic_id, index) in self._unusable:
-                self._unusable.remove((topic_id, index))
-                self.logs.delete(topic, index)  # a damaged log goes too, or it would be the next topic's of that name
-            return
+        if partition is not None:
+            self._retire(partition, leader_epoch)
+        if partition is not None or self._clear_unusable(topic_id, index):
+            self._replica_logs.remove(topic, index)
+
+    def _retire(self, partition: Partition, leader_epoch: int | None) -> None:
+        topic, topic_id, index = partition.topic, partition.topic_id, partition.index
         self._followed.unfollow(partition)
         if self._moves is not None:
             self._moves.forget(partition)
@@ -521,7 +506,6 @@ class ReplicaManager:
             if not named:
                 del self._by_name[topic]
         self.settle(partition)
-        self.logs.delete(topic, index)
 
     def _reconfigure(self, topic: str) -> None:
         if topic not in self._by_name:

@@ -29,6 +29,7 @@ import heapq
 import logging
 from typing import TYPE_CHECKING, Final
 
+from blumfeld.cluster.corrupt_batches import report_on_follower
 from blumfeld.cluster.fetch_session import FetchSession
 from blumfeld.cluster.partition import Role
 from blumfeld.protocol.errors import ErrorCode
@@ -85,7 +86,7 @@ class FetchOptions:
 class _State:
     """One partition that is fetched."""
 
-    __slots__ = ("delay_s", "leader_epoch", "partition", "ready_at", "since")
+    __slots__ = ("corrupt_offset", "delay_s", "is_throttled", "leader_epoch", "partition", "ready_at", "since")
 
     def __init__(self, partition: Partition, since: int) -> None:
         self.partition = partition
@@ -93,6 +94,9 @@ class _State:
         self.since = since
         """Answers to requests up to this number are not for it."""
         self.delay_s = 0.0
+        self.is_throttled = False
+        self.corrupt_offset = -1
+        """The fetch offset for which a corrupt batch was last reported."""
         self.ready_at: float | None = None
         """When it is fetched again; None: it is fetched."""
 
@@ -189,6 +193,8 @@ class Replication:
             ready_at, _, partition = heapq.heappop(delayed)
             state = self._states.get(partition)
             if state is not None and state.ready_at == ready_at:
+                if state.is_throttled and self._wait_for_throttle(state, now):
+                    continue
                 state.ready_at = None
                 self._session.add(partition)
 
@@ -244,6 +250,8 @@ class Replication:
         """One partition's part; True when its log moved."""
         partition = state.partition
         if data.error_code != ErrorCode.NONE:
+            if data.error_code == ErrorCode.CORRUPT_MESSAGE:
+                self._report_corrupt(state, "it responds with CORRUPT_MESSAGE")
             self._heed(partition, ErrorCode(data.error_code), now)
             return False
         if told is None or told.offset != partition.fetch_position[0]:
@@ -258,7 +266,12 @@ class Replication:
             data.records or b"", leader_high_watermark=data.high_watermark, leader_log_start=data.log_start_offset
         )
         if result.error is not ErrorCode.NONE:
-            _log.error("cannot append what the leader sent to %r: %s %s", partition, result.error.name, result.message)
+            if result.error in (ErrorCode.CORRUPT_MESSAGE, ErrorCode.OFFSET_OUT_OF_RANGE):
+                self._report_corrupt(state, f"{result.error.name}: {result.message}")
+            else:
+                _log.error(
+                    "cannot append what the leader sent to %r: %s %s", partition, result.error.name, result.message
+                )
             self._delay(partition, now)
             return False
         state.delay_s = 0.0
@@ -272,6 +285,12 @@ class Replication:
                 self._hold_back(self._options.throttle, partition, data, now)
         return log.high_watermark != high_watermark or log.log_end_offset != end or log.log_start_offset != start
 
+    @staticmethod
+    def _report_corrupt(state: _State, cause: str) -> None:
+        if state.corrupt_offset != state.partition.log_end_offset:
+            state.corrupt_offset = state.partition.log_end_offset
+            report_on_follower(state.partition, cause)
+
     def _hold_back(
         self, throttle: ReplicationThrottle, partition: Partition, data: FetchResponse.Topic.Partition, now: float
     ) -> None:
@@ -279,9 +298,17 @@ class Replication:
         if not throttle.covers(partition):
             return
         throttle.record(len(data.records or b""), now)
-        wait_s = throttle.wait_s(now)
-        if wait_s and partition.log_end_offset < data.high_watermark:
-            self._leave_alone(partition, now + wait_s)
+        if partition.log_end_offset < data.high_watermark:
+            self._wait_for_throttle(self._states[partition], now)
+
+    def _wait_for_throttle(self, state: _State, now: float) -> bool:
+        """Delay a throttled partition, for at most a second at a time because the throttle can be raised or removed."""
+        throttle = self._options.throttle
+        wait_s = throttle.wait_s(now) if throttle is not None and throttle.covers(state.partition) else 0.0
+        state.is_throttled = wait_s > 0
+        if state.is_throttled:
+            self._leave_alone(state.partition, now + min(wait_s, 1.0))
+        return state.is_throttled
 
     def flushed(self, partition: Partition) -> None:
         """A `flush` is done: the one that is waited for, or one of an earlier epoch, which came late."""

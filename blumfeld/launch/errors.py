@@ -42,8 +42,9 @@ def explain(error: Exception, metadata_directory: str) -> str:
         return explain_os_error(error)
     if isinstance(error, _damages()):
         return (
-            f"the metadata log in {metadata_directory} cannot be used: {error}. Nothing was changed: put that"
-            " directory back from a backup; where other controllers have the log, move it away and it is copied"
+            f"the metadata log in {metadata_directory} cannot be used: {error}. Nothing was changed: run"
+            " `blumfeld recover quorum` with the same --data or configuration to repair it, or put that directory back"
+            " from a backup"
         )
     return str(error)
 

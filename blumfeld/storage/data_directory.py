@@ -55,6 +55,9 @@ class DataDirectory(LogDirectory):
         """Lock, identify, and read the checkpoints. Raises `StorageError` and OSError."""
         self.written: dict[str, dict[TopicPartition, int]] = {}
         self.damaged = {}
+        self.deleted_at_start: set[TopicPartition] = set()
+        """Partitions with a `-delete` directory at startup. Their checkpoint lines may be outdated."""
+        self.keeps_strays = not self.disk_is_memory
         self._writing = threading.Lock()
         self._version = 0
         self._newest = dict.fromkeys(_CHECKPOINTS, 0)
@@ -115,7 +118,8 @@ class DataDirectory(LogDirectory):
             return None
         epoch = checkpoint.decode_clean_shutdown(self.disk.read_file(path))
         self.disk.remove(path)
-        return epoch
+        # `rm -r log-dir/*` leaves the hidden marker behind. Without the checkpoint, nothing says which logs existed.
+        return epoch if self.disk.exists(f"{self.path}/{checkpoint.RECOVERY_POINTS}") else -1
 
     def _read_checkpoint(self, name: str) -> dict[TopicPartition, int]:
         path = f"{self.path}/{name}"
@@ -149,13 +153,18 @@ class DataDirectory(LogDirectory):
             self.disk.write_file_atomically(f"{self.path}/{name}", checkpoint.encode_offsets(offsets))
             self.written[name] = offsets
 
-    def checkpoint_recovery(self, logs: Iterable[Log]) -> list[tuple[str, dict[TopicPartition, int]]]:
-        """What recovery points and log start offsets are now, for `write_checkpoint`."""
+    def checkpoint_recovery(
+        self, logs: Iterable[Log], *, closed: bool = False
+    ) -> list[tuple[str, dict[TopicPartition, int]]]:
+        """What recovery points and log start offsets are now, for `write_checkpoint`.
+
+        The indexes of `closed` logs are durable, so their recovery points are exact and prove where the logs ended.
+        """
         points = self._of_damaged(checkpoint.RECOVERY_POINTS)
         starts = self._of_damaged(checkpoint.LOG_START_OFFSETS)
         for log in logs:
             key = (log.topic, log.partition)
-            points[key] = log.checkpoint_point
+            points[key] = log.recovery_point if closed else log.checkpoint_point
             if log.log_start_offset > log.segments[0].base_offset or (log.log_start_offset and log.names_changed):
                 starts[key] = log.log_start_offset  # also until the files below are gone for good
         return [(checkpoint.RECOVERY_POINTS, points), (checkpoint.LOG_START_OFFSETS, starts)]
@@ -194,6 +203,14 @@ class DataDirectory(LogDirectory):
             return flushed
         return max(flushed, self.written[checkpoint.HIGH_WATERMARKS].get(key, 0))
 
+    def expected_logs(self) -> list[TopicPartition]:
+        """Return the partitions that had records in this directory according to the checkpoints."""
+        flushed, committed = self.written[checkpoint.RECOVERY_POINTS], self.written[checkpoint.HIGH_WATERMARKS]
+        if self.clean_epoch is not None:
+            return [key for key in {**flushed, **committed} if self.checkpointed_end(key)]
+        # A crash can leave the lines of a deleted log behind. The high watermarks are rewritten soonest.
+        return [key for key in flushed if flushed[key] and committed.get(key) and key not in self.deleted_at_start]
+
     def durable_start(self, log: Log) -> int:
         """The start of `log` that is on the disk."""
         return self.written[checkpoint.LOG_START_OFFSETS].get((log.topic, log.partition), 0)
@@ -223,6 +240,9 @@ class DataDirectory(LogDirectory):
         if self.damaged or self.error is not None:
             return
         path = f"{self.path}/{checkpoint.CLEAN_SHUTDOWN}"
+        recovery_points = f"{self.path}/{checkpoint.RECOVERY_POINTS}"
+        if not self.disk.exists(recovery_points):
+            self.disk.write_file_atomically(recovery_points, checkpoint.encode_offsets({}))
         self.disk.sync_directory(self.path)
         self.disk.write_file_atomically(path, checkpoint.encode_clean_shutdown(broker_epoch))
 

@@ -12,7 +12,18 @@ class StorageError(Exception):
 
 
 class CorruptLog(StorageError):
-    """Data that had been flushed are damaged or gone: the log cannot be served."""
+    """Data that had been flushed are damaged or gone: the log cannot be served.
+
+    `intact_offset` is the base offset of a segment. The segments before it need no recovery if the loss is accepted.
+    """
+
+    def __init__(self, message: str, *, intact_offset: int = 0) -> None:
+        super().__init__(message)
+        self.intact_offset = intact_offset
+
+
+class IncompleteLog(CorruptLog):
+    """The partition directory or its last segments were removed. The files that remain show no damage."""
 
 
 class WouldWait(Exception):

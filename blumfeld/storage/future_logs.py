@@ -110,9 +110,22 @@ def _take_over(future: Log, current: Log) -> None:
 
 
 def _name(log: Log, topic_id: bytes) -> None:
-    """Say whose it is where a crash took that file: a log of no topic is a stray, and its whole partition goes."""
+    """Say whose it is where a crash took that file: a log without a topic id becomes a stray."""
     if log.topic_id is None:
         log.topic_id, log.names_changed = topic_id, True
+
+
+def _newest_epoch(log: Log) -> int:
+    """Return the last leader epoch of a log. An empty log that an unclean election created has that election's."""
+    return log.latest_epoch if log.size else log.found_epoch
+
+
+def _contains(log: Log, other: Log) -> bool:
+    """Return whether the leader epochs prove that `log` has every record of `other`."""
+    if not other.size:
+        return True
+    epoch, end = log.end_offset_for_epoch(other.latest_epoch)
+    return epoch == other.latest_epoch and end >= other.log_end_offset
 
 
 class FutureLogs:
@@ -120,10 +133,10 @@ class FutureLogs:
 
     Args:
         current: the logs that partitions have.
-        throw_away: takes a log's files away.
+        throw_away: takes a log's files away; with a reason, it keeps them as a stray log instead.
     """
 
-    def __init__(self, current: dict[TopicPartition, Log], throw_away: Callable[[Log], None]) -> None:
+    def __init__(self, current: dict[TopicPartition, Log], throw_away: Callable[[Log, str | None], None]) -> None:
         self._current = current
         self._throw_away = throw_away
         self._futures: dict[TopicPartition, Log] = {}
@@ -148,6 +161,23 @@ class FutureLogs:
         rivals = [log for logs in self._rivals.values() for log in logs]
         return [*self._futures.values(), *self._former.values(), *rivals]
 
+    def of(self, key: TopicPartition) -> list[Log]:
+        """Return the second logs of one partition."""
+        logs = [table[key] for table in (self._futures, self._former) if key in table]
+        return [*logs, *self._rivals.get(key, ())]
+
+    def detach(self, log: Log) -> None:
+        """Stop tracking a log. If the partition has no current log then, another log with its name becomes that."""
+        key = (log.topic, log.partition)
+        for table in (self._futures, self._former):
+            if table.get(key) is log:
+                del table[key]
+        rivals = [rival for rival in self._rivals.pop(key, ()) if rival is not log]
+        if rivals and key not in self._current:
+            self._current[key] = rivals.pop()
+        if rivals:
+            self._rivals[key] = rivals
+
     @staticmethod
     def name(topic: str, partition: int, unique: str) -> str:
         """The name of a future log's directory."""
@@ -160,16 +190,16 @@ class FutureLogs:
         if not log.directory.endswith(FUTURE):
             self._rivals.setdefault(key, []).append(log)
         elif key in self._futures:
-            _logger.warning("%s is given up: %s is its partition's, too", log.directory, self._futures[key].directory)
-            self._throw_away(log)
+            self._throw_away(log, f"{self._futures[key].directory} is a future log of the same partition")
         else:
             self._futures[key] = log
 
     def choose(self, topic: str, partition: int, topic_id: bytes, directory_id: bytes) -> None:
         """Settle which log is the partition's, where several are called so.
 
-        Of this topic it is the one that is furthest. The others go, but for one that was to take its place. What was
-        flushed may be flushed in one of those alone, so that is done again before. May raise OSError.
+        Of this topic it is the one that is furthest. The others go, but for one that was to take its place; a log with
+        records that the chosen one lacks becomes a stray. What was flushed may be flushed in one of those alone, so
+        that is done again before. May raise OSError.
         """
         key = (topic, partition)
         future = self._futures.get(key)
@@ -182,18 +212,21 @@ class FutureLogs:
             return
         found = [self._current.pop(key), *rivals]
         ours = [log for log in found if log.topic_id in (None, topic_id) and log.home.error is None]
+        best = None
         if ours:
-            best = max(ours, key=lambda log: (log.latest_epoch, log.log_end_offset, log.home.id == directory_id))
+            best = max(ours, key=lambda log: (_newest_epoch(log), log.log_end_offset, log.home.id == directory_id))
             self._current[key] = best
             found.remove(best)
             _logger.info("%s has the records of %s-%d", best.directory, topic, partition)
             best.flush()
         for log in found:
-            if log in ours and log.home.id == directory_id and key not in self._futures:
+            if best is None or log not in ours or not _contains(best, log):
+                self._throw_away(log, "another log directory has a newer log of the same partition")
+            elif log.home.id == directory_id and key not in self._futures:
                 self._futures[key] = log
                 _name(log, topic_id)
             else:
-                self._throw_away(log)
+                self._throw_away(log, None)
 
     # While it runs.
     def add(self, log: Log) -> None:
@@ -204,7 +237,7 @@ class FutureLogs:
         """Give a future log up, if there is one."""
         log = self._futures.pop((topic, partition), None)
         if log is not None:
-            self._throw_away(log)
+            self._throw_away(log, None)
 
     def exchange(self, topic: str, partition: int) -> Log:
         """Step 2: the future log, which is the partition's from now on."""
@@ -227,7 +260,7 @@ class FutureLogs:
         """Step 3."""
         log = self._former.pop((topic, partition), None)
         if log is not None:
-            self._throw_away(log)
+            self._throw_away(log, None)
 
     def take(self, topic: str, partition: int) -> Log | None:
         """The future log of a partition that has no other, under the partition's name. Raises as `prepare`."""
@@ -237,13 +270,6 @@ class FutureLogs:
             del self._futures[topic, partition]
             self._current[topic, partition] = future
         return future
-
-    def delete(self, topic: str, partition: int) -> None:
-        """The partition is gone."""
-        self.drop(topic, partition)
-        self.drop_former(topic, partition)
-        for log in self._rivals.pop((topic, partition), ()):
-            self._throw_away(log)
 
     def finish(self) -> None:
         """Before a clean stop: exchanges that took place leave one log behind. Blocking; may raise OSError."""

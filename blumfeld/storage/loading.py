@@ -4,17 +4,18 @@ Owns what the names in a log directory mean, and the threads in which an unclean
 short and in memory are opened one after the other: threads would take turns at that, and lose time by it.
 
 Invariant: a directory whose name is no partition's is left alone, but for `-delete` ones, which go. Future logs
-(`future_logs.py`) are opened like others; one that is damaged begins anew, for it is a copy.
+(`future_logs.py`) are opened like others; one that is damaged becomes a stray and is copied again.
 """
 
 from __future__ import annotations
 
 import logging
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from blumfeld.storage import checkpoint
-from blumfeld.storage.errors import CorruptLog
+from blumfeld.storage import checkpoint, strays
+from blumfeld.storage.errors import CorruptLog, IncompleteLog
 from blumfeld.storage.log import FUTURE, Log, parse_name
 from blumfeld.storage.max_timestamps import upgrade_time_indexes
 from blumfeld.storage.recovery import REPORT_SECONDS
@@ -28,7 +29,6 @@ _logger = logging.getLogger(__name__)
 
 METADATA_TOPIC = "__cluster_metadata"
 _DELETED = "-delete"
-_SET_ASIDE = "-stray"
 _LONGEST_NAME = 255
 _SHORT_S = 0.005
 """Logs that take more each, on average, are long, be the machine ever so busy."""
@@ -87,10 +87,60 @@ def _leave_alone_or_delete(directory: DataDirectory, name: str, now_ms: int) -> 
         return
     if name.endswith(_DELETED):
         directory.throw_away(path, now_ms)
-    elif name.endswith(_SET_ASIDE):
-        _logger.warning("%s is left alone: no partition is served from it", path)
+        with suppress(ValueError):
+            directory.deleted_at_start.add(parse_name(name.rpartition(".")[0]))
+    elif (stray := _stray(directory, name)) is not None:
+        _logger.warning("%s is left alone: it is a stray log of %d bytes. %s", path, stray.size_bytes, strays.ADVICE)
     else:
         _logger.warning("%s is left alone: it is no partition's directory", path)
+
+
+def _stray(directory: DataDirectory, name: str) -> strays.StrayLog | None:
+    try:
+        return strays.describe(directory.disk, directory.path, name)
+    except OSError:  # an unreadable stray must not take the log directory offline
+        return None
+
+
+def note_missing_logs(directories: list[DataDirectory], logs: list[Log]) -> None:
+    """Mark as damaged each partition that a checkpoint lists with records, but that has no directory any more."""
+    present = {(log.topic, log.partition) for log in logs if not log.directory.endswith(FUTURE)}
+    present.update(key for directory in directories for key in directory.damaged)
+    for directory in directories:
+        here = {(log.topic, log.partition) for log in logs if log.home is directory}
+        for key in directory.expected_logs():
+            if key not in present and key not in here and key[0] != METADATA_TOPIC:
+                directory.damaged[key] = IncompleteLog(
+                    f"{directory.path}/{key[0]}-{key[1]} is missing, but had records up to offset "
+                    f"{directory.checkpointed_end(key) - 1}"
+                )
+
+
+def open_intact_part(directory: DataDirectory, key: tuple[str, int], damage: CorruptLog, config: LogConfig) -> Log:
+    """Open a damaged log up to its first bad batch. The rest is saved as a stray log.
+
+    Raises `CorruptLog` if even that fails, and OSError.
+    """
+    return Log.open(
+        f"{directory.path}/{key[0]}-{key[1]}",
+        config,
+        directory.disk,
+        directory.clock,
+        recovery_point=damage.intact_offset,
+        log_start_offset=directory.written[checkpoint.LOG_START_OFFSETS].get(key, 0),
+        high_watermark=directory.checkpointed_end(key),
+        home=directory,
+    )
+
+
+def _start_offset(directory: DataDirectory, key: tuple[str, int]) -> int:
+    """Return the checkpointed log start offset, unless it is impossible: segments below it are deleted."""
+    start, end = directory.written[checkpoint.LOG_START_OFFSETS].get(key, 0), directory.checkpointed_end(key)
+    if directory.clean_epoch is not None and 0 < end < start - 1:
+        path = f"{directory.path}/{checkpoint.LOG_START_OFFSETS}"
+        _logger.warning("Ignoring start offset %d of %s-%d in %s: the log ended at %d", start, *key, path, end)
+        return 0
+    return start
 
 
 def _open(directory: DataDirectory, name: str, config: LogConfig) -> Log:
@@ -105,7 +155,7 @@ def _open(directory: DataDirectory, name: str, config: LogConfig) -> Log:
             directory.clock,
             clean=directory.clean_epoch is not None,
             recovery_point=written[checkpoint.RECOVERY_POINTS].get(key, 0),
-            log_start_offset=written[checkpoint.LOG_START_OFFSETS].get(key, 0),
+            log_start_offset=_start_offset(directory, key),
             high_watermark=written[checkpoint.HIGH_WATERMARKS].get(key, 0),
             home=directory,
         )
@@ -113,7 +163,7 @@ def _open(directory: DataDirectory, name: str, config: LogConfig) -> Log:
         if not name.endswith(FUTURE):
             raise
         _logger.warning("copied from the beginning again: %s", error)
-        directory.disk.remove_tree(path)
+        strays.rename_to_stray(directory, path, *key, "it is a damaged copy from an unfinished move")
         return Log.open(path, config, directory.disk, directory.clock, home=directory)
 
 

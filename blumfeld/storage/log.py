@@ -75,6 +75,8 @@ class Log:
         "epochs_written",
         "files_lock",
         "flush_lock",
+        "found_epoch",
+        "found_start_offset",
         "generation",
         "high_watermark",
         "hints",
@@ -114,6 +116,10 @@ class Log:
         self.epochs = LeaderEpochs()
         self.epochs_written = 0
         self._latest_epoch = -1
+        self.found_epoch = -1
+        """The last entry of the leader epoch file when the log was opened, even if that epoch has no records."""
+        self.found_start_offset = 0
+        """The offset at which the checkpoints and the leader epoch file expected the log to start."""
         self.producers = ProducerStates()
         self.snapshots = Snapshots(home.disk, directory, [])
         self.hints: dict[int, tuple[Segment, int]] = {}
@@ -462,6 +468,10 @@ class Log:
     def truncate_to(self, offset: int) -> bool:
         """Drop every batch that holds or follows `offset`; whether anything changed. May raise OSError."""
         return truncation.truncate_to(self, offset)
+
+    def truncate_and_save(self, offset: int) -> str:
+        """Truncate like `truncate_to`, but save the removed records as a stray log and return its path."""
+        return truncation.truncate_and_save(self, offset)
 
     def truncate_and_start_at(self, offset: int) -> None:
         """Drop everything; the log then starts and ends at `offset`. May raise OSError."""

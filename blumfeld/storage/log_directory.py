@@ -10,6 +10,7 @@ Invariants
 
 from __future__ import annotations
 
+import errno
 import heapq
 import logging
 import threading
@@ -26,6 +27,16 @@ if TYPE_CHECKING:
     from blumfeld.storage.memory_bound import MemoryBound
 
 _logger = logging.getLogger(__name__)
+
+DISK_FULL = (errno.ENOSPC, errno.EDQUOT)
+
+
+def full_disk_advice(path: str) -> str:
+    """Return the fix for a full disk, for an error message."""
+    return (
+        f"Free space on the file system of {path} or enlarge it, then start the broker again. Directories that end in "
+        "-delete can be removed, and those that end in -stray can be moved elsewhere. Do not delete segment files"
+    )
 
 
 class LogDirectory:
@@ -45,6 +56,8 @@ class LogDirectory:
         self.path = path
         self.disk = disk
         self.disk_is_memory: bool = getattr(disk, "volatile", False)
+        self.keeps_strays = False
+        """Whether records that may have been acknowledged are saved as stray logs instead of being deleted."""
         self.clock = clock
         self.id = b""
         self.lock = threading.Lock()
@@ -84,10 +97,11 @@ class LogDirectory:
             self.error = error
         _logger.error(
             "log directory %s is offline: %s while %s. Its partitions answer KAFKA_STORAGE_ERROR until the disk is "
-            "repaired and the broker restarted.",
+            "repaired and the broker restarted.%s",
             self.path,
             error,
             doing,
+            f" {full_disk_advice(self.path)}." if error.errno in DISK_FULL else "",
         )
         if self.on_failure is not None:
             self.on_failure(self)

@@ -9,6 +9,7 @@ Invariants
 - A partition has one log, in one directory; `futures` has others that are to take its place.
 - A directory that met a disk error is offline until restart: its logs are no longer found, the others go on.
 - A log whose flushed data are damaged is not opened and not made anew: `create` says why.
+- Retention and compaction skip a log found at startup until `create` has given it its topic's configuration.
 """
 
 from __future__ import annotations
@@ -20,17 +21,19 @@ from typing import TYPE_CHECKING, TypeAlias
 
 from blumfeld.env.threads import RealThreads
 from blumfeld.protocol.primitives import uuid_to_text
-from blumfeld.storage import checkpoint, retention
+from blumfeld.storage import checkpoint, new_logs, retention, strays, verification
 from blumfeld.storage.checkpoint import TopicPartition
 from blumfeld.storage.cleaner import LogCleaner
 from blumfeld.storage.data_directory import DataDirectory
-from blumfeld.storage.errors import StorageError
+from blumfeld.storage.errors import CorruptLog, StorageError
 from blumfeld.storage.flushing import GroupCommit
-from blumfeld.storage.loading import METADATA_TOPIC, deleted_name, load_directory
+from blumfeld.storage.loading import METADATA_TOPIC, deleted_name, load_directory, note_missing_logs, open_intact_part
 from blumfeld.storage.log import FUTURE, Log
 from blumfeld.storage.log_configs import LogConfigs
+from blumfeld.storage.log_directory import DISK_FULL, full_disk_advice
 from blumfeld.storage.memory_bound import MemoryBound
 from blumfeld.storage.schedule import Schedule
+from blumfeld.storage.stored_logs import StoredLog
 
 if TYPE_CHECKING:
     from concurrent.futures import Executor, Future
@@ -56,6 +59,8 @@ _RETENTION_S = 0.001
 _CHECKPOINTED_LOGS_AT_ONCE = 500
 _RESERVED_IDS = 100  # directory ids below it mean "unassigned", "lost" … (KIP-858)
 _MOST_PREFERRED = 10_000
+_VERIFIED_BYTES = 32 << 20
+"""The most that `verify` reads of all logs together, which bounds the time it adds to a start."""
 EVERY_DIRECTORY = "*"
 
 
@@ -83,6 +88,9 @@ class LogManager:
         self._commit = GroupCommit(self._executor)
         self._memory = _memory_bound(config, disk)
         self._logs: dict[TopicPartition, Log] = {}
+        self._unconfigured: set[Log] = set()
+        """Logs found at startup that still have the broker's default configuration instead of their topic's."""
+        self._found_bytes = 0
         self._futures: FutureLogs | None = None
         self._counts: dict[int, int] | None = None
         """Logs by `id` of their directory, once that was asked for; None where logs may move or have gone since."""
@@ -129,9 +137,8 @@ class LogManager:
             except OSError as error:
                 if len(paths) == 1:
                     self._step_back()
-                    raise StorageError(
-                        f"log directory {path} cannot be used: {error}. Repair it, or name another one in log.dirs"
-                    ) from error
+                    fix = _fix_for(path, error)
+                    raise StorageError(f"log directory {path} cannot be used: {error}. {fix}") from error
                 directory.recall()
                 directory.fail(error, "opening it")
             except StorageError:
@@ -150,6 +157,10 @@ class LogManager:
                 self._adopt(log)
             self._cleaner.checkpoints.update(directory.written[checkpoint.CLEANER_OFFSETS])
         self._check_online()
+        found = [*self._logs.values(), *self._second_logs()]
+        note_missing_logs(self._online(), found)
+        self._unconfigured.update(found)
+        self._found_bytes = sum(log.size for log in found)
         self._is_open = True
 
     def _step_back(self) -> None:
@@ -199,7 +210,8 @@ class LogManager:
     def _check_online(self) -> None:
         if not self._online():
             self.release()
-            raise StorageError(f"none of log.dirs can be used: {', '.join(self._config.log_dirs)}")
+            causes = [f"{d.path}: {d.error}. {_fix_for(d.path, d.error)}" for d in self.directories if d.error]
+            raise StorageError(f"none of log.dirs can be used: {'. '.join(causes)}")
 
     def _adopt(self, log: Log) -> None:
         key = (log.topic, log.partition)
@@ -239,9 +251,8 @@ class LogManager:
         config = self._log_configs.of(overrides)
         log = self._logs.get(key)
         if log is None:
-            for directory in self.directories:
-                if key in directory.damaged:
-                    raise directory.damaged[key]
+            if (damage := self.damage_of(topic, partition)) is not None:
+                raise damage
             log = self._take_future(key, holds_data)
             if log is None:
                 return self._make(key, topic_id, config, self._choose(key, directory_id, holds_data))
@@ -258,7 +269,85 @@ class LogManager:
             log.topic_id = topic_id
             log.names_changed = True
         log.update_config(config)
+        self._unconfigured.discard(log)
+        for stored in self._damaged_logs(key):
+            self.set_aside(stored, f"it is damaged and {log.directory} is the log of the partition")
         return log
+
+    # Logs that have lost records.
+    def damage_of(self, topic: str, partition: int) -> CorruptLog | None:
+        """Return the reason why the log of a partition is not open, or None if it is not damaged."""
+        for directory in self.directories:
+            if (topic, partition) in directory.damaged:
+                return directory.damaged[topic, partition]
+        return None
+
+    def verify(self, topic: str, partition: int, overrides: Mapping[str, str], *, was_lost: bool) -> None:
+        """Check a log found at startup for missing segments and damaged batches. If it fails, close it as damaged.
+
+        `was_lost`: an earlier start reported the replica as lost. Raises OSError.
+        """
+        key, log = (topic, partition), self.get(topic, partition)
+        if log is None or log not in self._unconfigured:
+            return
+        home = log.home
+        assert isinstance(home, DataDirectory)
+        is_clean = home.clean_epoch is not None
+        max_bytes = _VERIFIED_BYTES * log.size // max(self._found_bytes, 1)
+        maybe_compacted = log.log_end_offset if self._log_configs.of(overrides).compact else 0
+        try:
+            if is_clean or was_lost:
+                verification.check_start(log)
+            unscanned = [segment for segment in log.segments if is_clean or segment.base_offset < log.sealed_to]
+            verification.check_batches(unscanned, max_bytes)
+            verification.check_continuity(log, self._cleaner.checkpoints.get(key, maybe_compacted), max_bytes)
+        except CorruptLog as damage:
+            self._detach(log)
+            log.abandon()
+            home.damaged[key] = damage
+        except OSError as error:
+            home.fail(error, f"verifying {log.topic_partition}")
+            raise
+
+    def accept_loss(self, topic: str, partition: int) -> None:
+        """Let `create` succeed for a partition whose log is damaged or in an offline directory.
+
+        The intact part of a damaged log is opened, and the rest is saved as a stray log. Raises OSError.
+        """
+        key = (topic, partition)
+        for stored in self.stored_logs(key):
+            if stored.log is not None and stored.log.offline:
+                self._detach(stored.log)
+                stored.log.abandon()
+        for stored in self._damaged_logs(key):
+            home = self._home_of(stored)
+            if key not in self._logs and not home.offline and self._disk.exists(f"{home.path}/{topic}-{partition}"):
+                self._open_intact_part(home, key)
+            if key in home.damaged:
+                self.set_aside(stored, "it is damaged and the loss of its records was accepted")
+
+    def _open_intact_part(self, home: DataDirectory, key: TopicPartition) -> None:
+        try:
+            log = open_intact_part(home, key, home.damaged[key], self._log_configs.default)
+            self._before_truncation(log, log.log_end_offset)
+        except CorruptLog as error:
+            _logger.warning("No part of %s-%d can be opened: %s", *key, error)
+        except OSError as error:
+            home.fail(error, f"recovering {key[0]}-{key[1]}")
+            raise
+        else:
+            del home.damaged[key]
+            self._logs[key], self._counts = log, None
+
+    def mark_recreated(self, log: Log, leader_epoch: int) -> None:
+        """Write an empty log and its leader epoch to disk, so that it outranks the lost log if that returns."""
+        log.assign_epoch(leader_epoch, log.log_end_offset)
+        try:
+            new_logs.make(log)
+        except OSError as error:
+            log.home.fail(error, f"making {log.topic_partition}")
+            raise
+        self._executor.submit(_flush, log, log.log_end_offset)
 
     def lost_end_offset(self, topic: str, partition: int) -> int:
         """Return the end offset that a damaged log had at the last clean shutdown, or -1 if it is unknown."""
@@ -270,15 +359,16 @@ class LogManager:
 
     def _make(self, key: TopicPartition, topic_id: bytes, config: LogConfig, home: DataDirectory) -> Log:
         path = f"{home.path}/{key[0]}-{key[1]}"
-        if not config.preallocate:
-            log = Log.begin(path, config, topic_id, home)
-        else:
-            try:
+        try:
+            if config.preallocate or home.checkpointed_end(key):  # after a crash, old lines would make it look lost
                 self._forget(key, home)
+            if config.preallocate:
                 log = Log.open(path, config, self._disk, self._clock, topic_id=topic_id, home=home)
-            except OSError as error:
-                home.fail(error, f"making {key[0]}-{key[1]}")
-                raise
+            else:
+                log = Log.begin(path, config, topic_id, home)
+        except OSError as error:
+            home.fail(error, f"making {key[0]}-{key[1]}")
+            raise
         self._logs[key] = log
         if self._counts is not None:
             self._counts[id(home)] += 1
@@ -352,40 +442,84 @@ class LogManager:
         cordoned = self._config.list("cordoned.log.dirs")
         return directory.path in cordoned or EVERY_DIRECTORY in cordoned
 
+    def stored_logs(self, key: TopicPartition | None = None) -> list[StoredLog]:
+        """Return the current, future and damaged logs of one partition, or of all partitions."""
+        if key is None:
+            logs = [*self._logs.values(), *self._second_logs()]
+        else:
+            logs = [self._logs[key]] if key in self._logs else []
+            logs += () if self._futures is None else self._futures.of(key)
+        return [*map(StoredLog.of, logs), *self._damaged_logs(key)]
+
+    def _damaged_logs(self, only: TopicPartition | None) -> list[StoredLog]:
+        found = []
+        for directory in self.directories:
+            for key in directory.damaged if only is None else directory.damaged.keys() & {only}:
+                topic_id = None
+                with suppress(OSError):  # a log without a topic id is never deleted
+                    topic_id = strays.read_topic_id(self._disk, f"{directory.path}/{key[0]}-{key[1]}")
+                found.append(StoredLog(*key, topic_id, -1, directory.id, None))
+        return found
+
+    def _home_of(self, stored: StoredLog) -> DataDirectory:
+        return next(directory for directory in self.directories if directory.id == stored.directory_id)
+
     def delete(self, topic: str, partition: int) -> None:
         """Take the log away at once; its files go after file.delete.delay.ms."""
-        key = (topic, partition)
-        log = self._logs.pop(key, None)
-        if log is not None:
-            self._counts = None
-            with log.files_lock:
-                log.deleted = True
-                log.abandon()
-                self._cleaner.forget(topic, partition)
-                if log.is_made:
-                    self._throw_away(log.home, key, log.directory, log.config.file_delete_delay_ms)
-        if self._futures is not None:
-            self._futures.delete(topic, partition)
-        for directory in self._online():
-            if directory.damaged.pop(key, None) is not None:
-                path = f"{directory.path}/{topic}-{partition}"
-                self._throw_away(directory, key, path, self._log_configs.default.file_delete_delay_ms)
+        for stored in self.stored_logs((topic, partition)):
+            self.discard(stored)
 
-    def _throw_log_away(self, log: Log) -> None:
-        """A second log of a partition is not wanted any more."""
+    def discard(self, stored: StoredLog) -> None:
+        """Close a log and delete its files after file.delete.delay.ms."""
+        self._remove_stored(stored, None)
+
+    def set_aside(self, stored: StoredLog, reason: str) -> None:
+        """Close a log and keep it as a stray. A broker that runs in memory deletes it instead."""
+        self._remove_stored(stored, reason)
+
+    def _remove_stored(self, stored: StoredLog, reason_to_keep: str | None) -> None:
+        if stored.log is not None:
+            self._detach(stored.log)
+            self._throw_log_away(stored.log, reason_to_keep)
+            return
+        key, home = (stored.topic, stored.partition), self._home_of(stored)
+        del home.damaged[key]
+        path = f"{home.path}/{stored.topic}-{stored.partition}"
+        if not home.offline and self._disk.exists(path):
+            self._throw_away(home, key, path, self._log_configs.default.file_delete_delay_ms, reason_to_keep)
+
+    def _detach(self, log: Log) -> None:
+        key = (log.topic, log.partition)
+        self._unconfigured.discard(log)
+        if self._logs.get(key) is log:
+            del self._logs[key]
+            self._counts = None
+            self._cleaner.forget(*key)
+        if self._futures is not None:
+            self._futures.detach(log)
+
+    def _throw_log_away(self, log: Log, reason_to_keep: str | None) -> None:
+        """Close a log that no table lists any more, and delete it or keep it as a stray."""
+        self._unconfigured.discard(log)
         with log.files_lock:
             log.deleted = True
             log.abandon()
             if log.is_made:
-                self._throw_away(log.home, (log.topic, log.partition), log.directory, log.config.file_delete_delay_ms)
+                key = (log.topic, log.partition)
+                self._throw_away(log.home, key, log.directory, log.config.file_delete_delay_ms, reason_to_keep)
 
-    def _throw_away(self, home: LogDirectory, key: TopicPartition, path: str, delay_ms: int) -> None:
+    def _throw_away(
+        self, home: LogDirectory, key: TopicPartition, path: str, delay_ms: int, reason_to_keep: str | None
+    ) -> None:
         if home.error is not None:
             return
         home.high_watermarks_moved = True
         topic, partition = key
-        target = f"{home.path}/{deleted_name(topic, partition, self._entropy.uuid().hex())}"
         try:
+            if reason_to_keep is not None and home.keeps_strays:
+                strays.rename_to_stray(home, path, topic, partition, reason_to_keep)
+                return
+            target = f"{home.path}/{deleted_name(topic, partition, self._entropy.uuid().hex())}"
             self._disk.rename(path, target)
         except OSError as error:
             home.fail(error, f"deleting {topic}-{partition}")
@@ -452,6 +586,7 @@ class LogManager:
     def exchange(self, topic: str, partition: int) -> Log:
         """Have the future log, which has all records, take the partition's place (see `future_logs.py`)."""
         log = self.futures.exchange(topic, partition)
+        self._unconfigured.discard(log)
         log.home.high_watermarks_moved = True
         self._cleaner.changed = True  # what is clean is to be noted in another directory
         return log
@@ -560,7 +695,7 @@ class LogManager:
         cleaner = self._cleaner
         if not cleaner.wants_turn(now_ms):
             return
-        logs, futures = self.logs(), self._futures
+        logs, futures = self._configured_logs(), self._futures
         if futures is not None:
             logs = (log for log in logs if (log.topic, log.partition) not in futures)
         cleaner.turn(logs, now_ms, self._step_done if self.wake is not None else None)
@@ -582,7 +717,10 @@ class LogManager:
 
     def _begin_retention(self, now_ms: int) -> None:
         del now_ms
-        self._retention_queue = list(self.logs())
+        self._retention_queue = list(self._configured_logs())
+
+    def _configured_logs(self) -> Iterator[Log]:
+        return (log for log in self.logs() if log not in self._unconfigured)
 
     def _retain(self) -> None:
         """Apply retention to some logs, and delete some of the files that it took away; the rest soon."""
@@ -647,7 +785,7 @@ class LogManager:
             try:
                 self._close_logs(logs)
                 for name, offsets in (
-                    *directory.checkpoint_recovery(logs),
+                    *directory.checkpoint_recovery(logs, closed=True),
                     *directory.checkpoint_high_watermarks(logs),
                 ):
                     directory.write_checkpoint(name, offsets)
@@ -672,7 +810,12 @@ class LogManager:
         for directory in self.directories:
             directory.leave()
         self._logs.clear()
+        self._unconfigured.clear()
         self._futures = None
+
+
+def _fix_for(path: str, error: OSError) -> str:
+    return full_disk_advice(path) if error.errno in DISK_FULL else "Repair it, or name another one in log.dirs"
 
 
 def _flush(log: Log, up_to: int) -> None:

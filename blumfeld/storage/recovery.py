@@ -12,7 +12,8 @@ earlier segment and left the later one. (Gaps of ours lie within segments, never
 
 A bad batch below the recovery point is damage to data that had been flushed, not a torn write: Kafka cuts there too,
 and loses what follows; we refuse (`CorruptLog`), so that the partition goes offline and its other replicas, or a
-human, decide.
+human, decide. Above the recovery point the log is cut, but intact batches behind the bad one are saved as a stray log:
+after a kill, they were acknowledged and the operating system has written them.
 
 Invariant: opening twice gives the same log.
 """
@@ -28,11 +29,11 @@ from blumfeld.storage import epochs as epoch_file
 from blumfeld.storage import max_timestamps, snapshots
 from blumfeld.storage.checkpoint import PARTITION_METADATA, decode_partition_metadata, encode_partition_metadata
 from blumfeld.storage.epochs import LeaderEpochs, MalformedCheckpoint
-from blumfeld.storage.errors import CorruptLog
+from blumfeld.storage.errors import CorruptLog, IncompleteLog
 from blumfeld.storage.index import MAX_RELATIVE_OFFSET
 from blumfeld.storage.producers import replay
 from blumfeld.storage.results import AbortedTransaction
-from blumfeld.storage.scan import BadBatch, scan
+from blumfeld.storage.scan import BadBatch, Readable, scan
 from blumfeld.storage.segment import (
     INDEX_SUFFIX,
     LOG_SUFFIX,
@@ -41,6 +42,8 @@ from blumfeld.storage.segment import (
     TXN_INDEX_SUFFIX,
     Segment,
 )
+from blumfeld.storage.strays import SavedTail
+from blumfeld.storage.verification import find_intact_batch
 
 if TYPE_CHECKING:
     from blumfeld.storage.log import Log
@@ -53,6 +56,8 @@ SWAP = ".swap"
 _BESIDE_DATA = (INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX)
 _LEFT_OVER = (DELETED, CLEANED, SWAP, ".tmp")
 _RAFT_SNAPSHOT_DELETED = ".checkpoint.deleted"
+_DAMAGED = ".damaged"
+_OVERLAPPING = ".overlapping"
 _ATTRIBUTES_AT = 21
 _NEVER_BEGUN = 2**63 - 1
 REPORT_SECONDS = 5.0
@@ -79,9 +84,15 @@ def _open(log: Log, clean: bool, recovery_point: int, log_start_offset: int, hig
     else:
         names = _finish_interrupted(log, names)
     _load_topic_id(log, names)
+    expected_end = max(recovery_point, high_watermark) if clean else recovery_point
+    if expected_end > log_start_offset and not _offsets_of(names, LOG_SUFFIX):
+        raise IncompleteLog(f"{log.directory} has no segment files, but had records up to offset {expected_end - 1}")
     without_index = _load_segments(log, names)
     _drop_below(log, log_start_offset)
     stored_epochs = _load_epochs(log, names)
+    if log.segments:
+        log.found_epoch = log.epochs.latest
+        log.found_start_offset = max(log_start_offset, (stored_epochs or [(-1, log.segments[0].base_offset)])[0][1])
     log.snapshots.offsets = _offsets_of(names, snapshots.SUFFIX)
     log.snapshots.remove_below(log.segments[0].base_offset if log.segments else _NEVER_BEGUN)
     log.recovery_point = recovery_point
@@ -92,9 +103,9 @@ def _open(log: Log, clean: bool, recovery_point: int, log_start_offset: int, hig
             segment.data.close()
     if log.segments and not clean:
         log.sealed_to = log.segments[first].base_offset
-        _recover(log, first, recovery_point, log_start_offset)
+        _recover(log, first, recovery_point, log_start_offset, high_watermark)
     elif log.segments:
-        _trust(log)
+        _trust(log, expected_end)
     _start_and_end(log, clean, log_start_offset)
     if stored_epochs is None and first and log.segments[0].size:  # else all of it has just been scanned
         _rebuild_epochs(log)
@@ -217,13 +228,20 @@ def _drop_below(log: Log, start_offset: int) -> None:
         log.names_changed = True
 
 
-def _trust(log: Log) -> None:
+def _trust(log: Log, expected_end: int) -> None:
     """After a clean stop only the active segment is looked at: where it ends, which its index says almost exactly."""
     try:
         log.log_end_offset = log.segments[-1].next_offset()
     except BadBatch as error:
         path = log.segments[-1].data.path
-        raise CorruptLog(f"{path} was closed cleanly, but is damaged {error}") from error
+        raise CorruptLog(
+            f"{path} was closed cleanly, but is damaged {error}", intact_offset=log.active.base_offset
+        ) from error
+    if log.log_end_offset < expected_end:
+        raise IncompleteLog(
+            f"{log.directory} ends at offset {log.log_end_offset}, but ended at {expected_end} when it was closed",
+            intact_offset=log.active.base_offset,
+        )
 
 
 def _first_to_scan(log: Log, recovery_point: int) -> int:
@@ -234,7 +252,7 @@ def _first_to_scan(log: Log, recovery_point: int) -> int:
     return max(last, 0)
 
 
-def _recover(log: Log, first: int, recovery_point: int, log_start_offset: int) -> None:
+def _recover(log: Log, first: int, recovery_point: int, log_start_offset: int, high_watermark: int) -> None:
     """Scan the segments from number `first` on; the log ends at the first bad batch."""
     flushed = recovery_point if recovery_point > log_start_offset else 0  # and not deleted by now
     end_offset = log.segments[first].base_offset
@@ -249,14 +267,14 @@ def _recover(log: Log, first: int, recovery_point: int, log_start_offset: int) -
         if index > first:
             if segment.base_offset < end_offset:
                 damage = BadBatch(0, f"it begins below {end_offset}, where the one before it ends")
-                _cut_at_damage(log, index, damage, end_offset, flushed)
+                _cut_at_damage(log, index, damage, end_offset, flushed, high_watermark)
                 break
             if recovery_point <= end_offset < segment.base_offset <= end_offset + MAX_RELATIVE_OFFSET:
                 previous = log.segments[index - 1]  # it has lost its end: segments are made without gaps between them
                 damage = BadBatch(
                     previous.size, f"it ends at {end_offset}, the next one begins at {segment.base_offset}"
                 )
-                _cut_at_damage(log, index - 1, damage, end_offset, flushed)
+                _cut_at_damage(log, index - 1, damage, end_offset, flushed, high_watermark)
                 break
             log.producers.end_offset = end_offset = segment.base_offset
             log.snapshots.write(log.producers)
@@ -265,11 +283,12 @@ def _recover(log: Log, first: int, recovery_point: int, log_start_offset: int) -
         if segment is not log.active:
             segment.seal_indexes()
         if damage is not None:
-            _cut_at_damage(log, index, damage, end_offset, flushed)
+            _cut_at_damage(log, index, damage, end_offset, flushed, high_watermark)
             break
     if end_offset < flushed:
         raise CorruptLog(
-            f"{log.directory} ends at offset {end_offset}, but everything below {flushed} had been flushed: " + _ADVICE
+            f"{log.directory} ends at offset {end_offset}, but everything below {flushed} had been flushed",
+            intact_offset=log.active.base_offset,
         )
     log.log_end_offset = end_offset
     log.unsealed = True  # index files were written anew, and not synced
@@ -298,13 +317,6 @@ class _Progress:
                 count,
                 offset,
             )
-
-
-_ADVICE = (
-    "the rest of what was flushed is gone. Restore the files; or delete the partition's directory, so that it is "
-    "copied from another replica; or, to keep what is left and lose the rest, remove the partition's line from "
-    "recovery-point-offset-checkpoint while the broker is stopped"
-)
 
 
 def _prepare_producers(log: Log, first: int, log_start_offset: int) -> None:
@@ -340,6 +352,8 @@ def _recover_segment(
                 raise BadBatch(position, "the CRC does not fit")
             if first < expected or delta < 0 or last - base_offset > MAX_RELATIVE_OFFSET:
                 raise BadBatch(position, f"offsets {first} to {last} where {expected} or more follows")
+            if first > expected and _is_next_batch_at(file, position + len(data), expected + delta + 1):
+                raise BadBatch(position, f"the base offset is {first} instead of {expected}")  # not covered by the CRC
             segment.note(position, len(data), last, max_timestamps.of_scanned(header, data, log.config))
             if epoch > latest_epoch:
                 for stored, start in stored_starts.items():
@@ -360,6 +374,10 @@ def _recover_segment(
     return damage, expected
 
 
+def _is_next_batch_at(file: Readable, position: int, base_offset: int) -> bool:
+    return bytes(file.read_at(position, 8)) == base_offset.to_bytes(8, "big")
+
+
 def _replay(log: Log, segment: Segment, batch: RecordBatch) -> None:
     completed = replay(log.producers, batch)
     if completed is not None and completed[0].aborted:
@@ -369,22 +387,36 @@ def _replay(log: Log, segment: Segment, batch: RecordBatch) -> None:
         )
 
 
-def _cut_at_damage(log: Log, index: int, damage: BadBatch, end_offset: int, flushed: int) -> None:
+def _cut_at_damage(log: Log, index: int, damage: BadBatch, end_offset: int, flushed: int, high_watermark: int) -> None:
     segment = log.segments[index]
     if end_offset < flushed:
         raise CorruptLog(
-            f"{segment.data.path} is damaged {damage}. Offsets {end_offset} to {flushed - 1} had been flushed: "
-            + _ADVICE
+            f"{segment.data.path} is damaged {damage}. Offsets {end_offset} to {flushed - 1} had been flushed, "
+            "and only a backup or another replica can restore them",
+            intact_offset=segment.base_offset,
         )
     lost = segment.size - damage.position + sum(later.size for later in log.segments[index + 1 :])
-    _logger.warning(
-        "%s: cut at offset %d, %d bytes that were never flushed go (%s, %s)",
-        log.topic_partition,
-        end_offset,
-        lost,
-        segment.data.path,
-        damage,
-    )
+    saved = _save_tail(log, index, damage.position, end_offset, is_committed=end_offset < high_watermark)
+    if saved is None:
+        _logger.warning(
+            "%s: cut at offset %d, %d bytes that were never flushed go (%s, %s)",
+            log.topic_partition,
+            end_offset,
+            lost,
+            segment.data.path,
+            damage,
+        )
+    else:
+        _logger.error(
+            "Truncated %s to offset %d because %s is damaged %s. The %d bytes from there on may contain acknowledged "
+            "records and are saved in %s. Read them with `blumfeld dump-log`",
+            log.topic_partition,
+            end_offset,
+            segment.data.path,
+            damage,
+            lost,
+            saved.path,
+        )
     kept = index if segment.base_offset < end_offset and not damage.position else index + 1
     for gone in reversed(log.segments[kept:]):
         for path in gone.paths():
@@ -398,6 +430,26 @@ def _cut_at_damage(log: Log, index: int, damage: BadBatch, end_offset: int, flus
         if not segment.size:
             segment.start_over()
         segment.data.close()
+
+
+def _save_tail(log: Log, index: int, position: int, end_offset: int, *, is_committed: bool) -> SavedTail | None:
+    """Save everything from `position` of segment number `index` on, unless it is only an incomplete last write."""
+    if not log.home.keeps_strays:
+        return None
+    segment, later = log.segments[index], [each for each in log.segments[index + 1 :] if each.size]
+    intact = find_intact_batch(segment, position + 1)
+    if intact is None and not later and not is_committed:
+        segment.data.close()
+        return None
+    saved = SavedTail(log)
+    intact_position, intact_offset = intact or (segment.size, end_offset)
+    saved.copy(segment, position, intact_position, end_offset, _DAMAGED)
+    overlaps = any(each.base_offset == intact_offset for each in later)
+    saved.copy(segment, intact_position, segment.size, intact_offset, _OVERLAPPING if overlaps else "")
+    segment.data.close()
+    for each in reversed(later):
+        saved.move(each.data.path, each.base_offset)
+    return saved
 
 
 def _start_and_end(log: Log, clean: bool, log_start_offset: int) -> None:

@@ -17,6 +17,7 @@ from blumfeld.storage import new_logs
 from blumfeld.storage.recovery import DELETED, rebuild_producers
 from blumfeld.storage.scan import BadBatch
 from blumfeld.storage.segment import Segment
+from blumfeld.storage.strays import SavedTail
 
 if TYPE_CHECKING:
     from blumfeld.storage.log import Log
@@ -24,8 +25,24 @@ if TYPE_CHECKING:
 _logger = logging.getLogger(__name__)
 
 
-def truncate_to(log: Log, offset: int) -> bool:
-    """`Log.truncate_to`."""
+def truncate_and_save(log: Log, offset: int) -> str:
+    """`Log.truncate_and_save`. Whole segments are moved; only the segment that contains `offset` is copied."""
+    try:
+        saved = SavedTail(log)
+        holder = next((segment for segment in reversed(log.segments) if segment.base_offset <= offset), None)
+        found = None if holder is None else holder.find(offset)
+        if holder is not None and found is not None:
+            saved.copy(holder, found[0], holder.size, found[1][0])
+    except (OSError, BadBatch) as error:
+        failure = error if isinstance(error, OSError) else OSError(str(error))
+        log.home.fail(failure, f"saving the committed records of {log.topic_partition}")
+        raise failure from error
+    truncate_to(log, offset, saved)
+    return saved.path
+
+
+def truncate_to(log: Log, offset: int, saved: SavedTail | None = None) -> bool:
+    """`Log.truncate_to`. `saved` receives the segments that are removed whole."""
     assert offset >= 0, f"{log.topic_partition} cannot be cut at {offset}"
     if offset >= log.log_end_offset:
         # An epoch that began at the end without a record may conflict with the new leader's (KIP-101).
@@ -33,14 +50,14 @@ def truncate_to(log: Log, offset: int) -> bool:
         log.epochs_changed()
         return False
     if offset < log.segments[0].base_offset:
-        truncate_and_start_at(log, offset)
+        truncate_and_start_at(log, offset, saved)
         return True
     _logger.info("%s: cut from %d to %d", log.topic_partition, log.log_end_offset, offset)
     try:
         with log.files_lock:
             _begin(log, _end_before(log, offset))
             while log.segments[-1].base_offset > offset:
-                drop_segment(log, len(log.segments) - 1)
+                drop_segment(log, len(log.segments) - 1, saved)
                 log.home.disk.sync_directory(log.directory)  # the next cut must not survive a crash without this one
             log.log_end_offset = log.segments[-1].truncate_to(offset)
             log.cut = True
@@ -52,7 +69,7 @@ def truncate_to(log: Log, offset: int) -> bool:
     return True
 
 
-def truncate_and_start_at(log: Log, offset: int) -> None:
+def truncate_and_start_at(log: Log, offset: int, saved: SavedTail | None = None) -> None:
     """`Log.truncate_and_start_at`."""
     _logger.info("%s: emptied, to start at %d", log.topic_partition, offset)
     try:
@@ -60,7 +77,7 @@ def truncate_and_start_at(log: Log, offset: int) -> None:
         with log.files_lock:
             _begin(log, min(offset, log.segments[0].base_offset))
             while len(log.segments) > 1 or (log.segments and log.segments[0].base_offset != offset):
-                drop_segment(log, len(log.segments) - 1)
+                drop_segment(log, len(log.segments) - 1, saved)
                 log.home.disk.sync_directory(log.directory)
             if log.segments:
                 log.segments[0].truncate_to(offset)
@@ -113,13 +130,15 @@ def _settle(log: Log) -> None:
     log.mark_unflushed(log.home.clock.time_ms())
 
 
-def drop_segment(log: Log, index: int) -> None:
+def drop_segment(log: Log, index: int, saved: SavedTail | None = None) -> None:
     """Take a segment out of the log; its files are renamed now and go later."""
     segment = log.segments.pop(index)
     segment.data.close()
     segment.offset_index.release()
     segment.time_index.release()
     paths = segment.rename("", DELETED)
+    if saved is not None:
+        saved.move(paths.pop(0), segment.base_offset)
     log.names_changed = True
     if segment.base_offset in log.snapshots.offsets and index:
         log.snapshots.remove(segment.base_offset)

@@ -52,6 +52,7 @@ from blumfeld.storage.errors import StorageError
 from blumfeld.storage.log import Log
 from blumfeld.storage.log_config import LogConfig
 from blumfeld.storage.results import AppendResult
+from blumfeld.storage.stored_logs import StoredLog
 
 FETCH_VERSION = 17
 TOPIC = "t"
@@ -123,12 +124,34 @@ class Logs:
                 future.set_exception(error) if error is not None else future.set_result(log.flush())
         self.flushes.clear()
 
-    def delete(self, topic: str, partition: int) -> None:
-        if (topic, partition) in self.damaged:
-            self.damaged.remove((topic, partition))
+    def stored_logs(self, key: tuple[str, int] | None = None) -> list[StoredLog]:
+        logs = [StoredLog.of(log) for log in self.by_name.values()]
+        logs += [StoredLog(*damaged, None, -1, DIRECTORY, None) for damaged in self.damaged]
+        return [stored for stored in logs if key in (None, (stored.topic, stored.partition))]
+
+    def discard(self, stored: StoredLog) -> None:
+        key = (stored.topic, stored.partition)
+        if stored.log is None:
+            self.damaged.remove(key)
             return
-        self.by_name.pop((topic, partition)).abandon()
-        self.disk.remove_tree(f"/data/{topic}-{partition}")
+        self.by_name.pop(key).abandon()
+        self.disk.remove_tree(f"/data/{stored.topic}-{stored.partition}")
+
+    def set_aside(self, stored: StoredLog, reason: str) -> None:
+        """Delete the log, as the log manager does on a memory disk."""
+        self.discard(stored)
+
+    def verify(self, topic: str, partition: int, overrides: Mapping[str, str], *, was_lost: bool) -> None:
+        pass
+
+    def damage_of(self, topic: str, partition: int) -> None:
+        return None
+
+    def accept_loss(self, topic: str, partition: int) -> None:
+        self.damaged.discard((topic, partition))
+
+    def lost_end_offset(self, topic: str, partition: int) -> int:
+        return -1
 
     def update_config(self, config: Config, overrides: Any) -> None:
         self.config = config

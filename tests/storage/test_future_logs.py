@@ -83,19 +83,20 @@ def test_of_several_logs_of_one_name_the_furthest_is_the_partitions(two: Office)
     assert everything(other) == [*range(5)]
 
 
-def test_a_log_of_an_earlier_topic_of_that_name_goes(two: Office) -> None:
+def test_a_log_of_an_earlier_topic_of_that_name_becomes_a_stray(two: Office) -> None:
     """Its directory was offline when that was deleted."""
     first, second = two.manager.directories
     fill(two.manager.create("t", 0, ID_B, directory_id=first.id), 9, clock=two.clock)
     two.manager.close(1)
     two.disk.rename(f"{two.roots[0]}/t-0", f"{two.roots[0]}/aside")
     two.open()
+    two.manager.accept_loss("t", 0)
     fill(two.manager.create("t", 0, ID_A, directory_id=second.id), 2, clock=two.clock)
     two.manager.close(1)
     two.disk.rename(f"{two.roots[0]}/aside", f"{two.roots[0]}/t-0")
     two.open().futures.choose("t", 0, ID_A, second.id)
     assert everything(two.manager.create("t", 0, ID_A, directory_id=second.id)) == [0, 1]
-    assert names(two, 0) == []
+    assert [name.rpartition("-")[2] for name in names(two, 0)] == ([] if first.disk_is_memory else ["stray"])
 
 
 @pytest.mark.parametrize("holds_data", [True, False])

@@ -38,6 +38,7 @@ from tests.sim.storage.world import SimulationFailure
 
 TOPIC_ID = b"t" * 16
 DIRECTORIES = ("/a", "/b", "/c")
+REMOVED = ("-delete", "-stray")
 STEPS = 400
 WEIGHTS = {
     "append": 300,
@@ -325,7 +326,7 @@ class World:
         assert self.assigned == log.home.id, "the controller knows where it is"
         with self.disk.calm():
             names = [f"{path}/{name}" for path in DIRECTORIES for name in self.disk.list(path)]
-        assert [name for name in names if "/t-0" in name and not name.endswith("-delete")] == [log.directory]
+        assert [name for name in names if "/t-0" in name and not name.endswith(REMOVED)] == [log.directory]
         self._look(has_all=True)
 
 
