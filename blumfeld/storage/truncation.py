@@ -127,6 +127,7 @@ def _settle(log: Log) -> None:
     if log.producers.end_offset != end:
         rebuild_producers(log, end)
     log.high_watermark = min(log.high_watermark, end)
+    log.producers.high_watermark_moved(log.high_watermark)  # the replay has marked old transactions as unreplicated
     log.mark_unflushed(log.home.clock.time_ms())
 
 
