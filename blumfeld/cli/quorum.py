@@ -44,13 +44,13 @@ async def command(cluster: ClusterClient, add: tuple[int, str, int] | None, remo
     """List the controllers that vote on metadata, and who observes them."""
     if add is not None and remove is not None:
         raise click.UsageError("--add and --remove are two steps: one change after the other")
-    found = await _quorum(cluster)
+    found = await describe_quorum(cluster)
     if add is not None:
         await _add(cluster, found, *add)
-        found = await _quorum(cluster)
+        found = await describe_quorum(cluster)
     elif remove is not None:
         await _remove(cluster, found, remove)
-        found = await _quorum(cluster)
+        found = await describe_quorum(cluster)
     quorum = found.topics[0].partitions[0]
     places = {node.node_id: f"{e.host}:{e.port}" for node in found.nodes for e in node.listeners[:1] if e.port}
     last = max((replica.log_end_offset for replica in quorum.current_voters), default=0)
@@ -68,7 +68,7 @@ async def command(cluster: ClusterClient, add: tuple[int, str, int] | None, remo
     show(rows, ("node", "role", "lag", "address", "directory"), as_json=as_json)
 
 
-async def _quorum(cluster: ClusterClient) -> Any:
+async def describe_quorum(cluster: ClusterClient) -> Any:
     """As its leader knows it; there may be another one in a moment."""
     topic = DescribeQuorumRequest.Topic
     asked = topic(topic_name=TOPIC, partitions=[topic.Partition(partition_index=0)])

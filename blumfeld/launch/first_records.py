@@ -27,6 +27,7 @@ from blumfeld.cluster.image.versions import encode_record
 from blumfeld.cluster.raft import checkpoint
 from blumfeld.cluster.raft.outline import BOOTSTRAP_SNAPSHOT
 from blumfeld.cluster.raft.voters import NO_VOTERS
+from blumfeld.env.disk import make_durable_directories
 from blumfeld.env.paths import join
 from blumfeld.launch.errors import StartError
 from blumfeld.launch.formatting import FIRST_RECORDS
@@ -63,6 +64,7 @@ def write_first_records(
     version = levels[METADATA_VERSION]
     values = [encode_record(record, version) for record in (*feature_records(levels), *records)]
     contents = checkpoint.Contents(NO_VOTERS, 0, 0, values)
+    make_durable_directories(env.disk, directory)
     checkpoint.write(env.disk, directory, BOOTSTRAP_SNAPSHOT, contents, now_ms=env.clock.time_ms(), name=FIRST_RECORDS)
 
 

@@ -6,6 +6,7 @@ voters of a quorum (KIP-853). What is there already stays as it is.
 Who the first voters are, where nobody says it: the nodes of the plan; of a node that properties describe, the node
 itself, if it is a controller and its `controller.quorum.bootstrap.servers` name no other. A broker alone never has any,
 nor has a quorum with `controller.quorum.voters` (kraft.version 0): it needs no such checkpoint.
+`blumfeld.initial.controllers` names the first voters explicitly, like `format --initial-controllers`.
 """
 
 from __future__ import annotations
@@ -79,10 +80,27 @@ def format_directory(plan: Plan, node_id: int, config: Config, env: Env) -> None
     is_planned = directory == plan.node(node_id).directory and disk.exists(join(home, PLAN_FILE))
     if not disk.exists(join(directory, META_PROPERTIES)):
         is_lost = is_planned and disk.exists(mark)
-        votes_as = own_id if is_lost and len(plan.nodes) == 2 else None
+        votes_as = own_id if is_lost and len(plan.nodes) == 2 and not any(n.joins for n in plan.nodes) else None
+        own_id = _initial_directory_id(plan, node_id, config)
         _identify(disk, directory, plan.cluster_id, node_id, env.entropy.uuid() if is_lost else own_id, votes_as)
     if is_planned and not disk.exists(mark):
         disk.write_file_atomically(mark, b"", sync=False)
+
+
+def initial_controllers(plan: Plan, config: Config) -> VoterSet:
+    """Return the voters in `blumfeld.initial.controllers`, which applies to a single controller. Raises StartError."""
+    text = config.optional_str("blumfeld.initial.controllers")
+    if not text or len(plan.nodes) > 1 or "controller" not in config.list("process.roles") or parse_voters(config):
+        return NO_VOTERS
+    try:
+        return parse_initial_controllers(text, controllers_listener(config)[0])
+    except StartError as error:
+        raise StartError(f"invalid blumfeld.initial.controllers (KAFKA_INITIAL_CONTROLLERS): {error}") from error
+
+
+def _initial_directory_id(plan: Plan, node_id: int, config: Config) -> bytes:
+    voter = initial_controllers(plan, config).get(node_id)
+    return plan.node(node_id).directory_id if voter is None else voter.key.directory_id
 
 
 def format_quorum(env: Env, directory: str, voters: VoterSet) -> None:
@@ -117,6 +135,8 @@ def format_node(
             "--standalone is for a controller whose quorum can change: process.roles needs controller, and"
             " controller.quorum.voters is to be left out (controller.quorum.bootstrap.servers takes its place)"
         )
+    if voters is None and not standalone and len(initial_controllers(plan, config)):
+        voters = first_voters(plan, node_id, config, _initial_directory_id(plan, node_id, config))
     own = None if voters is None else voters.get(node_id)
     if own is not None:
         nodes = tuple(replace(n, directory_id=own.key.directory_id) if n.id == node_id else n for n in plan.nodes)
@@ -129,7 +149,7 @@ def format_node(
     if first in fresh:
         if voters is None:
             is_alone = standalone or asyncio.run(is_own_quorum(config, parse_listeners(config), env.network.names))
-            voters = first_voters(plan, node_id, config, own_id, is_alone=is_alone)
+            voters = _planned_voters(plan, node_id, config, own_id, is_alone=is_alone)
         _undo_interrupted(env.disk, metadata_directory(config))
         format_quorum(env, metadata_directory(config), voters)
         if (users or levels) and "controller" in config.list("process.roles"):
@@ -146,7 +166,14 @@ def first_voters(plan: Plan, node_id: int, config: Config, directory_id: bytes, 
 
     `is_alone`: the properties of a single node name no other controller.
     """
-    if "controller" not in config.list("process.roles") or parse_voters(config):
+    initial = initial_controllers(plan, config)
+    if len(initial):
+        return initial if node_id in initial.ids else NO_VOTERS
+    return _planned_voters(plan, node_id, config, directory_id, is_alone=is_alone)
+
+
+def _planned_voters(plan: Plan, node_id: int, config: Config, directory_id: bytes, *, is_alone: bool) -> VoterSet:
+    if "controller" not in config.list("process.roles") or parse_voters(config) or plan.node(node_id).joins:
         return NO_VOTERS
     if len(plan.nodes) == 1 and not is_alone:
         return NO_VOTERS
@@ -157,6 +184,7 @@ def first_voters(plan: Plan, node_id: int, config: Config, directory_id: bytes, 
             (Endpoint(listener, node.host, node.controller_port),),
         )
         for node in plan.nodes
+        if not node.joins
     )
 
 

@@ -184,6 +184,7 @@ class Node:
             self.broker = BrokerRole(
                 self._member, self._listeners, self._own_host, self._logs, to_brokers, self._authorizer
             )
+            self.broker.on_fault = self._on_fault
         self._loader.publish_to(self._apply if self.broker is None else self.broker.apply)
         at_the_end: Undo = [snapshots.stop]
         raft.register(self._loader)
@@ -416,7 +417,8 @@ class Node:
             who = "a controller that knows the metadata quorum"
             if self._listeners.controller:
                 who += " (a new one is made with `blumfeld format --initial-controllers`)"
-        return "; ".join([who, *raft.unanswered()])
+        restriction = raft.vote_restriction()
+        return "; ".join([who, *raft.unanswered(), *([restriction] if restriction else [])])
 
     async def stop(self) -> None:
         """Stop everything that was started, in reverse order; safe at any point of the start.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
@@ -10,7 +11,14 @@ from blumfeld.cluster.raft.options import RaftOptions
 from blumfeld.cluster.raft.voters import Endpoint, ReplicaKey, Voter, VoterSet
 from blumfeld.config.listeners import Listeners, controllers_listener, is_every_address, parse_bootstrap, parse_voters
 from blumfeld.launch.errors import StartError
-from blumfeld.launch.formatting import first_voters, format_quorum, former_id, is_blank, metadata_directory
+from blumfeld.launch.formatting import (
+    first_voters,
+    format_quorum,
+    former_id,
+    initial_controllers,
+    is_blank,
+    metadata_directory,
+)
 from blumfeld.launch.own_addresses import is_own_quorum, told
 
 if TYPE_CHECKING:
@@ -19,6 +27,9 @@ if TYPE_CHECKING:
     from blumfeld.env.environment import Env
     from blumfeld.launch.plan import Plan
     from blumfeld.storage.manager import LogManager
+
+BLANK_VOTER_WAIT_MS = 5_000
+"""How long a majority of empty voters waits for the remaining ones before it starts a new cluster."""
 
 
 async def make_raft(
@@ -53,6 +64,16 @@ async def make_raft(
         is_alone = await is_own_quorum(config, listeners, env.network.names)
         format_quorum(env, directory, first_voters(plan, node_id, config, directory_id, is_alone=is_alone))
     known = listeners.controller_advertised
+    initial = initial_controllers(plan, config)
+    options = _options(config)._replace(
+        joins_once=plan.node(node_id).joins,
+        replaces_itself=bool(others),
+        joins_rebuilt_quorum=bool(others) or node_id in static.ids | initial.ids,
+        # Partition logs prove that the cluster is not new, so an empty metadata log was lost.
+        blank_voter_wait_ms=math.inf if any(True for _ in logs.logs()) else BLANK_VOTER_WAIT_MS,
+        checks_history=True,
+    )
+    initial_servers = [(end.host, end.port) for voter in initial for end in voter.endpoints]
     return RaftDriver(
         env,
         directory,
@@ -63,9 +84,9 @@ async def make_raft(
         listeners=_endpoints(known),
         derived=_endpoints(told((end for end in known if is_every_address(end.host)), host)),
         dials=dials,
-        bootstrap=parse_bootstrap(config) or others,
+        bootstrap=parse_bootstrap(config) or others or initial_servers,
         static_voters=static if given else None,
-        options=_options(config)._replace(replaces_itself=bool(others)),
+        options=options,
         on_fault=on_fault,
     )
 

@@ -8,20 +8,24 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any, Protocol
 
 from blumfeld.cluster.link import LinkError, Refused, UnsupportedByPeer
 from blumfeld.cluster.raft import rpc
 from blumfeld.cluster.raft.events import Answered, Event, Failed, Failure, PeerUnreachable, Send
+from blumfeld.cluster.raft.rpc_fetches import read_fetch_response
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.schema import UnsupportedFieldError
 
 if TYPE_CHECKING:
+    from blumfeld.cluster.raft import messages
     from blumfeld.cluster.raft.voters import Endpoint
     from blumfeld.protocol.schema import Request
 
 _log = logging.getLogger(__name__)
+
+_FETCH_TIMEOUT_MS = 2_000
 
 
 class PeerLinks(Protocol):
@@ -53,6 +57,8 @@ class Calls:
         """Nodes whose listener refused the last connection, and that have not been heard of since."""
         self.troubles: dict[tuple[str, int], str | None] = {}
         """Why the last request to an address had no answer; None where it had one."""
+        self.accepts: Callable[[Endpoint, messages.Response], Awaitable[bool]] | None = None
+        """Decides whether the core may see a response. A rejected response counts as lost."""
 
     def send(self, effect: Send) -> None:
         task = asyncio.get_running_loop().create_task(self._call(effect))
@@ -65,6 +71,12 @@ class Calls:
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
+
+    async def fetch(self, endpoint: Endpoint, request: messages.FetchRequest) -> messages.FetchResponse:
+        """Send a Fetch that the core does not know about. Raises LinkError or ProtocolError."""
+        wire = rpc.write_request(request, self._cluster_id)
+        answer = await self._links.send(endpoint.host, endpoint.port, wire, timeout_ms=_FETCH_TIMEOUT_MS)
+        return read_fetch_response(answer, self._listener)
 
     async def _call(self, effect: Send) -> None:
         endpoint = effect.endpoint
@@ -93,8 +105,9 @@ class Calls:
             self.troubles[endpoint.host, endpoint.port] = None
             if effect.node_id is not None:
                 self.refusing.discard(effect.node_id)
-            self._post(Answered(effect.correlation_id, response))
-            return
+            if self.accepts is None or await self.accepts(endpoint, response):
+                self._post(Answered(effect.correlation_id, response))
+                return
         self._post(Failed(effect.correlation_id, failure))
 
     def _note(self, endpoint: Endpoint, error: LinkError) -> None:

@@ -19,6 +19,7 @@ from typing import Any
 
 from blumfeld.cluster.raft import replication, voter_changes
 from blumfeld.cluster.raft.dispatch import EVENT_HANDLERS, POLLS
+from blumfeld.cluster.raft.eligibility import Eligibility
 from blumfeld.cluster.raft.events import (
     AbandonSnapshot,
     AppendEpochStart,
@@ -32,6 +33,7 @@ from blumfeld.cluster.raft.events import (
     ShutdownComplete,
 )
 from blumfeld.cluster.raft.listener import LeaderAndEpoch, OffsetAndEpoch
+from blumfeld.cluster.raft.marks import START
 from blumfeld.cluster.raft.messages import (
     BatchInfo,
     FetchRequest,
@@ -70,6 +72,7 @@ class RaftCore:
         persisted: the election state as read from disk; None on the first start.
         random: uniform in [0, 1): the only chance there is.
         bootstrap: endpoints to ask for the leader while no voter is known, or none can be reached.
+        vote_floor: the end of a damaged log that this replica discarded.
     """
 
     def __init__(
@@ -83,6 +86,7 @@ class RaftCore:
         options: RaftOptions,
         bootstrap: Sequence[Endpoint] = (),
         listener: str = "",
+        vote_floor: OffsetAndEpoch = START,
     ) -> None:
         self.key = key
         self.endpoints = endpoints
@@ -98,8 +102,12 @@ class RaftCore:
         self.flushing = False
         self.installing: OffsetAndEpoch | None = None
         self.lost_elections = 0
-        self.joins = options.auto_join
+        self.joins = options.auto_join or options.joins_once
         """Whether it asks to be a voter."""
+        self.joins_rebuilt_quorum = options.joins_rebuilt_quorum and log.end_offset == 0
+        knows_its_past = persisted is not None and (vote_floor != START or persisted.voted is not None)
+        is_blank = options.blank_voter_wait_ms > 0 and log.end_offset == 0 and not knows_its_past
+        self.eligibility = Eligibility(vote_floor, is_blank=is_blank)
         self.removed_leader: Voter | None = None
         """It has handed over, and votes no more. Whoever leads next tells it so: Apache Kafka's asks none but bootstrap
         servers, and those of its properties may all be gone."""
@@ -114,6 +122,7 @@ class RaftCore:
     def start(self, now: float) -> list[Effect]:
         """Take up the role that the persisted state leaves open. To be called once, before any `step`."""
         self.now = now
+        self.eligibility.assume_new_cluster_at = now + self.options.blank_voter_wait_ms
         state = self._persisted or ElectionState()
         soon = now + (
             0 if self.log.voters.is_only(self.key) else self.random() * self.options.startup_election_timeout_ms
@@ -177,7 +186,21 @@ class RaftCore:
         Then nobody else might win: it leads once more, until its going is committed.
         """
         log = self.log
+        if self.eligibility.floor is not START and not self.eligibility.reaches_floor(log.end):
+            return False
         return self.is_voter or (log.voters_offset >= self.high_watermark and self.key in log.earlier_voters)
+
+    @property
+    def awaited_voters(self) -> frozenset[int]:
+        """The voters that this replica must hear from before it votes, because its log is empty."""
+        return self.eligibility.awaited(self.log.voters.ids - {self.key.id}, self.now)
+
+    def note_log_of(self, node_id: int, end: OffsetAndEpoch) -> None:
+        """Record the log end that a request reveals, while this replica's own log is empty."""
+        if self.eligibility.is_blank and self.log.end_offset == 0 and node_id in self.log.voters.ids:
+            self.eligibility.note_voter(node_id, end)
+            if isinstance(self.role, Prospective | Candidate) and not self.may_stand:
+                self.become_unattached(self.epoch, leader_id=self.role.leader_id)
 
     @property
     def may_vote(self) -> bool:
@@ -222,6 +245,8 @@ class RaftCore:
 
     def _finish(self) -> list[Effect]:
         """Let timers and gates act, then collect the effects with what must be durable in front."""
+        if self.eligibility.is_blank or self.eligibility.floor is not START:
+            self.eligibility.note_own_log(self.log.end)
         while True:
             role = self.role
             POLLS[type(role)](self, role)

@@ -26,6 +26,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import TYPE_CHECKING
 
 from blumfeld.cluster.raft import rpc
+from blumfeld.cluster.raft.admission import Admission, HistoryConflictError
 from blumfeld.cluster.raft.calls import Calls, PeerLinks
 from blumfeld.cluster.raft.carrying import Carrier
 from blumfeld.cluster.raft.checkpoint import Contents
@@ -59,6 +60,7 @@ from blumfeld.cluster.raft.voters import NO_VOTERS, Endpoint, ReplicaKey
 from blumfeld.config.listeners import is_every_address, is_loopback
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
+from blumfeld.protocol.messages.fetch import FetchRequest
 
 if TYPE_CHECKING:
     from blumfeld.cluster.raft import messages
@@ -127,6 +129,19 @@ class RaftDriver:
         self._carrier: Carrier
         self._pump: Pump | None = None
         self._threads = Threads(env.threads, volatile=getattr(env.disk, "volatile", False), on_error=self._fail)
+        self._admission = Admission(
+            env,
+            self._storage,
+            self._threads,
+            self._calls,
+            key=self._key,
+            static_voters=self._static_voters,
+            servers=[end for end in self._bootstrap if end not in self._endpoints],
+            listener=self._listener,
+            checks_history=self._options.checks_history,
+            high_watermark=lambda: self.high_watermark,
+            on_conflict=self._fail,
+        )
         self._over = self._stopping = False
         self._started = asyncio.Event()
         self._leading = asyncio.Event()
@@ -154,7 +169,7 @@ class RaftDriver:
 
         Raises OSError, CorruptBatch, CorruptQuorumStateError or InconsistentLogError.
         """
-        outline, election = await self._threads.result_of(self._storage.open, self._static_voters)
+        outline, election = await self._admission.open()
         core = RaftCore(
             self._key,
             endpoints=self._own_endpoints(outline.voters),
@@ -164,6 +179,7 @@ class RaftDriver:
             random=self._env.entropy.random,
             options=self._options,
             bootstrap=self._bootstrap,
+            vote_floor=self._storage.vote_floor,
         )
         self._carrier = Carrier(
             core,
@@ -185,7 +201,7 @@ class RaftDriver:
             self._carrier.deliver()
         self._started.set()
         pump.start()
-        if core.log.voters.is_only(self._key):
+        if core.log.voters.is_only(self._key) and core.may_stand:
             await self._leading.wait()
         if self._over:
             raise OSError("the metadata log failed while it started")
@@ -349,6 +365,24 @@ class RaftDriver:
                 unanswered.append(f"{who} at {why}")
         return unanswered
 
+    def vote_restriction(self) -> str | None:
+        """Explain why this replica withholds its vote, if it does."""
+        core = self._core
+        if core is None or not core.may_vote:
+            return None
+        fix = "start them, or if they are lost, run `blumfeld recover quorum` on the node with the newest metadata"
+        if core.awaited_voters:
+            return (
+                "this controller's metadata log is empty, so it does not vote before it has heard from the"
+                f" controllers {sorted(core.awaited_voters)}: {fix}"
+            )
+        if not core.eligibility.reaches_floor(core.log.end):
+            return (
+                "this controller lost its metadata log, so it votes only for controllers whose log reaches offset"
+                f" {core.eligibility.floor.offset}: {fix}"
+            )
+        return None
+
     def controller_endpoint(self, node_id: int) -> tuple[str, int] | None:
         """Host and port of that controller: from the voter set, or as the leader told it."""
         core = self._core
@@ -451,7 +485,10 @@ class RaftDriver:
         """
         future: asyncio.Future[Response] = asyncio.get_running_loop().create_future()
         version = type(request).VERSIONS.high if api_version is None else api_version
-        if self._core is None:
+        if self._core is None and _is_anonymous_fetch(request):
+            # Replicas that start together ask each other for the leader; none may wait for the others' start.
+            future.set_result(rpc.refuse(request, ErrorCode.NOT_LEADER_OR_FOLLOWER))
+        elif self._core is None:
             return self._handle_when_started(request, version, listener)
         elif isinstance(request, DescribeQuorumRequest):
             future.set_result(describe_quorum(self._core, request, version, self._wall_ms))
@@ -525,10 +562,14 @@ class RaftDriver:
             "the metadata log of node %d: %s",
             self._key.id,
             error,
-            exc_info=None if isinstance(error, OSError) else error,
+            exc_info=None if isinstance(error, OSError | HistoryConflictError) else error,
         )
         if self._on_fault is not None:
             self._on_fault(f"the metadata log failed: {error}")
+
+
+def _is_anonymous_fetch(request: Request) -> bool:
+    return isinstance(request, FetchRequest) and max(request.replica_id, request.replica_state.replica_id) < 0
 
 
 def _is_dialable(endpoint: Endpoint) -> bool:

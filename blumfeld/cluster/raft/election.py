@@ -12,6 +12,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from blumfeld.cluster.raft.events import Failure
+from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from blumfeld.cluster.raft.messages import (
     BeginQuorumEpochRequest,
     BeginQuorumEpochResponse,
@@ -52,6 +53,7 @@ def on_vote_request(core: RaftCore, request: VoteRequest, token: Any) -> None:
     highest_last_epoch = request.epoch if request.pre_vote else request.epoch - 1
     if request.last_offset < 0 or not 0 <= request.last_epoch <= highest_last_epoch:
         return reply(ErrorCode.INVALID_REQUEST)
+    core.note_log_of(request.candidate.id, OffsetAndEpoch(request.last_offset, request.last_epoch))
     error = refusal_by_epoch(core, request.candidate.id, request.epoch)
     if error:
         return reply(error)
@@ -83,6 +85,10 @@ def _may_grant(core: RaftCore, request: VoteRequest) -> bool:
     role = core.role
     if not is_up_to_date or isinstance(role, Leader):
         return False
+    if core.awaited_voters or not core.eligibility.reaches_floor(
+        OffsetAndEpoch(request.last_offset, request.last_epoch)
+    ):
+        return False
     if request.pre_vote:
         if not isinstance(role, Follower) or not role.has_fetched or role.suspected:
             return True
@@ -100,6 +106,7 @@ def _vote_for(core: RaftCore, candidate: ReplicaKey) -> None:
     assert isinstance(role, Unattached | Prospective)
     if role.voted is None:
         role.voted = candidate
+        core.eligibility.is_blank = False
         role.election_deadline = core.now + core.random_election_timeout_ms()
 
 

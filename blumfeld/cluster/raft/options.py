@@ -29,6 +29,14 @@ class RaftOptions(NamedTuple):
     """controller.quorum.auto.join.enable: a replica that could vote and does not asks to be a voter."""
     replaces_itself: bool = False
     """A replica whose node votes with another directory, which is lost, takes its place."""
+    joins_once: bool = False
+    """Like `auto_join`, but only until the replica has been a voter, so that it can be removed again."""
+    joins_rebuilt_quorum: bool = False
+    """A replica that starts with an empty log asks to be a voter if the quorum was rebuilt (`history.py`)."""
+    blank_voter_wait_ms: float = 0
+    """How long a voter with an empty log waits for the other voters (`eligibility.py`); 0: it votes at once."""
+    checks_history: bool = False
+    """Whether to compare logs with each leader before following it (`history.py`)."""
     fetch_max_wait_ms: int = 500
     fetch_max_bytes: int = 8 << 20
     max_batch_bytes: int = 8 << 20

@@ -115,6 +115,7 @@ def on_fetch_request(core: RaftCore, request: FetchRequest, token: Any) -> None:
     if request.max_wait_ms < 0 or request.offset < 0 or not 0 <= request.last_epoch <= request.epoch:
         error: ErrorCode | None = ErrorCode.INVALID_REQUEST
     else:
+        core.note_log_of(request.replica.id, OffsetAndEpoch(request.offset, request.last_epoch))
         error = refusal_unless_leader(core, request.epoch, request.replica)
     if error:
         leader_id, endpoints = core.known_leader

@@ -6,10 +6,11 @@ waits for the device says so and is meant for a thread.
 
 from __future__ import annotations
 
+import threading
 from itertools import pairwise
 from typing import TYPE_CHECKING
 
-from blumfeld.cluster.raft import batches, checkpoint, quorum_state
+from blumfeld.cluster.raft import batches, checkpoint, integrity, marks, quorum_state
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from blumfeld.cluster.raft.messages import BatchInfo
 from blumfeld.cluster.raft.outline import BOOTSTRAP_SNAPSHOT, LogOutline
@@ -17,7 +18,7 @@ from blumfeld.cluster.raft.recovery import recover
 from blumfeld.cluster.raft.rpc_elections import TOPIC_ID
 from blumfeld.env import paths
 from blumfeld.env.disk import make_durable_directories
-from blumfeld.protocol.batch import CorruptBatch
+from blumfeld.protocol.batch import CorruptBatch, RecordBatch, iterate_batches
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.epochs import FILE_NAME as EPOCHS
 from blumfeld.storage.log import Log
@@ -49,15 +50,25 @@ class RaftStorage:
         self._options = options
         self.directory = directory
         self.log: Log
+        self.vote_floor = marks.START
+        """The end of a damaged log that this replica discarded and has not fetched again yet."""
+        self._marking = threading.Lock()
+        """Keeps a flush from raising `flushed-offset` during a truncation."""
 
     # ------------------------------------------------------------ opening, closing
 
     def open(self, static_voters: VoterSet) -> tuple[LogOutline, quorum_state.ElectionState | None]:
-        """Recover. Waits for the device. Raises OSError, CorruptBatch, and what quorum_state and recovery raise."""
+        """Verify and recover the files. Waits for the device.
+
+        Raises OSError, CorruptBatch, CorruptLog, CorruptQuorumStateError or InconsistentLogError.
+        """
         disk, directory = self._disk, self.directory
         make_durable_directories(disk, directory)
+        integrity.verify(disk, directory)
+        election = self._read_election_state()
         fetched = checkpoint.fetched_in(disk, directory)
         if fetched is not None:
+            self._lower_flushed_mark(marks.START)
             self._drop_log()
         snapshots = checkpoint.found_in(disk, directory)
         latest = max(snapshots, default=BOOTSTRAP_SNAPSHOT)
@@ -98,8 +109,19 @@ class RaftStorage:
         if recovered.advance_to is not None:
             self._advance(recovered.advance_to)
         self.remove_snapshots(recovered.obsolete)
-        log.flush()  # what is in the log counts as durable from here on
-        return recovered.outline, self._read_election_state()
+        if marks.read(disk, directory, marks.FLUSHED) is None:  # before the flush, which syncs the directory
+            marks.overwrite(disk, directory, marks.FLUSHED, marks.START, sync=False)
+        self.flush()  # what is in the log counts as durable from here on
+        self._load_vote_floor(recovered.outline.end)
+        return recovered.outline, election
+
+    def _load_vote_floor(self, end: OffsetAndEpoch) -> None:
+        floor = marks.read(self._disk, self.directory, marks.VOTE_FLOOR)
+        self.vote_floor = marks.START
+        if floor is not None and marks.in_log_order(end) < marks.in_log_order(floor):
+            self.vote_floor = floor
+        elif floor is not None:
+            self._disk.remove(paths.join(self.directory, marks.VOTE_FLOOR))
 
     def abandon(self) -> None:
         """Give the files back, whether or not they could be opened; nothing is written."""
@@ -119,6 +141,12 @@ class RaftStorage:
     def close(self) -> None:
         """Waits for the device."""
         self.log.close()
+        self._raise_flushed_mark()
+
+    def read_batch(self, offset: int) -> RecordBatch:
+        """Return the batch that starts at `offset`."""
+        result = self.log.read(offset, 1)
+        return next(iterate_batches((result.cold() if result.cold is not None else result).records))
 
     # ------------------------------------------------------------ election state
 
@@ -155,7 +183,9 @@ class RaftStorage:
         assert self.log.log_end_offset == last.last_offset + 1, f"{self.log} should end after {last}"
 
     def truncate(self, offset: int) -> None:
-        self.log.truncate_to(offset)
+        with self._marking:
+            self._lower_flushed_mark(self._position_at(min(offset, self.log.recovery_point)))
+            self.log.truncate_to(offset)
 
     def reset(self, id_: OffsetAndEpoch) -> None:
         """Empty the log, to start at a snapshot that `install_snapshot` has checked; older snapshots go.
@@ -164,7 +194,9 @@ class RaftStorage:
         """
         self._disk.rename(self._path(id_) + checkpoint.PARTIAL, self._path(id_) + checkpoint.FETCHED)
         self._disk.sync_directory(self.directory)
-        self.log.truncate_and_start_at(id_.offset)
+        with self._marking:
+            self._lower_flushed_mark(marks.START)
+            self.log.truncate_and_start_at(id_.offset)
         self._complete_reset(id_)
 
     def _complete_reset(self, id_: OffsetAndEpoch) -> None:
@@ -204,9 +236,23 @@ class RaftStorage:
         """Delete the files of segments that went. Waits for the device."""
         self.log.home.empty_trash(self._clock.time_ms())
 
-    def flush(self, up_to: int) -> None:
+    def flush(self, up_to: int | None = None) -> None:
         """Durable on return. Waits for the device."""
         self.log.flush(up_to)
+        self._raise_flushed_mark()
+
+    def _raise_flushed_mark(self) -> None:
+        with self._marking:
+            position = self._position_at(self.log.recovery_point)
+            marks.overwrite(self._disk, self.directory, marks.FLUSHED, position, sync=False)
+
+    def _lower_flushed_mark(self, position: OffsetAndEpoch) -> None:
+        marks.overwrite(self._disk, self.directory, marks.FLUSHED, position, sync=True)
+
+    def _position_at(self, offset: int) -> OffsetAndEpoch:
+        """Return `offset` with the epoch of the record before it; `START` if a snapshot has replaced that record."""
+        epochs = [epoch for epoch, start in tuple(self.log.epochs.entries) if start < offset]
+        return OffsetAndEpoch(offset, epochs[-1]) if epochs else marks.START
 
     # ------------------------------------------------------------ snapshots
 
@@ -222,7 +268,7 @@ class RaftStorage:
 
     def write_snapshot(self, id_: OffsetAndEpoch, contents: checkpoint.Contents) -> None:
         """Durable on return, and the log up to there too. Waits for the device."""
-        self.log.flush(id_.offset)
+        self.flush(id_.offset)
         checkpoint.write(self._disk, self.directory, id_, contents, now_ms=self._clock.time_ms())
 
     def remove_snapshots(self, ids: Sequence[OffsetAndEpoch]) -> None:

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 
 from blumfeld.cluster.raft import replication
 from blumfeld.cluster.raft.events import AppendVoters, Failure
+from blumfeld.cluster.raft.history import is_rebuilt_since
 from blumfeld.cluster.raft.messages import (
     AddVoterRequest,
     BatchInfo,
@@ -261,6 +262,8 @@ def request_due(core: RaftCore, role: Follower) -> UpdateVoterRequest | AddVoter
     Where the set has this node with another directory, that one is to go first: it is lost.
     """
     log = core.log
+    if core.is_voter and log.end_offset > 0:  # from now on, a removal is meant to last
+        core.joins, core.joins_rebuilt_quorum = core.options.auto_join, False
     if core.now < role.update_deadline or not core.endpoints:
         return None
     role.update_deadline = core.now + core.options.fetch_timeout_ms
@@ -271,7 +274,7 @@ def request_due(core: RaftCore, role: Follower) -> UpdateVoterRequest | AddVoter
     if log.kraft_version == 0:
         return None
     core.joins = core.joins or (core.options.replaces_itself and known is not None)
-    if not core.joins:
+    if not core.joins and not (core.joins_rebuilt_quorum and is_rebuilt_since(0, core.epoch)):
         return None
     if known is not None:
         return RemoveVoterRequest(known.key)

@@ -1,0 +1,184 @@
+"""Decides whether a replica may join the quorum with the metadata log that it has.
+
+| Finding | Result |
+|---|---|
+| The log is damaged, and there are other voters | The log is backed up and fetched again (`healing.py`). |
+| The log is damaged, and this is the only voter | The start fails. |
+| The leader has a different history | The log is backed up and fetched again; a running replica stops first. |
+| The quorum was rebuilt | A former voter is refused until `blumfeld recover rejoin`; other replicas as above. |
+
+Invariant: a log that this module discards has been copied to `backups/` first.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, TypeAlias
+
+from blumfeld.cluster.raft import marks
+from blumfeld.cluster.raft.history import History, Verdict
+from blumfeld.cluster.raft.integrity import DamagedLogError
+from blumfeld.cluster.raft.quorum_state import CorruptQuorumStateError
+from blumfeld.cluster.raft.recovery import InconsistentLogError
+from blumfeld.env import paths
+from blumfeld.protocol.batch import CorruptBatch
+from blumfeld.storage.errors import CorruptLog, StorageError
+
+if TYPE_CHECKING:
+    from blumfeld.cluster.raft.calls import Calls
+    from blumfeld.cluster.raft.messages import Response
+    from blumfeld.cluster.raft.outline import LogOutline
+    from blumfeld.cluster.raft.quorum_state import ElectionState
+    from blumfeld.cluster.raft.storing import RaftStorage
+    from blumfeld.cluster.raft.threads import Threads
+    from blumfeld.cluster.raft.voters import Endpoint, ReplicaKey, VoterSet
+    from blumfeld.env.environment import Env
+
+_log = logging.getLogger(__name__)
+
+_Opened: TypeAlias = "tuple[LogOutline, ElectionState | None]"
+_DAMAGE = (InconsistentLogError, CorruptBatch, CorruptLog, CorruptQuorumStateError)
+_SUPERSEDED = (
+    "the metadata quorum was rebuilt without this controller, so its metadata log in {directory} is outdated."
+    " Run `blumfeld recover rejoin --execute` with this node's configuration, which keeps its partition logs, and start"
+    " it again"
+)
+_DIFFERENT = (
+    "the active controller has a different metadata history than {directory}. Either the quorum was rebuilt, or"
+    " controllers that lost their disks started a new one. Restart this node to back up its metadata and join that"
+    " quorum. To keep this node's metadata instead, stop all nodes and run `blumfeld recover quorum` on this one"
+)
+
+
+class HistoryConflictError(StorageError):
+    """This replica's log cannot be continued by the quorum's. The message names the fix."""
+
+
+class Admission:
+    """Opens one replica's log and checks it against the quorum.
+
+    Args:
+        servers: the configured addresses of other controllers.
+        listener: the name of the listener that voters are called on.
+        on_conflict: stops a running replica.
+    """
+
+    def __init__(
+        self,
+        env: Env,
+        storage: RaftStorage,
+        threads: Threads,
+        calls: Calls,
+        *,
+        key: ReplicaKey,
+        static_voters: VoterSet,
+        servers: Sequence[Endpoint],
+        listener: str,
+        checks_history: bool,
+        high_watermark: Callable[[], int],
+        on_conflict: Callable[[BaseException], None],
+    ) -> None:
+        self._env = env
+        self._storage = storage
+        self._threads = threads
+        self._calls = calls
+        self._key = key
+        self._static_voters = static_voters
+        self._servers = servers
+        self._listener = listener
+        self._checks_history = checks_history
+        self._high_watermark = high_watermark
+        self._on_conflict = on_conflict
+        self._outline: LogOutline
+        self._history: History
+
+    async def open(self) -> _Opened:
+        """Open the log. Raises OSError, HistoryConflictError, or the damage that was found in a sole voter's log."""
+        opened: _Opened = await self._threads.result_of(self._open_or_heal)
+        if not self._checks_history:
+            return opened
+        self._watch(opened[0])
+        log = self._outline
+        if log.end_offset == 0 or log.voters.is_only(self._key):
+            return opened
+        verdict = await self._history.check_quorum(self._peers())
+        if verdict is Verdict.REBUILT and self._key in log.voters:
+            raise await self._threads.result_of(self._mark_superseded)
+        if verdict in (Verdict.REBUILT, Verdict.DIVERGED):
+            opened = await self._threads.result_of(self._start_over, verdict)
+            self._watch(opened[0])
+        return opened
+
+    def _watch(self, outline: LogOutline) -> None:
+        self._outline = outline
+        self._history = History(outline, self._storage.read_batch, self._calls.fetch)
+        self._calls.accepts = self._accepts
+
+    def _peers(self) -> list[Endpoint]:
+        others = [voter.endpoints for voter in self._outline.voters if voter.id != self._key.id and voter.endpoints]
+        known = [next((end for end in ends if end.name == self._listener), ends[0]) for ends in others]
+        return list(dict.fromkeys((*known, *self._servers)))
+
+    async def _accepts(self, endpoint: Endpoint, response: Response) -> bool:
+        directory = self._storage.directory
+        try:
+            verdict = await self._history.check_response(endpoint, response, self._high_watermark())
+            if verdict is Verdict.REBUILT and self._key in self._outline.voters:
+                self._on_conflict(await self._threads.result_of(self._mark_superseded))
+            elif verdict in (Verdict.REBUILT, Verdict.DIVERGED):
+                self._on_conflict(HistoryConflictError(_DIFFERENT.format(directory=directory)))
+        except (OSError, CorruptBatch) as error:
+            self._on_conflict(error)
+            return False
+        return verdict is Verdict.COMPATIBLE
+
+    def _open_or_heal(self) -> _Opened:
+        directory = self._storage.directory
+        if self._env.disk.exists(paths.join(directory, marks.SUPERSEDED)):
+            raise HistoryConflictError(_SUPERSEDED.format(directory=directory))
+        try:
+            return self._storage.open(self._static_voters)
+        except _DAMAGE as error:
+            from blumfeld.cluster.raft.healing import discard_damaged_log
+
+            self._storage.abandon()
+            is_discarded = discard_damaged_log(
+                self._env,
+                directory,
+                error,
+                node_id=self._key.id,
+                static_voters=self._static_voters,
+                has_other_servers=bool(self._servers),
+            )
+            if not is_discarded and isinstance(error, CorruptLog):  # its advice is about partitions
+                raise DamagedLogError(str(error).partition(": ")[0]) from error
+            if not is_discarded:
+                raise
+        return self._storage.open(self._static_voters)
+
+    def _mark_superseded(self) -> HistoryConflictError:
+        """Keep this voter from forming the former quorum again while the rebuilt one is down."""
+        directory = self._storage.directory
+        self._env.disk.write_file_atomically(paths.join(directory, marks.SUPERSEDED), b"")
+        return HistoryConflictError(_SUPERSEDED.format(directory=directory))
+
+    def _start_over(self, verdict: Verdict) -> _Opened:
+        from blumfeld.cluster.raft import backups
+
+        directory = self._storage.directory
+        self._storage.close()
+        backup = backups.back_up(self._env, directory, verdict.value)
+        backups.clear(self._env.disk, directory)
+        if verdict is Verdict.REBUILT:
+            _log.warning("The metadata quorum was rebuilt. This node's metadata log was moved to %s", backup)
+        else:
+            _log.error(
+                "The active controller has a different metadata history: controllers that lost their disks have started"
+                " a new one. This node's metadata log was moved to %s, and logs of topics that the new metadata lacks"
+                " are kept as -stray directories. To return to the former topics, stop all nodes and run"
+                " `blumfeld recover quorum --metadata %s` on a controller",
+                backup,
+                backup,
+            )
+        return self._storage.open(self._static_voters)

@@ -1,0 +1,55 @@
+"""Restricts the votes of a replica that may have lost its log.
+
+Raft assumes that a voter keeps every record that it acknowledged. A voter that lost records could help elect a leader
+that lacks committed ones. Two rules prevent that:
+
+- A replica with a *vote floor* grants votes only to logs that reach the floor, and is no candidate before its own log
+  does. The floor of a damaged log is its former end.
+- A replica with an empty log cannot know whether it is new or was wiped. It grants no vote until it has received a
+  request from every other voter, and the longest of their logs becomes its floor. If it has seen only empty logs after
+  `RaftOptions.blank_voter_wait_ms`, it assumes a new cluster, which needs only a majority to start.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from blumfeld.cluster.raft.marks import START, in_log_order
+
+if TYPE_CHECKING:
+    from blumfeld.cluster.raft.listener import OffsetAndEpoch
+
+
+class Eligibility:
+    """The vote floor of one replica, and the voters that it has heard from while its log was empty.
+
+    Args:
+        floor: the end of the log that this replica lost, if that is known.
+        is_blank: whether the log is empty and nothing is known about earlier acknowledgements.
+    """
+
+    def __init__(self, floor: OffsetAndEpoch = START, *, is_blank: bool = False) -> None:
+        self.floor = floor
+        self.is_blank = is_blank
+        self.assume_new_cluster_at = 0.0
+        self._heard: set[int] = set()
+
+    def reaches_floor(self, end: OffsetAndEpoch) -> bool:
+        """Return whether a log with this end has everything that this replica may have acknowledged."""
+        return self.floor is START or in_log_order(end) >= in_log_order(self.floor)
+
+    def note_own_log(self, end: OffsetAndEpoch) -> None:
+        """Lift the restrictions once this replica's own log has caught up."""
+        if end.offset > 0 and self.reaches_floor(end):
+            self.floor, self.is_blank = START, False
+
+    def note_voter(self, node_id: int, end: OffsetAndEpoch) -> None:
+        """Record the log end of another voter."""
+        self._heard.add(node_id)
+        self.floor = max(self.floor, end, key=in_log_order)
+
+    def awaited(self, other_voters: frozenset[int], now: float) -> frozenset[int]:
+        """Return the voters that this replica must hear from before it grants a vote."""
+        if not self.is_blank or (self.floor == START and now >= self.assume_new_cluster_at):
+            return frozenset()
+        return other_voters - self._heard

@@ -1,0 +1,152 @@
+"""Detects a leader whose metadata log does not continue this replica's committed history.
+
+Raft identifies a batch by offset and epoch. That fails when voters that lost their disks start a second log under the
+same cluster id, and after `blumfeld recover quorum`. Following such a leader would truncate this replica's metadata or
+mix two logs. So a replica compares logs with each leader before it accepts records, using ordinary Fetch requests.
+
+A rebuilt quorum is recognised by its epoch, which jumps to a multiple of `REBUILD_EPOCH_STEP`.
+
+Invariant: the comparison uses only a position that every leader of the same history has, even a deposed one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable
+from enum import Enum
+from typing import TYPE_CHECKING
+
+from blumfeld.cluster.link import LinkError
+from blumfeld.cluster.raft.listener import OffsetAndEpoch
+from blumfeld.cluster.raft.marks import START
+from blumfeld.cluster.raft.messages import FetchRequest, FetchResponse
+from blumfeld.cluster.raft.voters import Endpoint, ReplicaKey
+from blumfeld.protocol.batch import iterate_batches
+from blumfeld.protocol.errors import ProtocolError
+
+if TYPE_CHECKING:
+    from blumfeld.cluster.raft.messages import Response
+    from blumfeld.cluster.raft.outline import LogOutline
+    from blumfeld.protocol.batch import RecordBatch
+
+REBUILD_EPOCH_STEP = 1_000_000
+_MIN_JUMP = REBUILD_EPOCH_STEP // 2
+_ELECTIONS_SINCE_REBUILD = 50_000
+_ANONYMOUS = ReplicaKey(-1)
+_START_TIMEOUT_S = 1.0
+
+Fetch = Callable[[Endpoint, FetchRequest], Awaitable[FetchResponse]]
+
+
+class Verdict(Enum):
+    """How the quorum's log relates to this replica's."""
+
+    COMPATIBLE = "compatible"
+    DIVERGED = "diverged"
+    REBUILT = "rebuilt"
+
+
+def rebuild_epoch(last_epoch: int) -> int:
+    """Return the first epoch of a quorum that is rebuilt from a log of `last_epoch`."""
+    lowest = last_epoch + _MIN_JUMP + _ELECTIONS_SINCE_REBUILD  # the lost voters may have been in later epochs
+    return (lowest // REBUILD_EPOCH_STEP + 1) * REBUILD_EPOCH_STEP
+
+
+def is_rebuilt_since(last_epoch: int, epoch: int) -> bool:
+    """Return whether a quorum in `epoch` was rebuilt after a log of `last_epoch` was written."""
+    return epoch - last_epoch >= _MIN_JUMP and epoch % REBUILD_EPOCH_STEP < _ELECTIONS_SINCE_REBUILD
+
+
+def leader_query() -> FetchRequest:
+    """Return a request that changes nothing; the response names the current epoch and leader."""
+    return FetchRequest(0, _ANONYMOUS, 0, 0, 0, 1)
+
+
+class History:
+    """Compares one replica's log with those of its leaders.
+
+    Args:
+        read_batch: returns this replica's batch at an offset.
+        fetch: sends a request. It raises LinkError or ProtocolError.
+    """
+
+    def __init__(self, log: LogOutline, read_batch: Callable[[int], RecordBatch], fetch: Fetch) -> None:
+        self._log = log
+        self._read_batch = read_batch
+        self._fetch = fetch
+        self._verified_epoch = -1
+
+    async def check_response(self, endpoint: Endpoint, response: Response, high_watermark: int) -> Verdict | None:
+        """Check a response before the replica acts on it. Returns None if the leader could not be asked."""
+        if self._log.end_offset == 0:
+            return Verdict.COMPATIBLE
+        if is_rebuilt_since(self._log.last_epoch, response.epoch):
+            return Verdict.REBUILT
+        if not isinstance(response, FetchResponse) or response.error or response.epoch < self._log.last_epoch:
+            return Verdict.COMPATIBLE
+        if response.diverging is not None and self._log.truncation_point(response.diverging) < high_watermark:
+            return Verdict.DIVERGED
+        if response.epoch == self._verified_epoch:
+            return Verdict.COMPATIBLE
+        return await self._compare(endpoint, response.epoch)
+
+    async def check_quorum(self, peers: Iterable[Endpoint]) -> Verdict | None:
+        """Check the leader that any of `peers` names, before the replica starts. Returns None if there is none."""
+        tasks = [asyncio.ensure_future(self._check_peer(peer)) for peer in peers]
+        try:
+            async with asyncio.timeout(_START_TIMEOUT_S):
+                for task in asyncio.as_completed(tasks):
+                    if (verdict := await task) is not None:
+                        return verdict
+        except TimeoutError:
+            pass
+        finally:
+            for pending in tasks:
+                pending.cancel()
+        return None
+
+    async def _check_peer(self, peer: Endpoint) -> Verdict | None:
+        try:
+            response = await self._fetch(peer, leader_query())
+        except (LinkError, ProtocolError, ValueError):
+            return None
+        if is_rebuilt_since(self._log.last_epoch, response.epoch):
+            return Verdict.REBUILT
+        if response.leader_id is None or is_rebuilt_since(response.epoch, self._log.last_epoch):
+            return None
+        return await self._compare(response.endpoints[0] if response.endpoints else peer, response.epoch)
+
+    async def _compare(self, leader: Endpoint, epoch: int) -> Verdict | None:
+        """Compare the batch after a committed position or, if that proves nothing, the first batch."""
+        for position in self._committed_position(epoch), START if self._log.start_offset == 0 else None:
+            if position is None:
+                continue
+            own = self._read_batch(position.offset) if position.offset < self._log.end_offset else None
+            try:
+                response = await self._fetch(leader, FetchRequest(epoch, _ANONYMOUS, *position, 0, 1))
+            except (LinkError, ProtocolError, ValueError):
+                return None
+            if response.error:
+                return None
+            if response.diverging is not None:
+                return Verdict.DIVERGED
+            theirs = next(iterate_batches(response.records, torn_tail=True)) if response.batches else None
+            if own is not None and theirs is not None and own.leader_epoch == theirs.leader_epoch:
+                if own.crc != theirs.crc:
+                    return Verdict.DIVERGED
+                break
+        self._verified_epoch = epoch
+        return Verdict.COMPATIBLE
+
+    def _committed_position(self, leader_epoch: int) -> OffsetAndEpoch | None:
+        """Return a recent position that was committed in `leader_epoch` or before.
+
+        A leader appends a second batch only after the first batch of its epoch is committed.
+        """
+        log = self._log
+        for epoch, start in reversed(log.epochs):
+            if epoch <= leader_epoch and (start > log.start_offset or start == 0) and start < log.end_offset:
+                end = self._read_batch(start).last_offset + 1
+                if end < log.end_offset_for_epoch(epoch).offset:
+                    return OffsetAndEpoch(end, epoch)
+        return next((s for s in reversed(log.snapshots) if s.offset > 0 and s.epoch <= leader_epoch), None)

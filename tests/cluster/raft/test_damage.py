@@ -1,0 +1,163 @@
+"""Damage to flushed metadata is reported, and a voter with healthy peers fetches its log again."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from blumfeld.cluster.raft import backups, integrity, marks
+from blumfeld.cluster.raft.integrity import DamagedLogError
+from blumfeld.cluster.raft.salvage import salvage
+from blumfeld.env.disk import Disk
+from blumfeld.env.faulty_disk import FaultyDisk
+from blumfeld.protocol.batch import CorruptBatch
+from blumfeld.protocol.records import read_records
+from tests.cluster.raft.drivers import DIRECTORY, Machine, Machines, wait_for
+
+SEGMENT = f"{DIRECTORY}/{0:020}.log"
+RECORDS = [b"first", b"second", b"last"]
+
+
+def flip(disk: Disk, path: str, bit: int) -> None:
+    """Flip one bit; a negative number counts from the end of the file."""
+    file = disk.open(path)
+    position = bit // 8 % file.size
+    file.write_at(position, bytes([file.read_at(position, 1)[0] ^ 1 << bit % 8]))
+    file.close()
+
+
+def salvaged_records(disk: Disk) -> list[bytes | None]:
+    batches = salvage(disk, DIRECTORY).batches
+    return [record.value for batch in batches if not batch.is_control for record in read_records(batch)]
+
+
+async def sole_voter() -> Machine:
+    node = await Machines(1).start()
+    for record in RECORDS:
+        await node.commit(record)
+    return node
+
+
+async def replicated(machines: Machines) -> None:
+    leader = await machines.start()
+    for record in RECORDS:
+        await leader.commit(record)
+    await wait_for(lambda: all(node.recorder.records == RECORDS for node in machines.nodes.values()))
+
+
+@pytest.mark.parametrize("how", ["stop", "kill"])
+async def test_every_flipped_bit_in_the_log_is_detected_and_can_be_corrected(how: str) -> None:
+    node = await sole_voter()
+    await getattr(node, how)()
+    for bit in range(0, node.disk.size(SEGMENT) * 8, 3 if how == "kill" else 31):
+        flip(node.disk, SEGMENT, bit)
+        with pytest.raises(DamagedLogError):
+            integrity.verify(node.disk, DIRECTORY)
+        assert salvaged_records(node.disk) == RECORDS, bit
+        flip(node.disk, SEGMENT, bit)
+
+
+async def test_a_sole_voter_refuses_to_start_and_changes_nothing() -> None:
+    node = await sole_voter()
+    await node.kill()
+    flip(node.disk, SEGMENT, -20)
+    before = {name: node.disk.read_file(f"{DIRECTORY}/{name}") for name in node.disk.list(DIRECTORY)}
+    with pytest.raises(DamagedLogError, match="is damaged at byte"):
+        await node.start()
+    assert {name: node.disk.read_file(f"{DIRECTORY}/{name}") for name in node.disk.list(DIRECTORY)} == before
+
+
+async def test_a_flipped_bit_in_a_snapshot_is_detected_and_the_log_replaces_it() -> None:
+    node = await sole_voter()
+    await node.driver.write_snapshot(node.recorder.end, 1, RECORDS)
+    await node.stop()
+    flip(node.disk, integrity.snapshot_files(node.disk, DIRECTORY)[node.recorder.end], -700)
+    with pytest.raises(CorruptBatch):
+        await node.start()
+    assert salvaged_records(node.disk) == RECORDS
+
+
+async def test_a_flushed_log_that_lost_its_end_is_damaged() -> None:
+    node = await sole_voter()
+    await node.kill()
+    file = node.disk.open(SEGMENT)
+    file.truncate(file.size - salvage(node.disk, DIRECTORY).batches[-1].length)
+    with pytest.raises(DamagedLogError, match="had been flushed"):
+        await node.start()
+    assert salvaged_records(node.disk) == RECORDS[:-1]
+    assert salvage(node.disk, DIRECTORY).losses
+
+
+@pytest.mark.parametrize("is_from_earlier_release", [False, True])
+async def test_an_interrupted_write_is_truncated(is_from_earlier_release: bool) -> None:
+    node = await sole_voter()
+    await node.kill()
+    if is_from_earlier_release:
+        node.disk.remove(f"{DIRECTORY}/{marks.FLUSHED}")
+    node.disk.open(SEGMENT).append(node.disk.read_file(SEGMENT)[:70])
+    await node.start()
+    assert node.recorder.records == RECORDS
+    await node.stop()
+
+
+@pytest.mark.parametrize("bit", [-20, 70, 700])
+async def test_damage_is_recognised_in_a_log_from_an_earlier_release(bit: int) -> None:
+    node = await sole_voter()
+    await node.kill()
+    node.disk.remove(f"{DIRECTORY}/{marks.FLUSHED}")
+    flip(node.disk, SEGMENT, bit)
+    with pytest.raises(DamagedLogError):
+        await node.start()
+
+
+@pytest.mark.parametrize("seed", range(10))
+async def test_a_power_cut_is_not_taken_for_damage(seed: int) -> None:
+    disk = FaultyDisk(seed)
+    node = await Machines(1, disk=lambda _: disk).start()
+    await node.commit(b"committed")
+    for _ in range(5):
+        node.driver.append([b"x" * 700], node.recorder.leaders[-1].epoch)
+    await node.kill()
+    disk.crash()
+    await node.start()
+    assert node.recorder.records[0] == b"committed"
+    await node.stop()
+
+
+@pytest.mark.parametrize("voters", [2, 3])
+async def test_a_damaged_voter_fetches_its_log_again_and_keeps_a_backup(voters: int) -> None:
+    machines = Machines(voters)
+    await replicated(machines)
+    for node in machines.nodes.values():
+        await node.kill()
+    damaged = machines[1]
+    flip(damaged.disk, SEGMENT, -20)
+    contents = damaged.disk.read_file(SEGMENT)
+    await machines.start()
+    await wait_for(lambda: damaged.recorder.records == RECORDS)
+    (backup,) = backups.list_backups(damaged.disk, DIRECTORY)
+    assert damaged.disk.read_file(f"{backup}/{0:020}.log") == contents
+    assert damaged.driver.vote_restriction() is None
+    await machines.stop()
+
+
+async def test_a_damaged_voter_does_not_elect_a_voter_that_lacks_committed_records() -> None:
+    machines = Machines(3)
+    leader = await machines.start()
+    stale, damaged = (node for node in machines.nodes.values() if node is not leader)
+    await wait_for(lambda: stale.recorder.next_offset > 0)
+    await stale.kill()
+    await leader.commit(b"committed")
+    await leader.kill()
+    await damaged.kill()
+    flip(damaged.disk, SEGMENT, -20)
+    await damaged.start()
+    await damaged.kill()  # the restriction has to survive a restart
+    await asyncio.gather(damaged.start(), stale.start())
+    await asyncio.sleep(0.9)  # longer than the fetch and election timeouts, in which nothing must happen
+    assert not stale.leads
+    assert "lost its metadata log" in (damaged.driver.vote_restriction() or "")
+    await leader.start()
+    await wait_for(lambda: all(node.recorder.records == [b"committed"] for node in machines.nodes.values()))
+    await machines.stop()

@@ -1,0 +1,112 @@
+"""Voters that lost their disks but keep their identity do not destroy the surviving metadata."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+
+import pytest
+
+from blumfeld.cluster.raft import backups
+from blumfeld.cluster.raft.bootstrap import write_bootstrap_checkpoint
+from blumfeld.cluster.raft.history import is_rebuilt_since, rebuild_epoch
+from tests.cluster.raft.drivers import DIRECTORY, QUICK, Machine, Machines, wait_for
+from tests.cluster.raft.quorum import voters_of
+
+OPTIONS = QUICK._replace(blank_voter_wait_ms=math.inf, checks_history=True)
+SEGMENT = f"{0:020}.log"
+
+
+def wipe(node: Machine) -> None:
+    node.disk.remove_tree(DIRECTORY)
+    write_bootstrap_checkpoint(node.disk, DIRECTORY, voters_of(1, 2, 3), now_ms=1)
+
+
+async def commit_everywhere(machines: Machines, record: bytes) -> None:
+    await (await machines.elected()).commit(record)
+    await wait_for(lambda: all(record in machines[node_id].recorder.records for node_id in machines.up))
+
+
+async def with_one_survivor(*, elections: int = 0) -> Machines:
+    """Return a stopped quorum in which only node 1 has its log."""
+    machines = Machines(3, options=OPTIONS)
+    await machines.start()
+    for _ in range(elections):
+        await machines.stop()
+        await machines.start()
+    await commit_everywhere(machines, b"old")
+    for node in machines.nodes.values():
+        await node.kill()
+    wipe(machines[2])
+    wipe(machines[3])
+    return machines
+
+
+async def start_second_history(machines: Machines) -> None:
+    for node in machines[2], machines[3]:
+        node.options = OPTIONS._replace(blank_voter_wait_ms=1)
+        await node.start()
+    await commit_everywhere(machines, b"new")
+
+
+async def test_blank_voters_wait_for_the_survivor() -> None:
+    machines = await with_one_survivor()
+    await asyncio.gather(machines[2].start(), machines[3].start())
+    await wait_for(lambda: "controllers [1]" in (machines[2].driver.vote_restriction() or ""))
+    await machines[1].start()
+    await wait_for(lambda: all(node.recorder.records == [b"old"] for node in machines.nodes.values()))
+    await machines.stop()
+
+
+async def test_a_blank_voter_does_not_elect_a_voter_that_lacks_committed_records() -> None:
+    machines = Machines(3, options=OPTIONS)
+    leader = await machines.start()
+    stale, blank = (node for node in machines.nodes.values() if node is not leader)
+    await wait_for(lambda: stale.recorder.next_offset > 0)
+    await stale.kill()
+    await leader.commit(b"committed")
+    await leader.kill()
+    await blank.kill()
+    wipe(blank)
+    await stale.start()
+    blank.options = OPTIONS._replace(blank_voter_wait_ms=600)
+    await blank.start()
+    await asyncio.sleep(1.0)  # past the wait for a new cluster; nothing must happen
+    assert not stale.leads
+    await leader.start()
+    await wait_for(lambda: all(node.recorder.records == [b"committed"] for node in machines.nodes.values()))
+    await machines.stop()
+
+
+@pytest.mark.parametrize("elections", [0, 2], ids=["same epoch", "higher epoch"])
+async def test_a_survivor_backs_up_its_log_before_it_joins_a_second_history(elections: int) -> None:
+    machines = await with_one_survivor(elections=elections)
+    survivor = machines[1]
+    contents = survivor.disk.read_file(f"{DIRECTORY}/{SEGMENT}")
+    await start_second_history(machines)
+    await survivor.start()
+    await wait_for(lambda: survivor.recorder.records == [b"new"])
+    (backup,) = backups.list_backups(survivor.disk, DIRECTORY)
+    assert survivor.disk.read_file(f"{backup}/{SEGMENT}") == contents
+    await machines.stop()
+
+
+async def test_two_histories_that_meet_in_an_election_are_not_mixed() -> None:
+    machines = await with_one_survivor()
+    await start_second_history(machines)
+    await machines.stop()
+    await asyncio.gather(*(node.start() for node in machines.nodes.values()))
+    await wait_for(lambda: any(node.faults for node in machines.nodes.values()))
+    assert all("different metadata history" in fault for node in machines.nodes.values() for fault in node.faults)
+    assert b"old" in machines[1].disk.read_file(f"{DIRECTORY}/{SEGMENT}")
+    assert b"new" not in machines[1].disk.read_file(f"{DIRECTORY}/{SEGMENT}")
+    await machines.stop()
+
+
+@pytest.mark.parametrize("last_epoch", [0, 7, 449_999, 600_000, 999_999, 1_000_003])
+def test_a_rebuild_is_told_apart_from_elections(last_epoch: int) -> None:
+    epoch = rebuild_epoch(last_epoch)
+    assert is_rebuilt_since(last_epoch, epoch)
+    assert is_rebuilt_since(last_epoch + 100, epoch + 100)
+    assert not is_rebuilt_since(last_epoch, last_epoch + 1_000)
+    assert not is_rebuilt_since(epoch, epoch + 1)
