@@ -129,3 +129,5 @@ def command(
             )
             for path in made:
                 click.echo(f"formatted {path} for node {node.id} of cluster {plan.cluster_id}")
+        if resolved.kept is not None:
+            resolved.kept.save()

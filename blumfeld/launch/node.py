@@ -11,7 +11,7 @@ up → unfenced. Stop is the reverse: leaderships moved away, listeners drained,
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -47,6 +47,7 @@ if TYPE_CHECKING:
     from blumfeld.cluster.image.delta import MetadataDelta
     from blumfeld.cluster.image.image import MetadataImage
     from blumfeld.cluster.raft.driver import RaftDriver
+    from blumfeld.config.listeners import Endpoint
     from blumfeld.config.sources import Config
     from blumfeld.control.node import Node as ControlledNode
     from blumfeld.control.port import Port
@@ -99,9 +100,14 @@ class Node:
         """Where Prometheus reads metrics, if anywhere."""
 
     @property
+    def _client_endpoints(self) -> Sequence[Endpoint]:
+        """The broker's listeners, including dynamic changes."""
+        return (self.broker.endpoints if self.broker is not None else ()) or self._listeners.broker
+
+    @property
     def host(self) -> str:
         """Where clients connect (of a controller alone: other nodes): the host of the first listener."""
-        host = (self._listeners.broker or self._listeners.controller)[0].host
+        host = (self._client_endpoints or self._listeners.controller)[0].host
         return LOOPBACK if is_every_address(host) else host
 
     @property
@@ -112,7 +118,7 @@ class Node:
     @property
     def has_tls(self) -> bool:
         """Whether that listener is encrypted."""
-        return (self._listeners.broker or self._listeners.controller)[0].security_protocol.endswith("SSL")
+        return (self._client_endpoints or self._listeners.controller)[0].security_protocol.endswith("SSL")
 
     @property
     def advertised(self) -> list[str]:
@@ -120,7 +126,7 @@ class Node:
         advertised = self._listeners.advertised
         return [
             str(advertised[end.name]) if end.name in advertised else f"{end.name} as dialled"
-            for end in self._listeners.broker
+            for end in self._client_endpoints
         ]
 
     @property
@@ -135,7 +141,7 @@ class Node:
     def may_raise(self, feature: str) -> bool:
         """Whether this node is the one to say that a feature could be raised: its controller is active."""
         is_lower = self._loader.image.features.level(feature) < SUPPORTED_FEATURES[feature].high
-        return is_lower and self._channel.leader_id == self.node_id
+        return is_lower and bool(self._loader.image.features.levels) and self._channel.leader_id == self.node_id
 
     @property
     def overruled_min_in_sync(self) -> str | None:
