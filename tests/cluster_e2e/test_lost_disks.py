@@ -117,7 +117,7 @@ def test_a_stale_survivor_needs_the_logged_command(nodes: Nodes) -> None:
         assert kafka.elect_unclean("orders") == len(VALUES)
         wait_until(lambda: kafka.isr("orders") == [1, 2], "the blank replica has caught up")
         assert values(kafka, "orders") == VALUES
-    for text in ("Broker 1 is fenced", "The ISR changed for 1 partition", "Unclean leader election for 1 partition"):
+    for text in ("Broker 1 is fenced", "1 ISR change", "Unclean leader election for 1 partition"):
         nodes.wait_for_log(CONTROLLER, text)
 
 

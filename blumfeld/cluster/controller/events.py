@@ -37,8 +37,9 @@ OFFLINE_DELAY_S: Final = 2.0
 class _Summary:
     """Counts events of one kind. `write` is called with the count and the examples, at most once per interval."""
 
-    def __init__(self, write: Callable[[str, str], None]) -> None:
+    def __init__(self, write: Callable[[str, str], None], noun: str = "partition") -> None:
         self._write = write
+        self._noun = noun
         self._count = 0
         self._examples: list[str] = []
         self._timer: asyncio.TimerHandle | None = None
@@ -62,7 +63,7 @@ class _Summary:
             self._timer.cancel()
             self._timer = None
         if self._count:
-            self._write(_partitions(self._count), _listed(self._examples, self._count))
+            self._write(_counted(self._count, self._noun), _listed(self._examples, self._count))
             self._count, self._examples = 0, []
 
 
@@ -80,7 +81,7 @@ class EventLog:
             lambda *text: _log.warning("Unclean leader election for %s; acknowledged records may be lost: %s", *text)
         )
         self._lost_leaders = _Summary(lambda *text: _log.log(self._level, "No leader is available for %s: %s", *text))
-        self._isr_changes = _Summary(lambda *text: _log.log(self._level, "The ISR changed for %s: %s", *text))
+        self._isr_changes = _Summary(lambda *text: _log.log(self._level, "%s: %s", *text), "ISR change")
         self._summaries = (
             self._lost_leaders,
             self._elections,
@@ -218,7 +219,7 @@ def _absent(cluster: ClusterImage, partition: PartitionRegistration) -> tuple[in
 
 def _describe_offline(partitions: Sequence[tuple[str, int]], absent: Sequence[int], *, can_elect: bool) -> str:
     names = _listed([f"{topic}-{index}" for topic, index in partitions[:EXAMPLES]], len(partitions))
-    problem = f"{_partitions(len(partitions))} offline ({names})"
+    problem = f"{_counted(len(partitions), 'partition')} offline ({names})"
     start = f"Start broker{'s' if len(absent) > 1 else ''} {', '.join(map(str, absent))}"
     if not can_elect:
         return f"{problem}: no replica is on a running broker. {start if absent else 'Start their brokers'}."
@@ -233,8 +234,8 @@ def _describe_offline(partitions: Sequence[tuple[str, int]], absent: Sequence[in
     )
 
 
-def _partitions(count: int) -> str:
-    return f"{count:,} partition{'' if count == 1 else 's'}"
+def _counted(count: int, noun: str) -> str:
+    return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
 
 def _listed(examples: Sequence[str], count: int) -> str:

@@ -130,18 +130,20 @@ def choose_uncleanly(replicas: Sequence[Replica], candidates: Sequence[int]) -> 
 
 
 def _best(replicas: Sequence[Replica], candidates: Sequence[int]) -> Replica | None:
-    """Return the best active replica. Ties go to the first candidate, then to the first replica."""
+    """Return the best active replica. Ties go to candidates, in replica order, which keeps leaders balanced."""
     active = [replica for replica in replicas if replica.status not in (Status.OFFLINE, Status.LOST)]
     if len(active) == 1:
         return active[0]  # there is nothing to compare it with, so its report is not needed
     if not active or any(replica.status is Status.AWAITED for replica in active):
         return None
-    active.sort(key=lambda replica: candidates.index(replica.id) if replica.id in candidates else len(candidates))
     reported = [replica for replica in active if replica.status is Status.REPORTED]
-    best = max(reported, key=lambda replica: (replica.last_epoch, replica.end_offset), default=None)
-    unknown = next((replica for replica in active if replica.status is Status.UNKNOWN), None)
-    if best is None or unknown is None:
-        return best or unknown
+    best = max(reported, key=lambda each: (each.last_epoch, each.end_offset, each.id in candidates), default=None)
+    if len(reported) == len(active):
+        return best
+    active.sort(key=lambda replica: candidates.index(replica.id) if replica.id in candidates else len(candidates))
+    unknown = next(replica for replica in active if replica.status is Status.UNKNOWN)
+    if best is None:
+        return unknown
     # These two logs cannot be compared. A blank log loses, and otherwise the order of the candidates decides.
     if best.end_offset == 0 and (unknown.id in candidates or best.id not in candidates):
         return unknown

@@ -52,7 +52,7 @@ async def test_a_failover_is_logged(caplog: pytest.LogCaptureFixture) -> None:
     assert caplog.messages == [
         "Broker 1 is fenced: it has stopped or its session expired",
         "Elected a leader for 1 partition: orders-0 (broker 2, epoch 1)",
-        "The ISR changed for 1 partition: orders-0 [1, 2, 3] -> [2, 3]",
+        "1 ISR change: orders-0 [1, 2, 3] -> [2, 3]",
     ]
 
 

@@ -131,13 +131,21 @@ def test_a_higher_epoch_beats_a_higher_offset() -> None:
     assert cluster.leader == 2
 
 
+def test_the_preferred_replica_wins_among_equal_logs() -> None:
+    cluster = Outage()
+    cluster.kill(1, 2, 3)
+    for broker_id in (3, 2, 1):
+        cluster.start(broker_id, COMPLETE)
+    assert cluster.leader == 1
+
+
 def test_a_replica_that_left_under_a_live_leader_is_not_waited_for() -> None:
     cluster = Outage()
     cluster.kill(3)
     cluster.kill(1, 2)
     cluster.start(1, COMPLETE)
     cluster.start(2, COMPLETE)
-    assert cluster.leader in (1, 2)
+    assert cluster.leader == 1
 
 
 @pytest.mark.parametrize("others_return", [True, False])
