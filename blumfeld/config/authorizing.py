@@ -17,6 +17,7 @@ AUTHORIZER: Final = "authorizer.class.name"
 SUPER_USERS: Final = "super.users"
 EVERYBODY: Final = "allow.everyone.if.no.acl.found"
 STANDARD: Final = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+_FORMER: Final = ("kafka.security.authorizer.AclAuthorizer", "kafka.security.auth.SimpleAclAuthorizer")
 _ANONYMOUS: Final = "User:ANONYMOUS"
 _PLAINTEXT: Final = "PLAINTEXT"
 
@@ -38,7 +39,8 @@ def authorization(config: Config) -> Authorization | None:
     if not name:
         return None
     everybody = config.unknown.get(EVERYBODY, "").strip().lower() == "true"
-    if name != STANDARD and not everybody:  # where everybody is let in, nobody misses the other one
+    # Apache Kafka's former authorizers followed ACLs too. Any other class has rules of its own, which would be lost.
+    if name != STANDARD and not (everybody and name in _FORMER):
         allowed = f"{STANDARD}: there is no other authorizer here"
         raise ConfigError(AUTHORIZER, name, config.origin(AUTHORIZER), allowed)
     given = config.unknown.get(SUPER_USERS, "")

@@ -23,11 +23,12 @@ these sources; the later wins:
 1. the defaults below,
 2. the profile (`--profile`),
 3. what a container image states as its defaults (`BLUMFELD_DEFAULT_LISTENERS` and the like),
-4. a properties file (`--config server.properties`; in the image also `/mnt/shared/config/server.properties`),
+4. a properties file (`--config server.properties`; in the image also a [mounted one](containers.md#configuration)),
 5. the environment: `KAFKA_` and the name in capitals, with `.` written `_`, `_` written `__` and `-` written `___`
    (`KAFKA_LOG_SEGMENT_BYTES`); `KAFKA_CFG_…` means the same; `KAFKA_CREATE_TOPICS` makes topics at the start,
-6. the command line (`--port`, `--data`, `--brokers`, and over these `--set log.segment.bytes=1048576`),
-7. dynamic configs of the cluster, then of the broker, set by AlterConfigs.
+6. the `--set` settings that the data directory [keeps](commands.md#what-a-data-directory-keeps) from earlier starts,
+7. the command line (`--port`, `--data`, `--brokers`, and over these `--set log.segment.bytes=1048576`),
+8. dynamic configs of the cluster, then of the broker, set by AlterConfigs.
 
 `blumfeld config` with the options of `blumfeld up` shows what that would use, and the source of each value. Where only
 `advertised.listeners` is given, the broker listens on their ports: on every interface, but on `localhost` alone where
@@ -36,8 +37,17 @@ next one's ports are higher by one; `log.dirs` holds a directory for each.
 
 A property that is not known here is accepted with a warning. A value that is not allowed, by itself or beside others,
 stops the start with an error that names the property, the value, its source and what is allowed: what Apache Kafka
-refuses is refused. A file may be in UTF-8, UTF-16 or Latin-1, with the lines that `java.util.Properties` reads. A
-property marked † is known and checked, so that an existing file works, but nothing here depends on it.
+refuses is refused. A file may be in UTF-8, UTF-16 or Latin-1, with the lines that `java.util.Properties` reads. Values
+may come from [config providers](security.md#secrets-from-variables-and-files), such as `${env:PASSWORD}`.
+
+A property marked † is validated, so that an existing file works, but it has no effect. The log has a warning for each
+missing feature that you configured, and one line for all tuning settings. A setting that would restrict access and
+cannot be enforced [stops the start](security.md#settings-that-stop-the-start).
+
+`KAFKA_*` values may use the continued lines and escapes of a properties file, as in Apache Kafka's image: a trailing
+backslash, `\\n` in PEM, `\\\\w` for `\\w` in a mapping rule. Backslashes stay as they are in passwords, in paths, in a
+JAAS configuration that is already valid, and in a value that has `\\w` or `\\,` and no doubled backslash. A listener
+name from `KAFKA_LISTENER_SECURITY_PROTOCOL_MAP` keeps its underscores, and so do `SASL_SSL` and `SASL_PLAINTEXT`.
 
 *Change* says whether a running broker's value can be altered: for one broker, for all (cluster), or not at all (–).
 """
@@ -45,8 +55,8 @@ property marked † is known and checked, so that an existing file works, but no
 _PROFILES = """## Profiles
 
 `dev` is what `blumfeld up` takes, `test` the fixture, `durable` the container image, `none` is Apache Kafka's bare
-defaults. Replication factors are those of a cluster configured with three brokers or more; with fewer they are the
-number of brokers, because nothing could be created otherwise.
+defaults. The replication factors below apply to three or more brokers. With fewer, they
+[follow the number of brokers](coordinator.md#replication-of-internal-topics); `blumfeld config` shows the minimum.
 
 """
 _CHANGE = {Dynamic.READ_ONLY: "–", Dynamic.PER_BROKER: "broker", Dynamic.CLUSTER_WIDE: "cluster"}

@@ -52,6 +52,21 @@ OF_AUTHORIZERS = frozenset({"allow.everyone.if.no.acl.found", "super.users"})
 """Apache Kafka's authorizer reads them; no broker has them among its options."""
 
 
+_STANDARD_PLUGINS = {
+    "alter.config.policy.class.name": (),
+    "create.topic.policy.class.name": (),
+    "principal.builder.class": ("DEFAULTKAFKAPRINCIPALBUILDER",),
+    "security.providers": (),
+    "ssl.trustmanager.algorithm": ("PKIX", "SUNPKIX", "X509", "SUNX509"),
+}
+
+
+def is_standard_plugin(name: str, text: str) -> bool:
+    """Return False if the value selects Java code that decides which clients or requests are accepted."""
+    standard = _STANDARD_PLUGINS.get(name)
+    return standard is None or text.strip().rpartition(".")[2].upper() in ("", *standard)
+
+
 def is_known(name: str) -> bool:
     """Whether a broker property is in the table, by itself or for one listener, or configures a config provider."""
     return name in OF_AUTHORIZERS or name.startswith("config.providers.") or option_behind(name) is not None

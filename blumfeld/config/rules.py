@@ -12,7 +12,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING
 
-from blumfeld.config.values import ConfigError
+from blumfeld.config.options import is_standard_plugin, option_behind
+from blumfeld.config.placeholders import find_placeholders, is_intended
+from blumfeld.config.values import HIDDEN, ConfigError
 
 if TYPE_CHECKING:
     from blumfeld.config.sources import Config
@@ -176,6 +178,20 @@ def _joining_controllers(config: Config) -> Iterator[ConfigError]:
         yield _refusal(config, name, "false where process.roles is broker alone")
 
 
+def _dynamic_security(config: Config) -> Iterator[ConfigError]:
+    """Config providers and the checks of Java plugins apply at the start only, so dynamic values may use neither."""
+    for layer in config.layers:
+        for name, text in layer.properties.items() if layer.is_dynamic else ():
+            option, value = option_behind(name), str(text)
+            if option is None:
+                continue
+            if option.sensitive and any(is_intended(found, value) for found in find_placeholders(value)):
+                allowed = "given without placeholders: config providers resolve static properties only"
+                yield ConfigError(name, HIDDEN, layer.origin, allowed)
+            elif not is_standard_plugin(option.name, value):
+                yield ConfigError(name, value, layer.origin, "left at its default: Java classes cannot be loaded")
+
+
 _RULES: tuple[Callable[[Config], Iterator[ConfigError]], ...] = (
     _retention,
     _cleaner_memory,
@@ -187,4 +203,5 @@ _RULES: tuple[Callable[[Config], Iterator[ConfigError]], ...] = (
     _ids,
     _early_listeners,
     _joining_controllers,
+    _dynamic_security,
 )

@@ -69,6 +69,12 @@ class Layer(NamedTuple):
     origin: str
     properties: Mapping[str, str | list[str]]
     source: Source = Source.STATIC_BROKER
+    warnings: tuple[str, ...] = ()
+
+    @property
+    def is_dynamic(self) -> bool:
+        """Whether the properties were set through the Admin API."""
+        return self.source is not Source.STATIC_BROKER
 
 
 class Config(Mapping[str, Value]):
@@ -106,7 +112,8 @@ class Config(Mapping[str, Value]):
         """What was given and not understood, in words."""
         if self._warnings is None:  # the words cost more than all the rest
             unknown = [(n, layer.origin) for layer in self._layers for n in layer.properties if n not in BROKER_OPTIONS]
-            self._warnings = [_unknown(name, origin) for name, origin in unknown if not is_known(name)]
+            self._warnings = [warning for layer in self._layers for warning in layer.warnings]
+            self._warnings += [_unknown(name, origin) for name, origin in unknown if not is_known(name)]
             self._warnings += [
                 f"{name} ({setting.origin}) has a value with `#` in it: {OWN_LINE}"
                 for name, (setting, *_) in self._settings.items()

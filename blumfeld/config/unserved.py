@@ -9,8 +9,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from blumfeld.config.listeners import parse_listeners
+from blumfeld.config.ineffective import ineffective_settings
 from blumfeld.config.options import OF_AUTHORIZERS
+from blumfeld.config.restrictions import check_restrictions
 from blumfeld.config.sources import is_proposed
 from blumfeld.config.topics import OF_INTERNAL_TOPICS, SMALLEST_SEGMENT_BYTES
 from blumfeld.config.values import ConfigError
@@ -19,7 +20,6 @@ from blumfeld.config.variables import variable_of
 if TYPE_CHECKING:
     from blumfeld.config.sources import Config, Setting
 
-_BUILDER = "principal.builder.class"
 _ZOOKEEPER = "zookeeper.connect"
 _ROLES = "process.roles"
 _OF_SEVERAL = (
@@ -40,20 +40,8 @@ def check_served(config: Config, *, alone: bool = True) -> None:
         from blumfeld.config.authorizing import check_authorization
 
         check_authorization(config, alone=alone)
-    if config.is_given(_BUILDER):
-        _check_builder(config)
     _check_zookeeper(config, alone=alone)
-
-
-def _check_builder(config: Config) -> None:
-    """Users would have other names than they are to have."""
-    if config.str(_BUILDER).endswith(".DefaultKafkaPrincipalBuilder"):
-        return
-    if any(endpoint.security_protocol != "PLAINTEXT" for endpoint in parse_listeners(config).broker):
-        allowed = (
-            "left out: Java's classes cannot be loaded here. ssl.principal.mapping.rules make names of certificates"
-        )
-        raise ConfigError(_BUILDER, config.text(_BUILDER), config.origin(_BUILDER), allowed)
+    check_restrictions(config)
 
 
 def advice(config: Config) -> Iterator[str]:
@@ -62,6 +50,7 @@ def advice(config: Config) -> Iterator[str]:
         from blumfeld.config import authorizing
 
         yield from authorizing.advice(config)
+    yield from ineffective_settings(config)
     own = _said(config, "log.dir")
     if own is not None and config.is_given("log.dirs") and is_proposed(config.origin("log.dirs")):
         yield (

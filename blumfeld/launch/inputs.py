@@ -6,17 +6,20 @@ imported only when its input is present.
 
 from __future__ import annotations
 
+import os
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from blumfeld.config.placeholders import PROVIDERS
 from blumfeld.config.properties import parse_properties
-from blumfeld.config.sources import Config, Layer, parse_settings
+from blumfeld.config.sources import IMAGE, Config, Layer, parse_settings
+from blumfeld.config.values import split_list
 from blumfeld.config.variables import (
     ALLOW_PLAINTEXT,
     FILE_VARIABLES,
     JAVA_OPTIONS,
     LONG_PREFIX,
+    MOUNTED_CONFIG,
     OLD_USERS,
     PREFIX,
     USERS,
@@ -24,7 +27,9 @@ from blumfeld.config.variables import (
 )
 from blumfeld.launch.mounted import BITNAMI_CONFIG, copied_path, mounted_config
 
-_LISTENERS: Final = ("listeners", "advertised.listeners", "listener.security.protocol.map")
+INIT_SCRIPTS: Final = "/docker-entrypoint-initdb.d"
+_ADDRESSES: Final = ("listeners", "advertised.listeners")
+_PROTOCOLS: Final = "listener.security.protocol.map"
 
 
 class Inputs(NamedTuple):
@@ -44,7 +49,8 @@ class Inputs(NamedTuple):
 
     def expand(self, layers: Sequence[Layer]) -> Sequence[Layer]:
         """Resolve placeholders, and paths into Bitnami's copy of the mounted directory. Raises ConfigError."""
-        return [_with_copied_paths(layer, self.environment) for layer in _resolved(layers, self.original)]
+        resolved = with_placeholders_resolved(layers, self.original)
+        return [_with_copied_paths(layer, self.environment) for layer in resolved]
 
     def check(self, config: Config) -> None:
         """Raise ConfigError if a variable or Java option restricts access and the configuration does not apply it."""
@@ -75,22 +81,33 @@ def read_inputs(config_file: str | None, settings: Sequence[str], original: Mapp
     file = None if path is None else _read(path)
     from_file = {} if file is None else parse_properties(file[1], file[0])
     from_variables = environment_properties(environment)
-    if path is not None and config_file is None:
-        from blumfeld.launch.variable_checks import check_mounted_file
+    is_container = bool(environment.get(MOUNTED_CONFIG))
+    if config_file is None and (path is not None or is_container):
+        from blumfeld.launch.variable_checks import check_mounted_file, check_unread_files
 
-        check_mounted_file(path, from_file, environment)
+        if path is None:
+            check_unread_files()
+        else:
+            check_mounted_file(path, from_file, environment)
     explicit = [
         Layer(path or "", from_file),
         Layer("environment", from_variables),
         Layer("--set", parse_settings(settings)),
     ]
-    given = {name: text for layer in _resolved(explicit, original) for name, text in layer.properties.items()}
-    listeners = " ".join(str(given.get(name, "")) for name in _LISTENERS).upper()
-    if "SSL" in listeners:
+    given = {
+        name: text
+        for layer in with_placeholders_resolved(explicit, original)
+        for name, text in layer.properties.items()
+    }
+    if any("SSL" in str(given.get(name, "")).upper() for name in (*_ADDRESSES, _PROTOCOLS)):
         from blumfeld.launch.mounted_keys import with_mounted_keys
 
         environment = with_mounted_keys(environment, from_file)
-    return Inputs(environment, file, _sasl_layers(environment, given, uses_sasl="SASL_" in listeners), original)
+    layers = _sasl_layers(environment, given)
+    if is_container and os.path.isdir(INIT_SCRIPTS):
+        warning = f"The scripts in {INIT_SCRIPTS} are not run. Any settings, users or ACLs that they add are missing"
+        layers.append(Layer(IMAGE, {}, warnings=(warning,)))
+    return Inputs(environment, file, layers, original)
 
 
 def _read(path: str) -> tuple[str, bytes]:
@@ -113,11 +130,20 @@ def _with_file_variables(environment: Mapping[str, str]) -> Mapping[str, str]:
     return replaced
 
 
-def _sasl_layers(
-    environment: Mapping[str, str], given: Mapping[str, str | list[str]], *, uses_sasl: bool
-) -> list[Layer]:
+def _sasl_listeners(given: Mapping[str, str | list[str]]) -> list[str]:
+    """Return the names of the SASL listeners that this node binds or connects to."""
+    pairs = (pair.partition(":") for pair in split_list(str(given.get(_PROTOCOLS, "")).upper()))
+    protocols = {name.strip(): protocol.strip() for name, _, protocol in pairs}
+    addresses = ",".join(str(given.get(name, "")) for name in (*_ADDRESSES, "controller.listener.names"))
+    names = dict.fromkeys(address.partition(":")[0].strip() for address in split_list(addresses.upper()))
+    return [name for name in names if protocols.get(name, name).startswith("SASL_")]
+
+
+def _sasl_layers(environment: Mapping[str, str], given: Mapping[str, str | list[str]]) -> list[Layer]:
+    listeners = _sasl_listeners(given)
+    uses_sasl = bool(listeners)
     jaas = None
-    if uses_sasl or any("java.security.auth" in environment.get(name, "") for name in JAVA_OPTIONS):
+    if uses_sasl or "java.security.auth" in environment.get("KAFKA_OPTS", ""):
         from blumfeld.launch.java_options import login_file
 
         jaas = login_file(environment, uses_sasl=uses_sasl)
@@ -126,11 +152,12 @@ def _sasl_layers(
     if is_bitnami or any(environment.get(name) for name in USERS):
         from blumfeld.launch.mounted_users import users_of_bitnami
 
-        layers.append(users_of_bitnami(environment, given, jaas))
+        layers.append(users_of_bitnami(environment, given, listeners, jaas))
     return layers
 
 
-def _resolved(layers: Sequence[Layer], environment: Mapping[str, str]) -> Sequence[Layer]:
+def with_placeholders_resolved(layers: Sequence[Layer], environment: Mapping[str, str]) -> Sequence[Layer]:
+    """Apply the config providers, if the layers use any. Raises ConfigError."""
     if not any(name == PROVIDERS or "${" in text for layer in layers for name, text in layer.properties.items()):
         return layers
     from blumfeld.launch.providers import resolve_layers

@@ -6,12 +6,12 @@ win.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from blumfeld.config.sources import Layer
 from blumfeld.config.values import HIDDEN, ConfigError, split_list
-from blumfeld.config.variables import OLD_USERS, USERS, environment_properties
+from blumfeld.config.variables import OLD_USERS, USERS
 from blumfeld.launch.mounted import bitnami_file
 from blumfeld.security.sasl.jaas import written
 from blumfeld.security.sasl.plain import MODULE, MODULE_CLASS, USER_PREFIX
@@ -26,20 +26,19 @@ _Properties = Mapping[str, str | list[str]]
 
 
 def users_of_bitnami(
-    environment: Mapping[str, str], given: _Properties | None = None, jaas: Layer | None = None
+    environment: Mapping[str, str], given: _Properties, listeners: Sequence[str], jaas: Layer | None
 ) -> Layer:
     """Return the properties that the variables stand for.
 
     Args:
         environment: The variables, with those ending in `_FILE` already read.
         given: The explicit properties of all sources.
+        listeners: The names of the listeners that use SASL.
         jaas: The properties of the JAAS file, if there is one.
 
     Raises:
         ConfigError: The numbers of client users and passwords differ.
     """
-    given = given or environment_properties(environment)
-    listeners = _with_sasl(given)
     clients = _clients(environment, is_needed=bool(listeners))
     broker = _account(environment, "KAFKA_INTER_BROKER", "user")
     controller = _account(environment, "KAFKA_CONTROLLER", "controller_user")
@@ -100,16 +99,6 @@ def _login_module(mechanism: str, own: Mapping[str, str], others: Mapping[str, s
     elif not mechanism.startswith("SCRAM-"):
         return None
     return written(MODULE_CLASS if mechanism == "PLAIN" else SCRAM_CLASS, options) if options else None
-
-
-def _with_sasl(given: _Properties) -> list[str]:
-    """Return the names of the listeners that use SASL."""
-    pairs = [pair.partition(":") for pair in str(given.get("listener.security.protocol.map", "")).upper().split(",")]
-    protocols = {name.strip(): protocol.strip() for name, _, protocol in pairs if name.strip()}
-    if not protocols:
-        addresses = f"{given.get('listeners', '')},{given.get('advertised.listeners', '')}".upper()
-        protocols = {name: name for name in ("SASL_PLAINTEXT", "SASL_SSL") if name in addresses}
-    return [name for name, protocol in protocols.items() if protocol.startswith("SASL_")]
 
 
 def _listed(text: str) -> list[str]:

@@ -19,15 +19,27 @@ if TYPE_CHECKING:
     from blumfeld.config.sources import Config
 
 _SECURITY: Final = ("ssl.", "sasl.", "listener.", "security.", "authorizer.", "principal.", *OF_AUTHORIZERS)
+UNREAD_FILES: Final = (
+    "/etc/kafka/docker/server.properties",
+    "/etc/kafka/server.properties",
+    "/etc/kafka/kraft/server.properties",
+    "/opt/kafka/config/server.properties",
+    "/opt/kafka/config/kraft/server.properties",
+    "/bitnami/kafka/conf/server.properties",
+)
+"""Other places where Kafka distributions keep their properties."""
 _TLS_LIMITS: Final = {
     "jdk.tls.server.cipherSuites": "set ssl.cipher.suites instead",
     "jdk.tls.server.protocols": "set ssl.enabled.protocols instead",
     "jdk.tls.disabledAlgorithms": "set ssl.enabled.protocols and ssl.cipher.suites instead",
+}
+"""Java system and security properties that make a TLS listener reject clients, each with the alternative."""
+_CERTIFICATE_LIMITS: Final = {
     "jdk.certpath.disabledAlgorithms": "OpenSSL's security level decides which certificates are too weak",
     "com.sun.net.ssl.checkRevocation": "certificate revocation is not checked",
     "ocsp.enable": "certificate revocation is not checked",
 }
-"""Java system and security properties that make a TLS listener reject clients, each with the alternative."""
+"""The same for listeners that ask for client certificates."""
 
 
 def check_variables(config: Config, environment: Mapping[str, str]) -> None:
@@ -41,20 +53,21 @@ def check_variables(config: Config, environment: Mapping[str, str]) -> None:
     with_tls = [config.for_listener(end.name) for end in endpoints if end.security_protocol.endswith("SSL")]
     if not with_tls:
         return
+    verifying = [own for own in with_tls if own.str("ssl.client.auth") != "none"]
+    limits = _TLS_LIMITS | (_CERTIFICATE_LIMITS if verifying else {})
     defined = system_properties(environment)
-    _check_tls_limits(defined, "Java options")
-    if path := defined.get("java.security.properties", "").removeprefix("=").removeprefix("file:"):
-        _check_tls_limits(parse_properties(read_text_file(path).encode(), path), path)
+    _check_limits(limits, defined, "Java options")
+    path = defined.get("java.security.properties", "").removeprefix("=").removeprefix("file:")
+    if os.path.exists(path):
+        _check_limits(limits, parse_properties(read_text_file(path).encode(), path), path)
     store = defined.get("javax.net.ssl.trustStore")
-    for own in with_tls if store else ():
-        has_store = own["ssl.truststore.location"] or own["ssl.truststore.certificates"]
-        if own.str("ssl.client.auth") != "none" and not has_store:
-            fix = "given as ssl.truststore.location: otherwise every certificate authority of this system is trusted"
-            raise ConfigError("javax.net.ssl.trustStore", store, "Java options", fix)
+    if store and not all(own["ssl.truststore.location"] or own["ssl.truststore.certificates"] for own in verifying):
+        fix = "given as ssl.truststore.location: otherwise every certificate authority of this system is trusted"
+        raise ConfigError("javax.net.ssl.trustStore", store, "Java options", fix)
 
 
-def _check_tls_limits(defined: Mapping[str, str], origin: str) -> None:
-    for name, alternative in _TLS_LIMITS.items():
+def _check_limits(limits: Mapping[str, str], defined: Mapping[str, str], origin: str) -> None:
+    for name, alternative in limits.items():
         if defined.get(name, "").lower() not in ("", "false"):
             fix = f"removed, because this Java setting cannot be enforced; {alternative}"
             raise ConfigError(name, defined[name], origin, fix)
@@ -71,6 +84,16 @@ def check_mounted_file(path: str, from_file: Mapping[str, str], environment: Map
         if name in from_file and _security_part(name, from_file[name]) != _security_part(name, str(value)):
             fix = f"removed, or equal to the value in {path}: Bitnami's image ignores variables if that file exists"
             raise ConfigError(name, shown(name, str(value)), "environment", fix)
+
+
+def check_unread_files() -> None:
+    """Raise ConfigError if a properties file with security settings is mounted where this image does not read it."""
+    for path in filter(os.path.isfile, UNREAD_FILES):
+        properties = parse_properties(read_text_file(path).encode(), path)
+        listeners = " ".join(text for name, text in properties.items() if "listener" in name).upper()
+        if "SASL_" in listeners or "SSL" in listeners or properties.get("authorizer.class.name"):
+            fix = "named with --config, or mounted at /mnt/shared/config/server.properties: it has security settings"
+            raise ConfigError("server.properties", path, "mounted file", f"{fix}, and it is not read at this path")
 
 
 def _security_part(name: str, text: str) -> set[str]:

@@ -12,6 +12,7 @@ import os
 import warnings
 from typing import TYPE_CHECKING
 
+from blumfeld.config.placeholders import PROVIDERS
 from blumfeld.config.sources import load
 from blumfeld.config.values import ConfigError
 from blumfeld.config.variables import (
@@ -20,6 +21,7 @@ from blumfeld.config.variables import (
     environment_properties,
     without_node,
 )
+from blumfeld.launch.inputs import with_placeholders_resolved
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -49,7 +51,13 @@ def _refusal(plan: Plan, environment: Mapping[str, str]) -> ConfigError | None:
     """What is wrong with the first property that these nodes can't have."""
     brokers = len(plan.nodes)
     try:
-        config = load(profile=plan.profile, brokers=brokers, environment=environment)
+        config = load(
+            profile=plan.profile,
+            brokers=brokers,
+            environment=environment,
+            settings=[setting for setting in plan.settings if setting.startswith(PROVIDERS)],
+            expand=lambda layers: with_placeholders_resolved(layers, environment),
+        )
     except ConfigError as error:
         return error
     for name in environment_properties(environment):

@@ -142,7 +142,7 @@ OPTIONS = (
         "offsets.topic.replication.factor",
         Type.SHORT,
         3,
-        "Replicas of __consumer_offsets; no more than the cluster's configured brokers are made.",
+        "Replicas of __consumer_offsets. If it is not set: one per broker, up to three, growing as brokers join.",
         Between(1),
     ),
     Option(
@@ -212,7 +212,7 @@ OPTIONS = (
         "transaction.state.log.replication.factor",
         Type.SHORT,
         3,
-        "Replicas of __transaction_state; no more than there are brokers, where it is not given.",
+        "Replicas of __transaction_state. If it is not set: one per broker, up to three, growing as brokers join.",
         Between(1),
     ),
     Option(

@@ -163,7 +163,7 @@ OPTIONS = (
         "share.coordinator.state.topic.replication.factor",
         Type.SHORT,
         3,
-        "Replicas of __share_group_state; no more than there are brokers, where it is not given.",
+        "Replicas of __share_group_state. If it is not set: one per broker, up to three, growing as brokers join.",
         Between(1),
     ),
     Option(

@@ -153,8 +153,7 @@ OPTIONS = (
         "ssl.trustmanager.algorithm",
         Type.STRING,
         "PKIX",
-        "How Java manages trust.",
-        effect=False,
+        "How certificates are validated. An algorithm from a Java security provider stops the start.",
     ),
     Option(
         "ssl.secure.random.implementation",

@@ -28,6 +28,10 @@ MODULES: Mapping[str, str] = {
 
 ENABLED = "sasl.enabled.mechanisms"
 HANDLER = "sasl.server.callback.handler.class"
+_BUILT_IN_HANDLERS: Mapping[str, str] = {
+    "plain": "org.apache.kafka.common.security.plain.internals.PlainServerCallbackHandler",
+    "scram": "org.apache.kafka.common.security.scram.internals.ScramServerCallbackHandler",
+}
 
 
 def serve_mechanisms(
@@ -51,7 +55,7 @@ def serve_mechanisms(
             raise ConfigError(ENABLED, own.text(ENABLED), own.origin(ENABLED), f"{allowed} (listener {listener})")
         ground = Ground(mechanism, listener, config.for_listener(listener, mechanism), env, known)
         handler = ground.config.optional_str(HANDLER)
-        if handler and mechanism != "OAUTHBEARER":
+        if handler and mechanism != "OAUTHBEARER" and handler != _BUILT_IN_HANDLERS[module]:
             allowed = "left out: Java classes are not run here; users stand in sasl.jaas.config or are SCRAM users"
             raise ConfigError(HANDLER, handler, ground.config.origin(HANDLER), allowed)
         served[mechanism] = import_module(f"blumfeld.security.sasl.{module}").serve(ground)

@@ -232,7 +232,9 @@ def _jks_keys(data: bytes, password: str, key_password: str) -> KeyStore:
 
 
 def _jks_trusted(data: bytes, password: str | None) -> tuple[bytes, ...]:
-    return read_jks(data, password).trusted
+    """As in Java, a key entry contributes its own certificate, but not its issuers."""
+    store = read_jks(data, password)
+    return tuple(dict.fromkeys((*store.trusted, *(key.chain[0] for key in store.keys if key.chain))))
 
 
 def _pkcs12_keys(data: bytes, password: str) -> KeyStore:
@@ -246,8 +248,18 @@ def _pkcs12_keys(data: bytes, password: str) -> KeyStore:
 
 
 def _pkcs12_trusted(data: bytes, password: str | None) -> tuple[bytes, ...]:
-    _, own, others = _pkcs12(data, password)
-    return tuple(others if own is None else [own, *others])
+    """As in Java, a key entry contributes its own certificate, but not its issuers."""
+    key, own, others = _pkcs12(data, password)
+    trusted = [] if own is None else [own]
+    if key is not None and others:
+        from blumfeld.security.tls.pkcs12 import trusted_certificates
+
+        try:
+            others = trusted_certificates(data, password or "")
+        except ValueError as error:
+            cause = f"it holds a private key, and its trusted entries cannot be identified ({error})"
+            raise ValueError(f"{cause}; put the trusted certificates into a store of their own") from error
+    return tuple(dict.fromkeys((*trusted, *others)))
 
 
 def _pkcs12(data: bytes, password: str | None) -> tuple[PrivateKeyTypes | None, bytes | None, list[bytes]]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, NamedTuple
 
+from blumfeld.config.java_patterns import compile_java_pattern
 from blumfeld.security.principal import ANONYMOUS, Principal
 from blumfeld.security.tls.certificates import read_certificate
 from blumfeld.security.tls.stores import wrong
@@ -89,8 +90,11 @@ def _rules(config: Config) -> list[_Rule]:
             rules.append(_Rule(None, "", str))
         elif found[2] is not None:
             try:
-                pattern = re.compile(found[2])
+                pattern = compile_java_pattern(found[2])
             except re.error as error:
                 raise wrong(config, _OPTION, f"of patterns that can be read; {found[2]!r}: {error}") from error
+            for _, group, _ in _REFERENCE.findall(found[3]):
+                if group and group not in pattern.groupindex:
+                    raise wrong(config, _OPTION, f"of rules whose pattern defines the group {group}: {text!r} does not")
             rules.append(_Rule(pattern, found[3], {"L": str.lower, "U": str.upper}.get(found[4], str)))
     return rules

@@ -1,0 +1,91 @@
+"""Reject settings that would restrict access and that this broker cannot enforce.
+
+Ignoring such a setting would admit clients or requests that the operator meant to keep out. Settings that only cost a
+feature are reported by `ineffective.py` instead. Pure.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from blumfeld.config.listeners import parse_listeners
+from blumfeld.config.options import LISTENER_PREFIX, is_standard_plugin
+from blumfeld.config.values import ConfigError
+
+if TYPE_CHECKING:
+    from blumfeld.config.listeners import Endpoint
+    from blumfeld.config.sources import Config
+
+POLICIES: Final = ("create.topic.policy.class.name", "alter.config.policy.class.name", "broker.interceptor.class")
+"""Classes that reject requests. The last one is Confluent's."""
+BUILDER: Final = "principal.builder.class"
+CLIENT_AUTH: Final = "ssl.client.auth"
+_JAVA: Final = "Java's classes cannot be loaded here"
+
+
+def check_restrictions(config: Config) -> None:
+    """Raise ConfigError for the first restriction that would not be enforced."""
+    for name in POLICIES:
+        if _text(config, name) and not _text(config, name).endswith(".DefaultBrokerInterceptor"):
+            raise _error(config, name, f"removed: {_JAVA}, so its rules would not be enforced. Use ACLs instead")
+    endpoints = bound_endpoints(config)
+    for endpoint in endpoints:
+        _check_listener(config.for_listener(endpoint.name), endpoint)
+    _check_client_auth(config, endpoints)
+
+
+def bound_endpoints(config: Config) -> tuple[Endpoint, ...]:
+    """Return the listeners that this node binds."""
+    listeners = parse_listeners(config)
+    return (*listeners.broker, *listeners.controller)
+
+
+def declared_listeners(config: Config) -> set[str]:
+    """Return the lower-case names of all listeners, including those that only other nodes bind."""
+    names = (*config.str("listener.security.protocol.map").split(","), *config.list("controller.listener.names"))
+    return {name.partition(":")[0].strip().lower() for name in names}
+
+
+def _check_listener(own: Config, endpoint: Endpoint) -> None:
+    is_secured = endpoint.security_protocol != "PLAINTEXT"
+    if _is_custom(own, BUILDER) and (is_secured or own.str("authorizer.class.name")):
+        raise _error(own, BUILDER, f"left out: {_JAVA}. ssl.principal.mapping.rules make names of certificates")
+    if is_secured and _is_custom(own, "security.providers"):
+        allowed = f"removed: {_JAVA}, so the provider would not authenticate clients of listener {endpoint.name}"
+        raise _error(own, "security.providers", allowed)
+    if endpoint.security_protocol.endswith("SSL"):
+        if _is_custom(own, "ssl.trustmanager.algorithm"):
+            raise _error(own, "ssl.trustmanager.algorithm", f"PKIX: {_JAVA}, so no other trust manager can run")
+        if _text(own, "enable.fips").lower() == "true":
+            raise _error(own, "enable.fips", "removed: FIPS mode is not supported. Set ssl.cipher.suites instead")
+
+
+def _check_client_auth(config: Config, endpoints: tuple[Endpoint, ...]) -> None:
+    """Check that each listener-specific `ssl.client.auth` reaches a TLS listener."""
+    protocols = {endpoint.name.lower(): endpoint.security_protocol for endpoint in endpoints}
+    with_tls = [name.upper() for name, protocol in protocols.items() if protocol.endswith("SSL")]
+    for name, text in config.unknown.items():
+        if not (name.startswith(LISTENER_PREFIX) and name.endswith(CLIENT_AUTH)) or text.strip().lower() == "none":
+            continue
+        listener = name.removeprefix(LISTENER_PREFIX).removesuffix(f".{CLIENT_AUTH}")
+        if listener in protocols and listener.upper() not in with_tls:
+            allowed = f"none, because listener {listener.upper()} is {protocols[listener]}; or make it SSL or SASL_SSL"
+            raise _error(config, name, allowed)
+        if with_tls and listener not in declared_listeners(config):
+            allowed = (
+                f"set for an existing listener, in lower case; the TLS listeners are {', '.join(with_tls)}."
+                " In a variable, write an underscore in the listener's name as __"
+            )
+            raise _error(config, name, allowed)
+
+
+def _is_custom(config: Config, name: str) -> bool:
+    return not is_standard_plugin(name, _text(config, name))
+
+
+def _text(config: Config, name: str) -> str:
+    return ((config.text(name) if name in config else config.unknown.get(name)) or "").strip()
+
+
+def _error(config: Config, name: str, allowed: str) -> ConfigError:
+    return ConfigError(name, _text(config, name), config.origin(name), allowed)

@@ -1,0 +1,25 @@
+"""Why some options have no effect, for the warnings at start. Data only."""
+
+from __future__ import annotations
+
+from typing import Final
+
+NO_JAVA: Final = "Java classes cannot be loaded"
+_TIERED: Final = "tiered storage is not supported, so all data stays on the local disks"
+REASONS: Final = {
+    "client.quota.callback.class": f"{NO_JAVA}; set quotas with `blumfeld quotas`",
+    "controlled.shutdown.enable": "a broker always hands over its partitions when it stops",
+    "early.start.listeners": "client listeners serve requests only when the broker is ready",
+    "log.local.retention.": _TIERED,
+    "metric.reporters": f"{NO_JAVA}; set blumfeld.metrics.port for Prometheus metrics",
+    "remote.log.": _TIERED,
+    "sasl.client.callback.handler.class": f"{NO_JAVA}; this node authenticates to others with its sasl.jaas.config",
+    "sasl.kerberos.": "Kerberos is not supported",
+    "sasl.login.callback.handler.class": f"{NO_JAVA}; this node authenticates to others with its sasl.jaas.config",
+    "sasl.login.class": f"{NO_JAVA}; this node authenticates to others with its sasl.jaas.config",
+    "sasl.oauthbearer.": "tokens come from sasl.oauthbearer.token.endpoint.url, with a client ID and secret",
+    "ssl.": "TLS is provided by OpenSSL",
+    "telemetry.": "client telemetry is not supported",
+    "transaction.two.phase.commit.enable": "two-phase commit is not supported",
+}
+"""Why an option has no effect, by the start of its name. All other options without effect are tuning."""

@@ -1,0 +1,99 @@
+"""Of a key entry in a trust store, only the entry's own certificate is trusted, as in Java."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.serialization import pkcs12
+from cryptography.x509 import load_pem_x509_certificate
+
+from blumfeld.config.sources import Config
+from blumfeld.security.tls.stores import as_pem, read_key_store
+from tests.certificates import Certificates
+from tests.launch.admission import node, principal_by_tls, started, variables
+
+needs_keytool = pytest.mark.skipif(shutil.which("keytool") is None, reason="needs Java's keytool")
+
+
+def trusting(store: Path) -> Config:
+    properties = {
+        **node("SSL"),
+        **{f"ssl.{kind}store.location": str(store) for kind in ("key", "trust")},
+        **{f"ssl.{kind}store.password": "secret" for kind in ("key", "trust")},
+        "ssl.client.auth": "required",
+    }
+    return started(variables(properties))
+
+
+def keytool(store: Path, *arguments: str) -> None:
+    command = ["keytool", "-keystore", str(store), "-storepass", "secret", "-noprompt", *arguments]
+    subprocess.run(command, check=True, capture_output=True, timeout=120)
+
+
+def key_entry(files: Certificates, scheme: pkcs12.PBES = pkcs12.PBES.PBESv2SHA256AndAES256CBC) -> Path:
+    """Write the client's key and certificate, with the CA as the rest of its chain, to a PKCS12 store."""
+    pem = Path(files.client).read_bytes()
+    encryption = serialization.PrivateFormat.PKCS12.encryption_builder().key_cert_algorithm(scheme)
+    authority = pkcs12.PKCS12Certificate(load_pem_x509_certificate(Path(files.ca).read_bytes()), b"root")
+    store = files.directory / "a.p12"
+    store.write_bytes(
+        pkcs12.serialize_key_and_certificates(
+            b"a",
+            serialization.load_pem_private_key(pem, None),
+            load_pem_x509_certificate(pem),
+            [authority],
+            encryption.hmac_hash(hashes.SHA256()).build(b"secret"),
+        )
+    )
+    return store
+
+
+def assert_only_the_entry_is_trusted(config: Config, files: Certificates) -> None:
+    with_chain = files.write("chain.pem", Path(files.client).read_text() + files.authority.certificate)
+    assert principal_by_tls(config, files.client) == "CN=client"
+    assert principal_by_tls(config, with_chain) == "CN=client"
+    assert principal_by_tls(config, files.issue("sibling.pem", "sibling")) is None
+
+
+@pytest.mark.parametrize("scheme", [pkcs12.PBES.PBESv2SHA256AndAES256CBC, pkcs12.PBES.PBESv1SHA1And3KeyTripleDESCBC])
+def test_issuers_of_a_key_entry_are_not_trusted(tmp_path: Path, scheme: pkcs12.PBES) -> None:
+    files = Certificates(tmp_path)
+    assert_only_the_entry_is_trusted(trusting(key_entry(files, scheme)), files)
+
+
+@pytest.mark.skipif(shutil.which("openssl") is None, reason="needs openssl")
+@pytest.mark.parametrize("options", [[], ["-certpbe", "NONE"]])
+def test_a_store_made_by_openssl(tmp_path: Path, options: list[str]) -> None:
+    files, store = Certificates(tmp_path), tmp_path / "a.p12"
+    command = ["openssl", "pkcs12", "-export", "-in", files.client, "-certfile", files.ca, "-out", str(store)]
+    subprocess.run([*command, "-passout", "pass:secret", *options], check=True, timeout=60)
+    assert_only_the_entry_is_trusted(trusting(store), files)
+
+
+@needs_keytool
+@pytest.mark.parametrize(
+    "options", [pytest.param([], marks=pytest.mark.full), ["-J-Dkeystore.pkcs12.legacy"]], ids=["aes", "rc2"]
+)
+def test_a_ca_imported_beside_the_key_is_trusted(tmp_path: Path, options: list[str]) -> None:
+    files, store = Certificates(tmp_path), tmp_path / "both.p12"
+    source = ["-srckeystore", str(key_entry(files)), "-srcstorepass", "secret"]
+    keytool(store, "-importkeystore", *source, *options)
+    assert_only_the_entry_is_trusted(trusting(store), files)
+    keytool(store, "-importcert", "-alias", "ca", "-file", files.ca, *options)
+    assert principal_by_tls(trusting(store), files.issue("sibling.pem", "sibling")) == "CN=sibling"
+
+
+@needs_keytool
+def test_a_self_signed_jks_serves_as_both_stores(tmp_path: Path) -> None:
+    files, store = Certificates(tmp_path), tmp_path / "self.jks"
+    keytool(store, "-genkeypair", "-keyalg", "RSA", "-storetype", "JKS", "-dname", "CN=self", "-keypass", "secret")
+    config = trusting(store)
+    keys = read_key_store(config)
+    assert keys is not None
+    own = files.write("self.pem", keys.key + as_pem("CERTIFICATE", keys.chain[0]))
+    assert principal_by_tls(config, own) == "CN=self"
+    assert principal_by_tls(config, files.client) is None
