@@ -8,7 +8,6 @@ Invariant: syntax that cannot be translated is an error, and never matches somet
 from __future__ import annotations
 
 import re
-import sys
 from functools import cache
 from itertools import groupby
 from typing import Final
@@ -51,6 +50,7 @@ _CATEGORIES: Final = {
 """Java's names for sets of Unicode general categories."""
 _CONTROLS: Final = {"t": "\t", "n": "\n", "r": "\r", "f": "\f", "a": "\a", "e": "\x1b"}
 _ANCHORS: Final = {"A": r"\A", "b": r"\b", "B": r"\B", "z": r"\Z", "Z": r"(?=\n?\Z)"}
+_CODE_POINTS: Final = 0x110000
 _QUOTED: Final = r"(?s)\\Q(.*?)(?:\\E|\Z)|\\."
 
 
@@ -199,7 +199,7 @@ def _category_ranges(name: str) -> str:
     ranges, start = [], 0
     if short in _CATEGORIES or re.fullmatch("[LMNPSZC][a-z]?", short):
         prefixes = tuple(_CATEGORIES.get(short, short).split())
-        for found, run in groupby(map(category, map(chr, range(sys.maxunicode + 1)))):
+        for found, run in groupby(map(category, map(chr, range(_CODE_POINTS)))):
             end = start + len(list(run))
             if found.startswith(prefixes):
                 ranges.append(f"{_escape(chr(start))}-{_escape(chr(end - 1))}")
