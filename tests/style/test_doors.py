@@ -42,6 +42,7 @@ _PURE = {
     "struct",
     "types",
     "typing",
+    "unicodedata",
 }
 """Modules that only compute. What else there is of Python's own has rules: see `_SHARED`."""
 
