@@ -12,7 +12,7 @@ import click
 from click.core import ParameterSource
 
 from blumfeld.cli import up
-from blumfeld.cli.session import client_command, command_config_option
+from blumfeld.cli.session import bootstrap_servers_by, client_command, command_config_option
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -24,7 +24,7 @@ _OF_UP: Final = [option for option in up.command.params if option.name != "seed_
 
 
 @click.command("clone")
-@click.argument("source", metavar="HOST:PORT[,…]")
+@click.argument("source", metavar="[HOST:PORT[,…]]", required=False)
 @command_config_option
 @click.option("--topic", "-t", "topics", multiple=True, help="Only this topic; repeatable.")
 @click.option(
@@ -37,7 +37,7 @@ _OF_UP: Final = [option for option in up.command.params if option.name != "seed_
 def command(
     context: click.Context,
     /,
-    source: str,
+    source: str | None,
     command_config: str | None,
     topics: tuple[str, ...],
     records: int,
@@ -55,6 +55,12 @@ def command(
 
     Takes what `blumfeld up` takes. ACLs come along where clients log in.
     """
+    try:
+        source = source or bootstrap_servers_by(command_config)
+    except ValueError as error:
+        raise click.ClickException(str(error)) from error
+    if source is None:
+        raise click.UsageError("Missing the source cluster: give HOST:PORT, or bootstrap.servers in --command-config.")
     if to is not None or save is not None:
         for option in _OF_UP:
             if context.get_parameter_source(str(option.name)) is ParameterSource.COMMANDLINE:

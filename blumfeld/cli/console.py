@@ -10,7 +10,13 @@ from typing import TYPE_CHECKING
 import click
 from click.core import ParameterSource
 
-from blumfeld.cli.session import UNKNOWN_TOPIC_S, access_by, bootstrap_option, command_config_option
+from blumfeld.cli.session import (
+    UNKNOWN_TOPIC_S,
+    access_by,
+    bootstrap_option,
+    bootstrap_servers_by,
+    command_config_option,
+)
 from blumfeld.cli.sources import Whole
 from blumfeld.client.cluster import ClusterClient, parse_servers
 from blumfeld.launch.answering import READY_FILE
@@ -68,8 +74,12 @@ def command(
     stop_with_stdin: bool,
 ) -> None:
     """Serve web pages about a cluster, until Ctrl-C: topics, brokers, configs and more."""
-    is_named = servers or context.get_parameter_source("bootstrap") is ParameterSource.COMMANDLINE
     try:
+        is_named = (
+            servers
+            or context.get_parameter_source("bootstrap") is ParameterSource.COMMANDLINE
+            or bootstrap_servers_by(command_config)
+        )
         if password_file is not None:
             password = _first_line(password_file)
         nodes = [] if is_named else _read(ready_files)
@@ -148,7 +158,9 @@ def _run(
     from blumfeld.env.environment import Env
     from blumfeld.launch.ending import listen_for_the_end
 
-    logging.basicConfig(format="console | %(levelname)s %(message)s")
+    logging.basicConfig(
+        format="console | %(asctime)s.%(msecs)03d %(levelname)s %(message)s", datefmt="%Y-%m-%d %H:%M:%S"
+    )
     env = Env.real()
 
     def connect() -> ClusterClient:

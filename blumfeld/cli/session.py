@@ -9,30 +9,33 @@ import os
 import re
 import signal
 import sys
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from difflib import get_close_matches
 from threading import current_thread, main_thread
 from typing import Any, TypeVar
 
 import click
+from click.core import ParameterSource
 
+from blumfeld.cli.client_config import access_for, bootstrap_servers_in, read_client_config
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import ClientError, NoBroker, NoKafka, OutOfReach, RequestFailed
 from blumfeld.cluster.link import Closed, HandshakeFailed, LinkError, LoginFailed
 from blumfeld.env.environment import Env
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
-from blumfeld.security.access import OPEN, Access
+from blumfeld.security.access import Access
 
 F = TypeVar("F", bound=Callable[..., Any])
 
 DEFAULT_BOOTSTRAP = "127.0.0.1:9092"
-TOKEN_VARIABLE = "BLUMFELD_TOKEN"  # noqa: S105  its name
 CLIENT_TIMEOUT_S = 10.0
 LAST_S = 5
 """For what a command that somebody ends still has to do."""
 UNKNOWN_TOPIC_S = 1.0
 """How long a topic that is not there may still turn up: made a moment ago, another broker may know it already."""
 NOTHING = "-"
+_CLIENT_FILES = "blumfeld.client_files"
+_CONFLICT = "blumfeld.bootstrap_conflict"
 _ESCAPES = {b"t": b"\t", b"n": b"\n", b"r": b"\r", b"0": b"\0", b"\\": b"\\"}
 
 
@@ -56,48 +59,76 @@ def escaped(text: str) -> bytes:
 
 json_option = click.option("--json", "as_json", is_flag=True, help="JSON instead of text.")
 
+
+class _BootstrapOption(click.Option):
+    """`--bootstrap`, which falls back to `bootstrap.servers` in the `--command-config` file.
+
+    The command line wins over the environment. At each of the two levels, an address wins over a file.
+    """
+
+    def consume_value(self, ctx: click.Context, opts: Mapping[str, Any]) -> tuple[Any, ParameterSource]:
+        value, source = super().consume_value(ctx, opts)
+        path = ctx.params.get("command_config")
+        ctx.meta.pop(_CONFLICT, None)
+        if source is ParameterSource.COMMANDLINE or not isinstance(path, str):
+            return value, source
+        try:
+            in_file = bootstrap_servers_by(path, ctx)
+        except ValueError as error:
+            if ctx.resilient_parsing:
+                return value, source
+            raise click.ClickException(str(error)) from error
+        if in_file is None or in_file == value:
+            return value, source
+        if source is not ParameterSource.ENVIRONMENT:
+            return in_file, source
+        if ctx.get_parameter_source("command_config") is ParameterSource.COMMANDLINE:
+            ctx.meta[_CONFLICT] = f"using {in_file} from {path}, not {value} from the environment"
+            return in_file, source
+        ctx.meta[_CONFLICT] = f"using {value} from the environment, not {in_file} from {path}"
+        return value, source
+
+
 command_config_option = click.option(
     "--command-config",
     envvar="BLUMFELD_COMMAND_CONFIG",
     type=click.Path(exists=True, dir_okay=False),
-    help="Properties for listeners with TLS or SASL, as Kafka's commands take them.",
+    is_eager=True,  # --bootstrap depends on it
+    help="Client properties file, for Java or librdkafka: bootstrap.servers, TLS and SASL settings.",
 )
 
 bootstrap_option = click.option(
     "-b",
     "--bootstrap",
     "--bootstrap-server",
+    cls=_BootstrapOption,
     default=DEFAULT_BOOTSTRAP,
     envvar=["KAFKA_BOOTSTRAP_SERVERS", "BLUMFELD_BOOTSTRAP"],
     show_default=True,
     metavar="HOST:PORT[,…]",
-    help="Brokers to ask first; also $KAFKA_BOOTSTRAP_SERVERS.",
+    help="Brokers to connect to; else bootstrap.servers of --command-config, or $KAFKA_BOOTSTRAP_SERVERS.",
 )
 
 
-def access_by(path: str | None) -> Access:
-    """What lets us in by a file for `--command-config`, or by a token. Raises ValueError."""
-    token = os.environ.get(TOKEN_VARIABLE)
-    if path is None and not token:
-        return OPEN
-    from blumfeld.config.properties import parse_properties
-    from blumfeld.security.access import client_access
+def _client_properties(path: str, context: click.Context | None) -> dict[str, str]:
+    """Read a client file once per command, because it may be a pipe."""
+    context = context or click.get_current_context(silent=True)
+    files: dict[str, dict[str, str]] = {} if context is None else context.meta.setdefault(_CLIENT_FILES, {})
+    if path not in files:
+        files[path] = read_client_config(path)
+    return files[path]
 
-    properties: dict[str, str] = {}
-    if path is not None:
-        try:
-            with open(path, "rb") as file:
-                properties = parse_properties(file.read(), path)
-        except OSError as error:
-            raise ValueError(f"{path}: {error.strerror}") from error
-    if token:
-        by_token = {
-            "security.protocol": "SASL_PLAINTEXT",
-            "sasl.mechanism": "OAUTHBEARER",
-            "blumfeld.oauth.token": token,
-        }
-        properties = {**by_token, **properties}
-    return client_access(properties, path or f"${TOKEN_VARIABLE}", Env.real())
+
+def bootstrap_servers_by(path: str | None, context: click.Context | None = None) -> str | None:
+    """Return `bootstrap.servers` of a `--command-config` file, if it is set. Raises ValueError."""
+    if path is None:
+        return None
+    return bootstrap_servers_in(_client_properties(path, context), path)
+
+
+def access_by(path: str | None) -> Access:
+    """Return the TLS and SASL settings of a `--command-config` file or a token. Raises ValueError."""
+    return access_for({} if path is None else _client_properties(path, None), path)
 
 
 def client_command(function: Callable[..., Awaitable[None]]) -> Callable[..., None]:
@@ -107,6 +138,9 @@ def client_command(function: Callable[..., Awaitable[None]]) -> Callable[..., No
     @command_config_option
     @functools.wraps(function)
     def body(bootstrap: str, command_config: str | None, **arguments: Any) -> None:
+        if conflict := click.get_current_context().meta.pop(_CONFLICT, None):
+            click.echo(f"Warning: {conflict}. Use --bootstrap to choose the cluster.", err=True)
+
         async def session() -> None:
             cluster = ClusterClient(
                 Env.real(),
