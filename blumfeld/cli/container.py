@@ -6,10 +6,11 @@
 from __future__ import annotations
 
 import os
+import shlex
 import sys
-from collections.abc import Sequence
+from collections.abc import MutableMapping, Sequence
 
-from blumfeld.launch.answering import READY_FILE
+from blumfeld.launch.answering import READY_FILE, READY_MESSAGE
 
 ENTRY_POINT = "usr/local/bin/container-entrypoint"
 TOOL_PLACES = ("usr/bin", "opt/kafka/bin", "opt/bitnami/kafka/bin")
@@ -17,11 +18,45 @@ TOOL_PLACES = ("usr/bin", "opt/kafka/bin", "opt/bitnami/kafka/bin")
 ENTRY_POINTS = (
     ENTRY_POINT,
     "etc/kafka/docker/run",
-    "etc/confluent/docker/run",
     "opt/bitnami/scripts/kafka/entrypoint.sh",
     "opt/bitnami/scripts/kafka/run.sh",
 )
 """What these images start with, by which a `command` that does something first ends."""
+
+CONFLUENT_DIRECTORY = "etc/confluent/docker"
+CONFLUENT_SCRIPTS = {
+    "bash-config": "# Start scripts source this file. It has nothing to set.\n",
+    "configure": "# The broker reads its variables itself. Start scripts append commands to this file.\nset -e\n",
+    "ensure": "# The broker formats its storage itself. Start scripts append to this file, or overwrite it.\nset -e\n",
+    "launch": """\
+# `configure` may have formatted the storage with another ID, so CLUSTER_ID applies only to new storage here.
+if [ -n "$CLUSTER_ID" ]; then
+    export KAFKA_CLUSTER_ID="$CLUSTER_ID"
+    unset CLUSTER_ID
+fi
+exec {entry_point} "$@"
+""",
+    "run": """\
+set -e
+{directory}/configure
+{directory}/ensure
+exec {entry_point} "$@"
+""",
+}
+"""The start-up steps of Confluent's image. They are shell scripts because Testcontainers edits them."""
+
+STARTED_LINES = """\
+Start-up lines of Apache Kafka, for tools that wait for them:
+  [BrokerLifecycleManager id={node_id}] Transitioning from RECOVERY to RUNNING.
+  [KafkaServer id={node_id}] started
+  [KafkaRaftServer nodeId={node_id}] Kafka Server started"""
+
+GENERATED_CONFIGS = (
+    "/etc/kafka/kafka.properties",
+    "/opt/kafka/config/server.properties",
+    "/opt/kafka/config/kraft/server.properties",
+)
+"""Files that other images generate from `KAFKA_*` variables. This image reads the variables directly."""
 
 
 def start() -> None:
@@ -35,9 +70,30 @@ def start() -> None:
         if arguments[0] != "up":
             return main(arguments)
         arguments = arguments[1:]
+    return start_broker(arguments)
+
+
+def start_broker(arguments: Sequence[str]) -> None:
+    """Run `blumfeld up` with the ready file and the start-up lines of the image."""
+    from blumfeld.cli.main import main
+
+    normalize_listeners(os.environ)
+    os.environ.setdefault(READY_MESSAGE, STARTED_LINES)
     ready_file = os.environ.get(READY_FILE, "")
     is_kept = bool(ready_file) and os.access(os.path.dirname(ready_file), os.W_OK)
-    return main(["up", *(("--ready-file", ready_file) if is_kept else ()), *arguments])
+    main(["up", *(("--ready-file", ready_file) if is_kept else ()), *arguments])
+
+
+def normalize_listeners(environment: MutableMapping[str, str]) -> None:
+    """Remove the trailing comma that Testcontainers for .NET leaves in listener variables."""
+    for name in ("KAFKA_LISTENERS", "KAFKA_ADVERTISED_LISTENERS", "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP"):
+        if name in environment:
+            environment[name] = environment[name].removesuffix(",")
+
+
+def config_file_of(path: str) -> str | None:
+    """Return `path`, or None if it is one of `GENERATED_CONFIGS` and no file is mounted there."""
+    return None if os.path.abspath(path) in GENERATED_CONFIGS and not os.path.lexists(path) else path
 
 
 def _become(command: Sequence[str]) -> None:
@@ -59,17 +115,27 @@ def install(root: str) -> None:
     from blumfeld.cli.kafka_tools import TOOLS
 
     for path in ENTRY_POINTS:
-        _write(os.path.join(root, path), "start()")
+        _write(os.path.join(root, path), _python_script("start()"))
     for place in TOOL_PLACES:
         for tool in TOOLS:
             for ending in ("", ".sh"):
-                _write(os.path.join(root, place, tool + ending), f"run({tool!r})")
+                _write(os.path.join(root, place, tool + ending), _python_script(f"run({tool!r})"))
+    directory = os.path.abspath(os.path.join(root, CONFLUENT_DIRECTORY))
+    entry_point = os.path.abspath(os.path.join(root, ENTRY_POINT))
+    for name, text in CONFLUENT_SCRIPTS.items():
+        body = text.format(directory=shlex.quote(directory), entry_point=shlex.quote(entry_point))
+        # Not sh: dash drops variables with a hyphen in their name, such as those for SCRAM-SHA-512.
+        _write(os.path.join(directory, name), f"#!/usr/bin/env bash\n{body}")
 
 
-def _write(path: str, call: str) -> None:
+def _python_script(call: str) -> str:
+    return f"#!{sys.executable}\nfrom blumfeld.cli.container import {call.partition('(')[0]}\n{call}\n"
+
+
+def _write(path: str, text: str) -> None:
     os.makedirs(os.path.dirname(path), exist_ok=True)
     with open(path, "w", encoding="utf-8") as script:
-        script.write(f"#!{sys.executable}\nfrom blumfeld.cli.container import {call.partition('(')[0]}\n{call}\n")
+        script.write(text)
     os.chmod(path, 0o755)  # noqa: S103  for everybody, as commands are
 
 

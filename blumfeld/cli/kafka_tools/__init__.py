@@ -1,10 +1,10 @@
-"""Stand-ins for the commands of Apache Kafka's distribution that health checks, init containers and notes call.
+"""Stand-ins for the Apache Kafka command-line tools that health checks and init jobs call.
 
-The image puts them where other images have the originals (`container.py`). Each takes the original's options and
-prints what it prints, as far as those uses go, and refuses the rest: the originals work with this broker too, from
-anywhere. They wait for a broker for as long as the originals do, since scripts use them to wait.
+The image installs them at the paths of the originals (see `container.py`). Each one accepts the common options of the
+original, prints the same format, and rejects every other option. They wait for a broker as long as the originals do,
+because scripts use them to wait.
 
-Light to import: what a tool needs is imported when it runs.
+Each tool is a module with a function `main(arguments) -> exit code`, and is imported only when it runs.
 """
 
 from __future__ import annotations
@@ -14,11 +14,17 @@ from importlib import import_module
 
 TOOLS = {
     "kafka-topics": "topics",
+    "kafka-configs": "configs",
+    "kafka-acls": "acls",
+    "kafka-consumer-groups": "consumer_groups",
+    "kafka-metadata-quorum": "metadata_quorum",
+    "kafka-storage": "storage",
     "kafka-broker-api-versions": "broker_api_versions",
     "kafka-cluster": "cluster",
     "kafka-console-producer": "console_producer",
     "kafka-console-consumer": "console_consumer",
     "kafka-server-start": "server_start",
+    "zookeeper-server-start": "zookeeper",
     "cub": "cub",
     "nc": "netcat",
 }

@@ -31,4 +31,4 @@ def main(arguments: Sequence[str]) -> int:
             )
             print(f"{node} -> (\n\t{versions}\n)")
 
-    return run_with_client(parser.parse_args(arguments), show)
+    return run_with_client(parser.parse(arguments), show)

@@ -20,4 +20,4 @@ def main(arguments: Sequence[str]) -> int:
     async def show(cluster: ClusterClient) -> None:
         print(f"Cluster ID: {(await cluster.retry(cluster.metadata)).cluster_id}")
 
-    return run_with_client(parser.parse_args(arguments), show)
+    return run_with_client(parser.parse(arguments), show)

@@ -2,75 +2,130 @@
 
 from __future__ import annotations
 
-from argparse import ArgumentParser, Namespace
+import re
+from argparse import SUPPRESS, Action, ArgumentParser, Namespace
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TYPE_CHECKING, NoReturn
+from typing import TYPE_CHECKING, Any, NoReturn
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
 
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 """The default.api.timeout.ms of Apache Kafka's clients."""
 
 
-class ToolParser(ArgumentParser):
-    """Options as the originals take them: `--name value` and `--name=value`."""
+def kafka_release() -> str:
+    """Return the Apache Kafka release that this version implements, such as `4.3`."""
+    from blumfeld.cluster.image.releases import LAST, release_of
 
-    def __init__(self, name: str) -> None:
-        super().__init__(name, description=f"A stand-in for {name} with the options below.")
-        names = ("--command-config", "--producer.config", "--consumer.config")
-        self.add_argument(*names, dest="command_config", help="Properties for listeners with TLS or SASL.")
+    return release_of(LAST)
+
+
+class _PrintVersion(Action):
+    def __call__(self, parser: ArgumentParser, *_: object, **__: object) -> NoReturn:
+        print(f"{kafka_release()}.0")
+        parser.exit()
+
+
+class ToolParser(ArgumentParser):
+    """A parser with the options that all tools have. It accepts `--name value` and `--name=value`."""
+
+    def __init__(self, prog: str, **attributes: Any) -> None:
+        super().__init__(prog, description=f"A stand-in for {prog} with the options below.", **attributes)
+        self._needs_cluster = False
+        self.add_argument("--version", action=_PrintVersion, nargs=0, default=SUPPRESS, help="Print the Kafka version.")
 
     def error(self, message: str) -> NoReturn:
-        self.exit(
-            2, f"{self.prog}: {message}\n{self.prog} --help has what this stand-in knows; the original works too\n"
-        )
+        self.exit(2, f"{self.prog}: {message}\nRun `{self.prog} --help` for the options that this stand-in supports.\n")
 
-    def add_bootstrap(self, *synonyms: str) -> None:
-        self.add_argument("--bootstrap-server", *synonyms, dest="bootstrap", required=True, metavar="HOST:PORT")
+    def add_bootstrap(self, *synonyms: str, config_synonyms: Sequence[str] = ()) -> None:
+        """Add the options that select a cluster and authenticate with it."""
+        self._needs_cluster = True
+        self.add_argument("--bootstrap-server", *synonyms, dest="bootstrap", type=with_hosts, metavar="HOST:PORT")
+        names = ("--command-config", "--producer.config", "--consumer.config", *config_synonyms)
+        self.add_argument(*names, dest="command_config", metavar="FILE", help="Client properties.")
+        self.add_argument("--zookeeper", type=self._reject_zookeeper, help=SUPPRESS)
+
+    def _reject_zookeeper(self, _: str) -> NoReturn:
+        self.error("--zookeeper is not supported, as in Apache Kafka 4; use --bootstrap-server")
+
+    def add_actions(self, *names: str) -> None:
+        """Add flags of which exactly one is required. Its name is stored as `action`."""
+        group = self.add_mutually_exclusive_group(required=True)
+        for name in names:
+            group.add_argument(f"--{name}", dest="action", action="store_const", const=name)
+
+    def parse(self, arguments: Sequence[str]) -> Namespace:
+        """Parse the arguments, or exit with a usage error."""
+        options = self.parse_args(arguments)
+        if self._needs_cluster and not options.bootstrap and options.command_config is None:
+            self.error("--bootstrap-server is required")
+        return options
+
+    def allow_only_with(self, options: Namespace, actions: Sequence[str], *names: str) -> None:
+        """Exit with a usage error if one of the named options was given with an action that would ignore it."""
+        for name in names:
+            attribute = name.replace("-", "_")
+            if options.action not in actions and getattr(options, attribute) != self.get_default(attribute):
+                self.error(f"--{name} cannot be used with --{options.action}")
+
+
+def with_hosts(servers: str) -> str:
+    """Replace an empty host, as in `:9092`, with localhost. Java resolves it that way."""
+    return re.sub(r"(^|,|://)\s*:(?=\d+\s*(,|$))", r"\1localhost:", servers)
+
+
+def connect(options: Namespace, timeout_s: float = TIMEOUT_S, servers: str | None = None) -> ClusterClient:
+    """Create a client for `servers`, or for the cluster that the options name. Raises ValueError."""
+    from blumfeld.cli.client_config import access_for, bootstrap_servers_in, read_client_config
+    from blumfeld.client.cluster import ClusterClient
+    from blumfeld.env.environment import Env
+
+    path = options.command_config
+    if "client_properties" not in options:  # the file may be a pipe, which can be read only once
+        options.client_properties = {} if path is None else read_client_config(path)
+    servers = servers or options.bootstrap or bootstrap_servers_in(options.client_properties, path)
+    if not servers:
+        raise ValueError(f"--bootstrap-server is required, because {path} does not set bootstrap.servers")
+    access = access_for(options.client_properties, path)
+    return ClusterClient(
+        Env.real(), with_hosts(servers), client_id="blumfeld-tools", timeout_s=timeout_s, access=access
+    )
 
 
 def run_with_client(
-    options: Namespace, work: Callable[[ClusterClient], Awaitable[None]], patience_s: float = PATIENCE_S
+    options: Namespace, work: Callable[[ClusterClient], Awaitable[int | None]], timeout_s: float = TIMEOUT_S
 ) -> int:
-    """Do `work` with a client of the cluster that the options name; the exit code."""
+    """Run `work` with a client for the cluster that the options name, and return the exit code."""
     import asyncio
 
-    from blumfeld.cli.session import access_by
-    from blumfeld.client.cluster import ClusterClient
-    from blumfeld.client.errors import ClientError
-    from blumfeld.cluster.link import LinkError
-    from blumfeld.env.environment import Env
+    from blumfeld.client.errors import ClientError, LinkError
+    from blumfeld.protocol.errors import ProtocolError
 
-    async def session() -> None:
-        cluster = ClusterClient(
-            Env.real(),
-            options.bootstrap,
-            client_id="blumfeld-tools",
-            timeout_s=patience_s,
-            access=access_by(options.command_config),
-        )
+    async def session() -> int:
+        cluster = connect(options, timeout_s)
         try:
-            await work(cluster)
+            return await work(cluster) or 0
         finally:
             await cluster.close()
 
     try:
-        asyncio.run(session())
-    except (ClientError, LinkError, ValueError) as error:
+        return asyncio.run(session())
+    except (ClientError, LinkError, ProtocolError, ValueError) as error:
         print(f"Error while executing the command: {error}")
         return 1
-    return 0
 
 
 def parse_tool_properties(parser: ArgumentParser, settings: Sequence[str], known: Sequence[str]) -> dict[str, str]:
+    """Parse `--property NAME=VALUE` options, or exit with a usage error."""
     properties = dict(setting.partition("=")[::2] for setting in settings)
     for name in properties.keys() - set(known):
-        parser.error(f"the property {name} is not known here, only {', '.join(known)}")
+        parser.error(f"the property {name} is not supported, only {', '.join(known)}")
     return properties
 
 
 def run_blumfeld(arguments: Sequence[str]) -> int:
+    """Run a `blumfeld` command in this process."""
     from blumfeld.cli.main import main
 
     main(arguments)

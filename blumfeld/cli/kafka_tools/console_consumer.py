@@ -22,7 +22,7 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument("--max-messages", type=int, default=-1)
     parser.add_argument("--timeout-ms", type=int, help="End where no record comes for so long.")
     parser.add_argument("--property", "--formatter-property", action="append", default=[], metavar="NAME=VALUE")
-    options = parser.parse_args(arguments)
+    options = parser.parse(arguments)
     properties = parse_tool_properties(parser, options.property, ("print.key", "key.separator"))
     separator = properties.get("key.separator", "\t").encode() if properties.get("print.key") == "true" else None
 

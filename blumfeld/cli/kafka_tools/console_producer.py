@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Sequence
 
 from blumfeld.cli.kafka_tools.common import ToolParser, parse_tool_properties, run_blumfeld
@@ -13,8 +14,20 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_bootstrap("--broker-list")
     parser.add_argument("--topic", required=True)
     parser.add_argument("--property", "--reader-property", action="append", default=[], metavar="NAME=VALUE")
-    options = parser.parse_args(arguments)
+    options = parser.parse(arguments)
     properties = parse_tool_properties(parser, options.property, ("parse.key", "key.separator"))
     keyed = ["--key-separator", properties.get("key.separator", "\t")] if properties.get("parse.key") == "true" else []
     config = ["--command-config", options.command_config] if options.command_config else []
-    return run_blumfeld(["produce", options.topic, "--quiet", "--bootstrap", options.bootstrap, *config, *keyed])
+    bootstrap = ["--bootstrap", options.bootstrap] if options.bootstrap else []
+    if not bootstrap and not _names_cluster(options.command_config):
+        parser.error(f"--bootstrap-server is required, because {options.command_config} does not set bootstrap.servers")
+    return run_blumfeld(["produce", options.topic, "--quiet", *bootstrap, *config, *keyed])
+
+
+def _names_cluster(path: str) -> bool:
+    from blumfeld.cli.client_config import bootstrap_servers_in, read_client_config
+
+    try:
+        return bootstrap_servers_in(read_client_config(path), path) is not None
+    except ValueError as error:
+        sys.exit(f"Error: {error}")

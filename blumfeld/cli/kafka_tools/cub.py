@@ -17,8 +17,8 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument("action", choices=["kafka-ready"])
     parser.add_argument("brokers", type=int)
     parser.add_argument("timeout", type=float, metavar="SECONDS")
-    parser.add_bootstrap("-b", "--bootstrap_broker_list")
-    options = parser.parse_args(arguments)
+    parser.add_bootstrap("-b", "--bootstrap_broker_list", config_synonyms=("-c", "--config"))
+    options = parser.parse(arguments)
 
     async def wait(cluster: ClusterClient) -> None:
         import asyncio

@@ -1,17 +1,20 @@
-"""`kafka-server-start`."""
+"""`kafka-server-start`: start the broker, as the image's entry point does."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
-from blumfeld.cli.kafka_tools.common import ToolParser, run_blumfeld
+from blumfeld.cli.container import config_file_of, start_broker
+from blumfeld.cli.kafka_tools.common import ToolParser
 
 
 def main(arguments: Sequence[str]) -> int:
-    """kafka-server-start: `blumfeld up`."""
+    """Run the tool and return its exit code."""
     parser = ToolParser("kafka-server-start")
     parser.add_argument("file", metavar="server.properties")
     parser.add_argument("--override", action="append", default=[], metavar="NAME=VALUE")
     options = parser.parse_args(arguments)
+    file = config_file_of(options.file)
     settings = [text for setting in options.override for text in ("--set", setting)]
-    return run_blumfeld(["up", "--config", options.file, *settings])
+    start_broker([*(("--config", file) if file else ()), *settings])
+    return 0

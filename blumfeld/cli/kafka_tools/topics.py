@@ -30,9 +30,16 @@ def main(arguments: Sequence[str]) -> int:
     for flag in ("if-not-exists", "if-exists", "exclude-internal", "under-replicated-partitions"):
         parser.add_argument(f"--{flag}", action="store_true")
     parser.add_argument("--unavailable-partitions", action="store_true")
-    options = parser.parse_args(arguments)
-    if options.topic is None and options.action in (_create_topic, _delete_topics):
+    options = parser.parse(arguments)
+    if options.topic is None and options.action in (_create_topic, _alter_topics, _delete_topics):
         parser.error("--topic is missing")
+    if options.action is _alter_topics:
+        if options.config:
+            parser.error("--alter cannot change configs; use kafka-configs --alter")
+        if options.replication_factor != -1:
+            parser.error("--alter cannot change the replication factor")
+        if options.partitions == -1:
+            parser.error("--alter requires --partitions")
     return run_with_client(options, lambda cluster: options.action(cluster, options))
 
 
@@ -40,7 +47,10 @@ async def _found(cluster: ClusterClient, options: Namespace) -> list[MetadataRes
     """The topics that are meant, by name."""
     import re
 
-    pattern = re.compile((options.topic or ".*").replace(",", "|"))
+    try:
+        pattern = re.compile((options.topic or ".*").replace(",", "|"))
+    except re.error as error:
+        raise ValueError(f"--topic {options.topic} is not a valid regular expression: {error}") from error
     everything = (await cluster.retry(cluster.metadata)).topics
     found = [
         t for t in everything if pattern.fullmatch(t.name or "") and not (t.is_internal and options.exclude_internal)
@@ -66,6 +76,11 @@ async def _create_topic(cluster: ClusterClient, options: Namespace) -> None:
             raise
     else:
         print(f"Created topic {options.topic}.")
+
+
+async def _alter_topics(cluster: ClusterClient, options: Namespace) -> None:
+    for topic in await _found(cluster, options):
+        await cluster.add_partitions(topic.name or "", options.partitions)
 
 
 async def _delete_topics(cluster: ClusterClient, options: Namespace) -> None:
@@ -110,6 +125,7 @@ async def _configs(cluster: ClusterClient, topic: str) -> dict[str, str | None]:
 _TOPIC_ACTIONS = {
     "list": _list_topics,
     "create": _create_topic,
+    "alter": _alter_topics,
     "describe": _describe_topics,
     "delete": _delete_topics,
 }

@@ -1,0 +1,167 @@
+"""`kafka-acls`: `--add`, `--remove` and `--list`."""
+
+from __future__ import annotations
+
+import sys
+from argparse import ArgumentTypeError, Namespace
+from collections.abc import Iterable, Sequence
+
+import click
+
+from blumfeld.cli.kafka_tools.common import ToolParser, run_with_client
+from blumfeld.client.acls import (
+    Filter,
+    Operation,
+    PatternType,
+    Permission,
+    ResourceType,
+    Rule,
+    create_acls,
+    delete_acls,
+    list_acls,
+)
+from blumfeld.client.cluster import ClusterClient
+from blumfeld.launch.acl_options import Wanted
+
+_RESOURCES = ("topic", "group", "transactional-id", "delegation-token", "user-principal")
+_PRINCIPALS = ("allow-principal", "deny-principal", "allow-host", "deny-host")
+_ROLES = ("producer", "consumer", "idempotent")
+
+
+def main(arguments: Sequence[str]) -> int:
+    """Run the tool and return its exit code."""
+    parser = ToolParser("kafka-acls")
+    parser.add_bootstrap()
+    parser.add_actions("add", "remove", "list")
+    for name in (*_RESOURCES, *_PRINCIPALS, "principal"):
+        parser.add_argument(f"--{name}", action="append", default=[], type=str.strip)
+    for name in (*_ROLES, "cluster", "force"):
+        parser.add_argument(f"--{name}", action="store_true")
+    parser.add_argument("--operation", action="append", default=[], type=_operation)
+    patterns = ("literal", "prefixed", "match", "any")
+    parser.add_argument("--resource-pattern-type", type=str.lower, choices=patterns, default="literal")
+    options = parser.parse(arguments)
+    parser.allow_only_with(options, ["add", "remove"], *_PRINCIPALS, *_ROLES, "operation")
+    parser.allow_only_with(options, ["list"], "principal")
+    for permission in ("allow", "deny"):
+        if getattr(options, f"{permission}_host") and not getattr(options, f"{permission}_principal"):
+            parser.error(f"--{permission}-host requires --{permission}-principal")
+    try:
+        wanted = Wanted.of(
+            vars(options)
+            | {
+                "principals": (),
+                "operations": tuple(options.operation),
+                "on_cluster": options.cluster,
+                "pattern": options.resource_pattern_type,
+            }
+        )
+        if options.action != "list" and not wanted.resources:
+            parser.error(f"--{options.action} requires a resource, such as --topic, --group or --cluster")
+        has_principal = bool(wanted.allowed or wanted.denied)
+        if not has_principal and (options.action == "add" or wanted.operations or wanted.roles):
+            parser.error("--allow-principal or --deny-principal is required")
+        rules = []
+        if has_principal:
+            rules = (wanted if options.action == "add" else wanted._replace(pattern="literal")).rules()
+    except click.UsageError as error:
+        parser.error(error.message)
+    pattern = PatternType[options.resource_pattern_type.upper()]
+    resources = [
+        Filter(kind, name, PatternType.LITERAL if kind is ResourceType.CLUSTER else pattern)
+        for kind, name in dict.fromkeys(wanted.resources)
+    ]
+
+    async def work(cluster: ClusterClient) -> None:
+        await cluster.retry(lambda: cluster.metadata([]))
+        if options.action == "add":
+            await _add(cluster, rules)
+        elif options.action == "remove":
+            await _remove(cluster, resources, rules, options)
+        else:
+            await _list(cluster, resources, options.principal)
+
+    return run_with_client(options, work)
+
+
+def _operation(text: str) -> Operation:
+    operations = {each.name.replace("_", ""): each for each in Operation if each > Operation.ANY}
+    operation = operations.get(text.strip().upper().replace("_", ""))
+    if operation is None:
+        raise ArgumentTypeError(f"{text} is not one of {', '.join(operations)}")
+    return operation
+
+
+def _pattern_text(resource: Rule | Filter) -> str:
+    return (
+        f"ResourcePattern(resourceType={ResourceType(resource.resource_type).name}, name={resource.resource_name},"
+        f" patternType={PatternType(resource.pattern_type).name})"
+    )
+
+
+def _entry_text(rule: Rule) -> str:
+    return (
+        f"(principal={rule.principal}, host={rule.host}, operation={Operation(rule.operation).name},"
+        f" permissionType={Permission(rule.permission_type).name})"
+    )
+
+
+def _entry_lines(rules: Iterable[Rule]) -> str:
+    return "".join(f"\t{_entry_text(rule)}\n" for rule in rules)
+
+
+def _by_resource(rules: Iterable[Rule]) -> dict[str, list[Rule]]:
+    grouped: dict[str, list[Rule]] = {}
+    for rule in sorted(set(rules)):
+        grouped.setdefault(_pattern_text(rule), []).append(rule)
+    return grouped
+
+
+async def _add(cluster: ClusterClient, rules: Sequence[Rule]) -> None:
+    new = []
+    for resource, group in _by_resource(rules).items():
+        first = group[0]
+        existing = await list_acls(cluster, Filter(first.resource_type, first.resource_name, first.pattern_type))
+        for rule in group:
+            if rule in existing:
+                print(f"Acl (pattern={resource}, entry={_entry_text(rule)}) already exists.")
+            else:
+                new.append(rule)
+    for resource, group in _by_resource(new).items():
+        print(f"Adding ACLs for resource `{resource}`: \n {_entry_lines(group)}")
+    if new:
+        await create_acls(cluster, new)
+
+
+async def _remove(
+    cluster: ClusterClient, resources: Sequence[Filter], rules: Sequence[Rule], options: Namespace
+) -> None:
+    """Remove the given entries from each resource, or all of its entries if no principal was given."""
+    for resource in resources:
+        entries = [rule for rule in rules if rule[:2] == resource[:2]]
+        if rules and not entries:
+            continue
+        if entries:
+            question = f"remove ACLs: \n {_entry_lines(entries)} from resource filter `{_pattern_text(resource)}`"
+        else:
+            question = f"delete all ACLs for resource filter `{_pattern_text(resource)}`"
+        if options.force or _confirm(f"Are you sure you want to {question}? (y/n)"):
+            filters = [Filter(*rule)._replace(pattern_type=resource.pattern_type) for rule in entries]
+            await delete_acls(cluster, filters or [resource])
+
+
+def _confirm(question: str) -> bool:
+    print(question, flush=True)
+    answer = sys.stdin.readline()
+    if not answer:
+        raise ValueError("no ACLs were removed, because standard input has no answer. Use --force in scripts.")
+    return answer.strip().lower() == "y"
+
+
+async def _list(cluster: ClusterClient, resources: Sequence[Filter], principals: Sequence[str]) -> None:
+    rules = [rule for resource in resources or [Filter()] for rule in await list_acls(cluster, resource)]
+    for principal in principals or [""]:
+        if principal:
+            print(f"ACLs for principal `{principal}`")
+        for resource, group in _by_resource(rule for rule in rules if principal in ("", rule.principal)).items():
+            print(f"Current ACLs for resource `{resource}`:\n{_entry_lines(group)}")

@@ -1,0 +1,296 @@
+"""`kafka-consumer-groups`: `--list`, `--describe`, `--reset-offsets`, `--delete` and `--delete-offsets`.
+
+Unlike the original, the tool exits with 1 when it reports an error, so that a failed init job is noticed.
+"""
+
+from __future__ import annotations
+
+import sys
+from argparse import Namespace
+from collections.abc import Sequence
+
+from blumfeld.cli.kafka_tools.common import TIMEOUT_S, ToolParser, run_with_client
+from blumfeld.client import group_members
+from blumfeld.client.cluster import ClusterClient
+from blumfeld.client.consuming import EARLIEST, LATEST
+from blumfeld.client.errors import RequestFailed
+from blumfeld.client.group_members import CONSUMER, Group, Member
+from blumfeld.client.group_offsets import (
+    AsCommitted,
+    AtOffset,
+    AtTime,
+    Destination,
+    GroupOffsets,
+    HasMembers,
+    ShiftedBy,
+    places,
+)
+from blumfeld.client.groups import CLASSIC, Groups
+from blumfeld.config.durations import duration
+from blumfeld.env import times
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.messages.list_groups import ListGroupsResponse
+
+_MISSING = "-"
+_TYPES = (CLASSIC, CONSUMER)
+_STATES = ("preparingrebalance", "completingrebalance", "stable", "dead", "empty", "assigning", "reconciling")
+_TARGETS = ("to-earliest", "to-latest", "to-current", "to-offset", "shift-by", "to-datetime", "by-duration")
+
+Row = Sequence[object]
+
+
+def main(arguments: Sequence[str]) -> int:
+    """Run the tool and return its exit code."""
+    parser = ToolParser("kafka-consumer-groups")
+    parser.add_bootstrap()
+    parser.add_actions(*_ACTIONS)
+    groups = parser.add_mutually_exclusive_group()
+    groups.add_argument("--group", action="append", default=[])
+    groups.add_argument("--all-groups", action="store_true")
+    topics = parser.add_mutually_exclusive_group()
+    topics.add_argument("--topic", action="append", default=[], type=places, metavar="TOPIC[:0,1]")
+    topics.add_argument("--all-topics", action="store_true")
+    views = parser.add_mutually_exclusive_group()
+    views.add_argument("--offsets", action="store_true")
+    views.add_argument("--members", action="store_true")
+    views.add_argument("--state", nargs="?", const="")
+    parser.add_argument("--type", nargs="?", const="")
+    targets = parser.add_mutually_exclusive_group()
+    for name in ("to-earliest", "to-latest", "to-current"):
+        targets.add_argument(f"--{name}", action="store_const", const=True)
+    targets.add_argument("--to-offset", type=int)
+    targets.add_argument("--shift-by", type=int)
+    targets.add_argument("--to-datetime", type=times.moment, metavar="YYYY-MM-DDTHH:mm:SS.sss")
+    targets.add_argument("--by-duration", type=duration, metavar="PnDTnHnMnS")
+    modes = parser.add_mutually_exclusive_group()
+    modes.add_argument("--execute", action="store_true")
+    modes.add_argument("--dry-run", action="store_true")
+    parser.add_argument("--timeout", type=int, metavar="MILLISECONDS")
+    options = parser.parse(arguments)
+    _check(parser, options)
+    timeout_s = TIMEOUT_S if options.timeout is None else options.timeout / 1000
+    return run_with_client(options, lambda cluster: _ACTIONS[options.action](cluster, options), timeout_s)
+
+
+def _check(parser: ToolParser, options: Namespace) -> None:
+    action = options.action
+    parser.allow_only_with(options, ["reset-offsets"], *_TARGETS, "execute", "dry-run", "all-topics")
+    parser.allow_only_with(options, ["reset-offsets", "delete-offsets"], "topic")
+    parser.allow_only_with(options, ["describe"], "offsets", "members")
+    parser.allow_only_with(options, ["describe", "list"], "state")
+    parser.allow_only_with(options, ["list"], "type")
+    parser.allow_only_with(options, ["describe", "delete", "reset-offsets", "delete-offsets"], "group")
+    if action != "list" and not options.group and not options.all_groups:
+        parser.error(f"--{action} requires --group or --all-groups")
+    if action == "delete-offsets" and (len(options.group) != 1 or not options.topic):
+        parser.error("--delete-offsets requires one --group and a --topic")
+    if action == "describe" and options.state:
+        parser.error("--state takes no value with --describe")
+    if action == "reset-offsets":
+        if not options.topic and not options.all_topics:
+            parser.error("--reset-offsets requires --topic or --all-topics")
+        if all(getattr(options, name.replace("-", "_")) is None for name in _TARGETS):
+            parser.error(f"--reset-offsets requires one of --{', --'.join(_TARGETS)}")
+    for name, known in (("state", _STATES), ("type", _TYPES)):
+        if _values(getattr(options, name)) - set(known):
+            parser.error(f"--{name} must be a list of {', '.join(known)}")
+
+
+def _values(text: str | None) -> set[str]:
+    return {part.strip().lower() for part in (text or "").split(",") if part.strip()}
+
+
+def _print_table(header: Row, widths: Sequence[int], rows: Sequence[Row]) -> None:
+    """Print left-aligned columns. `widths` has the minimum width of each padded column."""
+    table = [[str(cell) for cell in row] for row in (header, *rows)]
+    widths = [max(width, *(len(row[column]) for row in table)) for column, width in enumerate(widths)]
+    for row in table:
+        print(" ".join([*map(str.ljust, row, widths), *row[len(widths) :]]))
+
+
+async def _consumer_groups(cluster: ClusterClient) -> list[ListGroupsResponse.Group]:
+    listed = await Groups(cluster).listed()
+    found = [g for g in listed if (g.group_type.lower() or CLASSIC) in _TYPES and g.protocol_type in ("", CONSUMER)]
+    return sorted(found, key=lambda group: group.group_id)
+
+
+async def _group_ids(cluster: ClusterClient, options: Namespace) -> list[str]:
+    if options.all_groups:
+        return [group.group_id for group in await _consumer_groups(cluster)]
+    return sorted(set(options.group))
+
+
+async def _find(cluster: ClusterClient, group_id: str) -> Group | None:
+    try:
+        group = await group_members.group(cluster, group_id)
+    except RequestFailed as error:
+        if error.code == ErrorCode.GROUP_ID_NOT_FOUND:
+            return None
+        raise
+    if group.kind not in _TYPES:
+        raise ValueError(f"{group_id} is a {group.kind} group, not a consumer group. Use `blumfeld groups`.")
+    return group
+
+
+async def _list(cluster: ClusterClient, options: Namespace) -> int:
+    groups = await _consumer_groups(cluster)
+    columns = [name for name in ("type", "state") if getattr(options, name) is not None]
+    rows = []
+    for group in groups:
+        cells = {"type": (group.group_type or CLASSIC).title(), "state": group.group_state}
+        if all(not (wanted := _values(getattr(options, name))) or cells[name].lower() in wanted for name in columns):
+            rows.append([group.group_id, *(cells[name] for name in columns)])
+    if columns:
+        width = max([15, *(len(row[0]) for row in rows)]) + 10
+        _print_table(["GROUP", *map(str.upper, columns)], [width, *[20] * len(columns)], rows)
+    else:
+        print("".join(f"{row[0]}\n" for row in rows), end="")
+    return 0
+
+
+async def _describe(cluster: ClusterClient, options: Namespace) -> int:
+    exit_code = 0
+    for group_id in await _group_ids(cluster, options):
+        group = await _find(cluster, group_id)
+        if group is None:
+            print(f"\nError: Consumer group '{group_id}' does not exist.")
+            exit_code = 1
+            continue
+        if group.state == "Empty":
+            print(f"\nConsumer group '{group_id}' has no active members.", file=sys.stderr)
+        elif group.state != "Stable":
+            print(f"\nWarning: Consumer group '{group_id}' is rebalancing.", file=sys.stderr)
+        if options.members:
+            _print_members(group)
+        elif options.state is not None:
+            await _print_state(cluster, group)
+        else:
+            await _print_offsets(cluster, group)
+    return exit_code
+
+
+def _member_cells(member: Member | None) -> list[str]:
+    return [_MISSING] * 3 if member is None else [member.id, f"/{member.host}", member.client_id]
+
+
+async def _print_offsets(cluster: ClusterClient, group: Group) -> None:
+    owners = {partition: member for member in group.members for partition in member.has}
+    rows: list[Row] = []
+    for lag in await Groups(cluster).lags(group.id, owners):
+        committed, behind = (lag.committed, lag.lag) if lag.committed >= 0 else (_MISSING, _MISSING)
+        owner = owners.get((lag.topic, lag.partition))
+        rows.append([group.id, lag.topic, lag.partition, committed, lag.end, behind, *_member_cells(owner)])
+    if rows:
+        print()
+        header = "GROUP TOPIC PARTITION CURRENT-OFFSET LOG-END-OFFSET LAG CONSUMER-ID HOST CLIENT-ID"
+        _print_table(header.split(), (15, 15, 10, 15, 15, 15, 15, 15), rows)
+
+
+def _print_members(group: Group) -> None:
+    if not group.members:
+        return
+    header, widths = ["GROUP", "CONSUMER-ID", "HOST", "CLIENT-ID", "#PARTITIONS"], [15] * 5
+    rows = [[group.id, *_member_cells(member), len(member.has), ""] for member in group.members]
+    if any(member.instance_id for member in group.members):
+        header.insert(2, "GROUP-INSTANCE-ID")
+        widths.insert(2, 17)
+        for row, member in zip(rows, group.members, strict=True):
+            row.insert(2, member.instance_id or "")
+    print()
+    _print_table([*header, ""], widths, rows)
+
+
+async def _print_state(cluster: ClusterClient, group: Group) -> None:
+    brokers = (await cluster.metadata([])).brokers
+    address = next((f"{b.host}:{b.port}" for b in brokers if b.node_id == group.coordinator), _MISSING)
+    row = [group.id, f"{address}  ({group.coordinator})", group.assignor or _MISSING, group.state, len(group.members)]
+    print()
+    _print_table(["GROUP", "COORDINATOR (ID)", "ASSIGNMENT-STRATEGY", "STATE", "#MEMBERS"], (15, 25, 20, 20), [row])
+
+
+def _destination(options: Namespace, now_ms: int) -> Destination:
+    if options.to_earliest or options.to_latest:
+        return AtTime(EARLIEST if options.to_earliest else LATEST)
+    if options.to_datetime is not None:
+        return AtTime(max(options.to_datetime, 0))
+    if options.by_duration is not None:
+        return AtTime(max(now_ms - options.by_duration, 0))
+    if options.to_offset is not None:
+        return AtOffset(options.to_offset)
+    return AsCommitted() if options.shift_by is None else ShiftedBy(options.shift_by)
+
+
+def _partitions(options: Namespace) -> dict[str, list[int] | None]:
+    """Merge the `--topic` options. None selects all partitions of a topic."""
+    merged: dict[str, list[int] | None] = {}
+    for topic, partitions in options.topic:
+        earlier = merged.get(topic, [])
+        merged[topic] = None if earlier is None or partitions is None else sorted({*earlier, *partitions})
+    return merged
+
+
+async def _reset_offsets(cluster: ClusterClient, options: Namespace) -> int:
+    if not options.execute and not options.dry_run:
+        print("WARN: This is a dry run. Add --execute to change the offsets.", file=sys.stderr)
+    destination = _destination(options, cluster.env.clock.time_ms())
+    exit_code = 0
+    rows: list[Row] = []
+    for group_id in await _group_ids(cluster, options):
+        group = await _find(cluster, group_id)
+        if group is not None and group.members:
+            print(
+                f"\nError: Assignments can only be reset if the group '{group_id}' is inactive,"
+                f" but the current state is {group.state}."
+            )
+            exit_code = 1
+            continue
+        offsets = GroupOffsets(cluster, group_id, "" if group is None else group.kind)
+        moves = await offsets.plan(destination, _partitions(options) or None)
+        if options.execute and moves:
+            await offsets.move(moves)
+        rows += [[group_id, move.topic, move.partition, move.offset] for move in moves]
+    print()
+    _print_table(["GROUP", "TOPIC", "PARTITION", "NEW-OFFSET"], (15, 15, 10), rows)
+    return exit_code
+
+
+async def _delete(cluster: ClusterClient, options: Namespace) -> int:
+    deleted, failed = [], []
+    for group_id in await _group_ids(cluster, options):
+        try:
+            await GroupOffsets(cluster, group_id, CLASSIC).delete()
+        except HasMembers:
+            failed.append(f"* Group '{group_id}' could not be deleted due to: The group is not empty.")
+        except RequestFailed as error:
+            failed.append(f"* Group '{group_id}' could not be deleted due to: {error}")
+        else:
+            deleted.append(f"'{group_id}'")
+    if not failed:
+        print(f"Deletion of requested consumer groups ({', '.join(deleted)}) was successful.")
+        return 0
+    print("\nError: Deletion of some consumer groups failed:", *failed, sep="\n")
+    if deleted:
+        print(f"\nThese consumer groups were deleted successfully: {', '.join(deleted)}")
+    return 1
+
+
+async def _delete_offsets(cluster: ClusterClient, options: Namespace) -> int:
+    (group_id,) = options.group
+    selected = {
+        topic: partitions or sorted(each.partition_index for each in (await cluster.topic(topic)).partitions)
+        for topic, partitions in _partitions(options).items()
+    }
+    await GroupOffsets(cluster, group_id, CLASSIC).forget(selected)
+    print(f"Request succeeded for deleting offsets from group {group_id}.\n")
+    rows = [[topic, partition, "Successful"] for topic in sorted(selected) for partition in selected[topic]]
+    _print_table(["TOPIC", "PARTITION", "STATUS"], (15, 10, 15), rows)
+    return 0
+
+
+_ACTIONS = {
+    "list": _list,
+    "describe": _describe,
+    "reset-offsets": _reset_offsets,
+    "delete": _delete,
+    "delete-offsets": _delete_offsets,
+}
