@@ -73,7 +73,9 @@ def test_every_command_of_the_operations_guide_works_as_printed(tmp_path: Path) 
             os.killpg(bash.pid, signal.SIGKILL)
         bash.wait()
     logs = "".join(f"\n--- {path.name}\n{path.read_text()}" for path in sorted(tmp_path.glob("*.log")))
-    commands = "".join(line for line in trace.read_text().splitlines(keepends=True) if not re.match(r"\++ ('\['|kill -0|sleep)", line))
+    commands = "".join(
+        line for line in trace.read_text().splitlines(keepends=True) if not re.match(r"\++ ('\['|kill -0|sleep)", line)
+    )
     assert bash.returncode == 0, f"{logs[-6000:]}\n--- commands\n{commands[-3000:]}"
     assert "Traceback" not in logs
     assert sum(bool(step.output) for step in guide) >= 4

@@ -87,6 +87,7 @@ class ApacheKafka:
     """`with ApacheKafka(directory, jars) as kafka: kafka.port …`; loopback, free ports, plain text.
 
     `format_options`: of StorageTool; None: the directory is formatted.
+    `standalone`: False for a node that joins an existing quorum.
     """
 
     def __init__(
@@ -98,7 +99,9 @@ class ApacheKafka:
         advertised_port: int | None = None,
         properties: Mapping[str, str] | None = None,
         format_options: Sequence[str] | None = (),
+        standalone: bool = True,
     ) -> None:
+        self._quorum_option = "--standalone" if standalone else "--no-initial-controllers"
         self.port, self.controller_port = ports or free_ports(2)
         self._directory = directory
         self._jars = jars
@@ -163,7 +166,7 @@ class ApacheKafka:
         self.settings.write_text("".join(f"{name}={value}\n" for name, value in self._properties.items()))
         server = KafkaServer(self.settings, self.log, self._jars)
         if self._format_options is not None:
-            options = ["--standalone", "-t", CLUSTER_ID, "-c", str(self.settings), *self._format_options]
+            options = [self._quorum_option, "-t", CLUSTER_ID, "-c", str(self.settings), *self._format_options]
             format_storage = [*server.java, "kafka.tools.StorageTool", "format", *options]
             subprocess.run(format_storage, check=True, capture_output=True, timeout=START_TIMEOUT_S)
         self._server = server.__enter__()
