@@ -19,7 +19,7 @@ from blumfeld.cli.session import client_command, json_option
 from blumfeld.cli.sources import Whole
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.elections import elect_leaders
-from blumfeld.client.errors import ClientError, LinkError, RequestFailed, UnsupportedByPeer
+from blumfeld.client.errors import ClientError, LinkError, RequestFailed
 from blumfeld.client.features import features_of
 from blumfeld.client.nodes import quorum
 from blumfeld.client.placement import Assignment, NotEnoughBrokers, drain
@@ -28,6 +28,7 @@ from blumfeld.client.rebalancing import Layout, read_layout
 from blumfeld.client.topology import describe_brokers, unregister_broker
 from blumfeld.cluster.image.features import KRAFT_VERSION
 from blumfeld.launch.shrinking import check_node, remove_node
+from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
 from blumfeld.protocol.messages.metadata import MetadataRequest
 
 FENCING_S: Final = 20.0
@@ -104,7 +105,7 @@ async def command(
             await plan.remove_throttle()
         if (await _plan(cluster, await read_layout(cluster), broker, factor)).moves:
             raise click.ClickException(f"Broker {broker} received new replicas meanwhile. Run the command again.")
-        if not is_running:
+        if not is_running and registration is not None:
             await unregister_broker(cluster, broker)
     voter_step = await _voter_step(cluster, broker)
     steps = [] if execute else ["Add --execute to apply this plan."]
@@ -175,10 +176,9 @@ async def _elect_unclean(cluster: ClusterClient, targets: Assignment) -> None:
 
 async def _voter_step(cluster: ClusterClient, broker: int) -> str | None:
     """Return how to remove the node from the controller quorum, or None if it is not a voter."""
-    try:
-        voters = [each.node_id for each in (await quorum(cluster)).replicas if each.is_voter]
-    except UnsupportedByPeer:  # a cluster that uses ZooKeeper
+    if not await cluster.supports(DescribeQuorumRequest, 0):  # a cluster that uses ZooKeeper
         return None
+    voters = [each.node_id for each in (await quorum(cluster)).replicas if each.is_voter]
     if broker not in voters:
         return None
     remove = f"`blumfeld quorum --remove {broker}`"

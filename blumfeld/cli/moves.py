@@ -173,7 +173,9 @@ class Plan:
         await set_throttle(self._cluster, {**self._layout.in_progress, **self.moves}, bytes_per_s)
 
     async def remove_throttle(self) -> None:
-        await remove_throttle(self._cluster, sorted({key.topic for key in (*self._layout.in_progress, *self.moves)}))
+        if self.moves:
+            topics = sorted({key.topic for key in (*self._layout.in_progress, *self.moves)})
+            await remove_throttle(self._cluster, topics)
 
     def _bytes_to_copy(self, partition: TopicPartition) -> int | None:
         copies = len(self.moves[partition].adding)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from blumfeld.client.errors import check, no_such_partition
+from blumfeld.client.errors import RequestFailed, check, no_such_partition
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.describe_cluster import DescribeClusterRequest
 from blumfeld.protocol.messages.unregister_broker import UnregisterBrokerRequest
@@ -132,4 +132,9 @@ async def unregister_broker(cluster: ClusterClient, broker_id: int) -> None:
         if response.error_code != ErrorCode.BROKER_ID_NOT_REGISTERED:
             check(response.error_code, f"unregistering broker {broker_id}", response.error_message)
 
+    async def is_gone() -> None:
+        if broker_id in await describe_brokers(cluster):
+            raise RequestFailed(ErrorCode.REQUEST_TIMED_OUT, f"unregistering broker {broker_id}", "it is still listed")
+
     await cluster.retry(attempt)
+    await cluster.retry(is_gone)

@@ -14,6 +14,7 @@ from typing import Any
 
 import pytest
 
+from blumfeld.launch.ports import free_port
 from blumfeld.testing import Cluster
 from tests.cli.shell import PATIENCE_S, Shell, blumfeld, in_terminal
 
@@ -243,6 +244,23 @@ def test_an_unclean_election_recreates_a_partition_whose_disk_was_replaced(tmp_p
         run_suggestion(problem)
         shell("produce", "single", "new")
         assert consumed(shell, "single") == ["new"]
+
+
+def test_static_voters_become_dynamic() -> None:
+    port = free_port("127.0.0.1")
+    controller = f"127.0.0.1:{free_port('127.0.0.1', {port})}"
+    static = {
+        "listeners": f"PLAINTEXT://127.0.0.1:{port},CONTROLLER://{controller}",
+        "controller.listener.names": "CONTROLLER",
+        "controller.quorum.voters": f"1@{controller}",
+    }
+    with Cluster(config=static) as cluster:
+        shell = Shell(cluster)
+        change = [{"feature": "kraft.version", "level": 0, "new_level": 1}]
+        assert shell.json("features", "--dynamic-quorum") == change
+        assert shell.json("features", "--dynamic-quorum", "--execute") == change
+        until(lambda: shell.json("features", "--dynamic-quorum") == [])
+        assert "No other running broker" in shell.fails("decommission", "1")
 
 
 def test_consume_stops_at_a_corrupt_batch_and_names_the_way_past_it(tmp_path: Path) -> None:
