@@ -15,7 +15,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from blumfeld.config.tables.own import as_version_setting
-from blumfeld.launch.kept_settings import CONTROL_PORT, Kept, Settings, of_data, remaining_overrides
+from blumfeld.launch.kept_settings import CONTROL_PORT, Kept, Settings, of_cluster, remaining_overrides
 from blumfeld.launch.plan import PLAN_FILE, Plan, is_guarded, is_home
 from blumfeld.launch.process import BrokerProcess
 from blumfeld.testing import arguments
@@ -210,7 +210,10 @@ class Cluster:
         if directory is None and brokers > 1:
             directory = os.path.join(self._scratch, "data")
         self._changes = Settings(profile, None, settings)
-        kept = of_data(directory) if directory is not None and is_home(directory) else Settings()
+        before = Plan.load(os.path.join(directory, PLAN_FILE)) if directory is not None and is_home(directory) else None
+        # Brokers of a test listen on the plan's ports. The addresses of `up --brokers N` stay kept for that command.
+        addresses = () if before is None else before.address_settings
+        kept = Settings() if before is None else of_cluster(replace(before, address_settings=()))
         kept.check_config_file(directory or "")
         merged = kept.then(self._changes)
         if profile is None and merged.profile not in (None, "test"):  # faults and the clock need a control port
@@ -222,7 +225,9 @@ class Cluster:
             profile=merged.profile or "test",
             settings=merged.values,
         )
-        self._plan = replace(self._plan, config_file=merged.config_file or None, is_temporary=data is None)
+        self._plan = replace(
+            self._plan, config_file=merged.config_file or None, address_settings=addresses, is_temporary=data is None
+        )
         self._fault = arguments.tls_fault(tls)
         self._issuer: Issuer | None = None
         self._is_issuing = False
