@@ -57,7 +57,7 @@ def explain_os_error(error: OSError) -> str:
     if error.errno in READ_ONLY:
         return f"{what}: a broker must be able to write there; change its rights or its mount, or choose another place"
     if error.errno in NO_ROOM:
-        return f"{what}: make room, or choose another place; what was kept there before is untouched"
+        return f"{what}: free space on that file system or enlarge it, then start again; the stored data is unchanged"
     if error.errno in IN_THE_WAY:
         return f"{what}: something else is where a directory or file of the broker belongs; move it away"
     return what

@@ -3,7 +3,18 @@
 from __future__ import annotations
 
 import os
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+
+
+@contextmanager
+def naming_errors(path: str) -> Iterator[None]:
+    """Add `path` to an OSError that has no file name, such as the one that a write to a full disk raises."""
+    try:
+        yield
+    except OSError as error:
+        error.filename = error.filename or path
+        raise
 
 
 def write_privately(path: str, text: str, *, sync: bool = False) -> None:
@@ -12,7 +23,7 @@ def write_privately(path: str, text: str, *, sync: bool = False) -> None:
     with suppress(FileNotFoundError):
         os.remove(partial)  # one that was left there may be open to others
     descriptor = os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-    with os.fdopen(descriptor, "w", encoding="utf-8") as file:
+    with naming_errors(path), os.fdopen(descriptor, "w", encoding="utf-8") as file:
         file.write(text if text.endswith("\n") else f"{text}\n")
         if sync:
             file.flush()

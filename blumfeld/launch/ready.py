@@ -91,8 +91,11 @@ class Ready:
             write_privately(path, text)
             return
         partial = f"{path}.part"
-        with open(partial, "w", encoding="utf-8") as file:
-            file.write(f"{text}\n")
+        try:
+            with open(partial, "w", encoding="utf-8") as file:
+                file.write(f"{text}\n")
+        except OSError as error:  # a failed write does not name its file
+            raise OSError(error.errno, error.strerror, error.filename or path) from error
         os.replace(partial, path)
 
     def take_back(self, path: str) -> None:

@@ -509,7 +509,7 @@ def _rebuild_epochs(log: Log) -> None:
                 if header[2] > rebuilt.latest:
                     rebuilt.assign(header[2], header[0])
         except BadBatch as error:
-            raise CorruptLog(f"{segment.data.path} is damaged {error}") from error
+            raise CorruptLog(f"{segment.data.path} is damaged {error}", intact_offset=segment.base_offset) from error
         segment.data.close()
     log.epochs = rebuilt
 
@@ -543,7 +543,7 @@ def _replay_to(log: Log, end: int) -> None:
                 if header[0] + header[6] >= states.end_offset and header[9] >= 0:
                     replay(states, RecordBatch(data))
         except BadBatch as error:
-            raise CorruptLog(f"{segment.data.path} is damaged {error}") from error
+            raise CorruptLog(f"{segment.data.path} is damaged {error}", intact_offset=segment.base_offset) from error
         segment.data.close()
 
 
