@@ -97,6 +97,8 @@ class Broker(Member):
     """None: share groups are not served."""
     nearest: Nearest | None = None
     """Says whom consumers read from; None: leaders, always."""
+    may_accept_writes: Callable[[], bool] = lambda: True
+    """Returns False while another process may have taken over this broker's id."""
 
     def __post_init__(self) -> None:
         self.pace = Pace(self.env.clock.monotonic)

@@ -11,9 +11,12 @@ Invariants
 - A broker whose epoch the controller does not know (any more) registers again, as the same incarnation: a late
   request of its predecessor may have come after its own. (Apache Kafka's brokers stay outside then.) Where that is
   refused it has no broker epoch, and so fetches nothing, until it is taken back.
-- A broker that has caught up once is superseded when the metadata shows a later registration of another process under
-  its id. It never registers again: its logs lack what its successor acknowledged. Because a rejected heartbeat does
-  not tell a successor from an unregistration, the broker waits for the metadata before it registers again.
+- A broker is superseded when the metadata shows a later registration of another process under its id; while it is
+  still starting, only once that process is unfenced. It never registers again: its logs lack what its successor
+  acknowledged. Because a rejected heartbeat does not tell a successor from an unregistration, a broker that has caught
+  up waits for the metadata before it registers again.
+- A process that was frozen for longer than a session may have been replaced, so it accepts no writes until the
+  controller has accepted a new heartbeat. An unreachable controller alone does not stop writes.
 - Unfencing is asked for only when the broker is ready and has applied the metadata up to its own registration.
 - A heartbeat leaves at least each broker.heartbeat.interval.ms, at once when something changed, and reports the
   metadata offset applied at that moment.
@@ -92,7 +95,7 @@ class BrokerLifecycle:
         env: clock and entropy.
         identity: what it registers with.
         channel: the way to the controller.
-        config: broker.heartbeat.interval.ms, initial.broker.registration.timeout.ms.
+        config: broker.heartbeat.interval.ms, broker.session.timeout.ms, initial.broker.registration.timeout.ms.
         metadata_offset: the offset of the last metadata record applied here.
         on_registered: called with the broker epoch; with −1 where the controller does not take this broker back.
         offline_directories: ids of log directories that failed since the start.
@@ -140,6 +143,10 @@ class BrokerLifecycle:
         """The latest broker epoch of this process, also while `broker_epoch` is -1."""
         self._has_caught_up = False
         self._is_superseded = False
+        self._lease_s = max(config.int("broker.session.timeout.ms") / 1000, 3 * self._interval_s)
+        self._lease_end = 0.0
+        """Until this time, no other process can have replaced this one because it was frozen."""
+        self._is_only_controller = True
         self._has_new_listeners = False
         self._ready = False
         self._released = False
@@ -168,14 +175,21 @@ class BrokerLifecycle:
         A superseded broker must not apply that metadata: it would lead the partitions of its successor.
         """
         self._listed = cluster.brokers.get(self._identity.node_id)
+        self._is_only_controller = cluster.controllers.keys() <= {self._identity.node_id}
         return self._notice_successor()
+
+    def may_accept_writes(self) -> bool:
+        """Return False if this process is superseded, or was frozen for so long that it may be."""
+        return not self._is_superseded and (self._is_only_controller or self._clock.monotonic() < self._lease_end)
 
     def _notice_successor(self) -> bool:
         listed = self._listed
-        if self._is_superseded or listed is None or not self._has_caught_up:
+        if self._is_superseded or listed is None or self._last_epoch < 0:
             return self._is_superseded
         if listed.incarnation_id == self.incarnation_id or listed.epoch < self._last_epoch:
             return False
+        if listed.fenced and not self._has_caught_up:
+            return False  # this may be a late request of a dead predecessor
         self._is_superseded = True
         self.state = State.SHUTTING_DOWN
         self.is_fenced = True
@@ -209,7 +223,7 @@ class BrokerLifecycle:
 
         Raises RegistrationRefused, and ControllerUnavailable when initial.broker.registration.timeout.ms is over.
         """
-        await self._until(lambda: self.state not in (State.NOT_RUNNING, State.STARTING))
+        await self._until(lambda: self.state not in (State.NOT_RUNNING, State.STARTING) and not self._is_superseded)
 
     async def unfenced(self) -> None:
         """Return when the controller lets clients come to us. Raises as `caught_up`."""
@@ -354,6 +368,7 @@ class BrokerLifecycle:
         )
         if self._log_ends is not None:
             request.unknown_tagged_fields = {LOG_ENDS_TAG: self._log_ends() if self._ready else b""}
+        sent_at = self._clock.monotonic()
         try:
             response: BrokerHeartbeatResponse = await self._channel.send(
                 request, timeout_ms=self._interval_s * 1000, while_possible=leaving
@@ -363,24 +378,33 @@ class BrokerLifecycle:
             return 0.0
         except ControllerUnavailable as error:
             _log.info("no heartbeat: %s", error)
+            self._extend_unbroken_lease(sent_at)
             return 0.0
         self._answered_at = self._clock.monotonic()
         if response.error_code != ErrorCode.NONE:
             _log.warning("heartbeat refused: %s", ErrorCode(response.error_code).name)
-            if response.error_code in FORGOTTEN and not leaving and self._may_register_again():
+            if response.error_code not in FORGOTTEN:
+                self._extend_unbroken_lease(sent_at)
+            elif not leaving and self._may_register_again():
                 return await self._register_again()
             return min(self._interval_s, LAST_RETRY_S)
+        self._lease_end = sent_at + self._lease_s
         delay_s = await self._heed(response, leaving)
+        if self._clock.monotonic() >= self._lease_end:
+            return 0.0  # the process was frozen while it waited for this response
         if self._has_new_listeners and not leaving and not self._is_superseded:
             return 0.0 if await self._amend_registration() else min(delay_s, LAST_RETRY_S)
         return delay_s
 
+    def _extend_unbroken_lease(self, sent_at: float) -> None:
+        """Keep accepting writes although a heartbeat failed, unless the process was frozen before it."""
+        if sent_at < self._lease_end:
+            self._lease_end = sent_at + self._lease_s
+
     def _may_register_again(self) -> bool:
         """Return False for a superseded broker, and while the metadata does not yet show why a heartbeat failed."""
-        if not self._has_caught_up:
-            return True
         is_still_listed = self._listed is not None and self._listed.epoch == self.broker_epoch
-        return not self._notice_successor() and not is_still_listed
+        return not self._notice_successor() and not (is_still_listed and self._has_caught_up)
 
     async def _amend_registration(self) -> bool:
         """Register the new listeners and return whether that succeeded.

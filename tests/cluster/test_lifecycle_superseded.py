@@ -6,8 +6,10 @@ import asyncio
 
 import pytest
 
-from blumfeld.cluster.image.cluster import BrokerRegistration, ClusterImage, Endpoint
+from blumfeld.cluster.controller_channel import ControllerUnavailable
+from blumfeld.cluster.image.cluster import BrokerRegistration, ClusterImage, ControllerRegistration, Endpoint
 from blumfeld.cluster.lifecycle import State
+from blumfeld.env.clock import ManualClock
 from blumfeld.protocol.errors import ErrorCode
 from tests.cluster.test_lifecycle import EPOCH, LISTENERS, Life, life, until
 
@@ -16,8 +18,9 @@ __all__ = ["life"]
 OTHER_PROCESS = b"o" * 16
 
 
-def listing(epoch: int, incarnation_id: bytes) -> ClusterImage:
-    return ClusterImage({3: BrokerRegistration(3, epoch, incarnation_id, {"A": Endpoint("A", "other", 1)}, {})})
+def listing(epoch: int, incarnation_id: bytes, *, fenced: bool = True) -> ClusterImage:
+    broker = BrokerRegistration(3, epoch, incarnation_id, {"A": Endpoint("A", "other", 1)}, {}, fenced=fenced)
+    return ClusterImage({3: broker}, {9: ControllerRegistration(9, b"c" * 16, {}, {})})
 
 
 async def catch_up(life: Life) -> None:
@@ -70,3 +73,31 @@ async def test_new_listeners_are_registered_before_the_broker_is_unfenced(life: 
     first, _, amended = life.controller.registrations
     assert (amended.incarnation_id, amended.listeners[0].name) == (first.incarnation_id, "NEW")
     assert life.epochs == [EPOCH]
+
+
+async def test_of_two_processes_that_start_together_the_displaced_one_gives_up(life: Life) -> None:
+    life.lifecycle.start(LISTENERS)
+    await until(lambda: life.epochs == [EPOCH])
+    assert life.lifecycle.check_superseded(listing(EPOCH + 1, OTHER_PROCESS, fenced=False))
+    with pytest.raises(ControllerUnavailable):
+        await life.lifecycle.caught_up()
+
+
+async def test_writes_pause_after_a_freeze_but_not_while_the_controller_is_unreachable(life: Life) -> None:
+    clock, controller = ManualClock(), life.controller
+    life.lifecycle._clock = clock
+    await catch_up(life)
+
+    async def fail_heartbeats() -> None:
+        controller.unreachable = 10**9
+        await until(lambda: controller.unreachable < 10**9 - 2)
+
+    for _ in range(5):
+        await fail_heartbeats()
+        clock.advance(4)
+        assert life.lifecycle.may_accept_writes()
+    clock.advance(10)
+    await fail_heartbeats()
+    assert not life.lifecycle.may_accept_writes()
+    controller.unreachable = 0
+    await until(life.lifecycle.may_accept_writes)

@@ -5,18 +5,25 @@ from __future__ import annotations
 import shutil
 import signal
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from blumfeld.launch.ports import free_port
 from blumfeld.launch.process import BrokerProcess
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.messages.api_versions import ApiVersionsRequest
 from blumfeld.protocol.messages.elect_leaders import ElectLeadersRequest
 from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
 from blumfeld.testing import Cluster, Kafka
+from tests.broker.api.test_produce import request
+from tests.cluster.world import batch
 from tests.cluster_e2e.story import wait_until
 from tests.launch.test_quorum import ask
 from tests.launch.test_roles import CLUSTER_ID, options
+from tests.raw import Closed, Raw, decoded, framed
 
 HOST = "127.0.0.1"
 CONTROLLER = "controller"
@@ -149,13 +156,21 @@ def test_a_frozen_broker_does_not_take_its_id_back_from_a_copy_of_its_disk(nodes
         kafka.topic("orders")
         kafka.produce("orders", b"before")
     frozen = nodes.processes["1"]
+    connection = Raw(f"{HOST}:{nodes.ports['1']}", TIMEOUT_S)
+    connection.ask(ApiVersionsRequest(), 0)
     frozen.signal(signal.SIGSTOP)
     shutil.copytree(nodes.home / "1", nodes.home / "copy")
     nodes.launch("copy", 1).wait_ready(TIMEOUT_S)
     with nodes.client("copy") as kafka:
         kafka.produce("orders", b"after")
     assert nodes.processes["copy"].stop() == 0
-    frozen.signal(signal.SIGCONT)
+    with connection:
+        write = request((0, batch("late")), acks=-1, topic="orders")
+        connection.send(framed(write, 9, 7))
+        frozen.signal(signal.SIGCONT)
+        with suppress(Closed, ConnectionError):  # the process may stop before it responds
+            response: Any = decoded(connection.receive(), write, 9, 7)
+            assert response.responses[0].partition_responses[0].error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
     wait_until(lambda: not frozen.is_running, "the superseded process has stopped")
     assert frozen.exit_code == 70
     assert "has registered as broker 1, so this process is fenced" in frozen.tail(50)

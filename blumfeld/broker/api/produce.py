@@ -130,6 +130,8 @@ def _append(
     work = _Produce(response, confirmed)
     by_id = context.api_version >= TOPIC_ID_VERSION
     refusal = _NONE if request.acks in ACKS else ErrorCode.INVALID_REQUIRED_ACKS
+    if not broker.may_accept_writes():
+        refusal = refusal or ErrorCode.NOT_LEADER_OR_FOLLOWER
     for topic in request.topic_data:
         here = replicas.partitions_of_id(topic.topic_id) if by_id else replicas.partitions_of(topic.name)
         answers = _append_topic(broker, context, request, topic, here, refusal, work)
