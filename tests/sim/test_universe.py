@@ -1,4 +1,4 @@
-"""Whole clusters under faults, as a test: 30 seeds, and what is broken on purpose is noticed."""
+"""Whole clusters under faults, as a test: 12 seeds, and what is broken on purpose is noticed."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from tests.sim.universe.faults import FAULTS
 from tests.sim.universe.plants import PLANTS, Patcher
 from tests.sim.universe.running import find, live, lives
 
-SEEDS = 30
-MOST_EVENTS = 50_000
+SEEDS = 12
+MOST_EVENTS = 120_000
 """That a seed may have: 20,000 take about a second of a processor."""
 FAILED_ONCE = (521, 615, 622, 724)
 """521: a broker shared records out after it had stopped doing so. 615: the power of two nodes went at once, which is
@@ -36,7 +36,7 @@ def test_clusters_keep_their_promises(part: int) -> None:
         assert life.events <= MOST_EVENTS
         counts += life.counts
     assert sum(counts[f"fault: {fault.__name__}"] for fault in FAULTS) >= 3 * count
-    assert counts["a record acknowledged"] >= 50 * count
+    assert counts["a record acknowledged"] >= 500 * count
     assert counts["a transaction committed"] >= 10 * count
 
 

@@ -7,11 +7,11 @@ import errno
 import os
 from typing import TYPE_CHECKING, Any
 
+from blumfeld.testing.simulation.network import PortWay
 from blumfeld.testing.simulation.transport import SimulatedTransport
 
 if TYPE_CHECKING:
     from blumfeld.testing.simulation.loop import SimulatedLoop
-    from blumfeld.testing.simulation.network import Way
 
 FIRST_RETRY_S = 1.0
 GIVE_UP_S = 127.0
@@ -36,8 +36,8 @@ class Connecting:
             universe.after(NO_ROUTE_S, self._fail, errno.EHOSTUNREACH)
             return
         self._target = target
-        self._there = universe.network.way(loop.host, target)
-        self._back = universe.network.way(target, loop.host)
+        self._there = PortWay(universe.network.way(loop.host, target), port)
+        self._back = PortWay(universe.network.way(target, loop.host), port)
         universe.after(GIVE_UP_S, self._fail, errno.ETIMEDOUT)
         self._send()
 
@@ -57,7 +57,7 @@ class Connecting:
         self._pause_s *= 2
         self._travel(self._there, self._arrive)
 
-    def _travel(self, way: Way, arrive: Any, *arguments: Any) -> None:
+    def _travel(self, way: PortWay, arrive: Any, *arguments: Any) -> None:
         if way.is_open:
             self._universe.after(way.latency_s(), arrive, *arguments)
 

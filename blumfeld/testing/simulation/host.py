@@ -6,7 +6,7 @@ closes its connections. `cut_power` ends all at once: the disk forgets what was 
 
 from __future__ import annotations
 
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from blumfeld.env.entropy import SeededEntropy
@@ -42,6 +42,8 @@ class Host:
         self.is_on = True
         self.loop: SimulatedLoop | None = None
         """The event loop of the process that runs here."""
+        self.after_turn: Callable[[], None] | None = None
+        """Called after each iteration of the host's event loop, for example to check invariants."""
         self._last_port = FIRST_EPHEMERAL_PORT
 
     def next_port(self) -> int:

@@ -123,6 +123,8 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
         self._has_turn = False
         if ready or self._readable or self._due:
             self._ask_for_turn()
+        if self.host.after_turn is not None and not self.is_over:
+            self.host.after_turn()
 
     def _look(self, random: Any) -> None:
         """Take what sockets and timers have for us, in an order that real loops differ in."""

@@ -24,7 +24,7 @@ RETRANSMISSION_S = 1.0
 class Way:
     """From one host to another, in this direction alone."""
 
-    __slots__ = ("_is_loopback", "_universe", "_waiting", "extra_s", "is_cut", "target")
+    __slots__ = ("_is_loopback", "_universe", "_waiting", "cut_ports", "extra_s", "is_cut", "target")
 
     def __init__(self, universe: Universe, source: Host, target: Host) -> None:
         self._universe = universe
@@ -32,6 +32,8 @@ class Way:
         self._waiting: list[Callable[[], object]] = []
         self.target = target
         self.is_cut = False
+        self.cut_ports: set[int] = set()
+        """Server ports whose connections are cut while the others work."""
         self.extra_s = 0.0
         """What each segment takes more, at most."""
 
@@ -59,6 +61,23 @@ class Way:
                 self._universe.after(RETRANSMISSION_S * self._universe.random.random(), happens)
 
 
+class PortWay:
+    """A way as used by the connections to one server port."""
+
+    __slots__ = ("_port", "_way", "latency_s", "when_open")
+
+    def __init__(self, way: Way, port: int) -> None:
+        self._way = way
+        self._port = port
+        self.latency_s = way.latency_s
+        self.when_open = way.when_open
+
+    @property
+    def is_open(self) -> bool:
+        """Whether a segment that is sent now arrives."""
+        return self._way.is_open and self._port not in self._way.cut_ports
+
+
 class Network:
     """All ways. Hosts are named as in `Universe.host`."""
 
@@ -79,10 +98,18 @@ class Network:
             return source
         return next((host for host in self._universe.hosts.values() if host.address == address), None)
 
-    def cut(self, one: str, other: str, *, one_way: bool = False) -> None:
-        """Let nothing through between two hosts; `one_way`: only from the first to the second."""
+    def cut(self, one: str, other: str, *, one_way: bool = False, port: int | None = None) -> None:
+        """Block traffic between two hosts.
+
+        Args:
+            one_way: block only the direction from the first host to the second.
+            port: block only the connections to this server port, as a firewall rule would.
+        """
         for way in self._between(one, other, one_way=one_way):
-            way.is_cut = True
+            if port is None:
+                way.is_cut = True
+            else:
+                way.cut_ports.add(port)
 
     def slow(self, one: str, other: str, extra_s: float) -> None:
         """Let each segment between two hosts take up to so much more time."""
@@ -93,6 +120,7 @@ class Network:
         """Let everything through again."""
         for way in self._ways.values():
             way.is_cut = False
+            way.cut_ports.clear()
             way.extra_s = 0.0
             way.look()
 

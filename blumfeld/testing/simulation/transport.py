@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     from blumfeld.protocol.primitives import Buffer
     from blumfeld.testing.simulation.loop import SimulatedLoop
-    from blumfeld.testing.simulation.network import Way
+    from blumfeld.testing.simulation.network import PortWay
 
 WINDOWS = (4 << 10, 64 << 10, 256 << 10, 1 << 20)
 """What the kernels of a connection hold for it: one of these."""
@@ -48,7 +48,7 @@ class SimulatedTransport(asyncio.Transport):
 
     peer: SimulatedTransport
 
-    def __init__(self, loop: SimulatedLoop, way: Way, own: tuple[str, int], other: tuple[str, int]) -> None:
+    def __init__(self, loop: SimulatedLoop, way: PortWay, own: tuple[str, int], other: tuple[str, int]) -> None:
         super().__init__({"sockname": own, "peername": other})
         self.loop = loop
         self._universe = loop.universe

@@ -29,6 +29,8 @@ if TYPE_CHECKING:
     from tests.sim.universe.world import World
 
 ORDERS, COPIES = "orders", "copies"
+EVENTS, PAYMENTS = "events", "payments"
+PAYMENT_PARTITIONS = 2
 READERS, COPIERS = "readers", "copiers"
 TROUBLE = (ClientError, LinkError, TimeoutError, OSError)
 TIMEOUT_S = 8.0
@@ -36,6 +38,7 @@ REQUEST_TIMEOUT_MS = 10_000
 """A broker without power never answers, and everybody would wait for those who wait."""
 SESSION_MS = 3_000
 HEARTBEAT_MS = 1_000
+BURST_PACE_S = 0.3
 
 
 async def positions_of(cluster: ClusterClient, group: str, partitions: int) -> dict[Partition, int]:
@@ -51,6 +54,9 @@ async def positions_of(cluster: ClusterClient, group: str, partitions: int) -> d
 
 class Client:
     """One client, through all its processes. `is_done` when it has nothing more to do."""
+
+    joins_bursts = False
+    """Whether it works faster just before and after a fault begins."""
 
     def __init__(self, world: World, name: str) -> None:
         self.world = world
@@ -101,9 +107,13 @@ class Client:
         raise NotImplementedError
 
     async def rest(self) -> None:
-        """Do nothing for a moment: less to simulate, and more that comes together. Nobody rests when all heals."""
-        random = self.world.random.random
-        await asyncio.sleep(min(random() * self.world.pace_s, self.world.left_s + random() * 0.5))
+        """Sleep for a random time, which keeps a seed cheap. A burst or the end of the faults shortens the sleep."""
+        world, random = self.world, self.world.random.random
+        duration_s = min(random() * world.pace_s, world.left_s + random() * 0.5)
+        if self.joins_bursts:
+            ends_s = world.universe.elapsed_s + duration_s
+            duration_s = min(duration_s, random() * BURST_PACE_S + world.time_to_burst_s(ends_s))
+        await asyncio.sleep(duration_s)
 
     @property
     def patience_s(self) -> float:
@@ -125,6 +135,8 @@ class Client:
 class Orderer(Client):
     """Sends orders, each once and in order."""
 
+    joins_bursts = True
+
     def __init__(self, world: World, name: str) -> None:
         super().__init__(world, name)
         self._number = 0
@@ -138,7 +150,7 @@ class Orderer(Client):
         await producer.close()
 
     async def _send(self, producer: IdempotentProducer) -> None:
-        for _ in range(self.world.random.choice((1, 1, 1, 5))):
+        for _ in range(self.world.random.choice((1, 5, 10) if self.world.is_bursting else (1, 1, 1, 5))):
             self._number += 1
             value = bytes(Sent(f"{self.name}.{self.lives}", self._number))  # what a dead one sent may still arrive
             partition = self.world.random.randrange(self.world.partitions)
@@ -248,7 +260,7 @@ class Copier(_Member):
         await producer.begin()
         async with self.consumer() as consumer:
             while not self.world.is_over:
-                records = await consumer.poll(self.patience_s, 50)
+                records = await consumer.poll(self.patience_s, 200)
                 self._saw(records)
                 if records:
                     await self._transact(producer, consumer, records)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
@@ -21,6 +21,7 @@ from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
 from blumfeld.protocol.messages.remove_raft_voter import RemoveRaftVoterRequest
 from blumfeld.protocol.messages.update_features import UpdateFeaturesRequest
 from tests.sim.universe.clients import COPIES, ORDERS, TROUBLE
+from tests.sim.universe.stale_requests import compete_for_vote
 
 if TYPE_CHECKING:
     from blumfeld.protocol.schema import Request
@@ -150,6 +151,83 @@ async def strand(world: World, node: SimulatedNode) -> None:
         client.revive()
 
 
+async def restart_quickly(world: World, node: SimulatedNode) -> None:
+    """Restart a node before its session expires, after a clean stop, a kill or a power cut."""
+    how = world.random.choice(("stop", "kill", "power", "power"))
+    if how == "power" and await world.may_lose_a_cache(node):
+        node.cut_power()
+    elif how != "stop" and world.may_die():
+        node.kill()
+    else:
+        await node.stop()
+    world.revive(node)
+    await _rest(world, 0.0, 1.0)
+
+
+async def restart_all(world: World, node: SimulatedNode) -> None:
+    """Stop or kill every node that has no other fault, with transactions open, and start them in random order."""
+    with world.borrow_idle_nodes() as others:
+        nodes = [node, *others]
+        if world.random.random() < 0.5 and world.may_die():
+            for each in nodes:
+                each.kill()
+        else:
+            await asyncio.gather(*(each.stop() for each in nodes))
+        for each in world.random.sample(nodes, len(nodes)):
+            await _rest(world, 0.0, 1.0)
+            world.revive(each)
+
+
+def _cut_replication(world: World, node: SimulatedNode, others: Iterable[SimulatedNode]) -> None:
+    for other in others:
+        world.universe.network.cut(node.host.name, other.host.name, port=node.planned.port)
+
+
+async def starve_followers(world: World, node: SimulatedNode) -> None:
+    """Block replication from a broker to one follower after another, so that the ISR shrinks below its minimum.
+
+    The controller still reaches every broker. Then the leader or a follower restarts, perhaps without its page cache,
+    and the controller has to choose among the ELR.
+    """
+    others = [world.cluster.nodes[i] for i in world.brokers if i != node.id]
+    if node.id not in world.brokers or not others:
+        return
+    with world.borrow_idle_nodes() as idle:
+        victim = world.random.choice([node, node, *(other for other in others if other in idle)])
+        loses_cache = world.random.random() < 0.6 and await world.may_lose_a_cache(victim)
+        for other in world.random.sample(others, len(others)):
+            _cut_replication(world, node, [other])
+            await _rest(world, 0.0, 10.0 / len(others))
+        await _rest(world, 0.0, 3.0)
+        if loses_cache:
+            victim.cut_power()
+        elif world.may_die():
+            victim.kill()
+        else:
+            await victim.stop()
+        if victim is not node and world.random.random() < 0.7:
+            await node.stop()
+        await _rest(world, 0.0, 1.0)
+        world.revive(victim)
+        await _rest(world, 0.0, 2.0)
+        world.heal_links()
+        world.revive(node)
+
+
+async def diverge(world: World, node: SimulatedNode) -> None:
+    """Let a leader append records that no follower gets, then stop it so that it has to truncate them."""
+    others = [other for other in world.cluster.nodes.values() if other is not node]
+    _cut_replication(world, node, others[: world.random.choice((1, len(others), len(others)))])
+    await _rest(world, 0.5, 1.8)
+    if world.may_die() and world.random.random() < 0.7:
+        node.kill()
+    else:
+        await node.stop()
+    await _rest(world, 0.5, 4.0)
+    world.heal_links()
+    world.revive(node)
+
+
 async def slow_network(world: World, node: SimulatedNode) -> None:
     """Each segment takes up to 200 ms."""
     for other in world.cluster.nodes.values():
@@ -262,6 +340,7 @@ async def lose_disk(world: World, node: SimulatedNode) -> None:
     if (node in controllers and before is None) or not await world.may_lose_a_cache(node):
         world.voters_change = False
         return
+    world.monitor.replicas.expect_loss(node, of_flushed_data=True)
     node.kill()
     disk = node.host.disk
     disk.remove_tree(node.config.log_dirs[0])
@@ -320,10 +399,15 @@ FAULTS: tuple[Fault, ...] = (
     change_features,
     change_voters,
     lose_disk,
+    restart_quickly,
+    restart_all,
+    starve_followers,
+    diverge,
+    compete_for_vote,
 )
 ENDING: frozenset[Fault] = frozenset(
     {kill, cut_power, cut_power_in_a_call, kill_while_it_starts, die_unheard, broken_disk, lose_disk}
 )
 """A node ends without a farewell."""
-AIMED: tuple[Fault, ...] = (strand, strand, die_unheard)
+AIMED: tuple[Fault, ...] = (strand, strand, die_unheard, restart_quickly, starve_followers, diverge, compete_for_vote)
 """They are more common than others: each is the one sequence that shows some kinds of bugs."""

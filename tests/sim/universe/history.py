@@ -6,6 +6,7 @@ first that contradicts an earlier one.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import NamedTuple
 
 Partition = tuple[str, int]
@@ -33,10 +34,15 @@ class Sent(NamedTuple):
 class History:
     """Of one universe."""
 
-    def __init__(self) -> None:
+    def __init__(self, committed_value: Callable[[Partition, int], bytes | None]) -> None:
+        """`committed_value` returns the value that is committed at an offset, or None."""
+        self._committed_value = committed_value
+        self._producer_ids: set[int] = set()
         self.records: dict[Partition, dict[int, bytes]] = {}
         """What is known to be in the log, by offset: acknowledged, or read."""
         self.acknowledged = 0
+        self.deleted_below: dict[Partition, int] = {}
+        """The highest offset that a client has sent in a DeleteRecords request."""
         self.refused: dict[bytes, str] = {}
         self.committed: dict[tuple[str, Partition], int] = {}
         """The highest position that a group was told to be committed."""
@@ -51,6 +57,8 @@ class History:
 
     def is_at(self, place: Partition, offset: int, value: bytes, who: str) -> None:
         """Somebody was told that a record is there, or has read it."""
+        if self._committed_value(place, offset) != value:
+            raise Violation(f"{who} has {value!r} at {_name(place)}@{offset}, where it is not committed")
         known = self.records.setdefault(place, {}).setdefault(offset, value)
         if known != value:
             raise Violation(f"{who} has {value!r} at {_name(place)}@{offset}, where {known!r} was")
@@ -67,6 +75,12 @@ class History:
         self.refused[value] = why
         if value in self._places:
             raise Violation(f"{value!r} is refused ({why}), and was seen")
+
+    def was_allocated(self, producer_id: int, who: str) -> None:
+        """Record a new producer ID from InitProducerId."""
+        if producer_id in self._producer_ids:
+            raise Violation(f"{who} was given producer ID {producer_id}, which was allocated before")
+        self._producer_ids.add(producer_id)
 
     def is_copied(self, source: Partition, offset: int, at: int, who: str) -> None:
         """A reader of committed records has read the copy of a record."""

@@ -9,11 +9,13 @@ from collections.abc import Callable
 from typing import Any, Protocol
 
 from blumfeld.cluster.partition import Partition
+from blumfeld.cluster.raft import election
+from blumfeld.coordinator.group.offsets import Offsets
 from blumfeld.coordinator.replica_log import ReplicaLog
 from blumfeld.coordinator.runtime import CoordinatorRuntime
 from blumfeld.protocol.batch import RecordBatch
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.storage import appending
+from blumfeld.storage import appending, truncation
 from blumfeld.storage.producers import ProducerStates
 
 
@@ -77,12 +79,30 @@ def take_open_transactions_for_committed(patch: Patcher) -> None:
     patch.setattr(ProducerStates, "first_unstable_offset", property(lambda self: -1))
 
 
+def keep_producer_state_after_truncation(patch: Patcher) -> None:
+    """A follower that truncates keeps the producer state of the removed batches."""
+    patch.setattr(truncation, "rebuild_producers", lambda log, end: None)
+
+
+def forget_votes(patch: Patcher) -> None:
+    """A voter grants its vote without recording it, so it can vote again in the same epoch."""
+    patch.setattr(election, "_vote_for", lambda core, candidate: None)
+
+
+def accept_commits_of_zombie_members(patch: Patcher) -> None:
+    """The group coordinator does not check the member or the generation of an offset commit."""
+    patch.setattr(Offsets, "_commit_refusal", lambda self, request, version: ErrorCode.NONE)
+
+
 PLANTS: dict[Callable[[Patcher], None], int] = {
     acknowledge_what_one_replica_has: 1,
     answer_before_the_log_is_committed: 1,
-    coordinate_without_loading: 1,
-    show_what_may_be_truncated: 7,
-    forget_producers_with_the_leader: 2,
-    take_open_transactions_for_committed: 1,
+    coordinate_without_loading: 0,
+    show_what_may_be_truncated: 0,
+    forget_producers_with_the_leader: 1,
+    take_open_transactions_for_committed: 0,
+    keep_producer_state_after_truncation: 1,
+    forget_votes: 0,
+    accept_commits_of_zombie_members: 0,
 }
 """And the first seed that notices each. What changes the order of events may have another one do so."""

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
@@ -22,7 +23,10 @@ from blumfeld.testing.simulation import ProcessEnded, SimulatedCluster, Universe
 from tests.sim.universe.clients import (
     COPIERS,
     COPIES,
+    EVENTS,
     ORDERS,
+    PAYMENT_PARTITIONS,
+    PAYMENTS,
     READERS,
     TROUBLE,
     Auditor,
@@ -32,12 +36,20 @@ from tests.sim.universe.clients import (
     ReadingMember,
     positions_of,
 )
+from tests.sim.universe.coordinator_checks import OFFSETS_LOG, TRANSACTIONS_LOG
 from tests.sim.universe.coverage import Coverage
 from tests.sim.universe.faults import AIMED, ENDING, FAULTS, move_logs, pause
 from tests.sim.universe.history import History, Partition, Violation
+from tests.sim.universe.inspecting import Inspector
+from tests.sim.universe.monitor import Monitor
 from tests.sim.universe.operating import Operator
+from tests.sim.universe.probing import Probe
+from tests.sim.universe.retrying import Retrier
 from tests.sim.universe.sharing import PROPERTIES as SHARING
 from tests.sim.universe.sharing import SHARERS, Sharer, begin_at_the_start
+from tests.sim.universe.stale_requests import send_stale_requests
+from tests.sim.universe.transacting import Transactor
+from tests.sim.universe.zombie_members import ZombieMember
 
 if TYPE_CHECKING:
     from blumfeld.cluster.partition import Partition as ClusterPartition
@@ -64,6 +76,9 @@ PROPERTIES = {
     "transaction.state.log.num.partitions": "1",
     "transaction.abort.timed.out.transaction.cleanup.interval.ms": "2000",
     "auto.create.topics.enable": "false",
+    "log.index.interval.bytes": "200",
+    "log.flush.offset.checkpoint.interval.ms": "4000",
+    "log.retention.check.interval.ms": "5000",
     **{
         f"group.{kind}.{name}": value
         for kind in ("consumer", "streams")
@@ -79,7 +94,7 @@ PROPERTIES = {
 OFFSETS = "__consumer_offsets"
 DEFECT = "closing connection from %s: request failed"
 MOST_EVENTS = 500_000
-"""A seed has 35,000, most times."""
+"""A typical seed has 55,000."""
 SMALL = {
     "log.roll.ms": "5000",
     "log.cleaner.backoff.ms": "3000",
@@ -89,6 +104,10 @@ SMALL = {
     "metadata.max.retention.ms": "8000",
 }
 """So that segments roll, logs are compacted, and metadata come as snapshots within a minute."""
+BURST_BEFORE_S, BURST_AFTER_S = 0.4, 0.6
+"""How long producers write faster before and after a fault begins."""
+DEPOSED_MEMORY_S = 8.0
+"""Longer than any request of a probing client takes."""
 SMALL_TOPIC = {"internal.segment.bytes": "2000"}
 SHAPES = ((3, 0), (3, 0), (3, 0), (3, 0), (3, 1), (3, 3), (1, 2), (5, 0))
 """Brokers, and controllers that stand apart: three nodes or more."""
@@ -96,7 +115,7 @@ PARTITIONS = {3: 3, 4: 3, 5: 1, 6: 2}
 """How many a topic has at most, by number of nodes: each has followers that ask all the time."""
 PACES_S = (2.0, 3.0, 4.0)
 """How long clients rest at most, in a world of three nodes and five clients."""
-EVENTS_TO_BEGIN, EVENTS_PER_S, MOST_EVENTS_PER_S = 5000, 430, 480
+EVENTS_TO_BEGIN, EVENTS_PER_S, MOST_EVENTS_PER_S = 8000, 620, 900
 """What has more costs over 2 s: its clients take a rest, and with the last no more faults befall it."""
 
 
@@ -121,6 +140,12 @@ class World:
             **small,
             "min.insync.replicas": str(min(2, brokers)),
         }
+        variant = Random(f"variant {seed}")
+        self.events_policy = variant.choice(("keep", "trim", "compact"))
+        if variant.random() < 0.3:
+            properties["replica.fetch.max.bytes"] = "600"  # Followers catch up in several fetches.
+        if variant.random() < 0.3:
+            properties |= {"log.flush.interval.ms": "3000", "log.flush.scheduler.interval.ms": "3000"}
         self.directories = Random(f"disks {seed}").choice((("/data",), ("/data/a", "/data/b")))
         """Where each broker has its logs."""
         properties["log.dirs"] = ",".join(self.directories)
@@ -129,7 +154,8 @@ class World:
         self.protocol = Random(f"protocol {seed}").choice(("classic", "consumer", "streams"))
         """Of the group of those who only read."""
         self._pace_s = self.random.choice(PACES_S)
-        self.history = History()
+        self.history = History(lambda place, offset: self.monitor.committed_value(place, offset))
+        self.monitor = Monitor(self, min(2, brokers))
         self.counts: Counter[str] = Counter()
         self._ends_s = 0.0
         """When all heals."""
@@ -151,6 +177,13 @@ class World:
         self.slowness = min(max(1.0, len(self.cluster.nodes) * len(self.clients) / 15), 3.0)
         """The more there is of nodes and clients, the less each client does: no world is much dearer than others."""
         self._pace_s *= self.slowness
+        self.clients += [
+            Retrier(self, "retrier"),
+            *(Transactor(self, f"transactor-{number}") for number in range(variant.choice((1, 2)))),
+            ZombieMember(self, "zombie"),
+            Inspector(self, "inspector"),
+        ]
+        self._faults_at_s: list[float] = []
         self._coverage = Coverage(self, brokers, controllers)
         self._failure: asyncio.Future[None]
         self._busy: set[int] = set()
@@ -172,6 +205,37 @@ class World:
     def left_s(self) -> float:
         """How long until all heals."""
         return max(self._ends_s - self.universe.elapsed_s, 0.0)
+
+    @property
+    def is_bursting(self) -> bool:
+        """Whether a fault is about to begin or has just begun."""
+        return self.time_to_burst_s(self.universe.elapsed_s) == 0.0
+
+    def time_to_burst_s(self, until_s: float) -> float:
+        """Return the time until the next burst: 0 during one, infinity if none begins by `until_s`."""
+        now_s = self.universe.elapsed_s
+        for fault_s in self._faults_at_s:
+            if self._costs_over(MOST_EVENTS_PER_S):
+                break
+            if now_s < fault_s + BURST_AFTER_S and fault_s - BURST_BEFORE_S <= until_s:
+                return max(fault_s - BURST_BEFORE_S - now_s, 0.0)
+        return math.inf
+
+    def is_compacted(self, topic: str) -> bool:
+        return (topic == EVENTS and self.events_policy == "compact") or (topic == PAYMENTS and self.is_small)
+
+    def active_controller(self) -> SimulatedNode | None:
+        """Return the node that leads the highest epoch of the metadata quorum."""
+        states = [(getattr(node.node, "_raft", None), node) for node in self.cluster.nodes.values()]
+        leaders = [(raft.leader_and_epoch.epoch, node.id) for raft, node in states if raft and raft.state == "leader"]
+        return self.cluster.nodes[max(leaders)[1]] if leaders else None
+
+    def had_deposed_leader(self, place: Partition) -> bool:
+        """Return whether a broker has recently acted as the leader while a successor was committing records.
+
+        Such a broker may respond from outdated state to requests that write nothing.
+        """
+        return self.universe.elapsed_s - self.monitor.replicas.deposed_at_s(place) < DEPOSED_MEMORY_S
 
     def tell(self, text: str) -> None:
         self.universe.tell(text)
@@ -198,6 +262,16 @@ class World:
         if node.node is None:
             node.start()
 
+    @contextmanager
+    def borrow_idle_nodes(self) -> Iterator[list[SimulatedNode]]:
+        """Reserve all nodes that have no fault, for a fault that affects several nodes."""
+        idle = [node for node in self.cluster.nodes.values() if node.id not in self._busy and node.is_up]
+        self._busy.update(node.id for node in idle)
+        try:
+            yield idle
+        finally:
+            self._busy.difference_update(node.id for node in idle)
+
     def heal_links(self) -> None:
         self.universe.network.heal()
 
@@ -215,6 +289,7 @@ class World:
         if not (await self.is_whole() and self.may_die() and self._is_at_full_strength()):
             return False
         self._weakest = node.id
+        self.monitor.replicas.expect_loss(node, of_flushed_data=False)
         return True
 
     def may_die(self) -> bool:
@@ -286,14 +361,22 @@ class World:
     async def _live(self) -> None:
         await self.cluster.start()
         self.client = ClusterClient(self.universe.host("world").env(), self.cluster.bootstrap_servers, timeout_s=10)
-        for topic in (ORDERS, COPIES):
-            await self.client.create_topic(topic, self.partitions, self.replicas, SMALL_TOPIC if self.is_small else {})
+        sizes = {ORDERS: self.partitions, COPIES: self.partitions, EVENTS: 1, PAYMENTS: PAYMENT_PARTITIONS}
+        for topic, partitions in sizes.items():
+            configs = {**SMALL_TOPIC} if self.is_small or topic == EVENTS else {}
+            if self.is_compacted(topic):
+                configs["cleanup.policy"] = "compact"
+            await self.client.create_topic(topic, partitions, self.replicas, configs)
         if self.shares:
             await begin_at_the_start(self.client)
         self._ends_s = self.universe.elapsed_s + self._seconds
+        fault_s = self.universe.elapsed_s
+        while fault_s < self._ends_s - LAST_FAULT_S:
+            fault_s = min(fault_s + self.random.uniform(1.0, 8.0), self._ends_s - LAST_FAULT_S)
+            self._faults_at_s.append(fault_s)
         for client in self.clients:
             client.start()
-        await self._disturb()
+        await asyncio.gather(self._disturb(), send_stale_requests(self))
         await self._heal()
         await self._settle()
         await self._check()
@@ -301,8 +384,8 @@ class World:
     async def _disturb(self) -> None:
         under_way: list[asyncio.Task[None]] = []
         faults = 0
-        while (left_s := self.left_s) > LAST_FAULT_S:
-            await asyncio.sleep(min(self.random.uniform(1.0, 10.0), left_s - LAST_FAULT_S))
+        for fault_s in self._faults_at_s:
+            await asyncio.sleep(fault_s - self.universe.elapsed_s)
             under_way = [fault for fault in under_way if not fault.done()]
             if len(under_way) < 2 and (faults < FEWEST_FAULTS or not self._costs_over(MOST_EVENTS_PER_S)):
                 faults += 1
@@ -315,8 +398,9 @@ class World:
         nodes = [n for n in self.cluster.nodes.values() if n.id not in self._busy and n.is_up]
         if not nodes:
             return
-        place = self.random.choice([(OFFSETS, 0), *((ORDERS, index) for index in range(self.partitions))])
-        node = next((node for node in nodes if _leads(node, place)), None) or self.random.choice(nodes)
+        place = self.random.choice([OFFSETS_LOG, TRANSACTIONS_LOG, (ORDERS, 0), (EVENTS, 0), (PAYMENTS, 0), None, None])
+        preferred = [node for node in nodes if (_leads(node, place) if place else node is self.active_controller())]
+        node = self.random.choice(preferred if preferred and self.random.random() < 0.85 else nodes)
         fault = self.random.choice(FAULTS + AIMED + (move_logs,) * 4 * (len(self.directories) - 1))
         if fault in ENDING and not self.may_die():
             fault = pause
@@ -375,7 +459,7 @@ class World:
         return self.replicas == 1 or await self.is_whole()
 
     async def _producers_done(self) -> bool:
-        return all(client.is_done for client in self.clients if isinstance(client, Orderer))
+        return all(client.is_done for client in self.clients if isinstance(client, Orderer | Probe))
 
     async def _all_read(self) -> bool:
         places = [(ORDERS, p) for p in range(self.partitions)]
@@ -440,6 +524,10 @@ class World:
         """What must be so when all has settled."""
         for partition in range(self.partitions):
             self.history.check_log((ORDERS, partition), self._log_of((ORDERS, partition)))
+        self.monitor.check_settled()
+        for client in self.clients:
+            if isinstance(client, Transactor):
+                client.check_outcomes()
         await self.client.close()
         for node in self.cluster.nodes.values():
             with suppress(ProcessEnded):

@@ -1,0 +1,63 @@
+"""Run the invariant checks on a node after every turn of its event loop.
+
+A broken invariant is reported in the turn that breaks it. No later fault is needed to turn it into lost data that a
+client can see, so one seed finds bugs that otherwise need a rare sequence of faults.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from random import Random
+from typing import TYPE_CHECKING
+
+from tests.sim.universe.coordinator_checks import CoordinatorChecks
+from tests.sim.universe.history import Partition, Violation
+from tests.sim.universe.metadata_checks import MetadataChecks
+from tests.sim.universe.quorum_checks import QuorumChecks
+from tests.sim.universe.replica_checks import ReplicaChecks
+
+if TYPE_CHECKING:
+    from blumfeld.testing.simulation import SimulatedNode
+    from tests.sim.universe.world import World
+
+COORDINATOR_CHECK_CHANCE = 0.05
+"""After a commit. A coordinator is always checked when it has finished loading."""
+
+
+class Monitor:
+    """Observes all nodes of a world. A violation propagates out of `Universe.run`."""
+
+    def __init__(self, world: World, min_in_sync: int) -> None:
+        self._random = Random(f"monitor {world.seed}")
+        self.quorum = QuorumChecks(self._random, world.has_failed)
+        self.metadata = MetadataChecks()
+        self.replicas = ReplicaChecks(self._random, self.metadata, world.history, min_in_sync)
+        self.coordinators = CoordinatorChecks(self.replicas)
+        for node in world.cluster.nodes.values():
+            node.host.after_turn = partial(self._check, node)
+
+    def committed_value(self, place: Partition, offset: int) -> bytes | None:
+        """Return the value of the committed record at an offset, or None."""
+        record = self.replicas.ledgers[place].records.get(offset)
+        return None if record is None else record.value
+
+    def check_settled(self) -> None:
+        """Check every replica in full after the cluster has settled, and that no transaction hangs."""
+        for place, registration in self.metadata.registrations():
+            for producer_id, batches in self.replicas.ledgers[place].model.open.items():
+                raise Violation(f"the transaction of producer {producer_id} hangs in {place} since {batches[0]}")
+            for node_id in registration.isr if self.replicas.ledgers[place].end else ():
+                self.replicas.stored(node_id, place).check_reads()
+
+    def _check(self, node: SimulatedNode) -> None:
+        committed_metadata = self.quorum.check(node)
+        for batch in committed_metadata:
+            self.metadata.apply(batch)
+        self.metadata.check_node(node)
+        commits = self.replicas.check(node)
+        if committed_metadata:
+            self.replicas.check_all_in_sync()
+        if commits:
+            self.coordinators.apply(commits)
+        is_sampled = bool(commits) and self._random.random() < COORDINATOR_CHECK_CHANCE
+        self.coordinators.check_node(node, only_after_loading=not is_sampled)

@@ -1,0 +1,102 @@
+"""A base class for clients that build their own requests, so that they can send ones that a broker must reject."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, NamedTuple
+
+from blumfeld.protocol.compression import Codec
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.messages.produce import ProduceRequest
+from blumfeld.protocol.records import Record, build_batch
+from tests.sim.universe.clients import Client
+from tests.sim.universe.history import Partition, Violation
+
+if TYPE_CHECKING:
+    from tests.sim.universe.world import World
+
+PRODUCE_BY_NAME = 12
+"""The last version of Produce that has topic names. It adds partitions to a transaction implicitly (KIP-890)."""
+
+
+class Identity(NamedTuple):
+    producer_id: int
+    epoch: int
+
+
+class Probe(Client):
+    """Sends single requests and interprets every response itself."""
+
+    joins_bursts = True
+
+    def __init__(self, world: World, name: str) -> None:
+        super().__init__(world, name)
+        self.random = world.random
+        self._number = 0
+        self._leaders: dict[Partition, int] = {}
+
+    def new_values(self, count: int) -> list[bytes]:
+        """Return record values that no client has used."""
+        self._number += count
+        return [f"{self.name} {number}".encode() for number in range(self._number - count, self._number)]
+
+    def batch(self, values: Sequence[bytes], identity: Identity, sequence: int, *, transactional: bool) -> bytes:
+        """Build a batch with a few recurring keys and timestamps that are not in order."""
+        now_ms, random = self.host.clock.time_ms(), self.random
+        records = [
+            Record(index, now_ms - random.randrange(2000), b"%d" % random.randrange(8), value)
+            for index, value in enumerate(values)
+        ]
+        return build_batch(
+            records,
+            codec=Codec.GZIP if random.random() < 0.1 else Codec.NONE,
+            producer_id=identity.producer_id,
+            producer_epoch=identity.epoch,
+            base_sequence=sequence,
+            transactional=transactional,
+        )
+
+    async def leader_of(self, place: Partition) -> int:
+        """Return the cached leader. It stays cached until it returns an error, so it may be a deposed one."""
+        if place not in self._leaders:
+            topic = await self.cluster.topic_now(place[0], leading=[place[1]])
+            self._leaders[place] = next(p.leader_id for p in topic.partitions if p.partition_index == place[1])
+        return self._leaders[place]
+
+    async def produce(
+        self,
+        place: Partition,
+        batch: bytes,
+        *,
+        acks: int = -1,
+        timeout_ms: int = 1500,
+        transactional_id: str | None = None,
+        version: int = PRODUCE_BY_NAME,
+    ) -> tuple[ErrorCode, int]:
+        """Send one batch once. Return the error code and the base offset."""
+        data = [ProduceRequest.Topic.Partition(index=place[1], records=batch)]
+        request = ProduceRequest(
+            transactional_id=transactional_id,
+            acks=acks,
+            timeout_ms=timeout_ms,
+            topic_data=[ProduceRequest.Topic(name=place[0], partition_data=data)],
+        )
+        leader = await self.leader_of(place)
+        del self._leaders[place]
+        response = await self.cluster.broker(leader, request, timeout_ms=timeout_ms + 1000, max_version=version)
+        result = response.responses[0].partition_responses[0]
+        if result.error_code in (ErrorCode.NONE, ErrorCode.REQUEST_TIMED_OUT):
+            self._leaders[place] = leader
+        return ErrorCode(result.error_code), result.base_offset
+
+    def acknowledged(self, place: Partition, base_offset: int, values: Sequence[bytes]) -> None:
+        """Record a response to acks=all."""
+        self.world.counts["a record acknowledged"] += len(values)
+        for offset, value in enumerate(values, base_offset):
+            self.world.history.is_at(place, offset, value, self.name)
+
+    def expect_error(self, error_code: int, what: str) -> None:
+        """Raise Violation if a request that must be rejected has succeeded."""
+        if error_code == ErrorCode.NONE:
+            raise Violation(f"{self.name}: {what} was accepted")
+        self.world.count(f"rejected: {what}")

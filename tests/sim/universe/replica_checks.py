@@ -1,0 +1,190 @@
+"""Check the replication protocol across all replicas of all partitions.
+
+Invariants checked
+- Every member of the ISR and the ELR has every committed batch. A broker that lost data is exempt until it has
+  registered again, because the controller cannot know about the loss earlier.
+- A batch is committed only while at least min.insync.replicas replicas are in sync.
+- Only the broker that the metadata names leads an epoch, and it has every committed batch.
+- A leader's high watermark never decreases, and a follower's covers only committed batches.
+- A restart changes no log, except that a power cut may remove data above the recovery point.
+- The log start offset moves only as far as a client has asked.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+from random import Random
+from typing import TYPE_CHECKING
+
+from blumfeld.cluster.partition import Role
+from tests.sim.universe.history import History, Partition, Violation
+from tests.sim.universe.ledger import Ledger
+from tests.sim.universe.log_checks import CheckedLog
+
+if TYPE_CHECKING:
+    from blumfeld.cluster.partition import Partition as LivePartition
+    from blumfeld.testing.simulation import SimulatedNode
+    from tests.sim.universe.metadata_checks import MetadataChecks
+    from tests.sim.universe.producer_model import EndedTransaction
+    from tests.sim.universe.stored import Batch
+
+    Commit = tuple[Partition, Batch, EndedTransaction | None]
+
+
+class _Replica:
+    """The last observed state of one replica. It outlives the process, as the files do."""
+
+    def __init__(self, node: SimulatedNode, stored: CheckedLog, losses: tuple[int, int]) -> None:
+        self.process = node.node
+        self.stored = stored
+        self.state: tuple[object, ...] = ()
+        self.compared = 0
+        """The log agrees with the ledger below this offset."""
+        self.led_epoch = -1
+        self.high_watermark = 0
+        self.in_sync = 0
+        self.losses = losses
+        """How often its node had lost its page cache, and how often any of its files, at the time of opening."""
+
+    def compare(self, ledger: Ledger, end: int, reason: str) -> None:
+        if end > self.compared:
+            ledger.check_replica(self.stored, self.compared, end, reason)
+            self.compared = end
+
+
+class ReplicaChecks:
+    """Observes every replica and builds the ledger of each partition."""
+
+    def __init__(self, random: Random, metadata: MetadataChecks, history: History, min_in_sync: int) -> None:
+        self.ledgers: defaultdict[Partition, Ledger] = defaultdict(Ledger)
+        self._random = random
+        self._metadata = metadata
+        self._history = history
+        self._min_in_sync = min_in_sync
+        self._replicas: dict[tuple[int, Partition], _Replica] = {}
+        self._deposed_at_s: dict[Partition, float] = {}
+        self._losses: defaultdict[int, tuple[int, int]] = defaultdict(lambda: (0, 0))
+        self._exempt: dict[int, object] = {}
+        """Brokers that may have lost data and have not registered again, each with the process that ran before."""
+
+    def stored(self, node_id: int, place: Partition) -> CheckedLog:
+        """Return a replica's log as last observed."""
+        return self._replicas[node_id, place].stored
+
+    def deposed_at_s(self, place: Partition) -> float:
+        """Return the last time at which a broker acted as the leader of an epoch that the ledger has left behind."""
+        return self._deposed_at_s.get(place, -math.inf)
+
+    def expect_loss(self, node: SimulatedNode, *, of_flushed_data: bool) -> None:
+        """Note that a node is about to lose its page cache or, if `of_flushed_data`, any of its files."""
+        self._exempt[node.id] = node.node
+        caches, files = self._losses[node.id]
+        self._losses[node.id] = caches + 1, files + of_flushed_data
+
+    def check(self, node: SimulatedNode) -> list[Commit]:
+        """Check a node after a turn of its event loop. Return the batches that it newly committed."""
+        if node.node is None or node.node.broker is None:
+            return []
+        broker = node.node.broker.broker
+        commits: list[Commit] = []
+        for topic in broker.image.topics.by_id.values():
+            for index, partition in broker.replicas.partitions_of(topic.name).items():
+                commits += self._check_partition(node, (topic.name, index), partition)
+        if node.id in self._exempt and self._exempt[node.id] is not node.node and node.is_up:
+            del self._exempt[node.id]
+            self.check_all_in_sync()
+        return commits
+
+    def check_all_in_sync(self) -> None:
+        """Check the ISR and the ELR of all partitions, after the metadata has changed."""
+        for place in self.ledgers:
+            self._check_in_sync(place)
+
+    def _check_partition(self, node: SimulatedNode, place: Partition, partition: LivePartition) -> list[Commit]:
+        log = partition.log
+        replica = self._replicas.get((node.id, place))
+        led_epoch = partition.leader_epoch if partition.role is Role.LEADER else -1
+        if (
+            0
+            <= (led_epoch if replica is None else max(led_epoch, replica.led_epoch))
+            < self.ledgers[place].leader_epoch
+        ):
+            self._deposed_at_s[place] = node.host.universe.elapsed_s
+        state = (
+            *(log, log.log_start_offset, log.high_watermark, log.log_end_offset, log.recovery_point, log.generation),
+            *(partition.partition_epoch, partition.confirmed_epoch, *log.segments),
+        )
+        if (replica is not None and replica.state == state) or log.offline or log.deleted:
+            return []
+        earlier = None
+        if replica is None or replica.stored.log is not log:
+            caches, files = self._losses[node.id]
+            is_loss_ahead = self._exempt.get(node.id) is node.node
+            stored = CheckedLog(node, log, self._random, lambda: self._history.deleted_below.get(place, 0))
+            earlier, replica = replica, _Replica(node, stored, (caches - is_loss_ahead, files))
+            self._replicas[node.id, place] = replica
+        replica.state = state
+        if replica.stored.check():
+            replica.compared = 0
+        if earlier is not None and earlier.process is not replica.process:
+            self._check_restart(place, earlier, replica.stored, self._losses[node.id])
+        if log.log_start_offset > self._history.deleted_below.get(place, 0):
+            replica.stored.fail(f"the log starts at {log.log_start_offset}, but no client deleted the records before")
+        ledger, commits = self.ledgers[place], []
+        if partition.role is Role.LEADER:
+            commits = self._check_leader(node, place, partition, replica)
+        else:
+            replica.led_epoch = -1
+        if partition.role is Role.FOLLOWER and partition.confirmed_epoch == partition.leader_epoch:
+            replica.compare(ledger, log.high_watermark, f"the follower's high watermark is {log.high_watermark}")
+        self._check_in_sync(place)
+        return commits
+
+    def _check_restart(
+        self, place: Partition, earlier: _Replica, recovered: CheckedLog, losses: tuple[int, int]
+    ) -> None:
+        """Compare a log after a restart with the log before it."""
+        before = earlier.stored
+        if before.log.deleted or before.log.offline or recovered.end == 0:
+            return  # The replica may have been removed by a reassignment. The ISR check covers this case.
+        if losses[1] > earlier.losses[1]:
+            return
+        has_lost_cache = losses[0] > earlier.losses[0]
+        kept = before.recovery_point if has_lost_cache else before.end
+        if recovered.end < kept or (not has_lost_cache and recovered.end > before.end):
+            recovered.fail(f"it ended at {before.end} (durable: {kept}) and ends at {recovered.end} after a restart")
+        self.ledgers[place].check_replica(recovered, 0, min(kept, earlier.compared), "it had them before the restart")
+
+    def _check_leader(
+        self, node: SimulatedNode, place: Partition, partition: LivePartition, replica: _Replica
+    ) -> list[Commit]:
+        stored, ledger, epoch = replica.stored, self.ledgers[place], partition.leader_epoch
+        high_watermark = partition.log.high_watermark
+        if self._metadata.leaders.get((place, epoch)) != node.id:
+            stored.fail(f"it leads epoch {epoch}, but the metadata names {self._metadata.leaders.get((place, epoch))}")
+        if replica.led_epoch == epoch and high_watermark < replica.high_watermark:
+            stored.fail(f"the leader's high watermark fell from {replica.high_watermark} to {high_watermark}")
+        in_sync = max(len(partition.isr.committed), replica.in_sync if replica.led_epoch == epoch else 0)
+        replica.led_epoch, replica.high_watermark = epoch, high_watermark
+        replica.in_sync = len(partition.isr.committed)
+        if epoch >= ledger.leader_epoch:
+            replica.compare(ledger, ledger.end, f"it leads epoch {epoch}")
+        added = ledger.extend(stored, high_watermark, epoch)
+        replica.compare(ledger, high_watermark, f"the leader's high watermark is {high_watermark}")
+        if added and in_sync < min(self._min_in_sync, len(partition.followers) + 1):
+            stored.fail(f"it committed {added[0][0]} with only {partition.isr}")
+        return [(place, batch, ended) for batch, ended in added]
+
+    def _check_in_sync(self, place: Partition) -> None:
+        registration, ledger = self._metadata.registration(place), self.ledgers[place]
+        if registration is None or not ledger.end:
+            return
+        for broker_id in (*registration.isr, *registration.elr):
+            replica = self._replicas.get((broker_id, place))
+            if broker_id in self._exempt or (replica is not None and replica.compared >= ledger.end):
+                continue
+            reason = f"broker {broker_id} is in the ISR {registration.isr} or the ELR {registration.elr}"
+            if replica is None:
+                raise Violation(f"{place}: {reason}, but has no log")
+            replica.compare(ledger, ledger.end, reason)

@@ -1,0 +1,31 @@
+"""Sequence numbers wrap from 2**31 - 1 to 0, also in the fast append path for known producers."""
+
+from __future__ import annotations
+
+import pytest
+
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.storage.producers import MAX_SEQUENCE
+from tests.storage.builders import LogBench, batch
+
+
+def sent(sequence: int, count: int) -> bytearray:
+    return batch(count=count, producer_id=1, producer_epoch=0, base_sequence=sequence)
+
+
+@pytest.mark.parametrize("restart", [None, LogBench.restart, LogBench.reopen], ids=["running", "stopped", "killed"])
+@pytest.mark.parametrize(("count", "last_sequence"), [(2, MAX_SEQUENCE), (3, 0), (6, 3)])
+def test_the_next_batch_of_a_known_producer_wraps(bench: LogBench, count: int, last_sequence: int, restart) -> None:
+    bench.append(sent(MAX_SEQUENCE - 2, 1))
+    bench.append(sent(MAX_SEQUENCE - 1, count))
+    if restart is not None:
+        restart(bench)
+    assert bench.log.producers.by_id[1].last_sequence == last_sequence
+
+    retry = bench.append(sent(MAX_SEQUENCE - 1, count))
+    assert (retry.duplicate, retry.base_offset) == (True, 1)
+
+    following = (last_sequence + 1) & MAX_SEQUENCE
+    assert bench.try_append(sent(following + 1, 1)).error is ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
+    appended = bench.append(sent(following, 1))
+    assert (appended.duplicate, appended.base_offset) == (False, 1 + count)
