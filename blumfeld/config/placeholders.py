@@ -19,7 +19,10 @@ DIRECTORY: Final = f"{_PACKAGE}DirectoryConfigProvider"
 USUAL_NAMES: Final = {"env": ENV, "file": FILE, "dir": DIRECTORY, "directory": DIRECTORY}
 """The names under which Apache Kafka's documentation declares its providers."""
 
-_BRACES: Final = r"\$\{([^{}]*)\}"
+_BRACES: Final = r"\$\{([^}]*)(\}|\Z)"
+"""Also matches an unclosed brace, so that a text full of them is scanned once."""
+_WHOLE_VALUE: Final = (("", ""), ('"', '"'), ("'", "'"), ("=", "]"), ("=", ","))
+"""The characters around a whole password: in a property, a JAAS option or a SCRAM credential."""
 
 
 class Placeholder(NamedTuple):
@@ -36,11 +39,12 @@ def find_placeholders(text: str) -> Iterator[Placeholder]:
     """Yield the placeholders in a property value, from left to right."""
     for match in re.finditer(_BRACES, text):
         provider, *rest = match[1].split(":", 2)
-        if rest:
+        if rest and match[2]:
             yield Placeholder(provider, rest[0] if len(rest) > 1 else "", rest[-1], match.start(), match.end())
 
 
 def is_intended(placeholder: Placeholder, text: str) -> bool:
     """Tell a placeholder with an undeclared provider from a generated password that happens to contain `${a:b}`."""
-    before, after = text[: placeholder.start].rstrip()[-1:], text[placeholder.end :].lstrip()[:1]
-    return placeholder.provider in USUAL_NAMES or (before == after and before in ("", '"', "'"))
+    before, after = text[placeholder.start - 1 : placeholder.start], text[placeholder.end : placeholder.end + 1]
+    before, after = before.strip(), after.strip()
+    return placeholder.provider in USUAL_NAMES or (before, after) in _WHOLE_VALUE

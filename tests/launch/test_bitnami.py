@@ -134,6 +134,7 @@ def test_client_auth_of_one_listener(tmp_path: Path, image: dict[str, str], prot
 @pytest.mark.parametrize("in_file", [False, True])
 def test_client_auth_beside_stores_in_properties(tmp_path: Path, in_file: bool) -> None:
     files = Certificates(tmp_path)
+    Path(files.ca).write_text(files.authority.certificate, encoding="utf-16")  # as PowerShell's `>` writes it
     properties = {**node("SSL"), "ssl.keystore.type": "PEM", "ssl.keystore.location": files.server}
     tls = {"KAFKA_TLS_CLIENT_AUTH": "required", "KAFKA_TLS_TYPE": "PEM", "KAFKA_TLS_TRUSTSTORE_FILE": files.ca}
     if in_file:

@@ -54,6 +54,7 @@ def test_the_provided_value_is_the_password(secrets: Path, placeholder: str) -> 
     ("placeholder", "properties", "cause"),
     [
         ("${e:UNSET}", {}, "UNSET is not set"),
+        ("${e:${NESTED}}", {}, "is not set"),
         ("${e:SAM_PASSWORD:default}", {}, "without a path or a default"),
         ("${e:SAM_PASSWORD}", {"config.providers.e.param.allowlist.pattern": "SAM"}, "does not match"),
         ("${e:SAM_PASSWORD}", {"config.providers.e.param.allowlist.pattern": "("}, "a regular expression"),
@@ -79,6 +80,12 @@ def test_an_unresolved_placeholder_stops_the_start(
     with pytest.raises(ConfigError, match=cause) as error:
         with_password(placeholder.replace("DIR", str(secrets)), {**DECLARED, **properties})
     assert SECRET not in str(error.value)
+
+
+def test_a_placeholder_does_not_become_a_scram_password() -> None:
+    given = {"KAFKA_SASL_ENABLED_MECHANISMS": "SCRAM-SHA-512", "KAFKA_CLIENT_PASSWORDS": "${vault:kafka:user}"}
+    with pytest.raises(ConfigError, match=r"'vault' is not in config\.providers"):
+        started({**SASL, **given})
 
 
 def test_a_password_that_only_resembles_a_placeholder_is_literal() -> None:

@@ -11,6 +11,7 @@ from base64 import b64encode, urlsafe_b64encode
 from collections.abc import Awaitable, Callable, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
+from blumfeld.config.properties import decode
 from blumfeld.config.values import ConfigError
 from blumfeld.env import key_files, web
 from blumfeld.security.oauth.trust import context_by
@@ -60,7 +61,7 @@ def _always(token: str) -> TokenSource:
 def _of_file(path: str) -> TokenSource:
     async def get() -> str:
         try:
-            return key_files.read_key_file(path).decode().strip()
+            return decode(key_files.read_key_file(path)).strip()
         except (OSError, ValueError) as error:
             raise LoginRefused(f"no token can be read ({URL}): {error}") from error
 

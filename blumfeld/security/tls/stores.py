@@ -13,6 +13,7 @@ import re
 from base64 import b64decode, b64encode
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias, TypeVar
 
+from blumfeld.config.properties import decode
 from blumfeld.config.values import ConfigError
 from blumfeld.env.key_files import Stamp, read_key_file, stamp_of
 from blumfeld.security.tls.certificates import read_certificate
@@ -162,10 +163,10 @@ def _content(config: Config, store: _Store, path: str) -> str | bytes:
     if kind == PEM:
         if is_binary:
             raise wrong(config, store.type, f"PKCS12 or JKS: {path} is no PEM")
-        return data.decode("utf-8", "replace")
+        return decode(data)
     if is_binary:
         return data
-    if b"-BEGIN " in data:
+    if "-BEGIN " in decode(data):
         raise wrong(config, store.type, f"PEM: that is what {path} is")
     raise wrong(config, name, "a store of keys as PEM, PKCS12 or JKS; that file is none of them")
 
