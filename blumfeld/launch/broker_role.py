@@ -151,6 +151,7 @@ class BrokerRole:
             log_ends=self._log_ends.report,
             on_superseded=lambda message: self.on_fault(message),
         )
+        self.broker.may_accept_writes = self._lifecycle.may_accept_writes
 
     def _identity(self) -> Identity:
         broker = self.broker
