@@ -23,6 +23,7 @@ from blumfeld.launch.answering import READY_FILE
 from blumfeld.launch.console import HOST, PASSWORD, is_loopback, open_socket, url_of
 from blumfeld.launch.errors import StartError
 from blumfeld.launch.ready import Ready
+from blumfeld.launch.text_files import read_text_file
 
 if TYPE_CHECKING:
     from blumfeld.security.access import Access
@@ -98,9 +99,8 @@ def command(
 
 
 def _first_line(file: str) -> str:
-    """Of a file that has a password there. Raises StartError, and ValueError for what is no text."""
-    with open(file, encoding="utf-8") as opened:
-        password = opened.readline().rstrip("\r\n")
+    """Of a file that has a password there. Raises StartError."""
+    password = read_text_file(file).partition("\n")[0]
     if not password:
         raise StartError(f"{file} has no password in its first line")
     return password
