@@ -5,12 +5,17 @@
 
 from __future__ import annotations
 
+import io
 import os
 import shlex
 import sys
 from collections.abc import MutableMapping, Sequence
+from typing import TYPE_CHECKING
 
 from blumfeld.launch.answering import READY_FILE, READY_MESSAGE
+
+if TYPE_CHECKING:
+    from _typeshed import ReadableBuffer
 
 ENTRY_POINT = "usr/local/bin/container-entrypoint"
 TOOL_PLACES = ("usr/bin", "opt/kafka/bin", "opt/bitnami/kafka/bin")
@@ -103,10 +108,23 @@ def _become(command: Sequence[str]) -> None:
         sys.exit(f"{command[0]}: {error.strerror}; a command of this image, or options of `blumfeld up`, are expected")
 
 
+class _ToolOutput(io.FileIO):
+    """Standard output that ignores a closed pipe, as Java's does, so that `| grep -q` cannot interrupt a change."""
+
+    def write(self, data: ReadableBuffer, /) -> int:
+        try:
+            return super().write(data)
+        except BrokenPipeError:
+            return memoryview(data).nbytes
+
+
 def run(tool: str) -> None:
     """A stand-in, to the end of the process."""
     from blumfeld.cli.kafka_tools import run_tool
 
+    if tool not in ("kafka-console-consumer", "kafka-server-start"):
+        output = io.BufferedWriter(_ToolOutput(sys.stdout.fileno(), "w", closefd=False))
+        sys.stdout = io.TextIOWrapper(output, encoding="utf-8", errors="replace", line_buffering=True)
     sys.exit(run_tool(tool, sys.argv[1:]))
 
 

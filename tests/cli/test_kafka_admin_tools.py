@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import io
+import os
 import re
 import shlex
+import subprocess
 import time
 from collections.abc import Callable, Iterator
 from contextlib import redirect_stderr, redirect_stdout
@@ -13,6 +15,7 @@ from typing import NamedTuple
 
 import pytest
 
+from blumfeld.cli.container import install
 from blumfeld.cli.kafka_tools import TOOLS, run_tool
 from blumfeld.launch.ports import free_port
 from blumfeld.testing import Cluster, Kafka
@@ -224,6 +227,23 @@ def test_an_active_group_is_described_and_not_changed(admin: Admin) -> None:
         assert [row[-1] for row in table(admin(f"{tool} --describe"))] == ["CLIENT-ID", *["blumfeld-cli"] * 2]
         assert admin.call(f"{tool} --reset-offsets --topic {topic} --to-earliest --execute").exit_code == 1
         assert admin.call(f"{tool} --delete").exit_code == 1
+
+
+def test_a_closed_pipe_does_not_fail_or_interrupt_a_tool(admin: Admin, tmp_path: Path) -> None:
+    install(str(tmp_path))
+    topic = admin.kafka.topic()
+    admin.kafka.produce(topic, b"a")
+    reading, writing = os.pipe()
+    os.close(reading)
+    with open(writing, "wb") as closed:
+        for tool, *arguments in (
+            ("kafka-acls", "--add", "--allow-principal", "User:pipe"),
+            ("kafka-console-consumer", "--from-beginning"),
+        ):
+            command = [tmp_path / "usr/bin" / tool, "--bootstrap-server", admin.servers, "--topic", topic, *arguments]
+            result = subprocess.run(command, stdout=closed, stderr=subprocess.PIPE, timeout=PATIENCE_S, check=False)
+            assert (result.returncode, b"Broken" in result.stderr) == (0, False), result.stderr
+    admin.until(f"kafka-acls --list --topic {topic}", lambda output: "User:pipe" in output)
 
 
 def test_the_quorum_is_described_by_a_broker_and_by_a_controller(admin: Admin) -> None:

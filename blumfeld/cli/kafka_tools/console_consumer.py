@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
@@ -52,4 +53,7 @@ def main(arguments: Sequence[str]) -> int:
     try:
         return run_with_client(options, consume)
     except KeyboardInterrupt:
+        return 0
+    except BrokenPipeError:  # the reader has enough, as `head` does; the flush at exit must not fail again
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return 0
