@@ -25,6 +25,13 @@ IMAGE = "localhost/blumfeld-test:8.3.0"
 """The modules read the tag as a Confluent Platform version."""
 TIMEOUT_S = 1200
 SOCKET_TIMEOUT_S = 60
+PODMAN_VARIABLES = {
+    # Ryuk, the clean-up container, needs privileges under podman. The programs remove their containers themselves.
+    "TESTCONTAINERS_RYUK_DISABLED": "true",
+    # The service runs here, so its ports are on localhost even if this process is itself in a container.
+    "TESTCONTAINERS_CONNECTION_MODE": "docker_host",
+    "TESTCONTAINERS_HOST_OVERRIDE": "localhost",
+}
 
 COMMANDS = {
     "java": [
@@ -56,8 +63,7 @@ def docker_api(engine: str) -> Iterator[dict[str, str]]:
                     if service.poll() is not None or time.monotonic() > deadline:
                         sys.exit("`podman system service` did not start. Set DOCKER_HOST to podman's API socket.")
                     time.sleep(0.1)
-                # Ryuk, the clean-up container, needs privileges under podman. The programs remove their containers.
-                yield {**os.environ, "DOCKER_HOST": f"unix://{socket}", "TESTCONTAINERS_RYUK_DISABLED": "true"}
+                yield os.environ | PODMAN_VARIABLES | {"DOCKER_HOST": f"unix://{socket}"}
             finally:
                 service.terminate()
 

@@ -26,4 +26,5 @@ async function roundTrip(name, definition) {
   console.log("ok", name);
 }
 
-roundTrip("default", new KafkaContainer(process.argv[2]));
+// podman 4 lists the image's unpublished port 9092 as a binding, and the module waits until every binding has a host port.
+roundTrip("default", new KafkaContainer(process.argv[2]).withExposedPorts(9092));

@@ -3,7 +3,7 @@
 import sys
 
 from kafka import KafkaConsumer, KafkaProducer
-from testcontainers.kafka import KafkaContainer
+from testcontainers.community.kafka import KafkaContainer
 
 
 def round_trip(name: str, container: KafkaContainer) -> None:
