@@ -177,3 +177,31 @@ def test_a_frozen_broker_does_not_take_its_id_back_from_a_copy_of_its_disk(nodes
     nodes.launch("copy", 1).wait_ready(TIMEOUT_S)
     with nodes.client("copy") as kafka:
         assert values(kafka, "orders") == [b"before", b"after"]
+
+
+@pytest.mark.full
+def test_only_one_of_two_copies_that_start_together_serves(nodes: Nodes) -> None:
+    nodes.start(CONTROLLER, "1")
+    with nodes.client("1") as kafka:
+        kafka.topic("orders")
+    assert nodes.processes["1"].stop() == 0
+    shutil.copytree(nodes.home / "1", nodes.home / "copy")
+    nodes.processes[CONTROLLER].signal(signal.SIGSTOP)  # both registrations then arrive before either heartbeat
+    names = ("1", "copy")
+    for name in names:
+        nodes.launch(name, 1)
+    for name in names:
+        nodes.wait_for_log(name, "waiting for")
+    nodes.processes[CONTROLLER].signal(signal.SIGCONT)
+
+    def rejected() -> list[str]:
+        texts = ("this process is fenced", "DUPLICATE_BROKER_REGISTRATION")
+        return [name for name in names if any(text in nodes.processes[name].tail(50) for text in texts)]
+
+    wait_until(lambda: bool(rejected()), "one process is rejected")
+    [winner] = set(names).difference(rejected())
+    nodes.processes[winner].wait_ready(TIMEOUT_S)
+    with nodes.client(winner) as kafka:
+        assert kafka.produce("orders", b"first") == [(0, 0)]
+    [loser] = rejected()
+    assert not (nodes.home / f"{loser}.ready").exists()

@@ -27,6 +27,8 @@ if TYPE_CHECKING:
     from blumfeld.cluster.partition import Partition
 
 STEPS = 1_000
+OPERATOR_S = 3.0
+"""How often an operator looks for offline partitions while the cluster heals."""
 HEALING_STEPS = 20_000
 FAULTS = (
     "process killed",
@@ -229,6 +231,19 @@ class World:
         )
         self.controller.handle(CreateTopicsRequest(topics=[topic], timeout_ms=1000), lambda response: None)
 
+    def _accept_losses(self) -> None:
+        """Run the unclean election that the controller asks for when every candidate has lost its whole log."""
+        for topic in self.controller.image.topics.by_id.values():
+            for index, partition in topic.partitions.items():
+                if partition.has_leader or partition.elr or (topic.id, index) not in self.checks.excused:
+                    continue
+                candidates = [self.brokers[each].replicas.find(topic.id, index) for each in partition.last_known_elr]
+                if candidates and all(each is not None and each.log_end_offset == 0 for each in candidates):
+                    wanted = [ElectLeadersRequest.TopicPartitions(topic=topic.name, partitions=[index])]
+                    request = ElectLeadersRequest(election_type=1, topic_partitions=wanted, timeout_ms=1000)
+                    self.controller.handle(request, lambda response: None)
+        self.after(OPERATOR_S, self._accept_losses)
+
     def _heal(self) -> None:
         self.is_healing = True
         self.cuts.clear()
@@ -237,6 +252,7 @@ class World:
             broker.paused_until = 0.0
             if not broker.is_up:
                 broker.start()
+        self.after(OPERATOR_S, self._accept_losses)
         self._run_until(lambda: self.checks.converged() is None and self.clients.is_done)
         self._run_until(lambda: self.checks.converged() is None)
         if self.checks.excused:
