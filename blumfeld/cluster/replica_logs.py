@@ -75,7 +75,9 @@ class ReplicaLogs:
         logs, directory = self._logs, registration.directory(self._node_id)
         self._remove_other_logs(topic, topic_id, index, registration)
         if len(registration.replicas) > 1:
-            logs.verify(topic, index, overrides, was_lost=directory == LOST_DIRECTORY)
+            logs.verify(
+                topic, index, overrides, leader_epoch=registration.leader_epoch, was_lost=directory == LOST_DIRECTORY
+            )
         if self.is_loss_accepted(registration):
             logs.accept_loss(topic, index)
             log = logs.create(topic, index, topic_id, overrides, directory_id=directory)
@@ -129,6 +131,10 @@ class ReplicaLogs:
         for stored in logs.stored_logs((topic, index)):
             if stored.topic_id not in (None, topic_id):
                 self._remove(stored, "its topic id differs from the one in the cluster metadata")
+                # The id itself may be corrupt. An empty log must not lead in place of the records that were set aside.
+                is_in_doubt = not self._removals.allows_deletion(stored) and stored.directory_id == directory
+                if is_in_doubt and len(registration.replicas) > 1 and self._may_lead(registration):
+                    logs.mark_lost(stored, f"the log of {topic}-{index} had another topic id and is a stray log now")
             elif stored.directory_id != directory and self._removals.was_given_up(stored):
                 logs.set_aside(stored, "an unclean election recreated the partition while this directory was missing")
         if logs.has_futures:

@@ -407,14 +407,22 @@ class ReplicaManager:
             partition = self._create(topic, topic_id, index, registration)
             if partition is None:
                 return
-        elif registration.leader_epoch > partition.leader_epoch:
-            partition.log.expect_records()  # whoever wrote to the leader before is looking for the next one
+        else:
+            if registration.leader_epoch > partition.leader_epoch:
+                partition.log.expect_records()  # whoever wrote to the leader before is looking for the next one
+            if LOST_DIRECTORY in registration.directories and registration.directory(me) == LOST_DIRECTORY:
+                self._report_found(partition)
         if registration.leader == me:
             self._lead(partition, registration, now)
         else:
             self._follow(partition, registration)
         if self._moves is not None:
             self._moves.wake(partition)
+
+    def _report_found(self, partition: Partition) -> None:
+        """Correct a report of a lost replica that reached the metadata after the replica was opened again."""
+        if not partition.log.offline:
+            self._note_directory(partition.topic_id, partition.index, self.logs.directory_of(partition.log))
 
     def _lead(self, partition: Partition, registration: PartitionRegistration, now: float) -> None:
         if partition.become_leader(registration, now):

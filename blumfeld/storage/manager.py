@@ -25,7 +25,7 @@ from blumfeld.storage import checkpoint, new_logs, retention, strays, verificati
 from blumfeld.storage.checkpoint import TopicPartition
 from blumfeld.storage.cleaner import LogCleaner
 from blumfeld.storage.data_directory import DataDirectory
-from blumfeld.storage.errors import CorruptLog, StorageError
+from blumfeld.storage.errors import CorruptLog, IncompleteLog, StorageError
 from blumfeld.storage.flushing import GroupCommit
 from blumfeld.storage.loading import METADATA_TOPIC, deleted_name, load_directory, note_missing_logs, open_intact_part
 from blumfeld.storage.log import FUTURE, Log
@@ -282,24 +282,27 @@ class LogManager:
                 return directory.damaged[topic, partition]
         return None
 
-    def verify(self, topic: str, partition: int, overrides: Mapping[str, str], *, was_lost: bool) -> None:
+    def verify(
+        self, topic: str, partition: int, overrides: Mapping[str, str], *, leader_epoch: int, was_lost: bool
+    ) -> None:
         """Check a log found at startup for missing segments and damaged batches. If it fails, close it as damaged.
 
-        `was_lost`: an earlier start reported the replica as lost. Raises OSError.
+        `leader_epoch`: the partition's current one. `was_lost`: an earlier start reported the replica as lost.
+        Raises OSError.
         """
         key, log = (topic, partition), self.get(topic, partition)
         if log is None or log not in self._unconfigured:
             return
         home = log.home
         assert isinstance(home, DataDirectory)
-        is_clean = home.clean_epoch is not None
         max_bytes = _VERIFIED_BYTES * log.size // max(self._found_bytes, 1)
-        maybe_compacted = log.log_end_offset if self._log_configs.of(overrides).compact else 0
+        is_compacted = self._log_configs.of(overrides).compact
+        maybe_compacted = log.log_end_offset if is_compacted else 0
         try:
-            if is_clean or was_lost:
+            if home.clean_epoch is not None or was_lost:
                 verification.check_start(log)
-            unscanned = [segment for segment in log.segments if is_clean or segment.base_offset < log.sealed_to]
-            verification.check_batches(unscanned, max_bytes)
+            verification.check_batches(log.segments, max_bytes)
+            verification.check_last_batch(log, leader_epoch, is_compacted=is_compacted)
             verification.check_continuity(log, self._cleaner.checkpoints.get(key, maybe_compacted), max_bytes)
         except CorruptLog as damage:
             self._detach(log)
@@ -308,6 +311,10 @@ class LogManager:
         except OSError as error:
             home.fail(error, f"verifying {log.topic_partition}")
             raise
+
+    def mark_lost(self, stored: StoredLog, message: str) -> None:
+        """Treat a partition as incomplete after its log, `stored`, was set aside."""
+        self._home_of(stored).damaged[stored.topic, stored.partition] = IncompleteLog(message)
 
     def accept_loss(self, topic: str, partition: int) -> None:
         """Let `create` succeed for a partition whose log is damaged or in an offline directory.

@@ -352,7 +352,7 @@ def _recover_segment(
                 raise BadBatch(position, "the CRC does not fit")
             if first < expected or delta < 0 or last - base_offset > MAX_RELATIVE_OFFSET:
                 raise BadBatch(position, f"offsets {first} to {last} where {expected} or more follows")
-            if first > expected and _is_next_batch_at(file, position + len(data), expected + delta + 1):
+            if first > expected and _next_base_offset(log, segment, file, position + len(data)) == expected + delta + 1:
                 raise BadBatch(position, f"the base offset is {first} instead of {expected}")  # not covered by the CRC
             segment.note(position, len(data), last, max_timestamps.of_scanned(header, data, log.config))
             if epoch > latest_epoch:
@@ -374,8 +374,11 @@ def _recover_segment(
     return damage, expected
 
 
-def _is_next_batch_at(file: Readable, position: int, base_offset: int) -> bool:
-    return bytes(file.read_at(position, 8)) == base_offset.to_bytes(8, "big")
+def _next_base_offset(log: Log, segment: Segment, file: Readable, position: int) -> int:
+    """Return the base offset of the batch at `position`, or of the next segment if the file ends there; else -1."""
+    if position < segment.size:
+        return int.from_bytes(file.read_at(position, 8), "big")
+    return next((later.base_offset for later in log.segments if later.base_offset > segment.base_offset), -1)
 
 
 def _replay(log: Log, segment: Segment, batch: RecordBatch) -> None:

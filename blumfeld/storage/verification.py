@@ -49,11 +49,38 @@ def check_continuity(log: Log, from_offset: int, max_bytes: int) -> None:
             raise _damaged(segment, error) from error
         finally:
             segment.let_go()
+        if end > following.base_offset:
+            raise _damaged(segment, BadBatch(segment.size, f"it ends at offset {end}, inside the next segment"))
         if end < following.base_offset <= end + MAX_RELATIVE_OFFSET:
             raise CorruptLog(
                 f"{log.directory} has no segment for offsets {end} to {following.base_offset - 1}",
                 intact_offset=log.active.base_offset,
             )
+
+
+def check_last_batch(log: Log, leader_epoch: int, *, is_compacted: bool) -> None:
+    """Raise `CorruptLog` if the log's end offset or last leader epoch is implausible.
+
+    The CRC covers neither field, and a value that is too high would win an election against intact replicas.
+    `leader_epoch` is the partition's current one.
+    """
+    segment = log.active
+    if log.found_epoch != log.latest_epoch > leader_epoch:
+        raise CorruptLog(
+            f"{log.directory} has a batch of leader epoch {log.latest_epoch}, but the partition is in {leader_epoch}",
+            intact_offset=segment.base_offset,
+        )
+    if is_compacted or not segment.size:
+        return
+    try:
+        position, header = segment.find(log.log_end_offset - 1) or (0, (segment.base_offset,))
+        expected = segment.end_below(header[0])
+        if header[0] != expected:
+            raise BadBatch(position, f"the base offset is {header[0]} instead of {expected}")
+    except BadBatch as error:
+        raise _damaged(segment, error) from error
+    finally:
+        segment.let_go()
 
 
 def check_batches(segments: list[Segment], max_bytes: int) -> None:

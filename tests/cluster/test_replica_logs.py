@@ -30,6 +30,7 @@ from blumfeld.protocol.messages.metadata_log import (
     TopicRecord,
 )
 from blumfeld.protocol.schema import Record
+from blumfeld.storage.checkpoint import encode_partition_metadata
 from blumfeld.storage.strays import StrayLog, list_strays
 from tests.storage.builders import sized_batch
 from tests.storage.office import ID_A, ID_B, Office, everything
@@ -185,10 +186,36 @@ def test_a_log_with_another_topic_id_is_not_served(broker: Broker, is_recorded: 
     broker.fill()
     broker.stop()
     broker.history = [*broker.history, RemoveTopicRecord(topic_id=ID_A)] if is_recorded else []
-    broker.history += broker.topic(ID_B)
+    broker.history += broker.topic(ID_B, replicas=(1,))
     broker.start()
     assert broker.offsets == []
     assert [stray.topic_id for stray in broker.strays] == ([] if is_recorded else [ID_A])
+
+
+def test_a_corrupt_topic_id_does_not_let_an_empty_replica_lead(broker: Broker) -> None:
+    broker.fill()
+    broker.stop()
+    (broker.root / "t-0" / "partition.metadata").write_bytes(encode_partition_metadata(ID_B))
+    broker.history.append(change(leader=-1))
+    broker.start()
+    assert (broker.offsets, broker.reported) == (None, [LOST_DIRECTORY])
+    broker.commit(change(leader=2, isr=[2]))
+    assert broker.offsets == []
+    assert [saved_offsets(stray) for stray in broker.strays] == [list(range(9))]
+
+
+@pytest.mark.parametrize(
+    ("is_killed", "base_offset", "position"),
+    [(True, 6, 1014), (True, 6, 2014), (True, 3, 2014), (True, 6, 2006), (False, 6, 2006), (False, 3, 2006)],
+)
+def test_a_corrupt_offset_or_epoch_is_found(broker: Broker, is_killed: bool, base_offset: int, position: int) -> None:
+    """The CRC covers neither the base offset (bytes 0 to 7 of a batch) nor the leader epoch (bytes 12 to 15)."""
+    broker.fill()
+    broker.office.release() if is_killed else broker.stop()
+    flip(broker.segment(base_offset), position)
+    broker.history.append(change(leader=-1))
+    broker.start()
+    assert (broker.offsets, broker.reported) == (None, [LOST_DIRECTORY])
 
 
 @pytest.mark.parametrize("record", [REMOVALS[0], change(isr=[2], leader=2)], ids=["deleted", "out-of-sync"])
@@ -291,6 +318,13 @@ def test_a_replica_that_lost_records_stays_offline_until_another_leads(broker: B
     assert len(broker.strays) == (accident != "directory")
 
 
+def test_a_loss_report_that_is_overtaken_by_the_new_copy_is_corrected(broker: Broker) -> None:
+    restart_after(broker, "directory")
+    broker.commit(change(leader=2, isr=[2], eligible_leader_replicas=[]))
+    broker.commit(change(directories=[LOST_DIRECTORY, OTHER_DIRECTORY]))
+    assert broker.reported == [LOST_DIRECTORY, broker.logs.directories[0].id]
+
+
 @pytest.mark.parametrize("accident", ACCIDENTS)
 def test_an_unclean_election_keeps_the_intact_records(
     broker: Broker, accident: str, caplog: pytest.LogCaptureFixture
@@ -348,6 +382,15 @@ def test_recovery_saves_the_intact_records_behind_a_flipped_bit(broker: Broker, 
     assert broker.offsets == [0]
     (stray,) = broker.strays
     assert saved_offsets(stray) == [2, 3, 4, 5, 6, 7, 8]
+
+
+def test_recovery_cuts_before_a_corrupt_offset_in_the_last_batch_of_a_segment(broker: Broker) -> None:
+    broker.fill(replicas=(1,))
+    broker.office.release()
+    flip(broker.segment(0), 2006)
+    broker.start()
+    assert (broker.offsets, broker.partition.log_end_offset) == ([0, 1], 2)
+    assert [saved_offsets(stray) for stray in broker.strays] == [[3, 4, 5, 6, 7, 8]]
 
 
 def test_recovery_does_not_save_an_incomplete_last_write(broker: Broker) -> None:

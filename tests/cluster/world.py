@@ -141,7 +141,7 @@ class Logs:
         """Delete the log, as the log manager does on a memory disk."""
         self.discard(stored)
 
-    def verify(self, topic: str, partition: int, overrides: Mapping[str, str], *, was_lost: bool) -> None:
+    def verify(self, topic: str, partition: int, overrides: Mapping[str, str], **state: int) -> None:
         pass
 
     def damage_of(self, topic: str, partition: int) -> None:

@@ -29,13 +29,23 @@ def flip_a_bit(path: Path) -> None:
         file.write(b"s")
 
 
-@pytest.mark.parametrize("min_isr", [1, pytest.param(2, marks=pytest.mark.full)])
-def test_replicas_that_lost_records_during_a_clean_stop_are_copied_again(tmp_path: Path, min_isr: int) -> None:
+@pytest.mark.parametrize(
+    ("is_killed", "min_isr"),
+    [
+        (False, 1),
+        (True, 2),
+        pytest.param(False, 2, marks=pytest.mark.full),
+        pytest.param(True, 1, marks=pytest.mark.full),
+    ],
+)
+def test_replicas_that_lost_records_are_copied_again(tmp_path: Path, is_killed: bool, min_isr: int) -> None:
     """Every broker loses two partitions, so the broker that stopped last has lost some too."""
     with Cluster(3, data=tmp_path, timeout_s=90) as cluster:
         kafka = cluster.kafka
         kafka.topic("t", partitions=6, replication_factor=3, config={"min.insync.replicas": min_isr})
         fill(cluster, 6)
+        if is_killed:
+            cluster.kill()
         for broker in cluster.brokers.values():
             broker.stop()
         for node_id in cluster.brokers:
