@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from blumfeld.protocol.schema import Record
 
 
-def _cluster_id(context: click.Context, parameter: click.Parameter, value: str | None) -> str | None:
+def check_cluster_id(context: click.Context, parameter: click.Parameter, value: str | None) -> str | None:
     from blumfeld.launch.plan import CLUSTER_IDS, is_cluster_id
 
     if value is not None and not is_cluster_id(value):
@@ -43,7 +43,10 @@ def _credentials(users: Sequence[str], env: Env) -> Sequence[Record]:
 
 @click.command("format")
 @click.option(
-    "--cluster-id", envvar="CLUSTER_ID", callback=_cluster_id, help="The cluster's id.  [default: a new UUID in base64]"
+    "--cluster-id",
+    envvar="CLUSTER_ID",
+    callback=check_cluster_id,
+    help="The cluster's id.  [default: a new UUID in base64]",
 )
 @click.option("--brokers", type=sources.Whole(1, 50), help="Format a whole cluster of so many in --data.")
 @click.option("--port", type=sources.Whole(0, 65535), default=0, help="Port of its first broker; 0: any.")

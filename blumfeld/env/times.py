@@ -12,3 +12,8 @@ def moment(text: str) -> int:
     except ValueError:
         raise ValueError(f"{text!r} is not written as 2026-01-31T18:00 (UTC), or with a zone: …+01:00") from None
     return max(int((found if found.tzinfo else found.replace(tzinfo=UTC)).timestamp() * 1000), 0)
+
+
+def compact_utc(time_ms: int) -> str:
+    """Format milliseconds since 1970 for a file name, as in `20260131T180000Z`."""
+    return datetime.fromtimestamp(time_ms / 1000, UTC).strftime("%Y%m%dT%H%M%SZ")

@@ -423,8 +423,10 @@ class Node:
             who = "a controller that knows the metadata quorum"
             if self._listeners.controller:
                 who += " (a new one is made with `blumfeld format --initial-controllers`)"
-        restriction = raft.vote_restriction()
-        return "; ".join([who, *raft.unanswered(), *([restriction] if restriction else [])])
+        hint = raft.vote_restriction()
+        if hint is None and raft.log_end_offset and self._is_controller:
+            hint = "if most controllers have lost their disks, stop all nodes and run `blumfeld recover quorum`"
+        return "; ".join([who, *raft.unanswered(), *([hint] if hint else [])])
 
     async def stop(self) -> None:
         """Stop everything that was started, in reverse order; safe at any point of the start.

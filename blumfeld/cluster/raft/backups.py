@@ -8,13 +8,13 @@ Invariant: no file is removed before its copy is durable.
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
 from itertools import count
 from typing import TYPE_CHECKING
 
 from blumfeld.cluster.raft import marks
 from blumfeld.env import paths
 from blumfeld.env.disk import make_durable_directories
+from blumfeld.env.times import compact_utc
 from blumfeld.storage.segment import LOG_SUFFIX
 
 if TYPE_CHECKING:
@@ -32,7 +32,7 @@ _COPY_BYTES = 4 << 20
 def back_up(env: Env, directory: str, reason: str, also: Collection[str] = ()) -> str:
     """Copy the files of a metadata directory, and the files in `also`, and return the path of the backup."""
     disk = env.disk
-    time = datetime.fromtimestamp(env.clock.time_ms() / 1000, UTC).strftime("%Y%m%dT%H%M%SZ")
+    time = compact_utc(env.clock.time_ms())
     names = (f"{time}{f'.{number}' if number else ''}-{reason}" for number in count())
     root = paths.join(directory, BACKUPS)
     target = next(path for name in names if not disk.exists(path := paths.join(root, name)))

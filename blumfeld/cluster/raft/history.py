@@ -62,6 +62,11 @@ def leader_query() -> FetchRequest:
     return FetchRequest(0, _ANONYMOUS, 0, 0, 0, 1)
 
 
+def _verdicts(tasks: Iterable[asyncio.Future[Verdict | None]]) -> list[Verdict]:
+    results = (task.result() for task in tasks if task.done() and not task.cancelled())
+    return [verdict for verdict in results if verdict is not None]
+
+
 class History:
     """Compares one replica's log with those of its leaders.
 
@@ -95,15 +100,14 @@ class History:
         tasks = [asyncio.ensure_future(self._check_peer(peer)) for peer in peers]
         try:
             async with asyncio.timeout(_START_TIMEOUT_S):
-                for task in asyncio.as_completed(tasks):
-                    if (verdict := await task) is not None:
-                        return verdict
+                while not all(task.done() for task in tasks) and not any(_verdicts(tasks)):
+                    await asyncio.wait([task for task in tasks if not task.done()], return_when="FIRST_COMPLETED")
         except TimeoutError:
             pass
         finally:
             for pending in tasks:
                 pending.cancel()
-        return None
+        return next(iter(_verdicts(tasks)), None)
 
     async def _check_peer(self, peer: Endpoint) -> Verdict | None:
         try:

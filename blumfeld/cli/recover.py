@@ -1,0 +1,171 @@
+"""`blumfeld recover`: offline repairs of stopped nodes. The logic is in `launch/recovery/`."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import partial, reduce
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+import click
+
+from blumfeld.cli import sources
+from blumfeld.cli.format import check_cluster_id
+from blumfeld.cli.refusals import explained
+
+if TYPE_CHECKING:
+    from blumfeld.launch.plan import Plan
+    from blumfeld.launch.recovery.nodes import StoppedNode
+    from blumfeld.launch.recovery.repair import Repair
+
+_COMMON = (
+    click.option("--data", type=click.Path(exists=True, file_okay=False), help="The data directory, as given to `up`."),
+    sources.config_file,
+    sources.settings,
+    click.option(
+        "--execute/--dry-run", default=False, help="Apply the changes, or only print them.  [default: dry-run]"
+    ),
+)
+
+
+def _common(command: Callable[..., None]) -> Callable[..., None]:
+    return reduce(lambda decorated, option: option(decorated), reversed(_COMMON), command)
+
+
+class _Target(NamedTuple):
+    nodes: list[StoppedNode]
+    plan: Plan
+    home: str | None
+
+
+@contextmanager
+def _locked(data: str | None, config_file: str | None, settings: tuple[str, ...]) -> Iterator[_Target]:
+    """Find and lock the nodes that `up` would start with the same options."""
+    import logging
+
+    from blumfeld.env.environment import Env
+    from blumfeld.launch.plan import PLAN_FILE, Plan, is_guarded, is_home
+    from blumfeld.launch.recovery.nodes import stopped_nodes
+    from blumfeld.launch.resolution import Request, resolve, resolve_planned
+    from blumfeld.storage.errors import StorageError
+
+    context, loading = click.get_current_context(), logging.getLogger("blumfeld.storage.loading")
+    context.call_on_close(partial(loading.setLevel, loading.level))
+    loading.setLevel(logging.ERROR)  # opening the logs would list the strays again
+    request = Request(data=data, config_file=config_file, settings=settings)
+    with explained():
+        resolved = resolve(request, os.environ, dry=True)
+        plan, configs = resolved.plan, {resolved.node_id: resolved.config}
+        home = resolved.home if resolved.home is not None and is_home(resolved.home) else None
+        if not resolved.config.keeps_data:
+            raise click.UsageError("Name the stopped node with --data, --config or the KAFKA_* variables, as for `up`")
+        if home is not None:
+            plan = Plan.load(os.path.join(home, PLAN_FILE))
+            configs = {node.id: resolve_planned(plan, node.id, request, os.environ).config for node in plan.nodes}
+        try:
+            with stopped_nodes(Env.real(), configs) as nodes:
+                is_private = any(not os.stat(path).st_mode & 0o077 for node in nodes for path in node.log_dirs)
+                if is_private or resolved.config.has_secrets or is_guarded(home):
+                    context.call_on_close(partial(os.umask, os.umask(0o077)))  # the metadata holds credentials
+                yield _Target(nodes, plan, home)
+        except StorageError as error:
+            raise click.ClickException(str(error)) from error
+
+
+def _finish(repair: Repair, execute: bool) -> None:
+    """Print a repair, and apply it if asked to."""
+    for line in repair.findings:
+        click.echo(line)
+    if not repair.steps:
+        click.echo("Nothing to change.")
+        return
+    click.echo("Changes:")
+    for line in repair.changes:
+        click.echo(f"  {line}")
+    if not execute:
+        click.echo("Dry run: nothing was changed. Add --execute to apply these changes.")
+        return
+    repair.apply()
+    for line in (*(f"Metadata backup: {path}" for path in repair.backups), "Done.", *repair.afterwards):
+        click.echo(line)
+
+
+@click.group("recover")
+def command() -> None:
+    """Repair stopped nodes: rebuild a quorum, restore stray logs, separate a copy.
+
+    Name the nodes as for `up`: with --data, --config, --set or KAFKA_* variables. Every subcommand is a dry run unless
+    --execute is given, and backs up the metadata before it changes anything.
+    """
+
+
+@command.command("quorum")
+@_common
+@click.option(
+    "--node", type=int, help="The node in --data to rebuild from.  [default: the one with the newest metadata]"
+)
+@click.option(
+    "--metadata",
+    type=click.Path(exists=True, file_okay=False),
+    help="Use this metadata backup, and restore the stray logs that it knows.",
+)
+def quorum(node: int | None, metadata: str | None, execute: bool, **where: Any) -> None:
+    """Make a surviving node the only voter after the majority is lost, or repair damaged metadata.
+
+    All controllers must be stopped. Metadata changes that only the lost voters had are lost.
+    """
+    import asyncio
+
+    from blumfeld.launch.recovery.former_quorum import require_quorum_down
+    from blumfeld.launch.recovery.rebuild import plan_rebuild
+
+    with _locked(**where) as target:
+        asyncio.run(require_quorum_down(target.nodes))
+        _finish(plan_rebuild(target.nodes, node, metadata and os.path.abspath(metadata)), execute)
+
+
+@command.command("rejoin")
+@_common
+@click.option("--node", type=int, help="The node in --data.")
+@click.option("--cluster-id", callback=check_cluster_id, help="Join the copy that has this cluster id.")
+def rejoin(node: int | None, cluster_id: str | None, execute: bool, **where: Any) -> None:
+    """Clear a former voter's metadata so that it can join the rebuilt quorum. Its partition logs are kept."""
+    from blumfeld.launch.recovery.rebuild import plan_rejoin
+
+    with _locked(**where) as target:
+        nodes = [each for each in target.nodes if node in (None, each.id)]
+        if len(nodes) != 1:
+            raise click.UsageError(f"Choose one of the nodes {[each.id for each in target.nodes]} with --node")
+        if cluster_id is not None and target.home is not None:
+            raise click.UsageError("--cluster-id is for a node that properties describe; use `recover copy` for --data")
+        _finish(plan_rejoin(nodes, cluster_id), execute)
+
+
+@command.command("strays")
+@_common
+@click.option("-t", "--topic", "topics", multiple=True, help="Only the strays of this topic; repeatable.")
+@click.option("--as", "new_name", metavar="NAME", help="Restore the --topic under this name.")
+def strays(topics: tuple[str, ...], new_name: str | None, execute: bool, **where: Any) -> None:
+    """Serve -stray logs again, recreating topics that the metadata lacks. A log with records is never replaced."""
+    from blumfeld.launch.recovery.strays import plan_restore
+
+    if new_name is not None and len(topics) != 1:
+        raise click.UsageError("--as requires exactly one --topic")
+    with _locked(**where) as target:
+        _finish(plan_restore(target.nodes, topics, new_name), execute)
+
+
+@command.command("copy")
+@_common
+@click.option("--port", type=sources.Whole(0, 65535), help="The first broker's new port.  [default: any free port]")
+@click.option("--cluster-id", callback=check_cluster_id, help="The new cluster id.  [default: a new UUID in base64]")
+def copy(port: int | None, cluster_id: str | None, execute: bool, **where: Any) -> None:
+    """Give a copied data directory its own cluster id, quorum and ports, so that it can run beside its original."""
+    from blumfeld.launch.recovery.copying import plan_copy
+
+    with _locked(**where) as target:
+        if port is not None and target.home is None:
+            raise click.UsageError("--port is for a --data directory with cluster.json; set this node's `listeners`")
+        repair = plan_copy(target.nodes, target.plan, target.home, os.environ, port=port or 0, cluster_id=cluster_id)
+        _finish(repair, execute)

@@ -1,0 +1,111 @@
+"""The metadata that a repair is going to write, and the log directories that it is going to move."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple
+
+from blumfeld.cluster.image.configs import ConfigResource, ConfigsImage
+from blumfeld.cluster.image.directories import UNASSIGNED_DIRECTORY
+from blumfeld.cluster.image.topics import NO_LEADER, PartitionRegistration, TopicImage, TopicsImage
+from blumfeld.launch.recovery import partition_logs
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from blumfeld.cluster.image.image import MetadataImage
+    from blumfeld.launch.recovery.nodes import StoppedNode
+    from blumfeld.launch.recovery.partition_logs import PartitionLog
+    from blumfeld.storage.manager import LogManager
+
+RETENTION = "retention.ms"
+INTERNAL_TOPICS = {
+    "__consumer_offsets": "offsets.topic.num.partitions",
+    "__transaction_state": "transaction.state.log.num.partitions",
+    "__share_group_state": "share.coordinator.state.topic.num.partitions",
+}
+"""The property that sets each internal topic's partition count."""
+_COMPACTED = ("__consumer_offsets", "__transaction_state")
+
+
+class Move(NamedTuple):
+    """A stray log that becomes the live log `restored`. `displaced` is the live log that had this name."""
+
+    node: StoppedNode
+    stray: PartitionLog
+    restored: PartitionLog
+    displaced: PartitionLog | None
+
+
+class Draft:
+    """A mutable copy of an image's topics and configs."""
+
+    def __init__(self, image: MetadataImage) -> None:
+        self.base = image
+        self.topic_ids = dict(image.topics.ids)
+        self.partitions = {topic.name: dict(topic.partitions) for topic in image.topics.by_id.values()}
+        self.configs = {resource: dict(values) for resource, values in image.configs.resources.items()}
+        self.moves: list[Move] = []
+        self.foreign: set[tuple[str, int]] = set()
+        """The partitions whose logs were written under other metadata, which allocated its own producer ids."""
+
+    def image(self) -> MetadataImage:
+        by_id = {id_: TopicImage(name, id_, self.partitions[name]) for name, id_ in self.topic_ids.items()}
+        configs = ConfigsImage({resource: values for resource, values in self.configs.items() if values})
+        return self.base._replace(topics=TopicsImage(self.topic_ids, by_id), configs=configs)
+
+    def create_topic(self, name: str, topic_id: bytes) -> None:
+        """Add a topic without partitions. Its former configs are unknown, so retention is turned off."""
+        self.topic_ids[name], self.partitions[name] = topic_id, {}
+        self.configs[ConfigResource.topic(name)] = {"cleanup.policy": "compact"} if name in _COMPACTED else {}
+        self.keep_records(name)
+
+    def keep_records(self, name: str) -> None:
+        """Turn retention off for a topic that has no retention of its own."""
+        if name not in _COMPACTED:
+            self.configs.setdefault(ConfigResource.topic(name), {}).setdefault(RETENTION, "-1")
+
+    def assign(self, name: str, index: int, holders: Sequence[StoppedNode]) -> None:
+        """Make the nodes that hold a partition's log its replicas, creating it and any lower partitions."""
+        partitions, ids = self.partitions[name], tuple(node.id for node in holders)
+        count_property = INTERNAL_TOPICS.get(name) if not partitions else None
+        count = max(index + 1, holders[0].config.int(count_property) if count_property else 0)
+        for missing in range(count):
+            if missing not in partitions:
+                unassigned = (UNASSIGNED_DIRECTORY,) * len(ids)
+                partitions[missing] = PartitionRegistration(ids, ids, NO_LEADER, 0, 0, unassigned)
+        old = partitions[index]
+        replicas = tuple(dict.fromkeys((*ids, *old.replicas)))[: max(len(ids), len(old.replicas))]
+        directories = tuple(old.directory(replica) for replica in replicas)
+        partitions[index] = PartitionRegistration(
+            replicas, ids, NO_LEADER, old.leader_epoch, old.partition_epoch, directories
+        )
+
+    def restore(self, node: StoppedNode, stray: PartitionLog, name: str) -> None:
+        """Plan to make a stray log the node's log of the topic `name`."""
+        path = f"{stray.log_dir}/{name}-{stray.partition}"
+        restored = stray._replace(path=path, topic=name, topic_id=self.topic_ids[name])
+        self.moves.append(Move(node, stray, restored, node.logs.get(restored.key)))
+        node.logs[restored.key] = restored
+
+    def move_logs(self, node: StoppedNode) -> None:
+        """Carry out a node's moves."""
+        moves = [move for move in self.moves if move.node is node]
+        for log_dir in node.log_dirs if moves else ():
+            partition_logs.forget_checkpoints(node.env.disk, log_dir, {move.restored.key for move in moves})
+        for move in moves:
+            if move.displaced is not None:
+                partition_logs.make_room(node.env, move.displaced)
+            partition_logs.move_back(node.env.disk, move.stray.path, move.restored)
+
+    def forget_foreign_producers(self, logs: LogManager) -> None:
+        """Keep the records of a new producer from being dropped as duplicates of an old one with the same id."""
+        for log in filter(None, (logs.get(*key) for key in sorted(self.foreign))):
+            if log.log_end_offset and log.last_stable_offset == log.high_watermark == log.log_end_offset:
+                log.snapshots.remove_above(-1)
+                log.producers.clear(log.log_end_offset)
+                log.roll()
+
+
+def largest(logs: Sequence[PartitionLog]) -> Mapping[int, PartitionLog]:
+    """Return the largest log of each partition. Smaller strays are usually the cut-off ends of a log."""
+    return {log.partition: log for log in sorted(logs, key=lambda log: (log.size_bytes, log.path))}

@@ -1,0 +1,65 @@
+"""Checks that no controller of a cluster is running, because a rebuild would otherwise create a second quorum."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING
+
+from blumfeld.cluster.link import LinkError, Links, probe
+from blumfeld.cluster.raft import rpc
+from blumfeld.cluster.raft.history import leader_query
+from blumfeld.config.listeners import is_every_address, parse_bootstrap, parse_listeners
+from blumfeld.launch.between_nodes import access_to_controllers
+from blumfeld.launch.errors import StartError
+from blumfeld.launch.plan import LOOPBACK
+from blumfeld.launch.recovery.stored_metadata import read_metadata
+from blumfeld.protocol.errors import ErrorCode, ProtocolError
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from blumfeld.launch.recovery.nodes import StoppedNode
+
+TIMEOUT_MS = 3_000
+
+
+async def require_quorum_down(nodes: Sequence[StoppedNode]) -> None:
+    """Raise StartError if a controller that the metadata or the configuration names may belong to this cluster."""
+    node = next(node for node in nodes if node.log_dirs)
+    env, config = node.env, node.config
+    links = Links(
+        env, client_id="recover", access=access_to_controllers(config, parse_listeners(config), env, is_alone=True)
+    )
+
+    async def finding(host: str, port: int) -> str | None:
+        if await probe(env, host, port, timeout_ms=TIMEOUT_MS) is not None:
+            return None
+        try:
+            request = rpc.write_request(leader_query(), node.cluster_id)
+            response = await links.send(host, port, request, timeout_ms=TIMEOUT_MS)
+        except (LinkError, ProtocolError) as error:
+            return f"{host}:{port} accepts connections and may be a controller of this cluster ({error})"
+        is_foreign = response.error_code == ErrorCode.INCONSISTENT_CLUSTER_ID
+        return None if is_foreign else f"the controller at {host}:{port} still responds"
+
+    try:
+        findings = await asyncio.gather(*(finding(*address) for address in sorted(_addresses(nodes))))
+    finally:
+        links.close()
+    if any(findings):
+        raise StartError(
+            f"cannot rebuild the quorum: {'; '.join(filter(None, findings))}. Stop all controllers first. If a majority"
+            " of them has its metadata, no rebuild is needed. To run a copy beside its original, use"
+            " `blumfeld recover copy`"
+        )
+
+
+def _addresses(nodes: Sequence[StoppedNode]) -> set[tuple[str, int]]:
+    found: set[tuple[str, int]] = set()
+    for node in nodes:
+        found.update(parse_bootstrap(node.config))
+        voters = [*node.static_voters, *(read_metadata(node).found.voters if node.log_dirs else ())]
+        # A sole voter without a controller listener has a placeholder address that is never bound.
+        listens = bool(parse_listeners(node.config).controller)
+        found.update((e.host, e.port) for v in voters if listens or v.id != node.id for e in v.endpoints[:1])
+    return {(LOOPBACK if is_every_address(host) else host, port) for host, port in found if port}

@@ -1,0 +1,99 @@
+"""Decides which replicas may lead each partition after a repair.
+
+Every partition starts without a leader, and the controller elects one from the ISR when its broker is unfenced. The ISR
+is reduced to the best logs on the repaired nodes if one of them was in sync and all other in-sync replicas are lost.
+Otherwise the partition is left to the controller, and may need an unclean election.
+
+Invariant: an out-of-sync replica is chosen only if its log is ahead of the surviving in-sync replicas.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from blumfeld.cluster.image.directories import MIGRATING_DIRECTORY, UNASSIGNED_DIRECTORY
+from blumfeld.cluster.image.topics import NO_LEADER, RECOVERED
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Mapping
+
+    from blumfeld.cluster.image.topics import PartitionRegistration
+    from blumfeld.launch.recovery.draft import Draft
+    from blumfeld.launch.recovery.nodes import StoppedNode
+
+EPOCH_MARGIN = 1_000
+"""Covers the leader changes that only the lost voters knew of."""
+
+
+def choose_leaders(
+    draft: Draft, nodes: Mapping[int, StoppedNode], lost: Collection[int]
+) -> tuple[set[tuple[str, int]], list[tuple[str, int]]]:
+    """Update all partitions of `draft`.
+
+    Args:
+        nodes: the brokers whose logs can be read, by id.
+        lost: the other brokers that are not expected to return.
+
+    Returns:
+        The partitions whose ISR was chosen here, and those whose in-sync replicas are all lost.
+    """
+    chosen, offline = set(), []
+    for name, partitions in draft.partitions.items():
+        for index, partition in partitions.items():
+            ends, directories = _find_logs(draft.topic_ids[name], (name, index), partition, nodes)
+            in_sync = {*partition.isr, *partition.elr, *partition.last_known_elr}
+            is_awaited = any(replica not in nodes and replica not in lost for replica in in_sync)
+            if not is_awaited and not in_sync.isdisjoint(ends):
+                best = max(ends.values())
+                isr = tuple(replica for replica in ends if ends[replica] == best)
+                updated = partition._replace(isr=isr, elr=(), last_known_elr=(), leader_recovery_state=RECOVERED)
+                chosen.add((name, index))
+            else:
+                updated = _without_unclean_replicas(draft, partition, nodes, ends)
+                offline += [] if is_awaited else [(name, index)]
+            partitions[index] = updated._replace(
+                leader=NO_LEADER,
+                leader_epoch=max([partition.leader_epoch, *(epoch for epoch, _ in ends.values())]) + EPOCH_MARGIN,
+                partition_epoch=partition.partition_epoch + EPOCH_MARGIN,
+                directories=directories,
+            )
+    return chosen, offline
+
+
+def _find_logs(
+    topic_id: bytes, key: tuple[str, int], partition: PartitionRegistration, nodes: Mapping[int, StoppedNode]
+) -> tuple[dict[int, tuple[int, int]], tuple[bytes, ...]]:
+    """Return the last epoch and end offset of each readable replica, and the directory id of every replica."""
+    ends, directories = {}, []
+    for replica in partition.replicas:
+        node, directory = nodes.get(replica), partition.directory(replica)
+        log = None if node is None else node.logs.get(key)
+        if node is not None and log is not None and log.topic_id in (None, topic_id):
+            ends[replica], directory = (log.last_epoch, log.end_offset), node.directory_ids[log.log_dir]
+        elif node is not None and directory in (UNASSIGNED_DIRECTORY, MIGRATING_DIRECTORY):
+            ends[replica], directory = (-1, 0), node.directory_ids[node.log_dirs[0]]
+        elif node is not None and directory in node.directory_ids.values():
+            ends[replica] = (-1, 0)  # a log's directory is created with its first record
+        directories.append(directory)
+    return ends, tuple(directories)
+
+
+def _without_unclean_replicas(
+    draft: Draft, partition: PartitionRegistration, nodes: Mapping[int, StoppedNode], readable: Collection[int]
+) -> PartitionRegistration:
+    """Remove killed brokers from the ISR and ELR, because their next registration will look like a clean restart."""
+    brokers = draft.base.cluster.brokers
+    unclean = [
+        replica
+        for replica in (*partition.isr, *partition.elr)
+        if replica in nodes
+        and (replica not in readable or replica not in brokers or nodes[replica].clean_epoch != brokers[replica].epoch)
+    ]
+    isr = tuple(replica for replica in partition.isr if replica not in unclean)
+    if not draft.base.features.has_eligible_replicas:
+        return partition._replace(isr=isr or partition.isr)
+    return partition._replace(
+        isr=isr,
+        elr=tuple(replica for replica in partition.elr if replica not in unclean),
+        last_known_elr=tuple(dict.fromkeys((*partition.last_known_elr, *unclean))),
+    )

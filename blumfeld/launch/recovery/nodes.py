@@ -1,0 +1,148 @@
+"""Stopped nodes whose directories are locked for a repair.
+
+Invariant: the locks are held from planning until the repair ends, so a node cannot start in between.
+"""
+
+from __future__ import annotations
+
+from contextlib import ExitStack, contextmanager
+from functools import cached_property
+from typing import TYPE_CHECKING
+
+from blumfeld.cluster.raft.voters import Endpoint, ReplicaKey, Voter, VoterSet
+from blumfeld.config.listeners import controllers_listener, is_every_address, parse_listeners, parse_voters
+from blumfeld.env.disk import DiskBusy
+from blumfeld.launch.errors import StartError
+from blumfeld.launch.formatting import former_id, metadata_directory
+from blumfeld.launch.plan import LOOPBACK
+from blumfeld.launch.recovery.partition_logs import PartitionLog, live_logs, stray_logs
+from blumfeld.protocol.primitives import uuid_from_text
+from blumfeld.storage import checkpoint
+from blumfeld.storage.manager import LogManager
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+
+    from blumfeld.config.sources import Config
+    from blumfeld.env.disk import Lock
+    from blumfeld.env.environment import Env
+
+
+class StoppedNode:
+    """One node's directories. `log_dirs` has only those that are formatted; it is empty for a wiped node."""
+
+    def __init__(self, env: Env, node_id: int, config: Config) -> None:
+        self.env = env
+        self.id = node_id
+        self.config = config
+        self.metadata_directory = metadata_directory(config)
+        paths = [path.rstrip("/") for path in config.log_dirs]
+        self.log_dirs = [path for path in paths if env.disk.exists(f"{path}/{checkpoint.META_PROPERTIES}")]
+        self.is_controller = "controller" in config.list("process.roles")
+        self.is_broker = "broker" in config.list("process.roles")
+        self._locks: list[Lock] = []
+
+    def lock(self) -> None:
+        """Lock the log directories. Raises StartError if a process uses one."""
+        for path in self.log_dirs:
+            try:
+                self._locks.append(self.env.disk.lock(f"{path}/{checkpoint.LOCK}"))
+            except DiskBusy:
+                raise StartError(f"{path} is in use: node {self.id} is running. Stop it first") from None
+
+    def unlock(self) -> None:
+        while self._locks:
+            self._locks.pop().release()
+
+    def identity(self, log_dir: str) -> dict[str, str]:
+        """Read a directory's `meta.properties`. Raises StartError if it is incomplete or belongs to another node."""
+        path = f"{log_dir}/{checkpoint.META_PROPERTIES}"
+        try:
+            found = checkpoint.decode_properties(self.env.disk.read_file(path))
+            node_id, _, _ = int(found["node.id"]), found["cluster.id"], uuid_from_text(found["directory.id"])
+        except (KeyError, ValueError) as error:
+            raise StartError(f"{path} is damaged ({error!r}). Correct it or restore it from a backup") from error
+        if node_id != self.id:
+            raise StartError(f"{log_dir} belongs to node {node_id}, not {self.id}. Give --set node.id={node_id}")
+        return found
+
+    def set_cluster_id(self, cluster_id: str) -> None:
+        for path in self.log_dirs:
+            contents = checkpoint.encode_properties({**self.identity(path), "cluster.id": cluster_id})
+            self.env.disk.write_file_atomically(f"{path}/{checkpoint.META_PROPERTIES}", contents)
+
+    @property
+    def cluster_id(self) -> str:
+        return self.identity(self.log_dirs[0])["cluster.id"]
+
+    @cached_property
+    def directory_ids(self) -> dict[str, bytes]:
+        """The id of each log directory, by path."""
+        return {path: uuid_from_text(self.identity(path)["directory.id"]) for path in self.log_dirs}
+
+    @cached_property
+    def logs(self) -> dict[tuple[str, int], PartitionLog]:
+        """The live logs, as they will be after the steps that were planned so far."""
+        return {log.key: log for path in self.log_dirs for log in live_logs(self.env.disk, path)}
+
+    @cached_property
+    def strays(self) -> list[PartitionLog]:
+        return [log for path in self.log_dirs for log in stray_logs(self.env.disk, path)]
+
+    @cached_property
+    def clean_epoch(self) -> int:
+        """The broker epoch of the last shutdown if it was clean, otherwise -1."""
+        disk, paths = self.env.disk, (f"{path}/{checkpoint.CLEAN_SHUTDOWN}" for path in self.log_dirs)
+        found = {checkpoint.decode_clean_shutdown(disk.read_file(p)) if disk.exists(p) else -1 for p in paths}
+        return found.pop() if len(found) == 1 else -1
+
+    @property
+    def static_voters(self) -> VoterSet:
+        listener = controllers_listener(self.config)[0]
+        return VoterSet(
+            Voter(ReplicaKey(v.id), (Endpoint(listener, v.host, v.port),)) for v in parse_voters(self.config)
+        )
+
+    def as_voter(self, known: VoterSet) -> Voter:
+        """Return this node as a voter. Its entry in `known` supplies the host of a listener on all interfaces."""
+        ends = [Endpoint(end.name, end.host, end.port) for end in parse_listeners(self.config).controller_advertised]
+        former = known.get(self.id)
+        addresses = {} if former is None else {(end.name, end.port): end for end in former.endpoints}
+        ends = [addresses.get((end.name, end.port), end) if is_every_address(end.host) else end for end in ends]
+        directory_id = former_id(self.env.disk, self.log_dirs[0]) or self.directory_ids[self.log_dirs[0]]
+        unreachable = Endpoint(controllers_listener(self.config)[0], LOOPBACK, 0)
+        return Voter(ReplicaKey(self.id, directory_id), tuple(ends) or (unreachable,))
+
+    @contextmanager
+    def opened_logs(self, broker_epoch: int) -> Iterator[LogManager]:
+        """Recover the partition logs, and close them as a clean shutdown with `broker_epoch` does."""
+        env = self.env
+        logs = LogManager(self.config, env.disk, env.clock, env.entropy, threads=env.threads)
+        self.unlock()  # the log manager takes the same locks
+        try:
+            logs.open(self.cluster_id, self.id)
+            yield logs
+            logs.close(broker_epoch)
+        finally:
+            logs.release()
+            self.lock()
+
+
+@contextmanager
+def stopped_nodes(env: Env, configs: Mapping[int, Config]) -> Iterator[list[StoppedNode]]:
+    """Lock the nodes, given by id. Raises StartError if one is running or none has a formatted directory."""
+    nodes = [StoppedNode(env, node_id, config) for node_id, config in configs.items()]
+    if not any(node.log_dirs for node in nodes):
+        paths = ", ".join(path for config in configs.values() for path in config.log_dirs)
+        raise StartError(f"no node's data was found in {paths}. Give the same --data or configuration as to `up`")
+    with ExitStack() as stack:
+        for node in nodes:
+            stack.callback(node.unlock)
+            node.lock()
+        cluster_ids = {node.cluster_id for node in nodes if node.log_dirs}
+        if len(cluster_ids) > 1:
+            raise StartError(
+                f"the nodes belong to different clusters ({', '.join(sorted(cluster_ids))}). Move the directories of"
+                " the other cluster away"
+            )
+        yield nodes

@@ -1,0 +1,139 @@
+"""The partition logs of a stopped node: read without opening them, and moved between their live and stray names."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING, NamedTuple
+
+from blumfeld.cluster.raft.integrity import CRC_COVERS_FROM, segment_files
+from blumfeld.protocol.checksum import crc32c
+from blumfeld.storage import checkpoint, epochs, strays
+from blumfeld.storage.loading import METADATA_TOPIC
+from blumfeld.storage.log import FUTURE, parse_name
+from blumfeld.storage.scan import BadBatch, scan
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterator
+
+    from blumfeld.env.disk import Disk
+    from blumfeld.env.environment import Env
+
+_EPOCH_AT = 12
+_CHECKPOINTS = (
+    checkpoint.RECOVERY_POINTS,
+    checkpoint.LOG_START_OFFSETS,
+    checkpoint.HIGH_WATERMARKS,
+    checkpoint.CLEANER_OFFSETS,
+)
+
+
+class PartitionLog(NamedTuple):
+    """A partition directory. `last_epoch` is the leader epoch of its last batch, or -1 if it has none."""
+
+    path: str
+    topic: str
+    partition: int
+    topic_id: bytes | None
+    size_bytes: int
+    last_epoch: int
+    end_offset: int
+
+    @property
+    def key(self) -> tuple[str, int]:
+        return self.topic, self.partition
+
+    @property
+    def log_dir(self) -> str:
+        return self.path.rpartition("/")[0]
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether no record was ever written to the log."""
+        return self.end_offset == 0 and self.size_bytes == 0
+
+
+def live_logs(disk: Disk, log_dir: str) -> Iterator[PartitionLog]:
+    """Yield the logs in a log directory that a broker would open."""
+    for name in disk.list(log_dir):
+        try:
+            topic, partition = parse_name(name)
+        except ValueError:
+            continue
+        if topic != METADATA_TOPIC and not name.endswith(FUTURE) and disk.is_directory(f"{log_dir}/{name}"):
+            yield _inspect(disk, f"{log_dir}/{name}", topic, partition)
+
+
+def stray_logs(disk: Disk, log_dir: str) -> Iterator[PartitionLog]:
+    """Yield the stray logs in a log directory."""
+    for stray in strays.list_strays(disk, log_dir):
+        yield _inspect(disk, stray.path, stray.topic, stray.partition)
+
+
+def _inspect(disk: Disk, path: str, topic: str, partition: int) -> PartitionLog:
+    segments = segment_files(disk, path)
+    last_epoch, end_offset = -1, segments[-1][0] if segments else 0
+    for _, segment in reversed(segments):
+        file = disk.open(segment, read_only=True)
+        try:
+            with suppress(BadBatch):
+                for _, header, data in scan(file, 0, file.size):
+                    if crc32c(data[CRC_COVERS_FROM:]) != header[4]:
+                        break
+                    last_epoch, end_offset = header[2], max(end_offset, header[0] + header[6] + 1)
+        finally:
+            file.close()
+        if last_epoch >= 0:
+            break
+    size_bytes = sum(disk.size(segment) for _, segment in segments)
+    return PartitionLog(path, topic, partition, strays.read_topic_id(disk, path), size_bytes, last_epoch, end_offset)
+
+
+def forget_checkpoints(disk: Disk, log_dir: str, keys: Collection[tuple[str, int]]) -> None:
+    """Remove partitions from a directory's checkpoints, so that the next open scans their logs from the start."""
+    if disk.exists(f"{log_dir}/{checkpoint.CLEAN_SHUTDOWN}"):
+        disk.remove(f"{log_dir}/{checkpoint.CLEAN_SHUTDOWN}")
+    for name in _CHECKPOINTS:
+        with suppress(FileNotFoundError, epochs.MalformedCheckpoint):
+            offsets = checkpoint.decode_offsets(disk.read_file(f"{log_dir}/{name}"))
+            kept = {key: offset for key, offset in offsets.items() if key not in keys}
+            disk.write_file_atomically(f"{log_dir}/{name}", checkpoint.encode_offsets(kept))
+    disk.sync_directory(log_dir)
+
+
+def make_room(env: Env, log: PartitionLog) -> None:
+    """Free a live log's name. The log becomes a stray unless it is empty."""
+    if log.is_empty:
+        env.disk.remove_tree(log.path)
+    else:
+        name = strays.stray_name(log.topic, log.partition, f"{env.clock.time_ms() << 64:032x}")
+        env.disk.rename(log.path, f"{log.log_dir}/{name}")
+    env.disk.sync_directory(log.log_dir)
+
+
+def move_back(disk: Disk, source: str, restored: PartitionLog) -> None:
+    """Rename the stray at `source` to `restored.path`, and give it the topic id of `restored`."""
+    assert restored.topic_id is not None
+    if disk.exists(restored.path):
+        raise FileExistsError(f"{restored.path} exists and is not replaced")
+    if strays.read_topic_id(disk, source) != restored.topic_id:
+        contents = checkpoint.encode_partition_metadata(restored.topic_id)
+        disk.write_file_atomically(f"{source}/{checkpoint.PARTITION_METADATA}", contents)
+    disk.rename(source, restored.path)
+    disk.sync_directory(restored.log_dir)
+
+
+def reset_leader_epochs(disk: Disk, path: str) -> None:
+    """Set the leader epoch of every batch to 0. The field is outside the CRC, so the records do not change."""
+    for _, segment in segment_files(disk, path):
+        file = disk.open(segment)
+        try:
+            with suppress(BadBatch):
+                for position, header, _ in scan(file, 0, file.size):
+                    if header[2]:
+                        file.write_at(position + _EPOCH_AT, bytes(4))
+            file.sync()
+        finally:
+            file.close()
+    if disk.exists(f"{path}/{epochs.FILE_NAME}"):
+        disk.remove(f"{path}/{epochs.FILE_NAME}")
+        disk.sync_directory(path)

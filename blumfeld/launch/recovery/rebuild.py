@@ -1,0 +1,166 @@
+"""`recover quorum` and `recover rejoin`: a new quorum from one node's metadata, and the return of the former voters."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING, NamedTuple
+
+from blumfeld.cluster.raft import backups
+from blumfeld.cluster.raft.salvage import salvage
+from blumfeld.cluster.raft.voters import VoterSet
+from blumfeld.launch.errors import StartError
+from blumfeld.launch.recovery.draft import Draft, largest
+from blumfeld.launch.recovery.repair import Repair
+from blumfeld.launch.recovery.rewrite import add_backups, add_rewrite
+from blumfeld.launch.recovery.stored_metadata import StoredMetadata, next_position, read_metadata, replay
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from blumfeld.cluster.raft.listener import OffsetAndEpoch
+    from blumfeld.launch.recovery.nodes import StoppedNode
+
+
+class Survey(NamedTuple):
+    """The metadata that a repair starts from."""
+
+    nodes: list[StoppedNode]
+    """The nodes that have a formatted directory."""
+    survivor: StoppedNode
+    draft: Draft
+    voters: VoterSet
+    """The voters before the repair."""
+    position: OffsetAndEpoch
+    is_intact: bool
+
+
+def survey(
+    repair: Repair, all_nodes: Sequence[StoppedNode], survivor_id: int | None = None, source: str | None = None
+) -> Survey:
+    """Read the newest metadata, or that of `survivor_id`, or that in the directory `source`. Raises StartError."""
+    nodes = [node for node in all_nodes if node.log_dirs]
+    copies = {node.id: read_metadata(node) for node in nodes}
+    for node in all_nodes:
+        repair.findings.append(f"Node {node.id}: {_describe(copies[node.id]) if node.log_dirs else 'no data'}")
+    candidates = [node for node in nodes if survivor_id in (None, node.id)]
+    if not candidates:
+        raise StartError(f"node {survivor_id} has no data. Choose a node that has, or leave out --node")
+    owners = [node for node in candidates if source and source.startswith(node.metadata_directory + "/")]
+    survivor = max(owners or candidates, key=lambda node: copies[node.id].rank)
+    stored = copies[survivor.id]
+    if source is not None:
+        stored = StoredMetadata(source, salvage(survivor.env.disk, source))
+        repair.findings.append(f"{source}: {_describe(stored)}")
+    if not stored.found.end.offset and (source is not None or not any(node.logs for node in nodes)):
+        raise StartError(
+            f"{stored.directory} has no metadata. Run the command on a node that survived, or give --metadata with a"
+            " __cluster_metadata-0 directory or one of its backups"
+        )
+    if not stored.found.end.offset:
+        stored.found.losses.append(f"{stored.directory}: the metadata log is missing")
+    draft = Draft(replay(stored))
+    repair.findings += stored.found.repairs + stored.found.losses
+    voters = stored.found.voters if len(stored.found.voters) else survivor.static_voters
+    position = next_position([stored, *copies.values()])
+    return Survey(nodes, survivor, draft, voters, position, not stored.found.losses)
+
+
+def _describe(stored: StoredMetadata) -> str:
+    found = stored.found
+    if not found.end.offset:
+        return "no metadata"
+    damage = ", damaged" if found.losses or found.repairs else ""
+    return f"metadata up to epoch {found.end.epoch}, offset {found.end.offset}{damage}"
+
+
+def plan_rebuild(nodes: Sequence[StoppedNode], survivor_id: int | None = None, source: str | None = None) -> Repair:
+    """Plan to make one node the only voter. The caller checks that the former quorum is down. Raises StartError."""
+    repair = Repair()
+    found = survey(repair, nodes, survivor_id, source)
+    survivor = found.survivor
+    require_controller(survivor)
+    add_backups(repair, found.nodes, "before-rebuild")
+    if source is not None:
+        _restore_known_strays(repair, found.draft, found.nodes)
+    if not found.is_intact:
+        make_up_for_losses(repair, found.draft, found.nodes)
+    voters = VoterSet([survivor.as_voter(found.voters)])
+    lost = {*found.voters.ids, *(node.id for node in nodes)}
+    add_rewrite(repair, found.draft, found.nodes, voters=voters, position=found.position, lost=lost)
+    instructions = [f"Start node {survivor.id}." if len(nodes) == 1 else "Start the cluster. The other nodes rejoin."]
+    elsewhere = sorted(found.voters.ids - {node.id for node in nodes})
+    if elsewhere:
+        instructions.append(
+            f"Then start the controller(s) {', '.join(map(str, elsewhere))}, either with an empty disk or after"
+            " `blumfeld recover rejoin`, and restart the other brokers. `blumfeld quorum` lists the voters; add a"
+            " missing one with `blumfeld quorum --add`."
+        )
+    repair.afterwards[:0] = instructions
+    return repair
+
+
+def require_controller(node: StoppedNode) -> None:
+    """Raise StartError unless the node can be a voter."""
+    if not node.is_controller:
+        raise StartError(
+            f"node {node.id} is not a controller. To use its metadata, copy {node.metadata_directory} to a formatted"
+            " controller and run `blumfeld recover quorum --metadata DIR` there"
+        )
+
+
+def _restore_known_strays(repair: Repair, draft: Draft, nodes: Sequence[StoppedNode]) -> None:
+    """Restore the logs that became strays only because the node ran with other metadata."""
+    for node in nodes:
+        for name, topic_id in draft.topic_ids.items():
+            for index, stray in largest([log for log in node.strays if log.topic_id == topic_id]).items():
+                partition, live = draft.partitions[name].get(index), node.logs.get((name, index))
+                if partition and node.id in partition.replicas and (live is None or live.topic_id != topic_id):
+                    draft.restore(node, stray, name)
+                    kept = "" if live is None or live.is_empty else f"; keep {live.path} as a stray"
+                    repair.changes.append(f"Restore {stray.path} ({stray.size_bytes} bytes){kept}")
+
+
+def make_up_for_losses(repair: Repair, draft: Draft, nodes: Sequence[StoppedNode]) -> None:
+    """Recreate the topics that only the logs know of, and keep a lost config from causing deletions."""
+    holders: dict[tuple[str, int], list[StoppedNode]] = {}
+    for node in nodes:
+        for log in node.logs.values():
+            if log.topic not in draft.topic_ids and log.topic_id and log.topic_id not in draft.topic_ids.values():
+                draft.create_topic(log.topic, log.topic_id)
+                repair.changes.append(f"Recreate the topic {log.topic} from its logs")
+            if log.topic_id == draft.topic_ids.get(log.topic, b"") and log.partition not in draft.partitions[log.topic]:
+                holders.setdefault(log.key, []).append(node)
+    for (name, index), found in sorted(holders.items()):
+        draft.assign(name, index, found)
+    for name in draft.topic_ids:
+        draft.keep_records(name)
+    repair.changes.append("Set retention.ms=-1 on topics that have no retention.ms, in case it was lost")
+    repair.afterwards.append(
+        "Some metadata was lost. Check topic configs, ACLs, users and quotas before clients return."
+    )
+
+
+def plan_rejoin(nodes: Sequence[StoppedNode], cluster_id: str | None = None) -> Repair:
+    """Plan to clear the nodes' metadata, so that they fetch it from the quorum. Raises StartError.
+
+    `cluster_id` moves them to another cluster: a copy of the one that they belong to.
+    """
+    repair = Repair()
+    for node in nodes:
+        if not node.log_dirs:
+            continue
+        stored = read_metadata(node)
+        if (stored.found.voters.ids or node.static_voters.ids) == {node.id} and cluster_id is None:
+            raise StartError(
+                f"node {node.id} is the only voter, so no other node can supply its metadata. Run"
+                " `blumfeld recover rejoin` on the former voters, or repair this node with `blumfeld recover quorum`"
+            )
+        repair.findings.append(f"Node {node.id}: {_describe(stored)}")
+        add_backups(repair, [node], "before-rejoin")
+        repair.changes.append(f"Clear the metadata of node {node.id}, which fetches it again; keep its partitions")
+        repair.steps.append(partial(backups.clear, node.env.disk, node.metadata_directory))
+        if cluster_id is not None:
+            repair.changes.append(f"Change the cluster id of node {node.id} from {node.cluster_id} to {cluster_id}")
+            repair.steps.append(partial(node.set_cluster_id, cluster_id))
+        repair.afterwards.append(f"Start node {node.id} while the quorum is running.")
+    return repair

@@ -1,0 +1,26 @@
+"""A planned repair: the report that a dry run prints, and the steps that carry it out."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+
+@dataclass(slots=True)
+class Repair:
+    """Planning a repair only reads files. Nothing is written before `apply`."""
+
+    findings: list[str] = field(default_factory=list)
+    """The state of the nodes, and warnings."""
+    changes: list[str] = field(default_factory=list)
+    """A description of the steps."""
+    afterwards: list[str] = field(default_factory=list)
+    """Instructions for the operator."""
+    steps: list[Callable[[], object]] = field(default_factory=list)
+    backups: list[str] = field(default_factory=list)
+    """The metadata backups that `apply` has made."""
+
+    def apply(self) -> None:
+        """Run the steps in order. Raises OSError or StorageError; the command can then be run again."""
+        for step in self.steps:
+            step()

@@ -1,0 +1,94 @@
+"""The steps shared by every repair that writes new metadata: back up, recover the logs, install the snapshot."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+from blumfeld.cluster.image.cluster import BrokerRegistration, ClusterImage
+from blumfeld.cluster.raft import backups
+from blumfeld.launch.recovery.leaders import choose_leaders
+from blumfeld.launch.recovery.stored_metadata import back_up, write_metadata
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Sequence
+
+    from blumfeld.cluster.raft.listener import OffsetAndEpoch
+    from blumfeld.cluster.raft.voters import VoterSet
+    from blumfeld.launch.recovery.draft import Draft
+    from blumfeld.launch.recovery.nodes import StoppedNode
+    from blumfeld.launch.recovery.repair import Repair
+
+PRODUCER_ID_MARGIN = 1_000_000
+"""Covers the producer ids that were allocated in metadata that is lost."""
+_LISTED = 5
+
+
+def add_backups(repair: Repair, nodes: Sequence[StoppedNode], reason: str, also: Sequence[str] = ()) -> None:
+    """Add the steps that back up each node's metadata, together with the files in `also`."""
+
+    def step(node: StoppedNode) -> None:
+        repair.backups.append(back_up(node, reason, also))
+
+    for node in nodes:
+        repair.changes.append(f"Back up the metadata of node {node.id} in {node.metadata_directory}/{backups.BACKUPS}")
+        repair.steps.append(partial(step, node))
+
+
+def add_rewrite(
+    repair: Repair,
+    draft: Draft,
+    nodes: Sequence[StoppedNode],
+    *,
+    voters: VoterSet,
+    position: OffsetAndEpoch,
+    lost: Collection[int],
+) -> None:
+    """Add the steps that install `draft` on the voters and clear the metadata of the other nodes.
+
+    `lost` has the brokers that are not expected to return with their logs.
+    """
+    brokers = {node.id: node for node in nodes if node.is_broker}
+    chosen, offline = choose_leaders(draft, brokers, lost)
+    cluster = _all_fenced(draft.base.cluster, brokers.values(), position.offset)
+    image = draft.image()._replace(cluster=cluster, next_producer_id=draft.base.next_producer_id + PRODUCER_ID_MARGIN)
+
+    def recover_logs(node: StoppedNode) -> None:
+        draft.move_logs(node)
+        with node.opened_logs(cluster.brokers[node.id].epoch) as logs:
+            for log in logs.logs():
+                if (log.topic, log.partition) in chosen and node.id in draft.partitions[log.topic][log.partition].isr:
+                    log.update_high_watermark(log.log_end_offset)  # it cannot advance below min.insync.replicas
+            draft.forget_foreign_producers(logs)
+
+    repair.steps += [partial(write_metadata, node, position, image, voters) for node in nodes if node.id in voters.ids]
+    repair.steps += [partial(recover_logs, node) for node in brokers.values()]
+    repair.changes.append(
+        f"Write metadata with {len(draft.topic_ids)} topic(s) and the voter(s) {_listed(sorted(voters.ids))}"
+    )
+    for node in nodes:
+        if node.id not in voters.ids:
+            repair.changes.append(f"Clear the metadata of node {node.id}, which fetches it again; keep its partitions")
+            repair.steps.append(partial(backups.clear, node.env.disk, node.metadata_directory))
+    if offline:
+        names = _listed([f"{topic}-{index}" for topic, index in offline])
+        repair.findings.append(
+            f"{len(offline)} partition(s) have no in-sync replica here and may stay offline: {names}"
+        )
+        repair.afterwards.append(
+            "If partitions stay offline once every surviving node runs, `blumfeld elect-leaders --unclean --all` elects"
+            " the best remaining replica. Its log may lack the latest records."
+        )
+
+
+def _all_fenced(cluster: ClusterImage, nodes: Collection[StoppedNode], offset: int) -> ClusterImage:
+    """Fence every broker, so that none is advertised or elected before it registers again."""
+    brokers = {id_: old._replace(fenced=True, in_controlled_shutdown=False) for id_, old in cluster.brokers.items()}
+    for node in nodes:
+        known = brokers.get(node.id) or BrokerRegistration(node.id, offset - 1, node.env.entropy.uuid(), {}, {})
+        brokers[node.id] = known._replace(directories=tuple(node.directory_ids.values()))
+    return ClusterImage(brokers, {})
+
+
+def _listed(items: Sequence[object]) -> str:
+    return ", ".join(map(str, items[:_LISTED])) + (f" and {len(items) - _LISTED} more" if len(items) > _LISTED else "")

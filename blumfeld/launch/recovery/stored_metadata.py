@@ -1,0 +1,143 @@
+"""Reads the metadata image of a stopped node, and replaces its metadata log with a snapshot.
+
+The snapshot lies far ahead of the old log in offset and epoch. Every other replica therefore recognises the rebuild
+(`cluster/raft/history.py`), and broker epochs, which are offsets, keep rising.
+
+Invariant: the snapshot replaces the log in one rename, so an interrupted repair leaves the old or the new metadata.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple
+
+from blumfeld.cluster.controller.activation import feature_records
+from blumfeld.cluster.controller.settings import SUPPORTED_FEATURES
+from blumfeld.cluster.image.delta import MetadataDelta, UnknownMetadataRecordError
+from blumfeld.cluster.image.features import METADATA_VERSION, UnsupportedFeature, first_levels, refuse_unsupported
+from blumfeld.cluster.image.versions import encode_record
+from blumfeld.cluster.raft import backups, checkpoint, marks, quorum_state
+from blumfeld.cluster.raft.history import rebuild_epoch
+from blumfeld.cluster.raft.listener import OffsetAndEpoch
+from blumfeld.cluster.raft.options import RaftOptions
+from blumfeld.cluster.raft.salvage import Salvaged, salvage
+from blumfeld.cluster.raft.storing import RaftStorage
+from blumfeld.cluster.raft.voters import NO_VOTERS
+from blumfeld.env.disk import make_durable_directories
+from blumfeld.launch.errors import StartError
+from blumfeld.protocol.errors import ProtocolError
+from blumfeld.protocol.messages import metadata_log
+from blumfeld.protocol.records import read_records
+from blumfeld.storage.checkpoint import META_PROPERTIES, PARTITION_METADATA
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator, Sequence
+
+    from blumfeld.cluster.image.image import MetadataImage
+    from blumfeld.cluster.raft.voters import VoterSet
+    from blumfeld.launch.recovery.nodes import StoppedNode
+    from blumfeld.protocol.schema import Record
+
+OFFSET_MARGIN = 1_000_000
+"""Covers the records that only the lost voters had."""
+
+
+class StoredMetadata(NamedTuple):
+    """The readable metadata in one directory."""
+
+    directory: str
+    found: Salvaged
+
+    @property
+    def rank(self) -> tuple[int, int, bool]:
+        """Orders copies of the metadata: the newest first, and among those an undamaged one."""
+        return (*marks.in_log_order(self.found.end), not self.found.losses)
+
+
+def read_metadata(node: StoppedNode) -> StoredMetadata:
+    """Read a node's metadata. If it discarded a damaged log and has not fetched it again, read that log's backup."""
+    disk, directory = node.env.disk, node.metadata_directory
+    copies = [StoredMetadata(directory, salvage(disk, directory))]
+    floor = marks.read(disk, directory, marks.VOTE_FLOOR)
+    if floor is not None and marks.in_log_order(copies[0].found.end) < marks.in_log_order(floor):
+        damaged = (path for path in backups.list_backups(disk, directory) if path.endswith(backups.DAMAGED))
+        copies += (StoredMetadata(path, salvage(disk, path)) for path in damaged)
+    return max(copies, key=lambda copy: copy.rank)
+
+
+def replay(stored: StoredMetadata) -> MetadataImage:
+    """Build the image. Records that depend on unreadable ones are skipped. Raises StartError for a newer format."""
+    delta = MetadataDelta()
+    try:
+        for record in _committed(_records(stored.found)):
+            if isinstance(record, metadata_log.FeatureLevelRecord):
+                refuse_unsupported(record, SUPPORTED_FEATURES)
+            try:
+                delta.replay(record)
+            except UnknownMetadataRecordError:
+                raise
+            except (AssertionError, KeyError):
+                if not stored.found.losses:
+                    stored.found.losses.append(f"{stored.directory}: some records contradict each other")
+    except (ProtocolError, UnknownMetadataRecordError, UnsupportedFeature) as error:
+        raise StartError(
+            f"cannot read the metadata in {stored.directory}: {error}. Use the release that wrote it"
+        ) from error
+    image = delta.apply(stored.found.end.offset - 1, stored.found.end.epoch)
+    if METADATA_VERSION not in image.features.levels:
+        image = MetadataDelta(image).replay_all(feature_records(first_levels())).apply(image.offset, image.epoch)
+    return image
+
+
+def _records(found: Salvaged) -> Iterator[Record]:
+    for batch in found.batches:
+        if not batch.is_control:
+            yield from (metadata_log.decode_metadata_record(record.value or b"") for record in read_records(batch))
+
+
+def _committed(records: Iterable[Record]) -> Iterator[Record]:
+    """Leave out metadata transactions that were aborted or did not end."""
+    held: list[Record] | None = None
+    for record in records:
+        if isinstance(record, metadata_log.BeginTransactionRecord):
+            held = []
+        elif isinstance(record, metadata_log.EndTransactionRecord | metadata_log.AbortTransactionRecord):
+            yield from (held or ()) if isinstance(record, metadata_log.EndTransactionRecord) else ()
+            held = None
+        elif held is None:
+            yield record
+        else:
+            held.append(record)
+
+
+def next_position(copies: Sequence[StoredMetadata]) -> OffsetAndEpoch:
+    """Return the id of a snapshot that supersedes all these copies."""
+    ends = [copy.found.end for copy in copies]
+    return OffsetAndEpoch(
+        max(end.offset for end in ends) + OFFSET_MARGIN, rebuild_epoch(max(end.epoch for end in ends))
+    )
+
+
+def back_up(node: StoppedNode, reason: str, also: Sequence[str] = ()) -> str:
+    """Back up a node's metadata directory and its `meta.properties`, and return the path of the backup."""
+    make_durable_directories(node.env.disk, node.metadata_directory)
+    return backups.back_up(node.env, node.metadata_directory, reason, [f"{node.log_dirs[0]}/{META_PROPERTIES}", *also])
+
+
+def write_metadata(node: StoppedNode, position: OffsetAndEpoch, image: MetadataImage, voters: VoterSet) -> None:
+    """Replace a node's metadata log with a snapshot of `image`."""
+    disk, directory, now_ms = node.env.disk, node.metadata_directory, node.env.clock.time_ms()
+    version = image.features.metadata_version
+    contents = checkpoint.Contents(voters, 1, now_ms, (encode_record(r, version) for r in image.to_records()))
+    name = checkpoint.file_name(position) + checkpoint.FETCHED
+    checkpoint.write(disk, directory, position, contents, now_ms=now_ms, name=name)
+    for other in disk.list(directory):
+        is_outdated = other in (quorum_state.FILE_NAME, marks.VOTE_FLOOR, marks.SUPERSEDED, PARTITION_METADATA)
+        if is_outdated or (checkpoint.SUFFIX in other and other != name):
+            disk.remove(f"{directory}/{other}")
+    disk.sync_directory(directory)
+    storage = RaftStorage(node.env, directory, RaftOptions())
+    try:
+        storage.open(NO_VOTERS)  # installs the snapshot, as after a download
+        storage.close()
+    finally:
+        storage.abandon()

@@ -1,0 +1,147 @@
+"""`recover strays`: serves stray logs again.
+
+If all voters are among the stopped nodes, the metadata is rewritten, so unknown topics can be recreated. Otherwise the
+metadata cannot change, and a stray can only replace an empty partition that has this node as its only replica.
+
+Invariant: a stray never replaces a log that has records, on any replica.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+from blumfeld.cluster.controller.topic_names import invalid_topic_name
+from blumfeld.cluster.raft.voters import VoterSet
+from blumfeld.launch.errors import StartError
+from blumfeld.launch.recovery.draft import Draft, largest
+from blumfeld.launch.recovery.partition_logs import reset_leader_epochs
+from blumfeld.launch.recovery.rebuild import survey
+from blumfeld.launch.recovery.repair import Repair
+from blumfeld.launch.recovery.rewrite import add_backups, add_rewrite
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Mapping, Sequence
+
+    from blumfeld.launch.recovery.nodes import StoppedNode
+    from blumfeld.launch.recovery.partition_logs import PartitionLog
+
+    _Holders = Mapping[int, Sequence[tuple[StoppedNode, PartitionLog]]]
+    """The strays of one topic: for each partition, the nodes that have one."""
+
+
+def plan_restore(all_nodes: Sequence[StoppedNode], topics: Collection[str] = (), new_name: str | None = None) -> Repair:
+    """Plan to restore the strays of `topics` (default: all), optionally under a new name. Raises StartError."""
+    repair = Repair()
+    groups = _by_topic([node for node in all_nodes if node.log_dirs], topics)
+    if not groups:
+        repair.findings.append("No stray logs were found.")
+        return repair
+    found = survey(Repair(), all_nodes)
+    if not found.is_intact:
+        raise StartError("the metadata is damaged or missing. Run `blumfeld recover quorum` first")
+    draft, nodes = found.draft, {node.id: node for node in found.nodes}
+    can_rewrite = found.voters.ids <= {node.id for node in all_nodes} and not found.voters.ids.isdisjoint(nodes)
+    if new_name is not None and (problem := invalid_topic_name(new_name)) is not None:
+        raise StartError(f"--as {new_name}: {problem}")
+    names = {topic_id: name for name, topic_id in draft.topic_ids.items()}
+    for (topic, topic_id), holders in groups.items():
+        name = new_name or (names.get(topic_id, topic) if topic_id else topic)  # a stray's name may be shortened
+        if name in draft.topic_ids:
+            _restore_into(repair, draft, name, holders, nodes, can_rewrite=can_rewrite)
+        elif can_rewrite:
+            is_free = new_name is None and topic_id not in draft.topic_ids.values()
+            draft.create_topic(name, topic_id if topic_id and is_free else found.survivor.env.entropy.uuid())
+            repair.changes.append(f"Create the topic {name}; retention is off until you set retention.ms")
+            for index in sorted(holders):
+                _restore(repair, draft, name, holders[index], can_rewrite=True)
+        else:
+            repair.findings.append(
+                f"Skipped {topic}: the topic {name} does not exist, and other nodes vote on the metadata. Create it"
+                f" with {max(holders) + 1} partition(s), retention.ms=-1 and node {found.survivor.id} as its only"
+                " replica (`blumfeld reassign`), then run this command again"
+            )
+    if not draft.moves:
+        return repair
+    add_backups(repair, found.nodes, "before-restore")
+    if can_rewrite:
+        voters = VoterSet(node.as_voter(found.voters) for node in found.nodes if node.id in found.voters.ids)
+        add_rewrite(repair, draft, found.nodes, voters=voters, position=found.position, lost=())
+    else:
+        repair.steps += [partial(_swap_logs, draft, node) for node in found.nodes]
+    repair.afterwards.insert(0, "Start the cluster." if can_rewrite else "Start the node.")
+    return repair
+
+
+def _by_topic(nodes: Sequence[StoppedNode], topics: Collection[str]) -> dict[tuple[str, bytes | None], _Holders]:
+    """Group the strays by topic name and id, the largest topic first."""
+    strays: dict[tuple[str, bytes | None], dict[int, list[tuple[StoppedNode, PartitionLog]]]] = {}
+    sizes: dict[tuple[str, bytes | None], int] = {}
+    for node in nodes:
+        logs: dict[tuple[str, bytes | None], list[PartitionLog]] = {}
+        for log in node.strays:
+            if not topics or log.topic in topics:
+                logs.setdefault((log.topic, log.topic_id), []).append(log)
+        for key, found in logs.items():
+            for index, log in largest(found).items():
+                strays.setdefault(key, {}).setdefault(index, []).append((node, log))
+                sizes[key] = sizes.get(key, 0) + log.size_bytes
+    missing = set(topics) - {topic for topic, _ in strays}
+    if missing:
+        raise StartError(f"there are no stray logs of {', '.join(sorted(missing))}. Leave out --topic to list them all")
+    return {key: strays[key] for key in sorted(strays, key=lambda key: (-sizes[key], key[0]))}
+
+
+def _restore_into(
+    repair: Repair, draft: Draft, name: str, holders: _Holders, nodes: Mapping[int, StoppedNode], *, can_rewrite: bool
+) -> None:
+    """Restore strays into the partitions of an existing topic that have no records."""
+    for index, strays in sorted(holders.items()):
+        partition, stray = draft.partitions[name].get(index), strays[0][1]
+        live = [log for node in nodes.values() if (log := node.logs.get((name, index))) is not None]
+        if all(log.is_empty for _, log in strays):
+            continue
+        if any(not log.is_empty for log in live):
+            reason = f"{name}-{index} has records"
+        elif partition is not None and not set(partition.replicas) <= set(nodes):
+            reason = f"{name}-{index} has replicas on other nodes"
+        elif not can_rewrite and (partition is None or partition.replicas != (strays[0][0].id,)):
+            reason = f"this node is not the only replica of {name}-{index}"
+        else:
+            _restore(repair, draft, name, strays, can_rewrite=can_rewrite)
+            continue
+        repair.findings.append(
+            f"Skipped {stray.path} ({stray.size_bytes} bytes): {reason}. Restore it as another topic with"
+            f" --topic {stray.topic} --as NAME"
+        )
+
+
+def _restore(
+    repair: Repair, draft: Draft, name: str, strays: Sequence[tuple[StoppedNode, PartitionLog]], *, can_rewrite: bool
+) -> None:
+    index = strays[0][1].partition
+    if any(stray.topic_id not in draft.base.topics.by_id for _, stray in strays):
+        draft.foreign.add((name, index))
+        if can_rewrite:
+            draft.keep_records(name)
+    for node, stray in strays:
+        draft.restore(node, stray, name)
+        repair.changes.append(
+            f"Restore {stray.path} ({stray.size_bytes} bytes, end offset {stray.end_offset}) as {name}-{index}"
+        )
+    if can_rewrite:
+        draft.assign(name, index, [node for node, _ in strays])
+
+
+def _swap_logs(draft: Draft, node: StoppedNode) -> None:
+    """Move a node's strays into place without changing the metadata."""
+    broker_epoch = node.clean_epoch
+    restored = [move for move in draft.moves if move.node is node]
+    for move in restored:
+        if move.stray.last_epoch > draft.partitions[move.restored.topic][move.restored.partition].leader_epoch:
+            reset_leader_epochs(node.env.disk, move.stray.path)
+    draft.move_logs(node)
+    with node.opened_logs(broker_epoch) as logs:
+        for log in filter(None, (logs.get(*move.restored.key) for move in restored)):
+            log.update_high_watermark(log.log_end_offset)
+        draft.forget_foreign_producers(logs)
