@@ -22,6 +22,7 @@ COMMANDS = {
     "up": ("blumfeld.cli.up", "Start a broker, or a cluster of them."),
     "run": ("blumfeld.cli.run", "Start a broker for as long as a command runs: blumfeld run -- pytest"),
     "format": ("blumfeld.cli.format", "Format log directories before the first start, for who wants to say more."),
+    "recover": ("blumfeld.cli.recover", "Repair stopped nodes: rebuild a quorum, restore stray logs, separate a copy."),
     "health": ("blumfeld.cli.health", "Say whether the node that this environment describes serves."),
     "clone": ("blumfeld.cli.clone", "Start a broker with the topics of another cluster, and their last records."),
     "doctor": ("blumfeld.cli.doctor", "Check connectivity and replication, and show how to fix each problem."),
