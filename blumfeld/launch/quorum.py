@@ -69,8 +69,8 @@ async def make_raft(
         joins_once=plan.node(node_id).joins,
         replaces_itself=bool(others),
         joins_rebuilt_quorum=bool(others) or node_id in static.ids | initial.ids,
-        # Partition logs prove that the cluster is not new, so an empty metadata log was lost.
-        blank_voter_wait_ms=math.inf if any(True for _ in logs.logs()) else BLANK_VOTER_WAIT_MS,
+        blank_voter_wait_ms=_blank_voter_wait_ms(config, logs),
+        loses_log_on_stop=not config.keeps_data,
         checks_history=True,
     )
     initial_servers = [(end.host, end.port) for voter in initial for end in voter.endpoints]
@@ -89,6 +89,13 @@ async def make_raft(
         options=options,
         on_fault=on_fault,
     )
+
+
+def _blank_voter_wait_ms(config: Config, logs: LogManager) -> float:
+    if not config.keeps_data:
+        return config.int("controller.quorum.fetch.timeout.ms")  # a running voter is heard within this time
+    # Partition logs prove that the cluster is not new, so an empty metadata log was lost.
+    return math.inf if any(True for _ in logs.logs()) else BLANK_VOTER_WAIT_MS
 
 
 def _endpoints(listeners: Sequence[ListenerEndpoint]) -> list[Endpoint]:

@@ -107,7 +107,7 @@ class RaftCore:
         self.joins_rebuilt_quorum = options.joins_rebuilt_quorum and log.end_offset == 0
         knows_its_past = persisted is not None and (vote_floor != START or persisted.voted is not None)
         is_blank = options.blank_voter_wait_ms > 0 and log.end_offset == 0 and not knows_its_past
-        self.eligibility = Eligibility(vote_floor, is_blank=is_blank)
+        self.eligibility = Eligibility(vote_floor, is_blank=is_blank, always_gives_up=options.loses_log_on_stop)
         self.removed_leader: Voter | None = None
         """It has handed over, and votes no more. Whoever leads next tells it so: Apache Kafka's asks none but bootstrap
         servers, and those of its properties may all be gone."""
@@ -122,7 +122,7 @@ class RaftCore:
     def start(self, now: float) -> list[Effect]:
         """Take up the role that the persisted state leaves open. To be called once, before any `step`."""
         self.now = now
-        self.eligibility.assume_new_cluster_at = now + self.options.blank_voter_wait_ms
+        self.eligibility.give_up_at = now + self.options.blank_voter_wait_ms
         state = self._persisted or ElectionState()
         soon = now + (
             0 if self.log.voters.is_only(self.key) else self.random() * self.options.startup_election_timeout_ms

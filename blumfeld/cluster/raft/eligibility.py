@@ -26,12 +26,14 @@ class Eligibility:
     Args:
         floor: the end of the log that this replica lost, if that is known.
         is_blank: whether the log is empty and nothing is known about earlier acknowledgements.
+        always_gives_up: whether to stop waiting for silent voters even after seeing a log that is not empty.
     """
 
-    def __init__(self, floor: OffsetAndEpoch = START, *, is_blank: bool = False) -> None:
+    def __init__(self, floor: OffsetAndEpoch = START, *, is_blank: bool = False, always_gives_up: bool = False) -> None:
         self.floor = floor
         self.is_blank = is_blank
-        self.assume_new_cluster_at = 0.0
+        self.give_up_at = 0.0
+        self._always_gives_up = always_gives_up
         self._heard: set[int] = set()
 
     def reaches_floor(self, end: OffsetAndEpoch) -> bool:
@@ -50,6 +52,6 @@ class Eligibility:
 
     def awaited(self, other_voters: frozenset[int], now: float) -> frozenset[int]:
         """Return the voters that this replica must hear from before it grants a vote."""
-        if not self.is_blank or (self.floor == START and now >= self.assume_new_cluster_at):
+        if not self.is_blank or (now >= self.give_up_at and (self._always_gives_up or self.floor == START)):
             return frozenset()
         return other_voters - self._heard

@@ -47,21 +47,25 @@ def snapshot_files(disk: Disk, directory: str) -> dict[OffsetAndEpoch, str]:
     return found
 
 
-def verify(disk: Disk, directory: str) -> None:
-    """Verify the newest snapshot and all segments. Raises DamagedLogError, CorruptBatch or OSError."""
+def verify(disk: Disk, directory: str) -> int:
+    """Verify the newest snapshot and all segments, and return the offset from which the log has no gaps.
+
+    A gap below the newest snapshot is not damage: a power cut can bring back a segment that retention had removed.
+    Raises DamagedLogError, CorruptBatch or OSError.
+    """
     snapshots = snapshot_files(disk, directory)
     latest = max(snapshots, default=BOOTSTRAP_SNAPSHOT)
     if snapshots:
         checkpoint.Checkpoint(disk, snapshots[latest], latest).verify()
     if checkpoint.fetched_in(disk, directory) is not None:
-        return  # the snapshot replaces the log
+        return 0  # the snapshot replaces the log
     flushed = marks.read(disk, directory, marks.FLUSHED)
     walk = _Walk(disk, flushed or marks.START)
     durable = max(walk.flushed.offset, latest.offset)
-    segments = segment_files(disk, directory)
-    for base_offset, path in segments:
+    start_offset = 0
+    for base_offset, path in segment_files(disk, directory):
         if walk.offset < base_offset <= latest.offset:  # retention removed the segments before it
-            walk.offset, walk.epoch = base_offset, None
+            start_offset, walk.offset, walk.epoch = base_offset, base_offset, None
         try:
             walk.read(path)
         except BadBatch as error:
@@ -69,11 +73,12 @@ def verify(disk: Disk, directory: str) -> None:
                 raise DamagedLogError(
                     f"{path} is damaged {error}; the metadata at offset {walk.offset} had been flushed"
                 ) from error
-            return
+            return start_offset
     if max(walk.offset, latest.offset) < durable:
         raise DamagedLogError(
             f"the log is damaged: it ends at offset {walk.offset}, but had been flushed up to offset {durable}"
         )
+    return start_offset
 
 
 class _Walk:

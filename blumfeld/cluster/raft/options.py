@@ -35,6 +35,8 @@ class RaftOptions(NamedTuple):
     """A replica that starts with an empty log asks to be a voter if the quorum was rebuilt (`history.py`)."""
     blank_voter_wait_ms: float = 0
     """How long a voter with an empty log waits for the other voters (`eligibility.py`); 0: it votes at once."""
+    loses_log_on_stop: bool = False
+    """Voters run in memory, so one that is still silent after `blank_voter_wait_ms` has no log worth waiting for."""
     checks_history: bool = False
     """Whether to compare logs with each leader before following it (`history.py`)."""
     fetch_max_wait_ms: int = 500

@@ -64,7 +64,7 @@ class RaftStorage:
         """
         disk, directory = self._disk, self.directory
         make_durable_directories(disk, directory)
-        integrity.verify(disk, directory)
+        start_offset = integrity.verify(disk, directory)
         election = self._read_election_state()
         fetched = checkpoint.fetched_in(disk, directory)
         if fetched is not None:
@@ -88,7 +88,7 @@ class RaftStorage:
             disk,
             self._clock,
             recovery_point=latest.offset,
-            log_start_offset=0 if fetched is None else fetched.offset,
+            log_start_offset=start_offset if fetched is None else fetched.offset,
             topic_id=TOPIC_ID,
         )
         if fetched is not None:

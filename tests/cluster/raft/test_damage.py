@@ -7,13 +7,19 @@ import asyncio
 import pytest
 
 from blumfeld.cluster.raft import backups, integrity, marks
+from blumfeld.cluster.raft.batches import data_batch
+from blumfeld.cluster.raft.checkpoint import Contents
 from blumfeld.cluster.raft.integrity import DamagedLogError
+from blumfeld.cluster.raft.listener import OffsetAndEpoch
+from blumfeld.cluster.raft.messages import BatchInfo
 from blumfeld.cluster.raft.salvage import salvage
 from blumfeld.env.disk import Disk
 from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.protocol.batch import CorruptBatch
 from blumfeld.protocol.records import read_records
 from tests.cluster.raft.drivers import DIRECTORY, Machine, Machines, wait_for
+from tests.cluster.raft.quorum import voters_of
+from tests.cluster.raft.test_storing import opened
 
 SEGMENT = f"{DIRECTORY}/{0:020}.log"
 RECORDS = [b"first", b"second", b"last"]
@@ -123,6 +129,20 @@ async def test_a_power_cut_is_not_taken_for_damage(seed: int) -> None:
     await node.start()
     assert node.recorder.records[0] == b"committed"
     await node.stop()
+
+
+def test_a_segment_that_a_power_cut_brought_back_leaves_no_gap() -> None:
+    disk = FaultyDisk(1)
+    storage, _ = opened(disk)
+    for offset in range(6):
+        batch = BatchInfo(offset, offset, 1)
+        storage.append(data_batch(batch, [b"x" * 100], timestamp_ms=1), batch)
+    for offset in 1, 4:
+        storage.write_snapshot(OffsetAndEpoch(offset, 1), Contents(voters_of(1), 1, 5, [b"x"]))
+    storage.close()
+    disk.remove(dict(integrity.segment_files(disk, DIRECTORY))[2])
+    _, outline = opened(disk)
+    assert (outline.start_offset, outline.end_offset, outline.snapshots) == (4, 6, [OffsetAndEpoch(4, 1)])
 
 
 @pytest.mark.parametrize("voters", [2, 3])

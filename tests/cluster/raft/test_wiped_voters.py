@@ -78,6 +78,15 @@ async def test_a_blank_voter_does_not_elect_a_voter_that_lacks_committed_records
     await machines.stop()
 
 
+async def test_a_voter_in_memory_does_not_wait_for_a_stopped_one() -> None:
+    machines = await with_one_survivor()
+    machines[2].options = OPTIONS._replace(blank_voter_wait_ms=100, loses_log_on_stop=True)
+    await machines[1].start()
+    await machines[2].start()
+    await wait_for(lambda: machines[2].recorder.records == [b"old"])
+    await machines.stop()
+
+
 @pytest.mark.parametrize("elections", [0, 2], ids=["same epoch", "higher epoch"])
 async def test_a_survivor_backs_up_its_log_before_it_joins_a_second_history(elections: int) -> None:
     machines = await with_one_survivor(elections=elections)
