@@ -162,10 +162,12 @@ def strays(topics: tuple[str, ...], new_name: str | None, execute: bool, **where
 @click.option("--cluster-id", callback=check_cluster_id, help="The new cluster id.  [default: a new UUID in base64]")
 def copy(port: int | None, cluster_id: str | None, execute: bool, **where: Any) -> None:
     """Give a copied data directory its own cluster id, quorum and ports, so that it can run beside its original."""
-    from blumfeld.launch.recovery.copying import plan_copy
+    from blumfeld.launch.recovery.copying import plan_copy, require_inside
 
     with _locked(**where) as target:
         if port is not None and target.home is None:
             raise click.UsageError("--port is for a --data directory with cluster.json; set this node's `listeners`")
+        if directory := target.home or where["data"]:
+            require_inside(directory, target.nodes)
         repair = plan_copy(target.nodes, target.plan, target.home, os.environ, port=port or 0, cluster_id=cluster_id)
         _finish(repair, execute)

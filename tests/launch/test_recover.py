@@ -119,6 +119,16 @@ def test_a_directory_without_data_is_refused(tmp_path: Path) -> None:
     assert "--data" in recover("strays", exit_code=2)
 
 
+def test_a_copy_that_links_to_its_original_is_refused(data: Path, tmp_path: Path) -> None:
+    copy = tmp_path / "copy"
+    copy.mkdir()
+    shutil.copy(data / "cluster.json", copy)
+    (copy / "1").symlink_to(data / "1")
+    before = contents(data)
+    assert "may belong to the original" in recover("copy", "--data", copy, "--execute", exit_code=1)
+    assert contents(data) == before
+
+
 def test_the_only_voter_cannot_rejoin(data: Path) -> None:
     assert "is the only voter" in recover("rejoin", "--data", data, "--execute", exit_code=1)
 

@@ -4,8 +4,9 @@
 |---|---|
 | The log is damaged, and there are other voters | The log is backed up and fetched again (`healing.py`). |
 | The log is damaged, and this is the only voter | The start fails. |
-| The leader has a different history | The log is backed up and fetched again; a running replica stops first. |
-| The quorum was rebuilt | A former voter is refused until `blumfeld recover rejoin`; other replicas as above. |
+| Most voters have a different history at the start | The log is backed up and fetched again. |
+| A leader has a different history later | The replica stops. |
+| The quorum was rebuilt | A former voter is refused until `blumfeld recover rejoin`; others start over or stop. |
 
 Invariant: a log that this module discards has been copied to `backups/` first.
 """
@@ -46,8 +47,9 @@ _SUPERSEDED = (
 )
 _DIFFERENT = (
     "the active controller has a different metadata history than {directory}. Either the quorum was rebuilt, or"
-    " controllers that lost their disks started a new one. Restart this node to back up its metadata and join that"
-    " quorum. To keep this node's metadata instead, stop all nodes and run `blumfeld recover quorum` on this one"
+    " controllers that lost their disks started a new one. To back up this node's metadata and join that quorum, run"
+    " `blumfeld recover rejoin`. To keep it instead, stop all nodes and run `blumfeld recover quorum` on a controller"
+    " that has it"
 )
 
 
@@ -102,7 +104,7 @@ class Admission:
         log = self._outline
         if log.end_offset == 0 or log.voters.is_only(self._key):
             return opened
-        verdict = await self._history.check_quorum(self._peers())
+        verdict = await self._history.check_quorum(self._other_voters(), self._servers)
         if verdict is Verdict.REBUILT and self._key in log.voters:
             raise await self._threads.result_of(self._mark_superseded)
         if verdict in (Verdict.REBUILT, Verdict.DIVERGED):
@@ -115,10 +117,9 @@ class Admission:
         self._history = History(outline, self._storage.read_batch, self._calls.fetch)
         self._calls.accepts = self._accepts
 
-    def _peers(self) -> list[Endpoint]:
+    def _other_voters(self) -> list[Endpoint]:
         others = [voter.endpoints for voter in self._outline.voters if voter.id != self._key.id and voter.endpoints]
-        known = [next((end for end in ends if end.name == self._listener), ends[0]) for ends in others]
-        return list(dict.fromkeys((*known, *self._servers)))
+        return [next((end for end in ends if end.name == self._listener), ends[0]) for ends in others]
 
     async def _accepts(self, endpoint: Endpoint, response: Response) -> bool:
         directory = self._storage.directory

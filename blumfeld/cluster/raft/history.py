@@ -12,7 +12,8 @@ Invariant: the comparison uses only a position that every leader of the same his
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Collection
+from contextlib import suppress
 from enum import Enum
 from typing import TYPE_CHECKING
 
@@ -33,7 +34,7 @@ REBUILD_EPOCH_STEP = 1_000_000
 _MIN_JUMP = REBUILD_EPOCH_STEP // 2
 _ELECTIONS_SINCE_REBUILD = 50_000
 _ANONYMOUS = ReplicaKey(-1)
-_START_TIMEOUT_S = 1.0
+_START_TIMEOUT_S = 2.0
 
 Fetch = Callable[[Endpoint, FetchRequest], Awaitable[FetchResponse]]
 
@@ -60,11 +61,6 @@ def is_rebuilt_since(last_epoch: int, epoch: int) -> bool:
 def leader_query() -> FetchRequest:
     """Return a request that changes nothing; the response names the current epoch and leader."""
     return FetchRequest(0, _ANONYMOUS, 0, 0, 0, 1)
-
-
-def _verdicts(tasks: Iterable[asyncio.Future[Verdict | None]]) -> list[Verdict]:
-    results = (task.result() for task in tasks if task.done() and not task.cancelled())
-    return [verdict for verdict in results if verdict is not None]
 
 
 class History:
@@ -95,19 +91,30 @@ class History:
             return Verdict.COMPATIBLE
         return await self._compare(endpoint, response.epoch)
 
-    async def check_quorum(self, peers: Iterable[Endpoint]) -> Verdict | None:
-        """Check the leader that any of `peers` names, before the replica starts. Returns None if there is none."""
-        tasks = [asyncio.ensure_future(self._check_peer(peer)) for peer in peers]
+    async def check_quorum(self, voters: Collection[Endpoint], servers: Collection[Endpoint]) -> Verdict | None:
+        """Check the leaders that the other voters and the bootstrap servers name, before the replica starts.
+
+        The result is DIVERGED only if the voters that remain could not form a majority. One wiped voter that has
+        started a quorum of its own must not make the others discard their logs. Returns None without a result.
+        """
+        tasks = {peer: asyncio.ensure_future(self._check_peer(peer)) for peer in dict.fromkeys((*voters, *servers))}
+        tolerated = len(self._log.voters) - self._log.voters.majority
+
+        def result() -> Verdict | None:
+            found = {peer: task.result() for peer, task in tasks.items() if task.done()}
+            if sum(found.get(peer) is Verdict.DIVERGED for peer in voters) > tolerated:
+                return Verdict.DIVERGED
+            return next((v for v in (Verdict.REBUILT, Verdict.COMPATIBLE) if v in found.values()), None)
+
         try:
-            async with asyncio.timeout(_START_TIMEOUT_S):
-                while not all(task.done() for task in tasks) and not any(_verdicts(tasks)):
-                    await asyncio.wait([task for task in tasks if not task.done()], return_when="FIRST_COMPLETED")
-        except TimeoutError:
-            pass
+            with suppress(TimeoutError):
+                async with asyncio.timeout(_START_TIMEOUT_S):
+                    while result() is None and (pending := [task for task in tasks.values() if not task.done()]):
+                        await asyncio.wait(pending, return_when="FIRST_COMPLETED")
+            return result()
         finally:
-            for pending in tasks:
-                pending.cancel()
-        return next(iter(_verdicts(tasks)), None)
+            for task in tasks.values():
+                task.cancel()
 
     async def _check_peer(self, peer: Endpoint) -> Verdict | None:
         try:

@@ -71,7 +71,6 @@ def plan_copy(
             f" Add copies of other nodes with `blumfeld recover rejoin --cluster-id {cluster_id}`."
         )
     else:
-        _require_inside(home, nodes)
         plan = _with_new_ports(replace(plan, cluster_id=cluster_id), nodes[0].config, port)
         voters = [
             voter._replace(endpoints=(voter.endpoints[0]._replace(port=plan.node(voter.id).controller_port),))
@@ -90,11 +89,12 @@ def plan_copy(
     return repair
 
 
-def _require_inside(home: str, nodes: Sequence[StoppedNode]) -> None:
+def require_inside(home: str, nodes: Sequence[StoppedNode]) -> None:
+    """Raise StartError if a node uses a directory outside the copy in `home`."""
     root = os.path.realpath(home) + os.sep
     for node in nodes:
         for path in (*node.log_dirs, node.metadata_directory):
-            if not os.path.realpath(path).startswith(root):
+            if not (os.path.realpath(path) + os.sep).startswith(root):
                 raise StartError(
                     f"node {node.id} uses {os.path.realpath(path)}, which is outside {home} and may belong to the"
                     " original. Copy it into the node's directory and remove the setting or link that names it"

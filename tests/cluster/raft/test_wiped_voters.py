@@ -100,6 +100,23 @@ async def test_a_survivor_backs_up_its_log_before_it_joins_a_second_history(elec
     await machines.stop()
 
 
+async def test_one_wiped_voter_with_a_quorum_of_its_own_does_not_make_the_others_discard_their_logs() -> None:
+    machines = Machines(3, options=OPTIONS)
+    await machines.start()
+    await commit_everywhere(machines, b"old")
+    await machines.stop()
+    machines[1].disk.remove_tree(DIRECTORY)
+    write_bootstrap_checkpoint(machines[1].disk, DIRECTORY, voters_of(1), now_ms=1)
+    await machines[1].start()
+    await machines[1].commit(b"new")
+    await asyncio.gather(machines[2].start(), machines[3].start())
+    await wait_for(lambda: any(node.faults for node in machines.nodes.values()))
+    for node in machines[2], machines[3]:
+        assert backups.list_backups(node.disk, DIRECTORY) == []
+        assert b"old" in node.disk.read_file(f"{DIRECTORY}/{SEGMENT}")
+    await machines.stop()
+
+
 async def test_two_histories_that_meet_in_an_election_are_not_mixed() -> None:
     machines = await with_one_survivor()
     await start_second_history(machines)
