@@ -53,7 +53,7 @@ def describe_quorum(
 
     def state(key: ReplicaKey, progress: Progress | None) -> _ReplicaState:
         if core.is_me(key):
-            end, fetched, caught_up = core.log.end_offset, -1.0, core.now
+            end, fetched, caught_up = core.log.end_offset, core.now, core.now
         elif progress is None:
             end, fetched, caught_up = -1, -1.0, -1.0
         else:
