@@ -89,7 +89,7 @@ def command(
     from blumfeld.config.listeners import controllers_listener
     from blumfeld.env.environment import Env
     from blumfeld.launch.errors import StartError
-    from blumfeld.launch.formatting import format_node, parse_initial_controllers
+    from blumfeld.launch.formatting import format_node, parse_initial_controllers, require_unformatted
     from blumfeld.launch.resolution import Request, resolve, resolve_planned
 
     if (initial_controllers is not None) + no_initial_controllers + standalone > 1:
@@ -112,6 +112,8 @@ def command(
         if credentials or resolved.config.has_secrets:
             os.umask(0o077)  # as for `up`
         if resolved.home is not None:
+            if not ignore_formatted:  # before the plan is saved, which would change the kept settings
+                require_unformatted(env.disk, [node.directory for node in plan.nodes if node.directory])
             plan.keep(resolved.home)
         for node in plan.nodes:
             config = resolved.config
@@ -132,5 +134,6 @@ def command(
             )
             for path in made:
                 click.echo(f"formatted {path} for node {node.id} of cluster {plan.cluster_id}")
-        if resolved.kept is not None:
+        # Start scripts often format a node with a temporary file, which a later start must not depend on.
+        if resolved.kept is not None and (config_file is None or resolved.home is not None):
             resolved.kept.save()

@@ -142,9 +142,8 @@ def format_node(
         nodes = tuple(replace(n, directory_id=own.key.directory_id) if n.id == node_id else n for n in plan.nodes)
         plan = replace(plan, nodes=nodes)
     fresh = [path for path in config.log_dirs if not env.disk.exists(join(path, META_PROPERTIES))]
-    done = [path for path in config.log_dirs if path not in fresh]
-    if done and not ignore_formatted:
-        raise StartError(f"{done[0]} is formatted already: leave it alone with --ignore-formatted; nothing was changed")
+    if not ignore_formatted:
+        require_unformatted(env.disk, config.log_dirs)
     first, own_id = config.log_dirs[0], plan.node(node_id).directory_id
     if first in fresh:
         if voters is None:
@@ -159,6 +158,13 @@ def format_node(
     for path in fresh:
         _identify(env.disk, path, plan.cluster_id, node_id, own_id if path == first else env.entropy.uuid())
     return fresh
+
+
+def require_unformatted(disk: Disk, directories: Sequence[str]) -> None:
+    """Raise StartError if one of the log directories is formatted."""
+    done = [path for path in directories if disk.exists(join(path, META_PROPERTIES))]
+    if done:
+        raise StartError(f"{done[0]} is formatted already: leave it alone with --ignore-formatted; nothing was changed")
 
 
 def first_voters(plan: Plan, node_id: int, config: Config, directory_id: bytes, *, is_alone: bool = True) -> VoterSet:

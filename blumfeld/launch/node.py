@@ -293,7 +293,7 @@ class Node:
             logs=self._logs,
             raft=self._raft,
             controller=controller,
-            listeners=(*(() if self.broker is None else self.broker.serving), *self._controlling),
+            listeners=lambda: (*(() if self.broker is None else self.broker.serving), *self._controlling),
             inter_broker=self._listeners.inter_broker,
             unclean_elections=unclean,
             began=(self._env.clock.monotonic(), (own_processor_s(),)),

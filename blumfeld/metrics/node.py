@@ -28,7 +28,7 @@ class Node:
     logs: LogManager
     raft: RaftDriver
     controller: QuorumController | None
-    listeners: Sequence[Listener]
+    listeners: Callable[[], Sequence[Listener]]
     """For clients, other brokers and controllers."""
     inter_broker: str | None
     """The name of the listener by which brokers reach each other; None: it is none."""

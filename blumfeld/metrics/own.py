@@ -149,7 +149,7 @@ class OwnMetrics:
         yield single("kafka_network_socketserver_networkprocessoravgidle_percent", GAUGE, text, round(idle, 4))
         name = "kafka_server_socket_server_metrics_connection_count"
         yield family(name, GAUGE, "Connections that are open.")
-        for listener in self._node.listeners:
+        for listener in self._node.listeners():
             yield f"{name}{labelled(listener=listener.name, networkProcessor=0)} {listener.connections}\n"
 
     # --- the cluster's metadata --------------------------------------------------------------------------------

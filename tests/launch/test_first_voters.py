@@ -18,7 +18,7 @@ from blumfeld.launch.first_records import read_first_records
 from blumfeld.launch.own_addresses import is_own_quorum
 from blumfeld.launch.process import BrokerProcess
 from blumfeld.protocol.messages.metadata_log import UserScramCredentialRecord
-from tests.launch.brokers import refused
+from tests.launch.brokers import contents, refused
 from tests.launch.trio import HOST, NODES, READY_S, Trio, voters_known_at
 
 DIRECTORY_IDS = {1: "bbbbbbbbbbbbbbbbbbbbbA", 2: "cccccccccccccccccccccA", 3: "dddddddddddddddddddddA"}
@@ -84,6 +84,14 @@ def test_format_uses_the_initial_controllers_property(tmp_path: Path, monkeypatc
     assert found.voters is not None
     assert found.voters.ids == set(NODES)
     assert f"directory.id={DIRECTORY_IDS[1]}" in (tmp_path / "not-there-yet" / "meta.properties").read_text()
+
+
+def test_a_refused_format_leaves_the_kept_settings_unchanged(tmp_path: Path) -> None:
+    arguments = ["format", "--data", str(tmp_path)]
+    assert CliRunner().invoke(cli, arguments).exit_code == 0
+    before = contents(tmp_path)
+    assert "formatted already" in CliRunner().invoke(cli, [*arguments, "--set", "log.retention.ms=5"]).output
+    assert contents(tmp_path) == before
 
 
 def test_invalid_initial_controllers_are_refused(tmp_path: Path) -> None:
