@@ -4,7 +4,7 @@ Invariants checked
 - A transactional ID changes state only as the protocol allows, and its producer epoch never decreases.
 - Transactional data is committed only in a partition that was added to an unfinished transaction.
 - A marker is committed only after its decision, and a transaction completes only after all of its markers.
-- A consumer group never assigns a partition to two members at once.
+- A consumer group never assigns a partition to two members at once, and a generation never decreases.
 - An active coordinator's transactions and committed offsets equal those in its log.
 """
 
@@ -21,6 +21,7 @@ from tests.sim.universe.history import Partition, Violation
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
+    from blumfeld.coordinator.decision import LogRecord
     from blumfeld.testing.simulation import SimulatedNode
     from tests.sim.universe.replica_checks import Commit, ReplicaChecks
     from tests.sim.universe.stored import Batch, StoredRecord
@@ -59,6 +60,10 @@ class CoordinatorChecks:
         self._decisions: set[tuple[int, int, bool]] = set()
         self._markers: set[tuple[Partition, int, int, bool]] = set()
         self._assignments: dict[str, dict[str, set[tuple[bytes, int]]]] = {}
+        self.generations: dict[str, int] = {}
+        """The latest committed generation of each classic group."""
+        self.offsets: set[tuple[str, int]] = set()
+        """(group, offset) of every offset commit that is committed in the log."""
         self._compared: dict[tuple[int, Partition], object] = {}
 
     def apply(self, commits: list[Commit]) -> None:
@@ -71,7 +76,7 @@ class CoordinatorChecks:
                     producer_id, _, _, places = self._apply_state(record, completed)
                     added.setdefault(producer_id, set()).update(places)
                 elif place == OFFSETS_LOG:
-                    self._apply_assignment(record)
+                    self._apply_group_record(record)
         for place, batch, _ in commits:
             if batch.marker is not None:
                 decision = batch.producer_id, batch.producer_epoch, batch.marker[0]
@@ -86,6 +91,10 @@ class CoordinatorChecks:
                 is_marked = (place, producer_id, epoch, _OUTCOMES[state]) in self._markers
                 if not is_marked or (still_open and place not in self._added.get(producer_id, ())):
                     raise Violation(f"producer {producer_id}:{epoch} completed {state.name} with no marker in {place}")
+
+    def committed_state(self, transactional_id: str) -> Transaction | None:
+        """Return the latest committed state of a transactional ID."""
+        return self._transactions.get(transactional_id)
 
     def is_ending(self, producer_id: int) -> bool:
         """Return whether a producer's transaction is decided and its markers are being written."""
@@ -109,10 +118,24 @@ class CoordinatorChecks:
         self._added[producer_id] = set(places)
         return new
 
-    def _apply_assignment(self, record: StoredRecord) -> None:
+    def _apply_group_record(self, record: StoredRecord) -> None:
         decoded = group_records.decode(record.key or b"", record.value)
-        if decoded is None or type(decoded.key).__name__ != "ConsumerGroupCurrentMemberAssignmentKey":
-            return
+        assert decoded is not None
+        kind = type(decoded.key).__name__
+        if kind == "ConsumerGroupCurrentMemberAssignmentKey":
+            self._apply_assignment(decoded)
+        elif kind == "OffsetCommitKey" and decoded.value is not None:
+            self.offsets.add((decoded.key.group, decoded.value.offset))
+        elif kind == "GroupMetadataKey":
+            previous = self.generations.pop(decoded.key.group, 0)
+            if decoded.value is not None:
+                self.generations[decoded.key.group] = decoded.value.generation
+                if decoded.value.generation < previous:
+                    raise Violation(
+                        f"group {decoded.key.group} went from generation {previous} back to {decoded.value}"
+                    )
+
+    def _apply_assignment(self, decoded: LogRecord) -> None:
         members = self._assignments.setdefault(decoded.key.group_id, {})
         members.pop(decoded.key.member_id, None)
         if decoded.value is not None:

@@ -21,6 +21,7 @@ class Coverage:
         self._epochs: Counter[tuple[str, int]] = Counter()
         apart = f", {controllers} more as controllers" if controllers else ""
         self._counts[f"cluster: nodes {brokers}{apart}"] = 1
+        self._counts[f"cluster: {'static' if world.has_static_voters else 'dynamic'} voters"] = 1
         for client in world.clients:
             self._counts[f"client: {client.kind}"] += 1
 

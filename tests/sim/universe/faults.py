@@ -13,6 +13,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from blumfeld.env.paths import join, parent
+from blumfeld.launch.formatting import METADATA_DIRECTORY, metadata_directory
 from blumfeld.launch.plan import BEGUN, PLAN_FILE
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.add_raft_voter import AddRaftVoterRequest
@@ -20,6 +21,7 @@ from blumfeld.protocol.messages.alter_replica_log_dirs import AlterReplicaLogDir
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
 from blumfeld.protocol.messages.remove_raft_voter import RemoveRaftVoterRequest
 from blumfeld.protocol.messages.update_features import UpdateFeaturesRequest
+from tests.sim.accidents.bit_flips import flip_bit
 from tests.sim.universe.clients import COPIES, ORDERS, TROUBLE
 from tests.sim.universe.stale_requests import compete_for_vote
 
@@ -311,7 +313,7 @@ async def move_logs(world: World, node: SimulatedNode) -> None:
 async def change_voters(world: World, node: SimulatedNode) -> None:
     """A controller leaves the quorum of three or more, observes it for a while, and joins again; one at a time."""
     controllers = _controllers(world)
-    if len(controllers) < 3 or world.voters_change:
+    if len(controllers) < 3 or world.voters_change or world.has_static_voters:
         return
     world.voters_change = True
     node = node if node in controllers else world.random.choice(controllers)
@@ -349,9 +351,38 @@ async def lose_disk(world: World, node: SimulatedNode) -> None:
     world.count("a disk was lost")
     await _rest(world, 0.0, 4.0)
     world.revive(node)
-    while node in controllers and (await _voters(world)).get(node.id) in (before, None):
+    while node in controllers and not world.has_static_voters and (await _voters(world)).get(node.id) in (before, None):
         world.revive(node)
         await _rest(world, 0.5, 1.5)
+    world.voters_change = False
+
+
+async def damage_files(world: World, node: SimulatedNode) -> None:
+    """Stop or kill a node, then delete a partition directory or flip a bit in a partition log or the metadata log."""
+    controllers = _controllers(world)
+    if world.voters_change or not await world.may_lose_a_cache(node):
+        return
+    world.voters_change = True
+    world.monitor.replicas.expect_loss(node, of_flushed_data=True)
+    if world.random.random() < 0.5:
+        await node.stop()
+    else:
+        node.kill()
+    disk = node.host.disk
+    paths = [join(root, name) for root in world.directories for name in sorted(disk.list(root))]
+    partitions = [path for path in paths if path[-1].isdigit() and METADATA_DIRECTORY not in path]
+    has_spare_metadata = node not in controllers or len(controllers) > 2
+    if has_spare_metadata and world.random.random() < 0.3:
+        world.tell(flip_bit(disk, metadata_directory(node.config), world.random, unchecked_chance=0.0))
+    elif partitions and world.random.random() < 0.5:
+        world.tell(flip_bit(disk, world.random.choice(partitions), world.random, unchecked_chance=0.0))
+    elif partitions:
+        path = world.random.choice(partitions)
+        world.tell(f"deleted {path}")
+        disk.remove_tree(path)
+    await _rest(world, 0.0, 2.0)
+    world.revive(node)
+    await _rest(world, 2.0, 4.0)
     world.voters_change = False
 
 
@@ -404,6 +435,7 @@ FAULTS: tuple[Fault, ...] = (
     starve_followers,
     diverge,
     compete_for_vote,
+    damage_files,
 )
 ENDING: frozenset[Fault] = frozenset(
     {kill, cut_power, cut_power_in_a_call, kill_while_it_starts, die_unheard, broken_disk, lose_disk}

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from blumfeld.storage.log import Log
     from blumfeld.storage.producers import Producer
     from blumfeld.testing.simulation import SimulatedNode
+    from blumfeld.testing.simulation.disk import SimulatedDisk
 
 CACHED_BATCHES = 5
 READ_CHECK_CHANCE = 0.05
@@ -36,19 +37,38 @@ class CheckedLog(StoredLog):
     """One open log of one process. `check` raises Violation."""
 
     def __init__(
-        self, node: SimulatedNode, log: Log, random: Random, deleted_below: Callable[[], int] = lambda: 0
+        self,
+        name: str,
+        disk: SimulatedDisk,
+        log: Log,
+        random: Random,
+        *,
+        deleted_below: Callable[[], int] = lambda: 0,
+        may_read: Callable[[], bool] = lambda: True,
     ) -> None:
-        super().__init__(node.host.disk, log)
-        self.name = f"{log.topic_partition} on {node.host.name}"
+        """Start observing a log.
+
+        Args:
+            deleted_below: returns the offset below which records may have been deleted on purpose.
+            may_read: returns False while a read would reopen the files of a node that is shutting down.
+        """
+        super().__init__(disk, log)
+        self.name = name
         self.model = ProducerModel()
         self.recovery_point = 0
         self.start = 0
         self.end = 0
-        self._node = node
+        self._may_read = may_read
         self._deleted_below = deleted_below
         self._random = random
         self._applied = 0
+        self._log_start = 0
         self._rewritten_at = 0
+
+    @classmethod
+    def of_node(cls, node: SimulatedNode, log: Log, random: Random, deleted_below: Callable[[], int]) -> CheckedLog:
+        name = f"{log.topic_partition} on {node.host.name}"
+        return cls(name, node.host.disk, log, random, deleted_below=deleted_below, may_read=lambda: node.is_up)
 
     def index_of(self, offset: int) -> int:
         """Return the index of the first batch that ends after `offset`."""
@@ -60,9 +80,10 @@ class CheckedLog(StoredLog):
     def check(self) -> bool:
         """Check the log after a change. Return True if it was opened, truncated, compacted or trimmed."""
         log = self.log
-        is_rewritten = self.refresh() or log.log_start_offset != self.start
-        self.start, self.end = log.log_start_offset, log.log_end_offset
+        is_rewritten = self.refresh() or log.log_start_offset != self._log_start
+        self._log_start, self.end = log.log_start_offset, log.log_end_offset
         if is_rewritten:
+            self.start = self._contiguous_start()
             self.model, self._applied = ProducerModel(), self.index_of(self.start)
             self._rewritten_at = self.end
             self._check_files()
@@ -81,8 +102,16 @@ class CheckedLog(StoredLog):
             self.check_reads()
         return is_rewritten
 
+    def _contiguous_start(self) -> int:
+        """Return the log start offset, skipping deleted segments that a power cut brought back before a gap."""
+        bases = [
+            segment.base_offset for segment in self.log.segments[1:] if segment.base_offset <= self._deleted_below()
+        ]
+        ends = {batch.end for batch in self.batches}
+        return max([self._log_start, *(base for base in bases if base not in ends)])
+
     @property
-    def _is_whole(self) -> bool:
+    def is_whole(self) -> bool:
         return self.start == 0 and not self.log.config.compact
 
     def _check_files(self) -> None:
@@ -93,7 +122,7 @@ class CheckedLog(StoredLog):
 
     def _apply(self, index: int) -> None:
         batch, is_compacted = self.batches[index], self.log.config.compact
-        if index:
+        if index and batch.base > self.start:
             previous = self.batches[index - 1]
             has_gap = batch.base > previous.end and not is_compacted
             if has_gap or batch.base < previous.end or batch.leader_epoch < previous.leader_epoch:
@@ -110,7 +139,7 @@ class CheckedLog(StoredLog):
     def _check_offsets(self) -> None:
         log = self.log
         stable, high_watermark = log.last_stable_offset, log.high_watermark
-        if not self.start <= stable <= high_watermark <= self.end or log.recovery_point > self.end:
+        if not self._log_start <= stable <= high_watermark <= self.end or log.recovery_point > self.end:
             self.fail(
                 f"start {self.start}, last stable offset {stable}, high watermark {high_watermark}, "
                 f"recovery point {log.recovery_point} and end {self.end} are out of order"
@@ -125,13 +154,13 @@ class CheckedLog(StoredLog):
         # As in Apache Kafka, a producer snapshot omits transactions whose marker is above the high watermark.
         highest = max(self.model.last_stable_offset(high_watermark, self._rewritten_at), self.start)
         expected = self.model.last_stable_offset(high_watermark)
-        if stable > highest or (stable < expected and self._is_whole):
+        if stable > highest or (stable < expected and self.is_whole):
             self.fail(f"the last stable offset is {stable}, expected {expected} (high watermark {high_watermark})")
 
     def _check_producers(self) -> None:
         actual = self.log.producers.by_id
         for producer_id, producer in actual.items():
-            is_invented = producer_id not in self.model.producers and self._is_whole
+            is_invented = producer_id not in self.model.producers and self.is_whole
             if is_invented or max(producer.last_offset, producer.txn_first_offset) >= self.end:
                 self.fail(f"{producer} refers to batches that are not in the log, which ends at {self.end}")
         for producer_id, expected in self.model.producers.items():
@@ -149,15 +178,15 @@ class CheckedLog(StoredLog):
             self.fail(f"{actual} should have its open transaction at {first}")
         cached = [(b.first_sequence, b.last_sequence, b.first_offset, b.last_offset + 1) for b in actual.batches]
         stored = [_sequence_range(batch) for batch in expected.batches[-CACHED_BATCHES:]]
-        count = CACHED_BATCHES if self._is_whole and actual.recalled else 1
-        if (stored or self._is_whole) and cached[-count:] != stored[-count:]:
+        count = CACHED_BATCHES if self.is_whole and actual.recalled else 1
+        if (stored or self.is_whole) and cached[-count:] != stored[-count:]:
             self.fail(f"producer {actual.producer_id} has the cached batches {cached}, expected {stored}")
 
     def check_reads(self) -> None:
         """Check the offset, time and transaction indexes through the log's own read path."""
         live = self.batches[self.index_of(self.start) :]
-        if not live or self.log.offline or not self._node.is_up:
-            return  # A read would reopen the files of a node that is shutting down.
+        if not live or self.log.offline or not self._may_read():
+            return
         with without_faults(self.disk):
             for batch in (self._random.choice(live), self._random.choice(live[-3:])):
                 self._check_read(batch, self._random.randrange(max(batch.base, self.start), batch.end))
@@ -193,7 +222,7 @@ class CheckedLog(StoredLog):
             if ended.committed or not ended.batches or ended.marker.base < start or ended.batches[0].base >= end:
                 continue
             expected = ended.batches[0].base
-            if first is None or first > expected or (first < expected and self._is_whole):
+            if first is None or first > expected or (first < expected and self.is_whole):
                 self.fail(f"the transaction aborted by {ended.marker} starts at {expected}, but the index has {first}")
         if indexed:
             self.fail(f"the transaction index lists {indexed}, but the log has no such markers")

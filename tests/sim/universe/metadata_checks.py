@@ -39,8 +39,8 @@ class MetadataChecks:
 
     def __init__(self) -> None:
         self.image = EMPTY_IMAGE
-        self.leaders: dict[tuple[Partition, int], int] = {}
-        """The leader of each partition in each leader epoch."""
+        self.leaders: dict[tuple[bytes, int, int], int] = {}
+        """The leader by topic ID, partition and leader epoch."""
         self._images: dict[int, MetadataImage] = {-1: EMPTY_IMAGE}
         self._published: dict[int, MetadataImage] = {}
 
@@ -80,6 +80,13 @@ class MetadataChecks:
         if expected is None:
             raise Violation(f"{node.host.name} published metadata offset {image.offset}, which is not committed")
         self._published[node.id] = image
+        self._compare(node, image, expected)
+        controller = getattr(node.node, "_controller", None)
+        if controller is not None and controller.is_active and controller.image[:2] == image[:2]:
+            self._compare(node, controller.image, expected)
+
+    @staticmethod
+    def _compare(node: SimulatedNode, image: MetadataImage, expected: MetadataImage) -> None:
         for name in image._fields[2:]:
             found, wanted = getattr(image, name), getattr(expected, name)
             if found != wanted:
@@ -89,7 +96,7 @@ class MetadataChecks:
         if isinstance(record, metadata_log.PartitionRecord | metadata_log.PartitionChangeRecord):
             topic, earlier = self.image.topics.by_id[record.topic_id], before.topics.by_id[record.topic_id]
             new = topic.partitions[record.partition_id]
-            if self.leaders.setdefault(((topic.name, record.partition_id), new.leader_epoch), new.leader) != new.leader:
+            if self.leaders.setdefault((topic.id, record.partition_id, new.leader_epoch), new.leader) != new.leader:
                 return f"it changes the leader within leader epoch {new.leader_epoch}"
             return _why_inconsistent(new) or self._why_invalid_change(earlier.partitions.get(record.partition_id), new)
         if isinstance(record, metadata_log.RegisterBrokerRecord):

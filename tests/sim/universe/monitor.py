@@ -52,7 +52,10 @@ class Monitor:
     def _check(self, node: SimulatedNode) -> None:
         committed_metadata = self.quorum.check(node)
         for batch in committed_metadata:
+            before = self.metadata.image.topics.by_id
             self.metadata.apply(batch)
+            for topic_id in before.keys() - self.metadata.image.topics.by_id.keys():
+                self.replicas.forget_topic(before[topic_id].name)
         self.metadata.check_node(node)
         commits = self.replicas.check(node)
         if committed_metadata:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 
 from blumfeld.client.leaders import PREFERRED, Leaders
-from tests.sim.universe.clients import Client
+from tests.sim.universe.clients import EVENTS, PAYMENTS, Client
 
 
 class Operator(Client):
@@ -24,9 +24,10 @@ class Operator(Client):
     async def _move(self, leaders: Leaders) -> None:
         random = self.world.random
         topics = sorted((await self.cluster.metadata(None)).topics, key=lambda topic: topic.name or "")
-        topic = random.choice(topics)
+        topic = random.choice([topic for topic in topics if topic.partitions])
         partition = random.choice(sorted(topic.partitions, key=lambda partition: partition.partition_index))
-        replicas = random.sample(self.world.brokers, self.world.replicas)
+        is_resized = topic.name in (EVENTS, PAYMENTS) and random.random() < 0.6
+        replicas = random.sample(self.world.brokers, self.world.replicas - is_resized)
         assert topic.name is not None
         self.world.tell(f"{topic.name}-{partition.partition_index}: {partition.replica_nodes} → {replicas}")
         await leaders.arrange(topic.name, partition.partition_index, replicas)

@@ -39,10 +39,12 @@ class _Replica:
         assert driver._core is not None
         self.driver = driver
         self.core = driver._core
-        self.stored = CheckedLog(node, driver._storage.log, random)
+        self.stored = CheckedLog.of_node(node, driver._storage.log, random, lambda: 0)
         self.state: tuple[object, ...] = ()
         self.high_watermark = 0
         self.compared = 0
+        self.resigned: Leader | None = None
+        """A leadership that ended since the last check. It may have committed batches in its last turn."""
         self.vote_requests: dict[Any, tuple[VoteRequest, tuple[int, int]]] = {}
         """Unanswered vote requests by token, each with the (epoch, offset) at which the log ended on arrival."""
 
@@ -83,7 +85,8 @@ class QuorumChecks:
         if replica.stored.check():
             replica.compared = 0
         self._check_outline(replica)
-        added = self._check_leader(replica, core.role) if isinstance(core.role, Leader) else []
+        roles, replica.resigned = (replica.resigned, core.role), None
+        added = [batch for role in roles if isinstance(role, Leader) for batch in self._check_leader(replica, role)]
         if core.high_watermark < replica.high_watermark:
             replica.stored.fail(f"the high watermark fell from {replica.high_watermark} to {core.high_watermark}")
         replica.high_watermark = core.high_watermark
@@ -105,7 +108,10 @@ class QuorumChecks:
         def observed_step(now: float, event: Any) -> Any:
             if type(event) is Received and type(event.request) is VoteRequest:
                 replica.vote_requests[event.token] = event.request, (core.log.last_epoch, core.log.end_offset)
-            return step(now, event)
+            role, effects = core.role, step(now, event)
+            if isinstance(role, Leader) and core.role is not role:
+                replica.resigned = role
+            return effects
 
         def observed_effect(effect: Any) -> None:
             try:
@@ -171,7 +177,7 @@ class QuorumChecks:
         ):
             stored.fail(f"the high watermark {high_watermark} includes no batch of the leader's epoch {role.epoch}")
         if high_watermark > ledger.end:
-            self._check_majority(replica, high_watermark)
+            self._check_majority(replica, role.epoch, high_watermark)
         return [batch for batch, _ in ledger.extend(stored, high_watermark, role.epoch)]
 
     def _check_election(self, replica: _Replica, role: Leader) -> None:
@@ -183,9 +189,9 @@ class QuorumChecks:
         if role.epoch >= self.ledger.leader_epoch:
             self.ledger.check_replica(replica.stored, 0, self.ledger.end, f"it leads epoch {role.epoch}")
 
-    def _check_majority(self, replica: _Replica, offset: int) -> None:
+    def _check_majority(self, replica: _Replica, epoch: int, offset: int) -> None:
         core = replica.core
-        having = {node_id for node_id, end in self._acknowledged[core.epoch].items() if end >= offset}
+        having = {node_id for node_id, end in self._acknowledged[epoch].items() if end >= offset}
         if replica.stored.durable_end() >= offset:
             having.add(core.key.id)
         voter_sets = [core.log.voters.ids]

@@ -4,10 +4,12 @@ Invariants checked
 - Every member of the ISR and the ELR has every committed batch. A broker that lost data is exempt until it has
   registered again, because the controller cannot know about the loss earlier.
 - A batch is committed only while at least min.insync.replicas replicas are in sync.
+- A leader proposes a follower for the ISR only if it has reached the high watermark and the leader's epoch.
 - Only the broker that the metadata names leads an epoch, and it has every committed batch.
 - A leader's high watermark never decreases, and a follower's covers only committed batches.
 - A restart changes no log, except that a power cut may remove data above the recovery point.
-- The log start offset moves only as far as a client has asked.
+- The log start offset moves only as far as a client has asked or retention.bytes allows.
+- A topic that is deleted and created again starts empty.
 """
 
 from __future__ import annotations
@@ -21,15 +23,20 @@ from blumfeld.cluster.partition import Role
 from tests.sim.universe.history import History, Partition, Violation
 from tests.sim.universe.ledger import Ledger
 from tests.sim.universe.log_checks import CheckedLog
+from tests.sim.universe.rehearsal import rehearse_recovery
 
 if TYPE_CHECKING:
     from blumfeld.cluster.partition import Partition as LivePartition
+    from blumfeld.storage.log import Log
     from blumfeld.testing.simulation import SimulatedNode
     from tests.sim.universe.metadata_checks import MetadataChecks
     from tests.sim.universe.producer_model import EndedTransaction
     from tests.sim.universe.stored import Batch
 
     Commit = tuple[Partition, Batch, EndedTransaction | None]
+
+REHEARSAL_CHANCE = 0.005
+"""After each change of a log: about ten times per seed."""
 
 
 class _Replica:
@@ -44,6 +51,7 @@ class _Replica:
         self.led_epoch = -1
         self.high_watermark = 0
         self.in_sync = 0
+        self.proposal: object = None
         self.losses = losses
         """How often its node had lost its page cache, and how often any of its files, at the time of opening."""
 
@@ -63,6 +71,7 @@ class ReplicaChecks:
         self._history = history
         self._min_in_sync = min_in_sync
         self._replicas: dict[tuple[int, Partition], _Replica] = {}
+        self._deleted: set[Batch] = set()
         self._deposed_at_s: dict[Partition, float] = {}
         self._losses: defaultdict[int, tuple[int, int]] = defaultdict(lambda: (0, 0))
         self._exempt: dict[int, object] = {}
@@ -89,12 +98,21 @@ class ReplicaChecks:
         broker = node.node.broker.broker
         commits: list[Commit] = []
         for topic in broker.image.topics.by_id.values():
+            if topic.id not in self._metadata.image.topics.by_id:
+                continue  # The topic is deleted, and this broker has not seen that yet.
             for index, partition in broker.replicas.partitions_of(topic.name).items():
-                commits += self._check_partition(node, (topic.name, index), partition)
+                if partition.topic_id == topic.id:
+                    commits += self._check_partition(node, (topic.name, index), partition)
         if node.id in self._exempt and self._exempt[node.id] is not node.node and node.is_up:
             del self._exempt[node.id]
             self.check_all_in_sync()
         return commits
+
+    def forget_topic(self, name: str) -> None:
+        """Drop the state of a deleted topic, except for the batches that must not come back."""
+        for place in [place for place in self.ledgers if place[0] == name]:
+            self._deleted.update(self.ledgers.pop(place).batches)
+        self._replicas = {key: replica for key, replica in self._replicas.items() if key[1][0] != name}
 
     def check_all_in_sync(self) -> None:
         """Check the ISR and the ELR of all partitions, after the metadata has changed."""
@@ -113,7 +131,7 @@ class ReplicaChecks:
             self._deposed_at_s[place] = node.host.universe.elapsed_s
         state = (
             *(log, log.log_start_offset, log.high_watermark, log.log_end_offset, log.recovery_point, log.generation),
-            *(partition.partition_epoch, partition.confirmed_epoch, *log.segments),
+            *(partition.partition_epoch, partition.confirmed_epoch, partition.isr.proposal, *log.segments),
         )
         if (replica is not None and replica.state == state) or log.offline or log.deleted:
             return []
@@ -121,25 +139,41 @@ class ReplicaChecks:
         if replica is None or replica.stored.log is not log:
             caches, files = self._losses[node.id]
             is_loss_ahead = self._exempt.get(node.id) is node.node
-            stored = CheckedLog(node, log, self._random, lambda: self._history.deleted_below.get(place, 0))
+            stored = CheckedLog.of_node(node, log, self._random, lambda: self._deleted_below(place, log))
             earlier, replica = replica, _Replica(node, stored, (caches - is_loss_ahead, files))
             self._replicas[node.id, place] = replica
         replica.state = state
+        start = replica.stored.start
         if replica.stored.check():
             replica.compared = 0
+            if self._deleted.intersection(replica.stored.batches):
+                replica.stored.fail("it has batches of a deleted topic with the same name")
         if earlier is not None and earlier.process is not replica.process:
             self._check_restart(place, earlier, replica.stored, self._losses[node.id])
-        if log.log_start_offset > self._history.deleted_below.get(place, 0):
+        if log.config.retention_bytes >= 0:
+            has_deleted = log.log_start_offset > start and replica.led_epoch == partition.leader_epoch
+            if has_deleted and log.size < log.config.retention_bytes:
+                replica.stored.fail(f"retention left {log.size} of {log.config.retention_bytes} bytes")
+        elif log.log_start_offset > self._history.deleted_below.get(place, 0):
             replica.stored.fail(f"the log starts at {log.log_start_offset}, but no client deleted the records before")
         ledger, commits = self.ledgers[place], []
         if partition.role is Role.LEADER:
             commits = self._check_leader(node, place, partition, replica)
-        else:
+        elif replica.led_epoch >= 0:  # It may have committed batches in the turn in which it stopped leading.
+            commits = [
+                (place, *added) for added in ledger.extend(replica.stored, log.high_watermark, replica.led_epoch)
+            ]
             replica.led_epoch = -1
         if partition.role is Role.FOLLOWER and partition.confirmed_epoch == partition.leader_epoch:
             replica.compare(ledger, log.high_watermark, f"the follower's high watermark is {log.high_watermark}")
         self._check_in_sync(place)
+        if replica.stored.is_whole and replica.stored.batches and self._random.random() < REHEARSAL_CHANCE:
+            rehearse_recovery(replica.stored, self._random)
         return commits
+
+    def _deleted_below(self, place: Partition, log: Log) -> int:
+        """Return the offset below which a replica may have deleted records."""
+        return self.ledgers[place].end if log.config.retention_bytes >= 0 else self._history.deleted_below.get(place, 0)
 
     def _check_restart(
         self, place: Partition, earlier: _Replica, recovered: CheckedLog, losses: tuple[int, int]
@@ -161,8 +195,8 @@ class ReplicaChecks:
     ) -> list[Commit]:
         stored, ledger, epoch = replica.stored, self.ledgers[place], partition.leader_epoch
         high_watermark = partition.log.high_watermark
-        if self._metadata.leaders.get((place, epoch)) != node.id:
-            stored.fail(f"it leads epoch {epoch}, but the metadata names {self._metadata.leaders.get((place, epoch))}")
+        if (leader := self._metadata.leaders.get((partition.topic_id, place[1], epoch))) != node.id:
+            stored.fail(f"it leads epoch {epoch}, but the metadata names {leader}")
         if replica.led_epoch == epoch and high_watermark < replica.high_watermark:
             stored.fail(f"the leader's high watermark fell from {replica.high_watermark} to {high_watermark}")
         in_sync = max(len(partition.isr.committed), replica.in_sync if replica.led_epoch == epoch else 0)
@@ -174,7 +208,29 @@ class ReplicaChecks:
         replica.compare(ledger, high_watermark, f"the leader's high watermark is {high_watermark}")
         if added and in_sync < min(self._min_in_sync, len(partition.followers) + 1):
             stored.fail(f"it committed {added[0][0]} with only {partition.isr}")
+        self._check_isr_change(place, partition, replica, has_committed=bool(added))
         return [(place, batch, ended) for batch, ended in added]
+
+    def _check_isr_change(
+        self, place: Partition, partition: LivePartition, replica: _Replica, *, has_committed: bool
+    ) -> None:
+        """The controller may accept a proposed ISR at any moment, so its new members count from the proposal on."""
+        stored, proposal, registration = replica.stored, partition.isr.proposal, self._metadata.registration(place)
+        assert registration is not None
+        if partition.partition_epoch > registration.partition_epoch:
+            stored.fail(f"it uses partition epoch {partition.partition_epoch}, which is not committed")
+        is_new, replica.proposal = proposal is not replica.proposal, proposal
+        if proposal is None or not (is_new or has_committed) or partition.leader_epoch != registration.leader_epoch:
+            return
+        earlier_epochs = [batch.end for batch in stored.batches if batch.leader_epoch < partition.leader_epoch]
+        needed = max([partition.log.high_watermark, *earlier_epochs[-1:]])
+        for broker_id, broker_epoch in proposal.isr:
+            follower = self._replicas.get((broker_id, place))
+            is_current = self._metadata.image.cluster.brokers[broker_id].epoch == broker_epoch
+            if broker_id in partition.isr.committed or follower is None or broker_id in self._exempt or not is_current:
+                continue
+            if follower.stored.end < needed:
+                stored.fail(f"it proposes broker {broker_id} for the ISR, which has {follower.stored.end} of {needed}")
 
     def _check_in_sync(self, place: Partition) -> None:
         registration, ledger = self._metadata.registration(place), self.ledgers[place]

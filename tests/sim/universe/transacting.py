@@ -18,6 +18,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from blumfeld.client.errors import check
+from blumfeld.coordinator.txn.state import TransactionState
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.add_offsets_to_txn import AddOffsetsToTxnRequest
 from blumfeld.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnRequest, AddPartitionsToTxnTopic
@@ -25,7 +26,7 @@ from blumfeld.protocol.messages.end_txn import EndTxnRequest
 from blumfeld.protocol.messages.init_producer_id import InitProducerIdRequest
 from blumfeld.protocol.messages.txn_offset_commit import TxnOffsetCommitRequest
 from blumfeld.protocol.messages.write_txn_markers import WriteTxnMarkersRequest
-from tests.sim.universe.clients import ORDERS, PAYMENT_PARTITIONS, PAYMENTS, positions_of
+from tests.sim.universe.clients import ORDERS, PAYMENT_PARTITIONS, PAYMENTS, TROUBLE, positions_of
 from tests.sim.universe.coordinator_checks import OFFSETS_LOG
 from tests.sim.universe.history import Partition, Violation
 from tests.sim.universe.probing import Identity, Probe
@@ -113,6 +114,9 @@ class Transactor(Probe):
     def _adopt(self, identity: Identity) -> None:
         if identity.producer_id == self._identity.producer_id and identity.epoch <= self._identity.epoch:
             raise Violation(f"{self.name} was given {identity} after {self._identity}")
+        committed = self.world.monitor.coordinators.committed_state(self.name)
+        if committed is None or committed[:2] < identity:
+            raise Violation(f"{self.name} was given {identity}, but the committed state is {committed}")
         self._identity, self._sequences = identity, {}
 
     async def _send(self, request: Request, version: int | None = None) -> Any:
@@ -155,6 +159,8 @@ class Transactor(Probe):
                 await self._succeed(partial(self._add_offsets, identity), "AddOffsetsToTxn")
             await self._succeed(partial(self._commit_offset, identity, transaction.number, is_old), "TxnOffsetCommit")
             transaction.has_offset = True
+            if self.random.random() < 0.3:
+                await self._check_unstable_offset()
 
     async def _end(self, transaction: _Transaction) -> None:
         identity, sequences, is_old = self._identity, self._sequences, self._is_old_protocol
@@ -167,6 +173,9 @@ class Transactor(Probe):
 
         response = await self.cluster.retry(attempt)
         transaction.is_commit_acknowledged = commit
+        committed = self.world.monitor.coordinators.committed_state(self.name)
+        if committed is None or committed[2] is TransactionState.ONGOING:
+            raise Violation(f"{self.name}: EndTxn succeeded, but the committed state is {committed}")
         self.world.count("a transaction committed" if commit else "a transaction aborted")
         if not is_old:
             self._adopt(Identity(response.producer_id, response.producer_epoch))
@@ -240,6 +249,18 @@ class Transactor(Probe):
         request = WriteTxnMarkersRequest(markers=[marker])
         response = await self.cluster.broker(await self.leader_of(place), request, timeout_ms=2000)
         self.expect_error(response.markers[0].topics[0].partitions[0].error_code, "a stale transaction marker")
+
+    async def _check_unstable_offset(self) -> None:
+        """Ask for a stable offset while this producer's transaction has a pending one."""
+        try:
+            found = await positions_of(self.cluster, self.name, 1)
+        except TROUBLE:
+            self.world.count("rejected: OffsetFetch with a pending offset")
+            return
+        committed = self.world.monitor.coordinators.committed_state(self.name)
+        is_open = committed is not None and committed[1:3] == (self._identity.epoch, TransactionState.ONGOING)
+        if is_open and not self.world.had_deposed_leader(OFFSETS_LOG):
+            raise Violation(f"{self.name}: {found} was returned as stable during a transaction")
 
     async def _check_offset(self) -> None:
         """Fetch the group's offset right after EndTxn, when its marker may still be on the way."""

@@ -20,6 +20,7 @@ from blumfeld.client.transactions import Transactions
 from blumfeld.protocol.batch import iterate_batches
 from blumfeld.protocol.records import read_records
 from blumfeld.testing.simulation import ProcessEnded, SimulatedCluster, Universe
+from blumfeld.testing.simulation.cluster import CONTROLLER_PORT
 from tests.sim.universe.clients import (
     COPIERS,
     COPIES,
@@ -39,6 +40,7 @@ from tests.sim.universe.clients import (
 from tests.sim.universe.coordinator_checks import OFFSETS_LOG, TRANSACTIONS_LOG
 from tests.sim.universe.coverage import Coverage
 from tests.sim.universe.faults import AIMED, ENDING, FAULTS, move_logs, pause
+from tests.sim.universe.flooding import Flooder
 from tests.sim.universe.history import History, Partition, Violation
 from tests.sim.universe.inspecting import Inspector
 from tests.sim.universe.monitor import Monitor
@@ -78,7 +80,10 @@ PROPERTIES = {
     "auto.create.topics.enable": "false",
     "log.index.interval.bytes": "200",
     "log.flush.offset.checkpoint.interval.ms": "4000",
-    "log.retention.check.interval.ms": "5000",
+    "log.retention.check.interval.ms": "2000",
+    "offsets.retention.check.interval.ms": "10000",
+    "producer.id.expiration.check.interval.ms": "10000",
+    "transaction.remove.expired.transaction.cleanup.interval.ms": "10000",
     **{
         f"group.{kind}.{name}": value
         for kind in ("consumer", "streams")
@@ -146,6 +151,11 @@ class World:
             properties["replica.fetch.max.bytes"] = "600"  # Followers catch up in several fetches.
         if variant.random() < 0.3:
             properties |= {"log.flush.interval.ms": "3000", "log.flush.scheduler.interval.ms": "3000"}
+        self.has_static_voters = variant.random() < 0.2
+        if self.has_static_voters:
+            voters = range(brokers + 1, brokers + controllers + 1) or self.brokers
+            properties["controller.quorum.voters"] = ",".join(f"{n}@kafka-{n}:{CONTROLLER_PORT}" for n in voters)
+        self._compacts_payments = self.is_small and variant.random() < 0.5
         self.directories = Random(f"disks {seed}").choice((("/data",), ("/data/a", "/data/b")))
         """Where each broker has its logs."""
         properties["log.dirs"] = ",".join(self.directories)
@@ -182,6 +192,7 @@ class World:
             *(Transactor(self, f"transactor-{number}") for number in range(variant.choice((1, 2)))),
             ZombieMember(self, "zombie"),
             Inspector(self, "inspector"),
+            *[Flooder(self, "flooder")] * (variant.random() < 0.5),
         ]
         self._faults_at_s: list[float] = []
         self._coverage = Coverage(self, brokers, controllers)
@@ -222,7 +233,7 @@ class World:
         return math.inf
 
     def is_compacted(self, topic: str) -> bool:
-        return (topic == EVENTS and self.events_policy == "compact") or (topic == PAYMENTS and self.is_small)
+        return (topic == EVENTS and self.events_policy == "compact") or (topic == PAYMENTS and self._compacts_payments)
 
     def active_controller(self) -> SimulatedNode | None:
         """Return the node that leads the highest epoch of the metadata quorum."""

@@ -7,6 +7,8 @@ should succeed then ends the scenario, but a step that must be rejected never su
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from blumfeld.client.coordinator import GroupCoordinator
@@ -14,14 +16,16 @@ from blumfeld.client.errors import ClientError, check
 from blumfeld.client.membership import Member
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
+from blumfeld.protocol.messages.delete_groups import DeleteGroupsRequest
 from blumfeld.protocol.messages.heartbeat import HeartbeatRequest
 from blumfeld.protocol.messages.init_producer_id import InitProducerIdRequest
 from blumfeld.protocol.messages.join_group import JoinGroupRequest
 from blumfeld.protocol.messages.leave_group import LeaveGroupRequest
 from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest
+from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest
 from blumfeld.protocol.messages.sync_group import SyncGroupRequest
 from blumfeld.protocol.messages.txn_offset_commit import TxnOffsetCommitRequest
-from tests.sim.universe.clients import PAYMENTS, SESSION_MS
+from tests.sim.universe.clients import PAYMENTS, SESSION_MS, TROUBLE
 from tests.sim.universe.coordinator_checks import OFFSETS_LOG
 from tests.sim.universe.history import Violation
 from tests.sim.universe.probing import Probe
@@ -41,7 +45,7 @@ class ZombieMember(Probe):
         while not self.world.is_ending:
             self._group = self.new_values(1)[0].decode().replace(" ", "-")
             self._links = [GroupCoordinator(self.cluster, self._group) for _ in range(2)]
-            await self.trying(self.random.choice((self._classic, self._static, self._consumer)))
+            await self.trying(self.random.choice((self._classic, self._static, self._consumer, self._commit_and_fetch)))
             for link in self._links:
                 link.forget()
             for _ in range(3):
@@ -59,6 +63,7 @@ class ZombieMember(Probe):
     # --- classic groups -----------------------------------------------------------------------------------------
 
     async def _classic(self) -> None:
+        began_s = self.world.universe.elapsed_s
         first = await self._sync(await self._join("", None, 0), b"first")
         joining = asyncio.ensure_future(self._join("", None, 1))
         try:
@@ -68,12 +73,19 @@ class ZombieMember(Probe):
         finally:
             joining.cancel()
             await asyncio.gather(joining, return_exceptions=True)
-        if current.generation != second.generation or current.generation == first.generation:
+        if second.generation <= first.generation and not self.world.had_deposed_leader(OFFSETS_LOG):
+            raise Violation(f"{self.name}: {second} joined the completed generation of {first}")
+        if current.generation != second.generation or current.generation <= first.generation:
             return
         await self._sync(current, b"second", second)
         if await self._assignment(second, []) != b"second " + second.member_id.encode():
             raise Violation(f"{self.name}: {second} got another assignment than the leader sent")
         await self._maybe_wait()
+        deleted = await self._ask(DeleteGroupsRequest(groups_names=[self._group]))
+        if not deleted.results[0].error_code:  # Only a group whose members have timed out can be deleted.
+            if self.world.universe.elapsed_s - began_s < SESSION_MS / 1000:
+                raise Violation(f"{self.name}: group {self._group} was deleted while it had members")
+            return
         await self._expect_fenced(first, "an old generation")
         await self._expect_fenced(current._replace(member_id="unknown"), "an unknown member")
         leaving = LeaveGroupRequest.Member(member_id=second.member_id)
@@ -119,6 +131,8 @@ class ZombieMember(Probe):
     async def _assignment(self, member: Member, assignments: list[SyncGroupRequest.Assignment]) -> bytes:
         response = await self._ask(self._sync_request(member, assignments))
         check(response.error_code, "SyncGroup")
+        if self.world.monitor.coordinators.generations.get(self._group, 0) < member.generation:
+            raise Violation(f"{self.name}: {member} got its assignment before the generation was committed")
         return bytes(response.assignment)
 
     async def _sync(self, leader: Member, label: bytes, *others: Member) -> Member:
@@ -196,6 +210,34 @@ class ZombieMember(Probe):
         raise ClientError(f"{member} was not assigned a partition")
 
     # --- offset commits -----------------------------------------------------------------------------------------
+
+    async def _commit_and_fetch(self) -> None:
+        """Fetch an offset while it is being committed. Neither response may reveal it before it is replicated."""
+        committed = self.world.monitor.coordinators.offsets
+
+        async def commit(offset: int) -> int:
+            topic = OffsetCommitRequest.Topic
+            partitions = [topic.Partition(partition_index=0, committed_offset=offset, committed_metadata="")]
+            topics = [topic(name=PAYMENTS, partitions=partitions)]
+            response = await self._ask(OffsetCommitRequest(group_id=self._group, member_id="", topics=topics), 0, 9)
+            check(response.topics[0].partitions[0].error_code, "OffsetCommit")
+            return offset
+
+        async def fetch() -> int:
+            group = OffsetFetchRequest.Group
+            groups = [group(group_id=self._group, topics=[group.Topic(name=PAYMENTS, partition_indexes=[0])])]
+            response = (await self._ask(OffsetFetchRequest(groups=groups), 1, 9)).groups[0]
+            check(response.error_code, "OffsetFetch")
+            return int(response.topics[0].partitions[0].committed_offset)
+
+        async def reveal(request: Awaitable[int]) -> None:
+            with suppress(*TROUBLE):
+                offset = await request
+                if offset >= 0 and (self._group, offset) not in committed:
+                    raise Violation(f"{self.name}: offset {offset} was returned before it was committed in the log")
+
+        for offset in range(4):
+            await asyncio.gather(reveal(commit(offset)), reveal(fetch()))
 
     async def _expect_commits_rejected(self, zombie: Member, partition: int, who: str) -> None:
         fields: dict[str, Any] = {

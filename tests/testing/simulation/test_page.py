@@ -61,8 +61,9 @@ def test_minutes_take_seconds_and_are_the_same_again(orders: int, tmp_path: Path
 
 @pytest.mark.timeout(PATIENCE_S)
 def test_the_bug_is_found_and_explained(tmp_path: Path) -> None:
+    """Search a range of seeds: any change in the broker's timing changes which of them fail."""
     (tmp_path / "test_mail.py").write_text(examples(PAGE)[1])
-    output = _begin(tmp_path, "-m", "pytest", "-W", "ignore", "-x", "--seeds", "10").communicate()[0]
+    output = _begin(tmp_path, "-m", "pytest", "-W", "ignore", "-x", "--seeds", "0-99").communicate()[0]
     assert "1 failed" in output
     assert re.search(r"world      pauses anna for 1\d\.\d s", output)
     assert "ben        is assigned orders-0, orders-1" in output
