@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
+from contextlib import ExitStack
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -128,6 +129,8 @@ def command(
     from blumfeld.launch import interpreter
 
     interpreter.prepare()
+    from blumfeld.launch.errors import StartError
+    from blumfeld.launch.kept_settings import restored_on_failure
     from blumfeld.launch.main import serve
     from blumfeld.launch.plan import Plan, is_guarded, is_home
     from blumfeld.launch.resolution import Request, resolve, resolve_planned
@@ -156,7 +159,7 @@ def command(
     request = Request(
         brokers, port, data, profile, config_file, settings, unset=unset, grow=grow, default_profile=default_profile
     )
-    with explained():
+    with explained(), ExitStack() as undo:
         has_guard = is_guarded(data)
         guards = bool(users or oauth or tls or (seed and seed.users)) or (
             plan_file is None and node is None and has_guard
@@ -176,6 +179,7 @@ def command(
             os.umask(0o077)  # the metadata may come to have more of them
         if plan_file is None:
             if node is None and resolved.home is not None:
+                undo.enter_context(restored_on_failure(resolved.plan, resolved.home, StartError, click.ClickException))
                 resolved.plan.keep(resolved.home)
             if guard is not None:
                 _set_up(guard, resolved)

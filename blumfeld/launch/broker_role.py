@@ -105,6 +105,8 @@ class BrokerRole:
         self._authorizer = authorizer
         self._open = BrokerListeners(config, listeners.broker, self._open_listener, self._listeners_changed)
         self._serving = self._open.serving
+        self.on_listeners_changed: Callable[[], None] | None = None
+        """Called after a dynamic change has opened or closed listeners."""
         self._throttling: Throttling | None = None
         self._outside: Around | None = None
         self._pace = Pace(env.clock.monotonic, METADATA_TURN_S)
@@ -196,6 +198,8 @@ class BrokerRole:
 
     def _listeners_changed(self) -> None:
         self._lifecycle.update_listeners(self._registered())
+        if self.on_listeners_changed is not None and self._serving:
+            self.on_listeners_changed()
 
     @property
     def endpoints(self) -> Sequence[Endpoint]:

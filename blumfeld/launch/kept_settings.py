@@ -15,7 +15,8 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Container, Iterable, Sequence
+from collections.abc import Container, Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from typing import Final, NamedTuple
 
 from blumfeld.config.options import option_behind
@@ -190,6 +191,23 @@ def remaining_overrides(plan: Plan, newer: Settings) -> list[tuple[str, Settings
     """Return the nodes' override files after a start of the whole cluster with `newer`, which replaces them."""
     nodes = [(node.directory, of_node(node)) for node in plan.nodes]
     return [(path + NODE_SUFFIX, own.without(newer)) for path, own in nodes if path is not None and own != NOTHING]
+
+
+@contextmanager
+def restored_on_failure(plan: Plan, home: str | None, *failures: type[Exception]) -> Iterator[None]:
+    """Restore the plan file of `home` if the block, which saves `plan` there, raises one of `failures`.
+
+    Otherwise a setting that made one start fail would be kept, and make every later start fail. A plan that added
+    nodes or a guard is not undone, because the metadata may already depend on it.
+    """
+    before = Plan.load(os.path.join(home, PLAN_FILE)) if home is not None and is_home(home) else None
+    try:
+        yield
+    except failures:
+        if home and before and (len(before.nodes), bool(before.guard)) == (len(plan.nodes), bool(plan.guard)):
+            with suppress(PlanError, OSError):  # another process runs there, or the disk caused the failure
+                before.keep(home)
+        raise
 
 
 def _read(path: str) -> Settings:

@@ -15,6 +15,7 @@ import signal
 import sys
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from dataclasses import replace
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
 
@@ -168,6 +169,14 @@ async def _serve(
             ready.take_back(file)
         await take_down(node)
         raise StartError(explain_os_error(error)) from error
+
+    def on_listeners_changed() -> None:
+        nonlocal ready
+        if not stopping.is_set():
+            ready = _with_current_listener(ready, node, ready_files)
+
+    if node.broker is not None:
+        node.broker.on_listeners_changed = on_listeners_changed
     interpreter.resume()
     await stopping.wait()
     for file in ready_files:
@@ -176,6 +185,17 @@ async def _serve(
     if faults:
         _log.critical("stopped: %s", faults[0])
     return 0 if is_clean and not faults else EXIT_FAULT
+
+
+def _with_current_listener(ready: Ready, node: Node, paths: list[str]) -> Ready:
+    """Return `ready` with the broker's current first listener, and write it to `paths` for health checks."""
+    ready = replace(ready, brokers=(replace(ready.brokers[0], host=node.host, port=node.port, tls=node.has_tls),))
+    for path in paths:
+        try:
+            ready.write(path)
+        except OSError as error:
+            _log.warning("Cannot update the ready file: %s", explain_os_error(error))
+    return ready
 
 
 async def bring_up(node: Node, stopping: asyncio.Event) -> bool:

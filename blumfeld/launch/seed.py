@@ -204,6 +204,8 @@ def _record(given: Any, where: str) -> Message:
     if not isinstance(given, Mapping):
         return Message(None if given is None else _text(given, where).encode("utf-8", "surrogateescape"))
     fields = dict(given)
+    if ".toml: " in where.lower() and isinstance(fields.get("headers"), Mapping):
+        fields["headers"] = _flattened(fields["headers"], f"{where}.headers")
     for name in ("partition", "timestamp"):
         if fields.get(name) is not None:
             fields[name] = _number(fields[name], f"{where}.{name}")

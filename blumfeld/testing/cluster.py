@@ -15,7 +15,14 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from blumfeld.config.tables.own import as_version_setting
-from blumfeld.launch.kept_settings import CONTROL_PORT, Kept, Settings, of_cluster, remaining_overrides
+from blumfeld.launch.kept_settings import (
+    CONTROL_PORT,
+    Kept,
+    Settings,
+    of_cluster,
+    remaining_overrides,
+    restored_on_failure,
+)
 from blumfeld.launch.plan import PLAN_FILE, Plan, is_guarded, is_home
 from blumfeld.launch.process import BrokerProcess
 from blumfeld.testing import arguments
@@ -240,9 +247,17 @@ class Cluster:
         self.brokers: dict[int, BrokerHandle] = Brokers()
         self._kafka: Kafka | None = None
         self._logs_requests = requests
+        self._has_started = False
 
     def start(self) -> Cluster:
         """Start the brokers that do not run, let those go on that are paused, and return when all serve."""
+        home = None if self._has_started else os.path.dirname(self._plan_file)
+        with restored_on_failure(self._plan, home, Exception):
+            self._start()
+        self._has_started = True
+        return self
+
+    def _start(self) -> None:
         try:
             os.makedirs(self._scratch, mode=0o700, exist_ok=True)
             if self._issuer is not None and not self._is_issuing:
@@ -250,7 +265,7 @@ class Cluster:
                 self._is_issuing = True
             if self._guard is not None:
                 self._guard.save()
-            if not self.brokers or not os.path.exists(self._plan_file):
+            if not self._has_started or not os.path.exists(self._plan_file):
                 self._plan.save(self._plan_file)
                 Kept(self._changes, remaining_overrides(self._plan, self._changes)).save()
             self.brokers = self.brokers or Brokers((node.id, self._handle(node.id)) for node in self._plan.nodes)
@@ -267,7 +282,6 @@ class Cluster:
         except BaseException:
             self.stop()
             raise
-        return self
 
     def _guarded(
         self, data: str | None, user: str | Sequence[str] | None, sasl: str | None, *, tls: bool

@@ -11,8 +11,10 @@ from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 
 from blumfeld.launch.ports import free_port
+from blumfeld.launch.ready import Ready
 from blumfeld.testing import Kafka
 from tests.certificates import Certificates
+from tests.cli.shell import blumfeld
 from tests.launch.brokers import Running, running
 
 HOST = "127.0.0.1"
@@ -117,3 +119,15 @@ def test_a_tls_listener_is_advertised_under_its_host_name(tmp_path: Path) -> Non
     with running(tmp_path, *(word for setting in settings for word in ("--set", setting))):
         client = {"security.protocol": "SSL", "ssl.ca.location": certificates.ca, "broker.address.family": "v4"}
         assert advertised(f"localhost:{port}", TIMEOUT_S, **client) == [("localhost", port)]
+
+
+def test_health_follows_the_first_listener(tmp_path: Path) -> None:
+    main, old = free_port(HOST), free_port(HOST)
+    kept, ready_file = f"PLAINTEXT://{HOST}:{main}", str(tmp_path / "ready")
+    settings = [f"listeners=OLD://{HOST}:{old},{kept}", f"listener.security.protocol.map={PROTOCOLS}"]
+    settings.append("inter.broker.listener.name=PLAINTEXT")
+    with running(tmp_path, *(word for setting in settings for word in ("--set", setting))) as broker:
+        alter(f"{HOST}:{main}", {"listeners": kept})
+        broker.kafka.wait_until(lambda: (ready := Ready.read(ready_file)) and ready.brokers[0].port == main)
+        assert f"{HOST}:{main} answers" in blumfeld("health", BLUMFELD_READY_FILE=ready_file).stdout
+    assert Ready.read(ready_file) is None

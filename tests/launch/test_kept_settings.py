@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import socket
 import time
 from pathlib import Path
 from typing import Any
@@ -12,6 +13,7 @@ import pytest
 from blumfeld.config.sources import Config
 from blumfeld.launch.kept_settings import CONTROL_PORT, LOG_DIRECTORY_FILE, NO_FILE
 from blumfeld.launch.plan import PLAN_FILE, Plan, PlanError
+from blumfeld.launch.process import StartFailed
 from blumfeld.launch.resolution import Request, resolve, resolve_planned
 from blumfeld.testing import Cluster
 from tests.cli.shell import blumfeld
@@ -168,3 +170,21 @@ def test_a_test_cluster_keeps_the_settings_and_still_has_a_control_port(tmp_path
     config = start(tmp_path)
     assert (config["log.retention.ms"], config["num.partitions"], config["min.insync.replicas"]) == (-1, 4, 2)
     assert config[CONTROL_PORT] == -1
+
+
+@pytest.mark.parametrize("brokers", [1, pytest.param(2, marks=pytest.mark.full)])
+def test_a_failed_start_leaves_the_kept_settings_unchanged(tmp_path: Path, brokers: int) -> None:
+    start(tmp_path, brokers=brokers, port=0, settings=(FOREVER,))
+    before = Plan.load(str(tmp_path / PLAN_FILE))
+    with socket.create_server(("127.0.0.1", 0)) as busy:
+        changes = ("--metrics-port", str(busy.getsockname()[1]), "--unset", "log.retention.ms")
+        done = blumfeld("up", "--data", str(tmp_path), *changes)
+    assert (done.returncode, "is in use" in done.stderr) == (1, True)
+    assert Plan.load(str(tmp_path / PLAN_FILE)) == before
+
+
+def test_a_test_cluster_does_not_keep_a_setting_that_failed_its_start(tmp_path: Path) -> None:
+    start(tmp_path, port=0, settings=(FOREVER,))
+    with pytest.raises(StartFailed, match=r"num\.partitions"):
+        Cluster(data=tmp_path, config={"num.partitions": "many"}).start()
+    assert Plan.load(str(tmp_path / PLAN_FILE)).settings == (FOREVER,)

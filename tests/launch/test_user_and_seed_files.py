@@ -103,3 +103,8 @@ def test_dotted_toml_keys_are_names(tmp_path: Path) -> None:
 def test_a_misspelled_toml_table_is_not_taken_for_a_topic(tmp_path: Path) -> None:
     with pytest.raises(SeedError, match="did you mean config"):
         seed_of(tmp_path / "seed.toml", "[topics.t.confg]\nretention.ms = 1\n")
+
+
+def test_a_dotted_toml_key_names_a_header(tmp_path: Path) -> None:
+    seed = seed_of(tmp_path / "seed.toml", '[[topics.t.records]]\nvalue = "a"\nheaders.trace.id = "7"\n')
+    assert seed.topics[0].records[0].headers == (("trace.id", b"7"),)
