@@ -9,15 +9,21 @@ Invariant: matching takes time proportional to the length of the text times the 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from functools import lru_cache, reduce
-from re import _compiler, _parser  # type: ignore[attr-defined]  # the standard library has no public parser
+from re import _parser  # type: ignore[attr-defined]  # the standard library has no public parser
 from typing import Any, Final, NamedTuple
 
 MAX_NODES: Final = 2_000
 """Characters, classes and groups of a pattern, after counted repetitions such as `a{3}` are written out."""
 _MAX_PATTERN_LENGTH: Final = 10_000
 _START: Final = 1
+_NIBBLES: Final = bytes.maketrans(b"0123456789abcdef", bytes(range(16)))
+_CATEGORIES: Final = {
+    "DIGIT": re.compile("[0-9]"),
+    "SPACE": re.compile("[\t\n\f\r ]"),
+    "WORD": re.compile("[0-9A-Za-z_]"),
+}
 _POSIX_CLASSES: Final = {
     "[:alnum:]": "0-9A-Za-z",
     "[:alpha:]": "A-Za-z",
@@ -27,7 +33,7 @@ _POSIX_CLASSES: Final = {
     "[:word:]": r"\w",
     "[:xdigit:]": "0-9A-Fa-f",
 }
-_RE2_ONLY: Final = re.compile(r"\\Q(.*?)(?:\\E|$)|\\.|\[:\w+:\]|\(\?<(?=\w)", re.DOTALL)
+_RE2_ONLY: Final = re.compile(r"\\Q(.*?)(?:\\E|$)|\\.|\[:\w+:\]|\(\?<(?=\w)|\{,", re.DOTALL)
 
 
 class Unsupported(ValueError):
@@ -48,7 +54,8 @@ class Automaton:
     def __init__(self, pattern: str) -> None:
         self._follows = [0]
         """For each position, the positions that can come next. Position 0 is the start."""
-        self._tests: dict[int, Callable[[str], object]] = {}
+        self._classes: dict[tuple[int, int], tuple[Any, int, int]] = {}
+        """The node, flags and positions of each character or class. The copies in a repetition share an entry."""
         self._anchors = {"begin": 0, "end": 0}
         self._nodes = 0
         if len(pattern) > _MAX_PATTERN_LENGTH:
@@ -61,6 +68,7 @@ class Automaton:
         except (re.error, ValueError, OverflowError, RecursionError, Warning) as error:
             raise Unsupported(str(error)) from None
         self._final = whole.last
+        self._follows_by_nibble = [_unions(self._follows[at : at + 4]) for at in range(0, len(self._follows), 4)]
         self._next = lru_cache(4096)(self._find_next)
         self._accepting = lru_cache(256)(self._find_accepting)
 
@@ -79,10 +87,12 @@ class Automaton:
         return positions
 
     def _find_next(self, positions: int) -> int:
-        return reduce(int.__or__, (self._follows[index] for index in _bits(positions)), 0)
+        """Return the positions that can follow. Four are looked up at once, without a loop in Python."""
+        nibbles = (b"%x" % positions)[::-1].translate(_NIBBLES)
+        return reduce(int.__or__, filter(None, map(list.__getitem__, self._follows_by_nibble, nibbles)), 0)
 
     def _find_accepting(self, character: str) -> int:
-        return sum(bit for bit, test in self._tests.items() if test(character))
+        return sum(bits for node, flags, bits in self._classes.values() if _accepts(node, flags, character))
 
     def _sequence(self, nodes: Iterable[tuple[Any, Any]], flags: int) -> _Fragment:
         self._nodes += 1
@@ -94,7 +104,8 @@ class Automaton:
         match kind.name:
             case "LITERAL" | "NOT_LITERAL" | "ANY" | "IN":
                 bit = self._new_position()
-                self._tests[bit] = _compiler.compile(_parser.SubPattern(_parser.State(), [node]), flags).match
+                _, _, copies = self._classes.get((id(node), flags), (node, flags, 0))
+                self._classes[id(node), flags] = node, flags, copies | bit
                 return _Fragment(bit, bit, False)
             case "AT" if value.name.startswith(("AT_BEGINNING", "AT_END")):
                 bit = self._new_position()
@@ -142,6 +153,33 @@ class Automaton:
         return 1 << (len(self._follows) - 1)
 
 
+def _accepts(node: tuple[Any, Any], flags: int, character: str) -> bool:
+    """Test a character against a node. Compiling the node with `re` would take milliseconds for a wide range."""
+    kind, value = node
+    cases = {character, character.swapcase()} if flags & re.IGNORECASE and character.isascii() else {character}
+    match kind.name:
+        case "ANY":
+            return character != "\n" or bool(flags & re.DOTALL)
+        case "LITERAL":
+            return chr(value) in cases
+        case "NOT_LITERAL":
+            return chr(value) not in cases
+        case "RANGE":
+            return any(value[0] <= ord(case) <= value[1] for case in cases)
+        case "CATEGORY":
+            return bool(_CATEGORIES[value.name.rpartition("_")[2]].match(character)) != ("_NOT_" in value.name)
+    is_negated: bool = value[0][0].name == "NEGATE"
+    return any(_accepts(item, flags, character) for item in value[is_negated:]) != is_negated
+
+
+def _unions(sets: Iterable[int]) -> list[int]:
+    """Return the union of each combination of the sets, indexed by the combination's bit mask."""
+    unions = [0]
+    for each in sets:
+        unions += [union | each for union in unions]
+    return unions
+
+
 def _bits(number: int) -> Iterator[int]:
     while number:
         index = number.bit_length() - 1
@@ -155,4 +193,4 @@ def _translate(found: re.Match[str]) -> str:
         return re.escape(found[1])
     if found[0].startswith("[:") and found[0] not in _POSIX_CLASSES:
         raise Unsupported(f"it has the class {found[0]}")
-    return {r"\z": r"\Z", "(?<": "(?P<", **_POSIX_CLASSES}.get(found[0], found[0])
+    return {r"\z": r"\Z", "(?<": "(?P<", "{,": r"\{,", **_POSIX_CLASSES}.get(found[0], found[0])
