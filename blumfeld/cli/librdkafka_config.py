@@ -33,7 +33,9 @@ def parse_librdkafka_file(text: str) -> dict[str, str] | None:
     Unlike Java, librdkafka has no escapes, so a backslash in a password stays a backslash.
     """
     lines = (line.strip() for line in text.split("\n"))
-    entries = (line.partition("=") for line in lines if "=" in line and not line.startswith("#"))
+    entries = [line.partition("=") for line in lines if line and not line.startswith(("#", "!"))]
+    if not all(equals for _, equals, _ in entries):  # Java's `name: value`; skipping it could drop the address
+        return None
     properties = {name.strip(): value.strip() for name, _, value in entries}
     is_librdkafka = "sasl.password" in properties or "ssl.key.location" in properties
     return properties if is_librdkafka and _JAAS not in properties else None

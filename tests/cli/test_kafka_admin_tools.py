@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 import pytest
 
+from blumfeld.cli.client_config import read_client_config
 from blumfeld.cli.container import install
 from blumfeld.cli.kafka_tools import TOOLS, run_tool
 from blumfeld.launch.ports import free_port
@@ -94,6 +95,12 @@ def test_version_needs_no_other_option(name: str) -> None:
     [
         "kafka-topics --alter --topic t --config a=b",
         "kafka-topics --alter --topic t",
+        "kafka-topics --delete --topic ''",
+        "kafka-topics --alter --topic '' --partitions 9",
+        "kafka-topics --delete --topic a --topic b",
+        "kafka-topics --delete --topic '.*' --unavailable-partitions",
+        "kafka-topics --delete --topic t --partitions 1",
+        "kafka-topics --delete --topic t --bootstrap-server 127.0.0.1:1",
         "kafka-topics --list --zookeeper localhost:2181",
         "kafka-configs --alter --entity-type topics --add-config a=b",
         "kafka-configs --alter --entity-type brokers --entity-name '' --add-config a=b",
@@ -116,6 +123,32 @@ def test_unsupported_options_are_usage_errors(admin: Admin, line: str) -> None:
     result = admin.call(line)
     assert (result.exit_code, result.output) == (2, "")
     assert "--help" in result.errors
+
+
+def test_partitions_are_filtered_by_min_isr(admin: Admin) -> None:
+    at, under = admin.kafka.topic(), unique_name("under")
+    admin(f"kafka-topics --create --topic {under} --config min.insync.replicas=2")
+    describe = f"kafka-topics --describe --topic {at},{under}"
+    assert {row[1] for row in table(admin(f"{describe} --under-min-isr-partitions"))} == {under}
+    assert {row[1] for row in table(admin(f"{describe} --at-min-isr-partitions"))} == {at}
+
+
+def test_the_cluster_resource_may_be_named(admin: Admin) -> None:
+    entry = "--allow-principal User:named --operation Describe --cluster kafka-cluster"
+    assert "resourceType=CLUSTER, name=kafka-cluster" in admin(f"kafka-acls --add {entry}")
+    admin(f"kafka-acls --remove --force {entry}")
+
+
+def test_the_producer_does_not_lose_the_address_in_a_pipe() -> None:
+    result = call(f"kafka-console-producer --topic t --producer.config {os.devnull}")
+    assert result.exit_code == 2
+    assert "pipe" in result.errors
+
+
+def test_an_address_in_java_syntax_is_kept_beside_librdkafka_credentials(admin: Admin, tmp_path: Path) -> None:
+    file = tmp_path / "client.properties"
+    file.write_text(f"bootstrap.servers: {admin.servers}\nsasl.username=a\nsasl.password=b\n")
+    assert read_client_config(str(file))["bootstrap.servers"] == admin.servers
 
 
 def test_an_address_may_omit_the_host_or_come_from_the_file(admin: Admin, tmp_path: Path) -> None:

@@ -35,8 +35,9 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_actions("add", "remove", "list")
     for name in (*_RESOURCES, *_PRINCIPALS, "principal"):
         parser.add_argument(f"--{name}", action="append", default=[], type=str.strip)
-    for name in (*_ROLES, "cluster", "force"):
+    for name in (*_ROLES, "force"):
         parser.add_argument(f"--{name}", action="store_true")
+    parser.add_argument("--cluster", nargs="?", const="", metavar="kafka-cluster", help="A name is ignored.")
     parser.add_argument("--operation", action="append", default=[], type=_operation)
     patterns = ("literal", "prefixed", "match", "any")
     parser.add_argument("--resource-pattern-type", type=str.lower, choices=patterns, default="literal")
@@ -52,7 +53,7 @@ def main(arguments: Sequence[str]) -> int:
             | {
                 "principals": (),
                 "operations": tuple(options.operation),
-                "on_cluster": options.cluster,
+                "on_cluster": options.cluster is not None,
                 "pattern": options.resource_pattern_type,
             }
         )

@@ -27,6 +27,15 @@ class _PrintVersion(Action):
         parser.exit()
 
 
+class SingleValue(Action):
+    """Reject a second, different value: a command must not silently pick one of two clusters or topics."""
+
+    def __call__(self, parser: ArgumentParser, options: Namespace, value: object, name: str | None = None) -> None:
+        if getattr(options, self.dest) not in (None, value):
+            parser.error(f"{name} was given more than once")
+        setattr(options, self.dest, value)
+
+
 class ToolParser(ArgumentParser):
     """A parser with the options that all tools have. It accepts `--name value` and `--name=value`."""
 
@@ -41,7 +50,9 @@ class ToolParser(ArgumentParser):
     def add_bootstrap(self, *synonyms: str, config_synonyms: Sequence[str] = ()) -> None:
         """Add the options that select a cluster and authenticate with it."""
         self._needs_cluster = True
-        self.add_argument("--bootstrap-server", *synonyms, dest="bootstrap", type=with_hosts, metavar="HOST:PORT")
+        self.add_argument(
+            "--bootstrap-server", *synonyms, dest="bootstrap", action=SingleValue, type=with_hosts, metavar="HOST:PORT"
+        )
         names = ("--command-config", "--producer.config", "--consumer.config", *config_synonyms)
         self.add_argument(*names, dest="command_config", metavar="FILE", help="Client properties.")
         self.add_argument("--zookeeper", type=self._reject_zookeeper, help=SUPPRESS)
@@ -58,7 +69,9 @@ class ToolParser(ArgumentParser):
     def parse(self, arguments: Sequence[str]) -> Namespace:
         """Parse the arguments, or exit with a usage error."""
         options = self.parse_args(arguments)
-        if self._needs_cluster and not options.bootstrap and options.command_config is None:
+        if self._needs_cluster and options.bootstrap == "":
+            self.error("--bootstrap-server is empty")
+        if self._needs_cluster and options.bootstrap is None and options.command_config is None:
             self.error("--bootstrap-server is required")
         return options
 

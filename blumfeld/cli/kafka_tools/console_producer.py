@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Sequence
 
@@ -19,6 +20,8 @@ def main(arguments: Sequence[str]) -> int:
     keyed = ["--key-separator", properties.get("key.separator", "\t")] if properties.get("parse.key") == "true" else []
     config = ["--command-config", options.command_config] if options.command_config else []
     bootstrap = ["--bootstrap", options.bootstrap] if options.bootstrap else []
+    if not bootstrap and os.path.exists(options.command_config) and not os.path.isfile(options.command_config):
+        parser.error("--bootstrap-server is required when the client properties come from a pipe")  # read twice below
     if not bootstrap and not _names_cluster(options.command_config):
         parser.error(f"--bootstrap-server is required, because {options.command_config} does not set bootstrap.servers")
     return run_blumfeld(["produce", options.topic, "--quiet", *bootstrap, *config, *keyed])

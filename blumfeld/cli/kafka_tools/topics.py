@@ -6,7 +6,7 @@ from argparse import Namespace
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from blumfeld.cli.kafka_tools.common import ToolParser, run_with_client
+from blumfeld.cli.kafka_tools.common import SingleValue, ToolParser, run_with_client
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
@@ -14,37 +14,43 @@ if TYPE_CHECKING:
 
 DEFAULT_CONFIG = 5
 TOPIC_RESOURCE = 2
+_FILTERS = (
+    "under-replicated-partitions",
+    "unavailable-partitions",
+    "under-min-isr-partitions",
+    "at-min-isr-partitions",
+)
 
 
 def main(arguments: Sequence[str]) -> int:
     """kafka-topics."""
     parser = ToolParser("kafka-topics")
     parser.add_bootstrap()
-    actions = parser.add_mutually_exclusive_group(required=True)
-    for name, action in _TOPIC_ACTIONS.items():
-        actions.add_argument(f"--{name}", dest="action", action="store_const", const=action)
-    parser.add_argument("--topic", help="A name; but for --create: a regular expression.")
+    parser.add_actions(*_TOPIC_ACTIONS)
+    parser.add_argument("--topic", action=SingleValue, help="A name for --create, otherwise a regular expression.")
     parser.add_argument("--partitions", type=int, default=-1)
     parser.add_argument("--replication-factor", type=int, default=-1)
     parser.add_argument("--config", action="append", default=[], metavar="NAME=VALUE")
-    for flag in ("if-not-exists", "if-exists", "exclude-internal", "under-replicated-partitions"):
+    for flag in ("if-not-exists", "if-exists", "exclude-internal", *_FILTERS):
         parser.add_argument(f"--{flag}", action="store_true")
-    parser.add_argument("--unavailable-partitions", action="store_true")
     options = parser.parse(arguments)
-    if options.topic is None and options.action in (_create_topic, _alter_topics, _delete_topics):
-        parser.error("--topic is missing")
-    if options.action is _alter_topics:
+    parser.allow_only_with(options, ["describe", "list"], *_FILTERS)
+    if not options.topic and options.action in ("create", "alter", "delete"):  # "" may be an unset shell variable
+        parser.error("--topic is missing or empty")
+    if options.action == "delete":
+        parser.allow_only_with(options, [], "partitions", "replication-factor", "config")
+    if options.action == "alter":
         if options.config:
             parser.error("--alter cannot change configs; use kafka-configs --alter")
         if options.replication_factor != -1:
             parser.error("--alter cannot change the replication factor")
         if options.partitions == -1:
             parser.error("--alter requires --partitions")
-    return run_with_client(options, lambda cluster: options.action(cluster, options))
+    return run_with_client(options, lambda cluster: _TOPIC_ACTIONS[options.action](cluster, options))
 
 
 async def _found(cluster: ClusterClient, options: Namespace) -> list[MetadataResponse.Topic]:
-    """The topics that are meant, by name."""
+    """Return the topics that match `--topic`, sorted by name."""
     import re
 
     try:
@@ -55,7 +61,7 @@ async def _found(cluster: ClusterClient, options: Namespace) -> list[MetadataRes
     found = [
         t for t in everything if pattern.fullmatch(t.name or "") and not (t.is_internal and options.exclude_internal)
     ]
-    if options.topic and not found and options.action is not _list_topics and not options.if_exists:
+    if options.topic and not found and options.action != "list" and not options.if_exists:
         raise ValueError(f"Topic '{options.topic}' does not exist as expected")
     return sorted(found, key=lambda topic: topic.name or "")
 
@@ -91,18 +97,25 @@ async def _delete_topics(cluster: ClusterClient, options: Namespace) -> None:
 async def _describe_topics(cluster: ClusterClient, options: Namespace) -> None:
     from blumfeld.protocol.primitives import uuid_to_text
 
-    is_selective = options.under_replicated_partitions or options.unavailable_partitions
+    needs_min_isr = options.under_min_isr_partitions or options.at_min_isr_partitions
+    is_selective = options.under_replicated_partitions or options.unavailable_partitions or needs_min_isr
     for topic in await _found(cluster, options):
         partitions = sorted(topic.partitions, key=lambda p: p.partition_index)
+        settings = await _configs(cluster, topic.name or "") if needs_min_isr or not is_selective else {}
+        min_isr = int(settings.get("min.insync.replicas") or 1)
         if not is_selective:
-            configs = ",".join(f"{name}={value}" for name, value in (await _configs(cluster, topic.name or "")).items())
+            configs = ",".join(f"{name}={value}" for name, value in settings.items())
             print(
                 f"Topic: {topic.name}\tTopicId: {uuid_to_text(topic.topic_id)}\tPartitionCount: {len(partitions)}"
                 f"\tReplicationFactor: {len(partitions[0].replica_nodes)}\tConfigs: {configs}"
             )
         for p in partitions:
-            is_short = options.under_replicated_partitions and len(p.isr_nodes) < len(p.replica_nodes)
-            if is_selective and not is_short and not (options.unavailable_partitions and p.leader_id < 0):
+            if is_selective and not (
+                (options.under_replicated_partitions and len(p.isr_nodes) < len(p.replica_nodes))
+                or (options.unavailable_partitions and p.leader_id < 0)
+                or (options.under_min_isr_partitions and (p.leader_id < 0 or len(p.isr_nodes) < min_isr))
+                or (options.at_min_isr_partitions and len(p.isr_nodes) == min_isr)
+            ):
                 continue
             print(
                 f"\tTopic: {topic.name}\tPartition: {p.partition_index}"
