@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from blumfeld.config.values import ConfigError
+from blumfeld.config.values import ConfigError, split_list
 
 if TYPE_CHECKING:
     from blumfeld.config.sources import Config
@@ -18,6 +18,8 @@ SUPER_USERS: Final = "super.users"
 EVERYBODY: Final = "allow.everyone.if.no.acl.found"
 STANDARD: Final = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 _FORMER: Final = ("kafka.security.authorizer.AclAuthorizer", "kafka.security.auth.SimpleAclAuthorizer")
+_CONFLUENT: Final = "io.confluent.kafka.security.authorizer.ConfluentServerAuthorizer"
+_RULE_PROVIDERS: Final = "confluent.authorizer.access.rule.providers"
 _ANONYMOUS: Final = "User:ANONYMOUS"
 _PLAINTEXT: Final = "PLAINTEXT"
 
@@ -39,8 +41,7 @@ def authorization(config: Config) -> Authorization | None:
     if not name:
         return None
     everybody = config.unknown.get(EVERYBODY, "").strip().lower() == "true"
-    # Apache Kafka's former authorizers followed ACLs too. Any other class has rules of its own, which would be lost.
-    if name != STANDARD and not (everybody and name in _FORMER):
+    if name != STANDARD and not (everybody and _uses_only_acls(name, config)):
         allowed = f"{STANDARD}: there is no other authorizer here"
         raise ConfigError(AUTHORIZER, name, config.origin(AUTHORIZER), allowed)
     given = config.unknown.get(SUPER_USERS, "")
@@ -50,6 +51,13 @@ def authorization(config: Config) -> Authorization | None:
             allowed = "principals as User:name, separated by semicolons"
             raise ConfigError(SUPER_USERS, given, config.origin(SUPER_USERS), allowed)
     return Authorization(super_users, everybody)
+
+
+def _uses_only_acls(authorizer: str, config: Config) -> bool:
+    """Return whether the standard authorizer can replace this class. Any other class has rules that would be lost."""
+    if authorizer == _CONFLUENT:
+        return set(split_list(config.unknown.get(_RULE_PROVIDERS, ""))) <= {"ZK_ACL", "KRAFT_ACL"}
+    return authorizer in _FORMER
 
 
 def check_authorization(config: Config, *, alone: bool) -> None:

@@ -135,6 +135,8 @@ def _sasl_listeners(given: Mapping[str, str | list[str]]) -> list[str]:
     pairs = (pair.partition(":") for pair in split_list(str(given.get(_PROTOCOLS, "")).upper()))
     protocols = {name.strip(): protocol.strip() for name, _, protocol in pairs}
     addresses = ",".join(str(given.get(name, "")) for name in (*_ADDRESSES, "controller.listener.names"))
+    if "listeners" not in given:  # the default listener, which the map may secure
+        addresses += ",PLAINTEXT"
     names = dict.fromkeys(address.partition(":")[0].strip() for address in split_list(addresses.upper()))
     return [name for name in names if protocols.get(name, name).startswith("SASL_")]
 

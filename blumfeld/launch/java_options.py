@@ -21,6 +21,9 @@ if TYPE_CHECKING:
 
 SECTION: Final = "KafkaServer"
 JAAS_FILE: Final = "java.security.auth.login.config"
+_REFERENCE: Final = r"\$\{([^{}]+)\}"
+_PROPERTY_NAME: Final = r"[A-Za-z][A-Za-z0-9]*(?:[._-][A-Za-z0-9]+)+"
+"""Words with separators, such as `sam.password` or `SAM_PASSWORD`."""
 _DEFINITION: Final = r"""(["'])-D([^\s=]+)=(.*?)\1|(?<!\S)-D([^\s=]+)=(?:(=?)(["'])(.*?)\6(?!\S)|(\S*))"""
 
 
@@ -69,13 +72,19 @@ def jaas_sections(path: str, section: str, environment: Mapping[str, str]) -> di
 
 
 def _expand(option: str, value: str, defined: Mapping[str, str], path: str) -> str:
-    def replace(match: re.Match[str]) -> str:
-        if not defined.get(match[1]):
-            allowed = f"resolvable, but the system property {match[1]} is not set: add -D{match[1]}=… to KAFKA_OPTS"
-            raise ConfigError(option, HIDDEN, path, allowed)
-        return defined[match[1]]
+    """Replace `${name}` with the system property. A generated password such as `a${b}c` stays as it is."""
+    has_own_text = bool(re.sub(_REFERENCE, "", value))
 
-    return re.sub(r"\$\{([^{}]+)\}", replace, value)
+    def replace(match: re.Match[str]) -> str:
+        name = match[1]
+        if defined.get(name):
+            return defined[name]
+        if has_own_text and name not in defined and not re.fullmatch(_PROPERTY_NAME, name):
+            return match[0]
+        allowed = f"resolvable, but the system property {name} is not set: add -D{name}=… to KAFKA_OPTS"
+        raise ConfigError(option, HIDDEN, path, allowed)
+
+    return re.sub(_REFERENCE, replace, value)
 
 
 def login_file(environment: Mapping[str, str], *, uses_sasl: bool = True) -> Layer | None:

@@ -37,15 +37,19 @@ def users_of_bitnami(
         jaas: The properties of the JAAS file, if there is one.
 
     Raises:
-        ConfigError: The numbers of client users and passwords differ.
+        ConfigError: There are more client passwords than users.
     """
-    clients = _clients(environment, is_needed=bool(listeners))
+    has_plain_file = jaas is not None and MODULE in str(jaas.properties)
+    users, passwords = _clients(environment, has_plain_file=has_plain_file)
+    warnings = _check_passwords(users, passwords) if listeners else ()
+    clients = dict(zip(users, passwords, strict=False))
     broker = _account(environment, "KAFKA_INTER_BROKER", "user")
     controller = _account(environment, "KAFKA_CONTROLLER", "controller_user")
     has_users = any(environment.get(name) for name in (*USERS, *OLD_USERS))
     # A JAAS file at Bitnami's path replaces the login modules that the variables would give.
-    is_replaced = jaas is not None and jaas.origin == bitnami_file("kafka_jaas.conf", environment)
-    has_plain = jaas is None or (has_users and not is_replaced) or MODULE in str(jaas.properties)
+    mounted = bitnami_file("kafka_jaas.conf", environment)
+    is_replaced = bool(jaas and jaas.properties and mounted and jaas.origin.startswith(mounted))
+    has_plain = jaas is None or (has_users and not is_replaced) or has_plain_file
     mechanisms = split_list(str(given.get(ENABLED, f"PLAIN,{_SCRAM}" if has_plain else _SCRAM)))
     of_controllers = split_list(str(given.get("sasl.mechanism.controller.protocol", "")))
     properties: dict[str, str | list[str]] = {ENABLED: ",".join(mechanisms)}
@@ -69,21 +73,34 @@ def users_of_bitnami(
     ]
     if lines:
         properties["blumfeld.create.users"] = "\n".join(lines)
-    return Layer(_ORIGIN if has_users else _DEFAULTS, properties)
+    return Layer(_ORIGIN if has_users else _DEFAULTS, properties, warnings=warnings)
 
 
-def _clients(environment: Mapping[str, str], *, is_needed: bool) -> dict[str, str]:
-    passwords = _listed(environment.get("KAFKA_CLIENT_PASSWORDS") or environment.get("KAFKA_BROKER_PASSWORD", ""))
-    users = _listed(environment.get("KAFKA_CLIENT_USERS") or environment.get("KAFKA_BROKER_USER", ""))
-    if is_needed and passwords and not users:
-        users = ["user"]
-    if is_needed and len(users) != len(passwords):
+def _clients(environment: Mapping[str, str], *, has_plain_file: bool) -> tuple[list[str], list[str]]:
+    """Return the client users and their passwords.
+
+    Bitnami's former variables and its default user name never replace the PLAIN users of a JAAS file.
+    """
+    users, passwords = environment.get("KAFKA_CLIENT_USERS", ""), environment.get("KAFKA_CLIENT_PASSWORDS", "")
+    if has_plain_file and not users:
+        return [], []
+    passwords = passwords or environment.get("KAFKA_BROKER_PASSWORD", "")
+    users = users or environment.get("KAFKA_BROKER_USER") or ("user" if passwords else "")
+    return _listed(users), _listed(passwords)
+
+
+def _check_passwords(users: Sequence[str], passwords: Sequence[str]) -> tuple[str, ...]:
+    """Return a warning for each user without a password. Raises ConfigError if a password may have been cut short."""
+    if len(passwords) > len(users):
         allowed = (
             f"one password for each of the {len(users)} users in KAFKA_CLIENT_USERS, not {len(passwords)};"
             " commas, semicolons and spaces separate them"
         )
-        raise ConfigError("KAFKA_CLIENT_PASSWORDS", HIDDEN if passwords else None, "environment", allowed)
-    return dict(zip(users, passwords, strict=False))
+        raise ConfigError("KAFKA_CLIENT_PASSWORDS", HIDDEN, "environment", allowed)
+    return tuple(
+        f"The user {user} is not created: KAFKA_CLIENT_PASSWORDS has no password for it, and there is no default"
+        for user in users[len(passwords) :]
+    )
 
 
 def _account(environment: Mapping[str, str], prefix: str, default_user: str) -> dict[str, str]:

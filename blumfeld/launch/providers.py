@@ -76,7 +76,12 @@ def _resolve(name: str, text: str, origin: str, providers: Mapping[str, _Lookup]
     for placeholder in find_placeholders(text):
         lookup = providers.get(placeholder.provider)
         if lookup is None:
-            if option_behind(name) is not None and (providers or is_intended(placeholder, text)):
+            option = option_behind(name)
+            if option is not None and (
+                providers
+                or placeholder.provider in USUAL_NAMES
+                or (option.sensitive and is_intended(placeholder, text))
+            ):
                 raise ConfigError(name, shown(name, text), origin, _undeclared(placeholder))
             continue
         try:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 from blumfeld.config.listeners import parse_listeners
 from blumfeld.config.options import OF_AUTHORIZERS, shown
 from blumfeld.config.properties import parse_properties
+from blumfeld.config.restrictions import POLICIES
 from blumfeld.config.values import ConfigError, split_list
 from blumfeld.config.variables import ALLOW_PLAINTEXT, environment_properties
 from blumfeld.launch.java_options import system_properties
@@ -19,6 +20,8 @@ if TYPE_CHECKING:
     from blumfeld.config.sources import Config
 
 _SECURITY: Final = ("ssl.", "sasl.", "listener.", "security.", "authorizer.", "principal.", *OF_AUTHORIZERS)
+_SECURED: Final = ("SSL", "SASL_SSL", "SASL_PLAINTEXT")
+_NEED_SECURED_LISTENER: Final = ("sasl.enabled.mechanisms", "ssl.keystore.location")
 UNREAD_FILES: Final = (
     "/etc/kafka/docker/server.properties",
     "/etc/kafka/server.properties",
@@ -78,7 +81,7 @@ def check_mounted_file(path: str, from_file: Mapping[str, str], environment: Map
 
     That image ignores all variables when the file is mounted, so a compose file may still have old, open ones.
     """
-    if os.path.dirname(path) != os.path.normpath(bitnami_mount(environment)):
+    if os.path.dirname(path) != os.path.normpath(bitnami_mount(environment)) or not _restricts_access(from_file):
         return
     for name, value in environment_properties(environment).items():
         if name in from_file and _security_part(name, from_file[name]) != _security_part(name, str(value)):
@@ -89,11 +92,27 @@ def check_mounted_file(path: str, from_file: Mapping[str, str], environment: Map
 def check_unread_files() -> None:
     """Raise ConfigError if a properties file with security settings is mounted where this image does not read it."""
     for path in filter(os.path.isfile, UNREAD_FILES):
-        properties = parse_properties(read_text_file(path).encode(), path)
-        listeners = " ".join(text for name, text in properties.items() if "listener" in name).upper()
-        if "SASL_" in listeners or "SSL" in listeners or properties.get("authorizer.class.name"):
+        if _restricts_access(parse_properties(read_text_file(path).encode(), path)):
             fix = "named with --config, or mounted at /mnt/shared/config/server.properties: it has security settings"
             raise ConfigError("server.properties", path, "mounted file", f"{fix}, and it is not read at this path")
+
+
+def _restricts_access(properties: Mapping[str, str]) -> bool:
+    """Return whether a properties file has an authorizer, a policy, or a listener with SASL or TLS.
+
+    The protocol map alone says nothing: Apache Kafka's sample files list every protocol in it.
+    """
+    if any(properties.get(name) for name in ("authorizer.class.name", *POLICIES)):
+        return True
+    pairs = (pair.partition(":") for pair in split_list(properties.get("listener.security.protocol.map", "").upper()))
+    protocols = {name.strip(): protocol.strip() for name, _, protocol in pairs}
+    addresses = ",".join(properties.get(name, "") for name in ("listeners", "advertised.listeners"))
+    names = {address.partition(":")[0].strip() for address in split_list(addresses.upper())}
+    if "listeners" not in properties:  # variables may bind the listeners that the map defines
+        names |= protocols.keys() - _SECURED
+    return any(protocols.get(name, name) in _SECURED for name in names) or any(
+        properties.get(name) for name in _NEED_SECURED_LISTENER
+    )
 
 
 def _security_part(name: str, text: str) -> set[str]:
