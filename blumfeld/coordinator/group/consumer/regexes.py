@@ -22,7 +22,8 @@ if TYPE_CHECKING:
     from blumfeld.coordinator.group.consumer.member import ConsumerMember
     from blumfeld.coordinator.group.modern.kind import Partition
 
-NAMES_IN_A_SLICE = 500
+CHARACTERS_IN_A_SLICE = 4_000
+"""Topic name characters matched before other requests get a turn, over all patterns of the group."""
 REFRESH_INTERVAL_MS = 600_000
 """They are resolved that often even if no topic has come. Kafka has an option for it that it does not document."""
 
@@ -122,15 +123,18 @@ class Regexes:
         names = list(self._partition.metadata.names())
 
         def in_slices() -> Iterator[None]:
+            characters = 0
             for pattern, matching in found.items():
                 matches = matcher(pattern)
                 if matches is None:
                     continue
-                for start in range(0, len(names), NAMES_IN_A_SLICE):
-                    some = filter(matches, names[start : start + NAMES_IN_A_SLICE])
-                    matching.update(some if sees is None else filter(sees, some))
-                    if start + NAMES_IN_A_SLICE < len(names):
+                for name in names:
+                    if characters >= CHARACTERS_IN_A_SLICE:
+                        characters = 0
                         yield
+                    characters += len(name)
+                    if matches(name) and (sees is None or sees(name)):
+                        matching.add(name)
 
         return _Resolving(self._partition.metadata.version, now_ms, in_slices(), found)
 
