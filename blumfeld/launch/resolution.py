@@ -227,7 +227,8 @@ def _cluster(
         overrides = kept_settings.remaining_overrides(plan, request.changes)
         settings = Settings(plan.profile, plan.config_file, (*plan.settings, *plan.address_settings))
         own = (value for each in plan.nodes for value in kept_settings.of_node(each).values)
-        kept = Kept(settings, overrides, _not_kept(request, (*before.values, *own)), lists_nodes=count > 1)
+        warnings = [*_not_kept(request, (*before.values, *own)), *_overridden(given)]
+        kept = Kept(settings, overrides, warnings, lists_nodes=count > 1)
     return Resolved(_with_port(plan, config) if count == 1 else plan, wanted, config, home, kept)
 
 
@@ -248,13 +249,25 @@ def _alone_with_kept(sources: _Sources, given: Config, *, dry: bool) -> Resolved
     settings = Settings(profile, after.config_file or None, without_names(_DIRECTORIES, after.values))
     changes = request.changes._replace(values=without_names(_DIRECTORIES, request.settings))
     files = kept_settings.files_of_log_directories(resolved.config.log_dirs, settings, changes)
-    return resolved._replace(kept=Kept(settings, files, _not_kept(request, before.values), are_copies=True))
+    warnings = [*_not_kept(request, before.values), *_overridden(given)]
+    return resolved._replace(kept=Kept(settings, files, warnings, are_copies=True))
 
 
 def _not_kept(request: Request, values: tuple[str, ...]) -> list[str]:
     """Return a warning for each name of `--unset` that is not among the kept `values`."""
     names = parse_settings(values)
     return [f"--unset {name} has no effect: no such setting is kept" for name in request.unset if name not in names]
+
+
+def _overridden(given: Config) -> list[str]:
+    """Return a warning for each value of a variable or the properties file that a kept setting overrides."""
+    kept = next((layer.properties for layer in given.layers if layer.origin == _KEPT), {})
+    return [
+        f"{name} from {layer.origin} is overridden by a kept setting: remove that with --unset {name}"
+        for layer in given.layers
+        for name, value in layer.properties.items()
+        if layer.origin != IMAGE and kept.get(name, value) != value
+    ]
 
 
 def _without_inherited_control(config: Config, request: Request, settings: Settings) -> Config:

@@ -188,3 +188,28 @@ def test_a_test_cluster_does_not_keep_a_setting_that_failed_its_start(tmp_path: 
     with pytest.raises(StartFailed, match=r"num\.partitions"):
         Cluster(data=tmp_path, config={"num.partitions": "many"}).start()
     assert Plan.load(str(tmp_path / PLAN_FILE)).settings == (FOREVER,)
+
+
+def test_a_variable_that_a_kept_setting_overrides_is_reported(data: Path) -> None:
+    start(data, settings=("log.retention.ms=5000", "num.partitions=4"))
+    kept = resolve(Request(data=str(data)), {"KAFKA_LOG_RETENTION_MS": "-1", "KAFKA_NUM_PARTITIONS": "4"}).kept
+    assert kept is not None
+    (warning,) = kept.warnings
+    assert "log.retention.ms from environment" in warning
+    assert "--unset log.retention.ms" in warning
+
+
+def test_format_keeps_its_settings_unless_it_is_refused(tmp_path: Path) -> None:
+    assert blumfeld("format", "--data", str(tmp_path), "--profile", "durable", "--set", FOREVER).returncode == 0
+    assert "nothing was changed" in blumfeld("format", "--data", str(tmp_path), "--set", "log.retention.ms=5").stderr
+    assert blumfeld("format", "--data", str(tmp_path), "--ignore-formatted").returncode == 0
+    config = start(tmp_path)
+    assert (config["log.retention.ms"], config["min.insync.replicas"]) == (-1, 2)
+
+
+def test_a_formatted_node_starts_without_the_file_that_formatted_it(tmp_path: Path) -> None:
+    file, logs = tmp_path / "format.properties", str(tmp_path / "logs")
+    file.write_text(f"log.dirs={logs}\n")
+    assert blumfeld("format", "--config", str(file)).returncode == 0
+    file.unlink()
+    assert list(resolve(Request(), {"KAFKA_LOG_DIRS": logs}).config.log_dirs) == [logs]
