@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 
 from blumfeld.cluster.controller.config_rules import is_list, type_name
 from blumfeld.cluster.controller.decision import MAX_RECORDS_PER_OPERATION, NO_ERROR, ApiError, Decision, Turn
-from blumfeld.cluster.controller.default_replication import MIN_ISR, TARGET_MIN_ISR
+from blumfeld.cluster.controller.default_replication import MIN_ISR, TARGET_MIN_ISR, TARGETS
 from blumfeld.cluster.controller.min_in_sync import after_changes, why_not
 from blumfeld.cluster.image.configs import ConfigResource, ConfigResourceType
 from blumfeld.protocol.errors import ErrorCode
@@ -80,7 +80,9 @@ def alter_configs(turn: Turn, request: AlterConfigsRequest) -> Decision[AlterCon
         resource = ConfigResource(wanted.resource_type, wanted.resource_name)
         error = _why_not_this_resource(resource, counts[resource])
         if not error.is_failure:
-            changes: dict[str, str | None] = dict.fromkeys(turn.image.configs.of(resource))
+            changes: dict[str, str | None] = {
+                name: None for name in turn.image.configs.of(resource) if name not in TARGETS
+            }
             changes.update({config.name: config.value for config in wanted.configs})
             error = _change(turn, resource, changes, records)
         responses.append(
@@ -146,6 +148,9 @@ def _combined(operation: Operation, standing: str, value: str) -> str:
 
 
 def _change(turn: Turn, resource: ConfigResource, changes: Mapping[str, str | None], records: list[Record]) -> ApiError:
+    hidden = next((name for name in changes if name in TARGETS and changes[name] is not None), None)
+    if hidden is not None:
+        return ApiError(ErrorCode.INVALID_CONFIG, f"Unknown topic config name: {hidden}")
     error = why_not(turn, resource, changes)
     if error.is_failure:
         return error
