@@ -15,6 +15,7 @@ from blumfeld.cluster.controller.default_replication import (
 from blumfeld.config.sources import load
 from blumfeld.coordinator.internal_topic import replication_of
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.messages.alter_configs import AlterConfigsRequest
 from blumfeld.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
 from tests.cluster.controller.story import Controller
 from tests.cluster.controller.test_reassignments import reassign
@@ -134,3 +135,14 @@ def test_a_topic_created_before_all_combined_nodes_registered_is_completed() -> 
 def test_an_explicit_default_factor_does_not_follow_brokers() -> None:
     assert ReplicationDefaults.from_config(load(profile="durable")).follows_brokers
     assert not ReplicationDefaults.from_config(load(settings=["default.replication.factor=1"])).follows_brokers
+
+
+@pytest.mark.parametrize(("name", "error"), [("segment.ms", ErrorCode.NONE), (TARGET_FACTOR, ErrorCode.INVALID_CONFIG)])
+def test_alter_configs_neither_removes_nor_sets_the_targets(name: str, error: ErrorCode) -> None:
+    controller = durable(1)
+    create(controller, OFFSETS)
+    resource = AlterConfigsRequest.Resource
+    change = resource(resource_type=2, resource_name="t", configs=[resource.Config(name=name, value="2")])
+    assert controller.send(AlterConfigsRequest(resources=[change])).responses[0].error_code == error
+    join(controller, 2, 3)
+    assert controller.partition("t").replicas == (1, 2, 3)
