@@ -37,6 +37,8 @@ from typing import Any, Final
 NUMBER: Final = struct.Struct("<i")
 GRACE_S: Final = 1.0
 POLL_S: Final = 0.01
+FORK_TIMEOUT_S: Final = 60.0
+EXIT_TIMEOUT_S: Final = 30.0
 FIXED: Final = ("PYTHON", "LD_", "DYLD_", "MALLOC_", "GLIBC_", "LANG", "LC_")
 """Variables that an interpreter looks at when it begins, by how they start."""
 WORKER: Final = "PYTEST_XDIST_WORKER"
@@ -69,26 +71,28 @@ class Child:
     def __init__(self, leash: int, stdin: int) -> None:
         self.stdin = os.fdopen(stdin, "wb", buffering=0)
         self._leash = leash
+        self._lock = threading.Lock()
+        self._pid: int | None = None
         self._code: int | None = None
         self._close = weakref.finalize(self, os.close, leash)
 
     @property
     def pid(self) -> int:
         """Its id; waits until it has one."""
-        found = self._said(select.POLLIN, None)
-        if not found:
-            raise ProcessLookupError("the process that should have forked it has ended")
-        return found[0]
+        self._receive_pid(FORK_TIMEOUT_S)
+        if not self._pid:
+            raise ProcessLookupError("the process that should have forked it has ended, or does not respond")
+        return self._pid
 
     def poll(self) -> int | None:
         """Its exit code, or None while it runs."""
         return self._end(0)
 
-    def wait(self, timeout: float | None = None) -> int:
+    def wait(self, timeout: float) -> int:
         """Its exit code, once it has ended. Raises `subprocess.TimeoutExpired`."""
         code = self._end(timeout)
         if code is None:
-            raise subprocess.TimeoutExpired("blumfeld", timeout or 0)
+            raise subprocess.TimeoutExpired("blumfeld", timeout)
         return code
 
     def send_signal(self, number: int) -> None:
@@ -99,25 +103,31 @@ class Child:
     def kill(self) -> None:
         self.send_signal(signal.SIGKILL)
 
-    def _end(self, timeout_s: float | None) -> int | None:
-        if self._code is None:
-            found = self._said(0, timeout_s)  # the other end closes behind the exit code
-            if found is not None:
-                if len(found) == 1:  # the nursery was killed: nobody looks after its child any more
-                    with suppress(ProcessLookupError):
-                        os.kill(found[0], signal.SIGKILL)
-                self._code = found[1] if len(found) == 2 else -int(signal.SIGKILL)
+    def _end(self, timeout_s: float) -> int | None:
+        if self._code is None and self._receive_pid(timeout_s) and self._is_readable(timeout_s):
+            with socket.socket(fileno=os.dup(self._leash)) as leash:
+                found = leash.recv(NUMBER.size, socket.MSG_PEEK)  # it stays there, because several threads may wait
+            if not found and self._pid:  # the nursery was killed, so nothing supervises its child any more
+                with suppress(ProcessLookupError):
+                    os.kill(self._pid, signal.SIGKILL)
+            self._code = NUMBER.unpack(found)[0] if found else -int(signal.SIGKILL)
         return self._code
 
-    def _said(self, events: int, timeout_s: float | None) -> list[int] | None:
-        """What came by the leash; None where it did not come in time. It stays there: several threads may ask."""
+    def _receive_pid(self, timeout_s: float) -> bool:
+        """Read the child's id, which is 0 if the nursery ended first. Return False on a timeout."""
+        if self._lock.acquire(timeout=timeout_s):
+            try:
+                if self._pid is None and self._is_readable(timeout_s):
+                    found = os.read(self._leash, NUMBER.size)
+                    self._pid = NUMBER.unpack(found)[0] if found else 0
+            finally:
+                self._lock.release()
+        return self._pid is not None
+
+    def _is_readable(self, timeout_s: float) -> bool:
         poll = select.poll()
-        poll.register(self._leash, events)
-        if not poll.poll(None if timeout_s is None else timeout_s * 1000):
-            return None
-        with socket.socket(fileno=os.dup(self._leash)) as leash:
-            found = leash.recv(2 * NUMBER.size, socket.MSG_PEEK)
-        return [number for (number,) in NUMBER.iter_unpack(found)]
+        poll.register(self._leash, select.POLLIN)  # gevent and gVisor report no hang-up for an empty event mask
+        return bool(poll.poll(timeout_s * 1000))
 
 
 class Nursery:
@@ -130,6 +140,7 @@ class Nursery:
         self._lock = threading.Lock()
         self._children: weakref.WeakSet[Child] = weakref.WeakSet()
         self._socket, theirs = socket.socketpair()
+        self._socket.settimeout(FORK_TIMEOUT_S)
         with theirs:
             self._process = subprocess.Popen(  # noqa: S603  our own module
                 [sys.executable, "-P", "-m", "blumfeld.launch.nursery", *self._whom_to_watch()],
@@ -196,7 +207,10 @@ class Nursery:
         """End it, and what it has forked."""
         if self._owner == os.getpid():
             self._socket.close()
-            self._process.wait()
+            try:
+                self._process.wait(EXIT_TIMEOUT_S)
+            except subprocess.TimeoutExpired:
+                self._process.kill()
 
     def _let_go(self) -> None:
         """This process was forked from the one that owns all this, and must not keep it alive."""
@@ -230,6 +244,7 @@ def nurse(master: int | None = None, worker: int | None = None) -> list[str] | N
     """Fork until nobody asks any more, or `master` ends, for which `worker` asked. Returns in each child, too: its
     command's arguments."""
     control = socket.socket(fileno=os.dup(0))
+    control.setblocking(True)  # gevent creates socket pairs in non-blocking mode
     waking, wake = os.pipe()
     os.set_blocking(wake, False)
     signal.set_wakeup_fd(wake)

@@ -26,6 +26,9 @@ POLL_S = 0.005
 LAST_WORDS_S = 1.0
 """How long output of a child that ended, or is ready, may still be on its way."""
 LOG_TAIL_LINES = 30
+KILL_TIMEOUT_S = 30.0
+CAN_FORK = sys.platform == "linux"
+"""macOS has `fork` too, but its system libraries are not safe to use in the child."""
 
 
 class StartFailed(RuntimeError):
@@ -46,7 +49,7 @@ def able_to_import_us(environment: Mapping[str, str]) -> dict[str, str]:
 
 def warm_up() -> None:
     """Begin to make ready what processes with a `scratch` directory are forked from."""
-    if hasattr(os, "fork"):
+    if CAN_FORK:
         from blumfeld.launch.nursery import nursery
 
         nursery(able_to_import_us(os.environ))
@@ -123,7 +126,7 @@ class BrokerProcess:
 
     def _forked(self, environment: Mapping[str, str], log: int) -> Child | None:
         """The child, from the nursery; None where there can be none, or not with this environment."""
-        if self._scratch is None or not hasattr(os, "fork"):
+        if self._scratch is None or not CAN_FORK:
             return None
         from blumfeld.launch.nursery import nursery
 
@@ -191,7 +194,7 @@ class BrokerProcess:
     def kill(self) -> None:
         """SIGKILL, and wait until it is gone."""
         self.signal(signal.SIGKILL)
-        self.wait(10.0)
+        self.wait(KILL_TIMEOUT_S)
 
     def wait(self, timeout_s: float) -> int:
         """Wait for the end, forcing it after `timeout_s`. Returns the exit code."""
@@ -201,7 +204,7 @@ class BrokerProcess:
             code = self._child.wait(timeout_s)
         except subprocess.TimeoutExpired:
             self._child.kill()
-            code = self._child.wait()
+            code = self._child.wait(KILL_TIMEOUT_S)
         if self._child.stdin is not None:
             self._child.stdin.close()
         return code

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from blumfeld.launch.nursery import Child, Nursery, nursery
-from blumfeld.launch.process import BrokerProcess, StartFailed
+from blumfeld.launch.process import CAN_FORK, BrokerProcess, StartFailed
 
 PATIENCE_S = 60.0
 OWNER = """
@@ -44,7 +44,7 @@ MASTER = "import subprocess, sys; subprocess.run([sys.executable, '-c', sys.argv
 """As pytest with a worker of pytest-xdist."""
 
 needs_pidfd = pytest.mark.skipif(not hasattr(os, "pidfd_open"), reason="the system tells of no other process's end")
-pytestmark = pytest.mark.skipif(not hasattr(os, "fork"), reason="this platform can't fork")
+pytestmark = pytest.mark.skipif(not CAN_FORK, reason="brokers are forked on Linux only")
 
 
 def process(directory: Path, *arguments: str) -> BrokerProcess:
