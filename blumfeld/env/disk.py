@@ -483,12 +483,13 @@ else:
             _lock_record(fd)
 
     if sys.platform == "linux":
+        _OFD_SETLK = getattr(fcntl, "F_OFD_SETLK", 37)  # Pythons built against old headers lack the name
         _WHOLE_FILE = struct.pack("hhqqi4x", fcntl.F_WRLCK, os.SEEK_SET, 0, 0, 0)
 
         def _lock_record(fd: int) -> None:
             """The kind of lock that Java takes (Apache Kafka's `.lock`); there it knows nothing of `flock`."""
             try:
-                fcntl.fcntl(fd, fcntl.F_OFD_SETLK, _WHOLE_FILE)
+                fcntl.fcntl(fd, _OFD_SETLK, _WHOLE_FILE)
             except OSError as error:
                 if error.errno not in (errno.EINVAL, errno.ENOSYS, errno.ENOLCK):  # neither kernel nor network has it
                     raise

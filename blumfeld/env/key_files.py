@@ -9,7 +9,6 @@ Invariant: what is lent can be read by this user alone, and is gone when it is g
 from __future__ import annotations
 
 import os
-import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import TypeAlias
@@ -47,11 +46,20 @@ def stamp_of(path: str) -> Stamp | None:
     return (found.st_mtime_ns, found.st_size, found.st_ino)
 
 
+def _memory_file() -> int | None:
+    """Create a file in memory that has a path. Return None if this Python build or kernel has no such files."""
+    create = getattr(os, "memfd_create", None)
+    if create is not None and os.path.isdir("/proc/self/fd"):
+        with suppress(OSError):
+            return int(create("keys"))
+    return None
+
+
 @contextmanager
 def lent(data: bytes) -> Iterator[str]:
     """A path at which `data` can be read meanwhile: in memory where systems have such files, else a private one."""
-    if sys.platform == "linux" and os.path.isdir("/proc/self/fd"):
-        descriptor = os.memfd_create("keys")
+    descriptor = _memory_file()
+    if descriptor is not None:
         try:
             os.write(descriptor, data)
             yield f"/proc/self/fd/{descriptor}"

@@ -1,0 +1,26 @@
+"""Keys that are lent to libraries as files."""
+
+from __future__ import annotations
+
+import errno
+import os
+from pathlib import Path
+
+import pytest
+
+from blumfeld.env.key_files import lent
+
+
+def blocked(name):
+    raise OSError(errno.ENOSYS, "not implemented")
+
+
+@pytest.mark.parametrize("memfd_create", ["available", "missing", "blocked"])
+def test_a_lent_key_is_readable_and_then_removed(monkeypatch, memfd_create):
+    if memfd_create == "missing":
+        monkeypatch.delattr(os, "memfd_create", raising=False)
+    elif memfd_create == "blocked":
+        monkeypatch.setattr(os, "memfd_create", blocked, raising=False)
+    with lent(b"key") as path:
+        assert Path(path).read_bytes() == b"key"
+    assert not os.path.exists(path)
