@@ -26,9 +26,9 @@ test: venv  ## run all tests
 test-full: venv  ## run all tests, and those that take long though others are like them
 	$(BIN)/python -m pytest -n $(TEST_WORKERS) --dist worksteal --full $(ARGS)
 
-test-install:  ## the README's `pip install .` without extras, in a new virtual environment, used by real clients
+test-install:  ## the README's `pip install .` without extras, in a new environment with Debian 12's pytest
 	set -e; scratch=$$(mktemp -d); trap 'rm -rf "$$scratch"' EXIT; $(PYTHON) -m venv "$$scratch/venv"; \
-	"$$scratch/venv/bin/python" -m pip install --quiet --disable-pip-version-check . pytest confluent-kafka; \
+	"$$scratch/venv/bin/python" -m pip install --quiet --disable-pip-version-check . pytest==7.2.1 pluggy==1.0.0 confluent-kafka gevent; \
 	cp tests/plain_install.py "$$scratch/test_plain_install.py"; cd "$$scratch"; venv/bin/python -m pytest -q
 
 test-containers: venv  ## the real Testcontainers modules start the image; needs Docker or podman (ARGS="--engine podman java go")

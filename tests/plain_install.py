@@ -45,3 +45,29 @@ def test_three_brokers_with_authentication(kafka_cluster):
     cluster.brokers[2].kill()
     cluster.kafka.produce(topic, "kept")
     assert [record.value for record in cluster.kafka.consume(topic)] == [b"kept"]
+
+
+def test_a_failure_report_describes_the_cluster(tmp_path):
+    (tmp_path / "test_failing.py").write_text(
+        "def test(kafka):\n    kafka.produce('orders', 'tea')\n    assert False\n"
+    )
+    done = subprocess.run([sys.executable, "-m", "pytest"], cwd=tmp_path, capture_output=True, text=True, timeout=120)
+    assert done.returncode == 1
+    assert "Kafka when it failed" in done.stdout
+
+
+UNDER_GEVENT = """
+from gevent import monkey
+
+monkey.patch_all()
+from blumfeld.testing import Cluster
+
+with Cluster() as cluster:
+    cluster.broker.kill()
+    cluster.broker.restart()
+    assert cluster.broker.stop() == 0
+"""
+
+
+def test_a_cluster_stops_under_gevent():
+    subprocess.run([sys.executable, "-c", UNDER_GEVENT], check=True, timeout=120)

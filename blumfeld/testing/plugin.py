@@ -102,7 +102,7 @@ def _seeds(text: str) -> list[int]:
     return [seed for first, _, last in ranges for seed in range(int(first), int(last or first) + 1)]
 
 
-@pytest.hookimpl(wrapper=True, tryfirst=True)
+@pytest.hookimpl(hookwrapper=True, tryfirst=True)  # `wrapper=True` needs pluggy 1.1, and Debian 12 has 1.0
 def pytest_load_initial_conftests(
     early_config: pytest.Config, parser: pytest.Parser, args: list[str]
 ) -> Iterator[None]:
@@ -120,7 +120,7 @@ def pytest_load_initial_conftests(
         os.environ["PYTHONHASHSEED"] = "0"
         sys.stdout.flush()
         os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])  # noqa: S606 - the same command
-    return (yield)
+    yield
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
@@ -140,20 +140,20 @@ def pytest_itemcollected(item: pytest.Item) -> None:
         warm_up()
 
 
-@pytest.hookimpl(wrapper=True)
-def pytest_runtest_makereport(
-    item: pytest.Item, call: pytest.CallInfo[None]
-) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) -> Generator[None, Any, None]:
     """Where a test failed, say what its cluster had."""
     if call.excinfo is not None and call.when == "call" and not item.config.option.fulltrace:
         _end_at_the_test(call.excinfo.value)
-    report = yield
+    outcome = yield
+    if outcome.excinfo is not None:
+        return
+    report = outcome.get_result()
     used = item.stash.get(USED, None)
     if used is not None and report.failed and call.when == "call":
         from blumfeld.testing.reporting import describe
 
         report.sections.append(("Kafka when it failed", describe(*used)))
-    return report
 
 
 def _end_at_the_test(error: BaseException) -> None:
