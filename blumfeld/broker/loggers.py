@@ -20,6 +20,8 @@ if TYPE_CHECKING:
 
 ROOT: Final = "root"
 _OURS: Final = "blumfeld"
+_RETIRED: Final = ("blumfeld.coordinator.patterns",)
+"""Loggers of earlier releases that no longer log anything. Scripts that set their level must not fail."""
 _LEVELS: Final = {
     "FATAL": logging.CRITICAL,
     "ERROR": logging.ERROR,
@@ -56,7 +58,8 @@ def change_levels(changes: Iterable[IncrementalAlterConfigsRequest.Resource.Conf
 
 def _names() -> set[str]:
     """Our loggers and the packages above them."""
-    return {name for name in logging.root.manager.loggerDict if name == _OURS or name.startswith(_OURS + ".")}
+    known = (*logging.root.manager.loggerDict, *_RETIRED)
+    return {name for name in known if name == _OURS or name.startswith(_OURS + ".")}
 
 
 def _logger(name: str) -> logging.Logger:
