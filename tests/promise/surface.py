@@ -1,11 +1,13 @@
-"""What a program written against a release holds on to, found in the real thing.
+"""Collect the public interface of the installed code, so that it can be compared with that of a release.
 
-`python -m tests.promise.surface > tests/promise/surface-0.1.0.json`, with the release's own code, keeps it. `offers`
-are lines that must stay; `demands` says what each command and call insists on, which must not grow.
+To record a release, run `python -m tests.promise.surface > tests/promise/surface-COMMIT.json` with the release's own
+code. `offers` holds the lines that must stay. `demands` holds the required arguments of each command and call, which
+must not grow.
 """
 
 from __future__ import annotations
 
+import importlib
 import inspect
 import json
 import os
@@ -16,6 +18,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterator
+from enum import EnumMeta
 from pathlib import Path
 from typing import Any
 
@@ -28,9 +31,33 @@ from blumfeld.config.options import BROKER_OPTIONS, TOPIC_OPTIONS
 from blumfeld.config.profiles import PROFILES
 from blumfeld.config.sources import environment_properties
 from blumfeld.config.values import Members, OneOf
+from tests.promise.cluster_surface import cluster_surface, json_documents, json_keys
 
 PATIENCE_S = 60.0
 CLUSTER_ID = "the-cluster_of-a-test"
+DOCUMENTED_IMPORTS = {
+    "blumfeld.client.cluster": ("ClusterClient",),
+    "blumfeld.client.groups": ("Summary",),
+    "blumfeld.client.producing": ("Message", "Producer"),
+    "blumfeld.console.page": ("Page",),
+    "blumfeld.console.tables": ("Column", "Table"),
+    "blumfeld.console.templating": ("url",),
+    "blumfeld.console.texts": ("count", "size", "rate", "span", "moment"),
+    "blumfeld.console.visit": ("Visit",),
+}
+"""The imports in the examples of docs/simulation.md and docs/console.md."""
+DECODER_EXAMPLE = """\
+from blumfeld.protocol.decoders import _DecoderSource as D; from blumfeld.protocol.messages.vote import *
+d = D(VoteRequest, 2); d.compile(); print(d._source)
+"""
+DOCUMENTED_COMMANDS = {
+    "python -m blumfeld": ("-m", "blumfeld", "--version"),
+    "python -m blumfeld.config.document": ("-m", "blumfeld.config.document"),
+    "the decoder example of docs/protocol.md": (
+        "-c",
+        DECODER_EXAMPLE,
+    ),
+}
 
 
 def surface() -> dict[str, Any]:
@@ -40,11 +67,15 @@ def surface() -> dict[str, Any]:
         offers = {
             "commands": list(_commands(cli, "blumfeld", demands)),
             "blumfeld.testing": list(_testing(demands)),
+            "blumfeld.testing.simulation": list(_simulation(demands)),
+            "documented imports": list(_documented_imports(demands)),
+            "documented commands": list(_documented_commands()),
             "pytest": list(_plugin(scratch)),
             "properties": list(_properties()),
             "variables": list(_variables()),
             "ready file": list(_ready_file(scratch)),
             **_running(scratch),
+            **cluster_surface(scratch, lambda name, value: _returned(name, value, demands), demands),
         }
     return {"offers": {name: sorted(set(lines)) for name, lines in offers.items()}, "demands": demands}
 
@@ -87,15 +118,59 @@ def _option(path: str, option: click.Option) -> Iterator[str]:
 
 def _testing(demands: dict[str, list[str]]) -> Iterator[str]:
     for name in testing.__all__:
-        thing = getattr(testing, name)
-        yield name
-        if inspect.isclass(thing):
-            for attribute in filter(_is_public, dir(thing)):
-                yield f"{name}.{attribute}"
-                if inspect.isfunction(getattr(thing, attribute)):
-                    yield from _call(f"{name}.{attribute}", getattr(thing, attribute), demands)
-        if callable(thing):
-            yield from _call(name, thing, demands)
+        yield from _definition(name, getattr(testing, name), demands)
+
+
+def _simulation(demands: dict[str, list[str]]) -> Iterator[str]:
+    from blumfeld.testing import simulation
+
+    for name in simulation.__all__:
+        yield from _definition(f"simulation.{name}", getattr(simulation, name), demands)
+    universe = simulation.Universe(seed=1)
+    try:
+        cluster = simulation.SimulatedCluster(universe, brokers=1)
+        host = universe.host("client")
+        instances = {"Universe": universe, "Host": host, "SimulatedCluster": cluster, "SimulatedNode": cluster.nodes[1]}
+        for name, instance in instances.items():
+            yield from (f"simulation.{name}.{attribute}" for attribute in filter(_is_public, dir(instance)))
+        parts = {"universe.network": universe.network, "host.disk": host.disk, "host.clock": host.clock}
+        for name, part in parts.items():
+            yield from _returned(name, part, demands)
+    finally:
+        universe.close()
+
+
+def _documented_imports(demands: dict[str, list[str]]) -> Iterator[str]:
+    for module, names in DOCUMENTED_IMPORTS.items():
+        for name in names:
+            yield from _definition(f"{module}.{name}", getattr(importlib.import_module(module), name), demands)
+
+
+def _documented_commands() -> Iterator[str]:
+    for name, arguments in DOCUMENTED_COMMANDS.items():
+        done = subprocess.run([sys.executable, *arguments], capture_output=True, timeout=PATIENCE_S)
+        if done.returncode == 0 and done.stdout:
+            yield name
+
+
+def _definition(name: str, thing: Any, demands: dict[str, list[str]]) -> Iterator[str]:
+    """Describe a class or function that users import."""
+    yield name
+    if inspect.isclass(thing):
+        for attribute in filter(_is_public, dir(thing)):
+            yield f"{name}.{attribute}"
+            if inspect.isfunction(getattr(thing, attribute)):
+                yield from _call(f"{name}.{attribute}", getattr(thing, attribute), demands)
+    if callable(thing) and not isinstance(thing, EnumMeta):  # An enum's signature depends on the Python version.
+        yield from _call(name, thing, demands)
+
+
+def _returned(name: str, value: object, demands: dict[str, list[str]]) -> Iterator[str]:
+    """Describe an object that users receive but never construct. The name of its class is private."""
+    for attribute in filter(_is_public, dir(value)):
+        yield f"{name}.{attribute}"
+        if inspect.isfunction(function := getattr(type(value), attribute, None)):
+            yield from _call(f"{name}.{attribute}", function, demands)
 
 
 def _call(name: str, function: Any, demands: dict[str, list[str]]) -> Iterator[str]:
@@ -123,9 +198,12 @@ def _plugin(scratch: str) -> Iterator[str]:
         command = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "-c", os.devnull, *arguments]
         return subprocess.run(command, cwd=scratch, capture_output=True, text=True, timeout=PATIENCE_S).stdout
 
-    found = re.findall(r"^(kafka\w*)(?: \[(\w+) scope\])? -- ", pytest("--fixtures", "-q"), re.MULTILINE)
+    found = re.findall(r"^((?:kafka|blumfeld)\w*)(?: \[(\w+) scope\])? -- ", pytest("--fixtures", "-q"), re.MULTILINE)
     yield from (f"fixture {name}, one for each {scope or 'function'}" for name, scope in found)
-    yield from (f"option {name}" for name in re.findall(r"^  (--kafka\S*)=", pytest("--help"), re.MULTILINE))
+    options = re.findall(r"^  (--(?:kafka|blumfeld|seeds)[\w-]*)", pytest("--help"), re.MULTILINE)
+    yield from (f"option {name}" for name in options)
+    marks = re.findall(r"^@pytest\.mark\.(kafka|blumfeld)\b", pytest("--markers"), re.MULTILINE)
+    yield from (f"mark {name}" for name in marks)
 
 
 def _properties() -> Iterator[str]:
@@ -167,7 +245,7 @@ def _ready_file(scratch: str) -> Iterator[str]:
         log.seek(0)
         if " INFO " in log.read():
             yield "BLUMFELD_LOG is the level of the log"
-    yield from _keys(found)
+    yield from json_keys(found)
     if found["cluster_id"] == CLUSTER_ID:
         yield "CLUSTER_ID is the cluster's id"
 
@@ -196,12 +274,12 @@ def _running(scratch: str) -> dict[str, list[str]]:
             code, output = _blumfeld(cluster, *command, "--json")
             assert code == 0, (command, output)
             named = " ".join(word for word in command if word != log)
-            keys += [f"{named}: {key}" for text in _texts(output) for key in _keys(json.loads(text))]
+            keys += [f"{named}: {key}" for text in json_documents(output) for key in json_keys(json.loads(text))]
         with open(log, "r+b") as file:
             file.seek(60)
             file.write(b"damage")
-        problems = _texts(_blumfeld(cluster, "dump-log", "--verify", log, "--json")[1])
-        keys += [f"dump-log --verify: {key}" for text in problems for key in _keys(json.loads(text))]
+        problems = json_documents(_blumfeld(cluster, "dump-log", "--verify", log, "--json")[1])
+        keys += [f"dump-log --verify: {key}" for text in problems for key in json_keys(json.loads(text))]
         codes = [
             f"{_blumfeld(cluster, *command.split())[0]} from {command}"
             for command in (
@@ -218,11 +296,6 @@ def _running(scratch: str) -> dict[str, list[str]]:
     return {"--json": keys, "exit codes": codes, "attributes": attributes}
 
 
-def _texts(output: str) -> list[str]:
-    """One JSON text of several lines, or one a line."""
-    return [output] if output.startswith("[") or "\n}" in output else output.splitlines()
-
-
 def _commit(servers: str) -> None:
     from confluent_kafka import Consumer, TopicPartition
 
@@ -236,17 +309,6 @@ def _blumfeld(cluster: testing.Cluster, *arguments: str) -> tuple[int, str]:
     command = [sys.executable, "-m", "blumfeld", *arguments]
     done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=PATIENCE_S)
     return done.returncode, done.stdout
-
-
-def _keys(found: Any, path: str = "") -> Iterator[str]:
-    """`a`, `a.b`, `a[].b`: the keys of what a JSON text says."""
-    if isinstance(found, dict):
-        for key, value in found.items():
-            yield f"{path}{key}"
-            yield from _keys(value, f"{path}{key}.")
-    elif isinstance(found, list):
-        for element in found[:1]:
-            yield from _keys(element, f"{path.removesuffix('.')}[].")
 
 
 if __name__ == "__main__":

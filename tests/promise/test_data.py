@@ -14,7 +14,7 @@ from tests.own_network import in_own_network
 from tests.promise.data import CONTENTS, FIRST_PORTS
 
 PATIENCE_S = 200.0
-RELEASES = sorted(Path(__file__).parent.glob("data-*.tar.xz"))
+RELEASES = [Path(__file__).with_name("data-0.1.0.tar.xz")]
 
 
 @pytest.mark.parametrize(("kind", "how"), [*((kind, "read") for kind in FIRST_PORTS), ("one", "read-by-name")])

@@ -30,7 +30,8 @@ def test_all_that_was_offered_is_there(released: dict[str, Any], today: dict[str
 
 
 def test_nothing_more_is_asked_for(released: dict[str, Any], today: dict[str, Any]) -> None:
-    more = {name: sorted(set(today["demands"][name]) - set(asked)) for name, asked in released["demands"].items()}
+    demands = today["demands"]  # The test above reports commands and calls that were removed.
+    more = {name: sorted(set(demands.get(name, ())) - set(asked)) for name, asked in released["demands"].items()}
     assert {name: asked for name, asked in more.items() if asked} == {}
 
 
