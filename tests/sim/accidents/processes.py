@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import shutil
 import subprocess
 import sys
 import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING
+from unittest.mock import patch
 
 from blumfeld.env.environment import Env
 from tests.launch.trio import HOST, Trio
@@ -89,10 +91,10 @@ class Processes:
 
 def run(case: Case, seed: int) -> list[str]:
     """Run one accident with real processes. Return the repairs that it needed, or raise AccidentFailed."""
-    properties = {**PROPERTIES, "cluster.id": CLUSTER_ID}
     with (
+        patch.dict(os.environ, CLUSTER_ID=CLUSTER_ID),
         tempfile.TemporaryDirectory(prefix="blumfeld-accident-") as home,
-        Trio(Path(home), ("PLAINTEXT", "CONTROLLER"), properties) as trio,
+        Trio(Path(home), ("PLAINTEXT", "CONTROLLER"), PROPERTIES) as trio,
     ):
         deployment = Processes(trio, static=case.voters == "static")
         accident = Accident(deployment, case, seed)
