@@ -7,7 +7,7 @@ WORKERS ?= 2
 TEST_WORKERS ?= $(shell expr 2 \* $(WORKERS))
 FRAMES ?= 100000
 
-.PHONY: run test test-full test-install test-containers check bench bench-cluster chaos churn fuzz sim sim-cluster sim-groups sim-raft sim-shares sim-storage sim-transactions clean venv
+.PHONY: run test test-full test-install test-containers check accidents bench bench-cluster chaos churn fuzz sim sim-cluster sim-groups sim-raft sim-shares sim-storage sim-transactions clean venv
 
 venv: $(VENV)/.installed
 
@@ -70,6 +70,11 @@ sim-transactions: venv  ## the coordinator, producers and markers under simulate
 
 sim-shares: venv  ## share groups, their states and leaders under simulated faults (make sim-shares SEEDS=10000)
 	$(BIN)/python -m tests.sim.shares --seeds $(SEEDS) --workers $(WORKERS) $(ARGS)
+
+SEED ?= 0
+
+accidents: venv  ## lost and damaged disks with the documented repairs (make accidents SEED=7 ARGS="--simulated 'static-*'")
+	$(BIN)/python -m tests.sim.accidents --seed $(SEED) $(ARGS)
 
 SECONDS ?= 180
 
