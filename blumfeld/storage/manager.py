@@ -301,7 +301,7 @@ class LogManager:
         try:
             if home.clean_epoch is not None or was_lost:
                 verification.check_start(log)
-            verification.check_batches(log.segments, max_bytes)
+            verification.check_batches(log, max_bytes)
             verification.check_last_batch(log, leader_epoch, is_compacted=is_compacted)
             verification.check_continuity(log, self._cleaner.checkpoints.get(key, maybe_compacted), max_bytes)
         except CorruptLog as damage:

@@ -85,7 +85,8 @@ def _open(log: Log, clean: bool, recovery_point: int, log_start_offset: int, hig
         names = _finish_interrupted(log, names)
     _load_topic_id(log, names)
     expected_end = max(recovery_point, high_watermark) if clean else recovery_point
-    if expected_end > log_start_offset and not _offsets_of(names, LOG_SUFFIX):
+    is_partition = bool(log.home.id)  # the metadata log can restart from its snapshot without any segment
+    if is_partition and expected_end > log_start_offset and not _offsets_of(names, LOG_SUFFIX):
         raise IncompleteLog(f"{log.directory} has no segment files, but had records up to offset {expected_end - 1}")
     without_index = _load_segments(log, names)
     _drop_below(log, log_start_offset)

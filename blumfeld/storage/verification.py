@@ -83,11 +83,11 @@ def check_last_batch(log: Log, leader_epoch: int, *, is_compacted: bool) -> None
         segment.let_go()
 
 
-def check_batches(segments: list[Segment], max_bytes: int) -> None:
-    """Raise `CorruptLog` if a batch has a wrong CRC or is out of order. Reads about `max_bytes`."""
-    for segment in reversed(segments):
+def check_batches(log: Log, max_bytes: int) -> None:
+    """Raise `CorruptLog` if a batch has a wrong CRC, offset or leader epoch. Reads about `max_bytes`."""
+    for segment in reversed(log.segments):
         try:
-            _check_segment(segment, 0, max_bytes)
+            _check_segment(log, segment, 0, max_bytes)
         except BadBatch as error:
             raise _damaged(segment, error) from error
         finally:
@@ -101,13 +101,13 @@ def find_damage_after(log: Log, offset: int, max_bytes: int) -> CorruptLog | Non
     """Return the first damage in about `max_bytes` of the segment that contains `offset`, starting at that offset."""
     segment = next((each for each in reversed(log.segments) if each.base_offset <= offset), log.segments[0])
     try:
-        _check_segment(segment, segment.start_position(offset)[0], max_bytes + log.config.index_interval_bytes)
+        _check_segment(log, segment, segment.start_position(offset)[0], max_bytes + log.config.index_interval_bytes)
     except BadBatch as error:
         return _damaged(segment, error)
     return None
 
 
-def _check_segment(segment: Segment, start: int, max_bytes: int) -> None:
+def _check_segment(log: Log, segment: Segment, start: int, max_bytes: int) -> None:
     expected, latest_epoch = segment.base_offset, -1
     for position, header, data in segment.batches(start):
         if position - start > max_bytes:
@@ -116,6 +116,9 @@ def _check_segment(segment: Segment, start: int, max_bytes: int) -> None:
             raise BadBatch(position, "the CRC does not match")
         if header[0] < expected or 0 <= header[2] < latest_epoch:  # the CRC does not cover these two fields
             raise BadBatch(position, f"offset {header[0]} in leader epoch {header[2]} is out of order")
+        recorded = log.epochs.epoch_at(header[0])
+        if header[2] != recorded and -1 not in (header[2], recorded):
+            raise BadBatch(position, f"the leader epoch is {header[2]}, but the leader epoch file has {recorded}")
         expected, latest_epoch = header[0] + header[6] + 1, header[2]
 
 

@@ -206,7 +206,17 @@ def test_a_corrupt_topic_id_does_not_let_an_empty_replica_lead(broker: Broker) -
 
 @pytest.mark.parametrize(
     ("is_killed", "base_offset", "position"),
-    [(True, 6, 1014), (True, 6, 2014), (True, 3, 2014), (True, 6, 2006), (False, 6, 2006), (False, 3, 2006)],
+    [
+        (True, 6, 1014),
+        (True, 6, 2014),
+        (True, 3, 2014),
+        (True, 6, 2006),
+        (False, 6, 2006),
+        (False, 3, 2006),
+        (False, 3, 2014),
+        (False, 6, 2014),
+        (False, 0, 1012),
+    ],
 )
 def test_a_corrupt_offset_or_epoch_is_found(broker: Broker, is_killed: bool, base_offset: int, position: int) -> None:
     """The CRC covers neither the base offset (bytes 0 to 7 of a batch) nor the leader epoch (bytes 12 to 15)."""
