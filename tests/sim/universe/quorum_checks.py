@@ -105,6 +105,9 @@ class QuorumChecks:
         if core.epoch < self._epochs.get(core.key, 0):
             replica.stored.fail(f"it restarted in epoch {core.epoch} after epoch {self._epochs[core.key]}")
 
+        # Its first fetch may have left in the turn that started it. The log is flushed when it is opened.
+        self._acknowledged[core.epoch][core.key.id] = core.log.durable_offset
+
         def observed_step(now: float, event: Any) -> Any:
             if type(event) is Received and type(event.request) is VoteRequest:
                 replica.vote_requests[event.token] = event.request, (core.log.last_epoch, core.log.end_offset)
