@@ -1,7 +1,8 @@
 """Backups of a metadata directory, made before its contents are replaced.
 
 A backup is the directory `__cluster_metadata-0/backups/<UTC time>-<reason>`. It is inside the metadata directory
-because Apache Kafka rejects unknown directories in a log directory. Backups are never removed automatically.
+because Apache Kafka rejects unknown directories in a log directory. Only backups of damaged logs are
+removed automatically (`healing.py`), because only that accident can repeat without an operator.
 
 Invariant: no file is removed before its copy is durable.
 """

@@ -15,9 +15,12 @@ from blumfeld.env import paths
 
 if TYPE_CHECKING:
     from blumfeld.cluster.raft.voters import VoterSet
+    from blumfeld.env.disk import Disk
     from blumfeld.env.environment import Env
 
 _log = logging.getLogger(__name__)
+
+MAX_DAMAGED_BACKUPS = 5
 
 
 def discard_damaged_log(
@@ -40,6 +43,7 @@ def discard_damaged_log(
     disk.write_file_atomically(paths.join(directory, marks.VOTE_FLOOR), marks.encode(floor))
     is_state_damaged = isinstance(error, quorum_state.CorruptQuorumStateError)
     backups.clear(disk, directory, keep=[marks.VOTE_FLOOR, *(() if is_state_damaged else (quorum_state.FILE_NAME,))])
+    _remove_outdated_backups(disk, directory, backup)
     _log.warning(
         "The metadata log is damaged: %s. It was moved to %s and is fetched again from the other controllers."
         " If none of them has it, stop all nodes and run `blumfeld recover quorum` on this one",
@@ -47,3 +51,12 @@ def discard_damaged_log(
         backup,
     )
     return True
+
+
+def _remove_outdated_backups(disk: Disk, directory: str, latest: str) -> None:
+    """Keep a failing disk from filling up with backups. Those with the newest metadata stay, and so does `latest`."""
+    earlier = [p for p in backups.list_backups(disk, directory) if p.endswith(backups.DAMAGED) and p != latest]
+    if len(earlier) >= MAX_DAMAGED_BACKUPS:
+        earlier.sort(key=lambda path: marks.in_log_order(salvage(disk, path).end), reverse=True)
+        for path in earlier[MAX_DAMAGED_BACKUPS - 1 :]:
+            disk.remove_tree(path)

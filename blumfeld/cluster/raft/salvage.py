@@ -25,6 +25,8 @@ if TYPE_CHECKING:
 _LENGTH_AT, _EPOCH_AT, _MAGIC_AT, _CRC_AT = 8, 12, 16, 17
 _POLYNOMIAL = 0x82F63B78
 _MAX_BATCH_BYTES = 16 << 20
+_SECTOR_BYTES = 512
+_MAX_UNFLUSHED_MS = 5_000
 
 
 @dataclass(slots=True)
@@ -112,13 +114,30 @@ def _read_file(disk: Disk, path: str, offset: int, keep_from: int, found: Salvag
 def is_interrupted_write(contents: bytes, position: int, offset: int) -> bool:
     """Return whether the invalid bytes at `position` look like an unfinished write of the batch at `offset`."""
     data = memoryview(contents)
+    if _valid_batch(data, position) or _corrected_batch(data, position):
+        return False
+    following = _next_valid_batch(data, position)
+    if _has_unwritten_sector(data, position, offset):
+        # A power cut can keep later sectors and lose earlier ones, but only among the writes of its last moments.
+        later = []
+        while following is not None:
+            later.append(following[1])
+            following = _next_valid_batch(data, following[0] + following[1].length - 1)
+        return not any(b.is_control or b.max_timestamp - later[0].max_timestamp > _MAX_UNFLUSHED_MS for b in later)
     is_complete = _integer(data, position, 8) == offset > 0 and _fits(data, position, _length(data, position))
-    return not (
-        (is_complete and any(data[-HEADER_SIZE // 4 :]))
-        or _valid_batch(data, position)
-        or _corrected_batch(data, position)
-        or _next_valid_batch(data, position)
-    )
+    return following is None and not (is_complete and any(data[-HEADER_SIZE // 4 :]))
+
+
+def _has_unwritten_sector(data: memoryview, position: int, offset: int) -> bool:
+    """Return whether a sector of the batch at `position` is all zeros, apart from any earlier batch in it."""
+    length = _length(data, position)
+    end = position + PREFIX_SIZE + (length if _fits(data, position, length) else 0)
+    for sector in range(position - position % _SECTOR_BYTES, min(end, len(data)), _SECTOR_BYTES):
+        part = data[max(sector, position) : sector + _SECTOR_BYTES]
+        is_offset_prefix = sector <= position and offset.to_bytes(8, "big").startswith(part)
+        if not any(part) and not is_offset_prefix:
+            return True
+    return False
 
 
 def _integer(data: memoryview, position: int, size: int) -> int:

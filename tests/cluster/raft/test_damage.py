@@ -3,17 +3,22 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 
 import pytest
 
 from blumfeld.cluster.raft import backups, integrity, marks
 from blumfeld.cluster.raft.batches import data_batch
 from blumfeld.cluster.raft.checkpoint import Contents
+from blumfeld.cluster.raft.healing import MAX_DAMAGED_BACKUPS, discard_damaged_log
 from blumfeld.cluster.raft.integrity import DamagedLogError
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from blumfeld.cluster.raft.messages import BatchInfo
+from blumfeld.cluster.raft.options import RaftOptions
 from blumfeld.cluster.raft.salvage import salvage
+from blumfeld.cluster.raft.storing import RaftStorage
 from blumfeld.env.disk import Disk
+from blumfeld.env.environment import Env
 from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.protocol.batch import CorruptBatch
 from blumfeld.protocol.records import read_records
@@ -115,6 +120,50 @@ async def test_damage_is_recognised_in_a_log_from_an_earlier_release(bit: int) -
     flip(node.disk, SEGMENT, bit)
     with pytest.raises(DamagedLogError):
         await node.start()
+
+
+@pytest.mark.parametrize("size", [20, 700, 3000])
+def test_a_power_cut_in_a_log_from_an_earlier_release_is_not_taken_for_damage(size: int) -> None:
+    for seed in range(100):
+        disk = FaultyDisk(seed)
+        storage = RaftStorage(replace(Env.real(), disk=disk), DIRECTORY, RaftOptions())
+        storage.open(voters_of(1))
+        for offset in range(12):
+            batch = BatchInfo(offset, offset, 1)
+            storage.append(data_batch(batch, [b"x" * (size + seed)], timestamp_ms=1), batch)
+            if offset == 3:
+                storage.flush()
+        disk.crash()
+        disk.remove(f"{DIRECTORY}/{marks.FLUSHED}")
+        assert integrity.verify(disk, DIRECTORY) == 0
+
+
+def test_a_sector_of_zeros_among_older_writes_of_an_earlier_release_is_damage() -> None:
+    disk = FaultyDisk(0)
+    storage = RaftStorage(replace(Env.real(), disk=disk), DIRECTORY, RaftOptions())
+    storage.open(voters_of(1))
+    for offset in range(12):
+        batch = BatchInfo(offset, offset, 1)
+        storage.append(data_batch(batch, [b"x" * 300], timestamp_ms=offset * 2_000), batch)
+    storage.close()
+    disk.remove(f"{DIRECTORY}/{marks.FLUSHED}")
+    disk.open(SEGMENT).write_at(512, bytes(512))
+    with pytest.raises(DamagedLogError):
+        integrity.verify(disk, DIRECTORY)
+
+
+async def test_repeated_damage_leaves_few_backups_and_keeps_the_newest_metadata() -> None:
+    node = await sole_voter()
+    await node.kill()
+    env = replace(Env.real(), disk=node.disk)
+    for _ in range(MAX_DAMAGED_BACKUPS + 3):  # all but the first back up an empty log
+        marks.overwrite(node.disk, DIRECTORY, marks.VOTE_FLOOR, marks.START, sync=True)
+        assert discard_damaged_log(
+            env, DIRECTORY, DamagedLogError(), node_id=1, static_voters=voters_of(1, 2), has_other_servers=True
+        )
+    kept = backups.list_backups(node.disk, DIRECTORY)
+    assert len(kept) == MAX_DAMAGED_BACKUPS
+    assert max(salvage(node.disk, path).end.offset for path in kept) == node.recorder.end.offset
 
 
 @pytest.mark.parametrize("seed", range(10))
