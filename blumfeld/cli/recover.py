@@ -40,7 +40,7 @@ class _Target(NamedTuple):
 
 
 @contextmanager
-def _locked(data: str | None, config_file: str | None, settings: tuple[str, ...]) -> Iterator[_Target]:
+def _locked(execute: bool, data: str | None, config_file: str | None, settings: tuple[str, ...]) -> Iterator[_Target]:
     """Find and lock the nodes that `up` would start with the same options."""
     import logging
 
@@ -64,7 +64,7 @@ def _locked(data: str | None, config_file: str | None, settings: tuple[str, ...]
             plan = Plan.load(os.path.join(home, PLAN_FILE))
             configs = {node.id: resolve_planned(plan, node.id, request, os.environ).config for node in plan.nodes}
         try:
-            with stopped_nodes(Env.real(), configs) as nodes:
+            with stopped_nodes(Env.real(), configs, is_dry_run=not execute) as nodes:
                 is_private = any(not os.stat(path).st_mode & 0o077 for node in nodes for path in node.log_dirs)
                 if is_private or resolved.config.has_secrets or is_guarded(home):
                     context.call_on_close(partial(os.umask, os.umask(0o077)))  # the metadata holds credentials
@@ -120,7 +120,7 @@ def quorum(node: int | None, metadata: str | None, execute: bool, **where: Any) 
     from blumfeld.launch.recovery.former_quorum import require_quorum_down
     from blumfeld.launch.recovery.rebuild import plan_rebuild
 
-    with _locked(**where) as target:
+    with _locked(execute, **where) as target:
         asyncio.run(require_quorum_down(target.nodes))
         _finish(plan_rebuild(target.nodes, node, metadata and os.path.abspath(metadata)), execute)
 
@@ -133,7 +133,7 @@ def rejoin(node: int | None, cluster_id: str | None, execute: bool, **where: Any
     """Clear a former voter's metadata so that it can join the rebuilt quorum. Its partition logs are kept."""
     from blumfeld.launch.recovery.rebuild import plan_rejoin
 
-    with _locked(**where) as target:
+    with _locked(execute, **where) as target:
         nodes = [each for each in target.nodes if node in (None, each.id)]
         if len(nodes) != 1:
             raise click.UsageError(f"Choose one of the nodes {[each.id for each in target.nodes]} with --node")
@@ -152,7 +152,7 @@ def strays(topics: tuple[str, ...], new_name: str | None, execute: bool, **where
 
     if new_name is not None and len(topics) != 1:
         raise click.UsageError("--as requires exactly one --topic")
-    with _locked(**where) as target:
+    with _locked(execute, **where) as target:
         _finish(plan_restore(target.nodes, topics, new_name), execute)
 
 
@@ -164,7 +164,7 @@ def copy(port: int | None, cluster_id: str | None, execute: bool, **where: Any) 
     """Give a copied data directory its own cluster id, quorum and ports, so that it can run beside its original."""
     from blumfeld.launch.recovery.copying import plan_copy, require_inside
 
-    with _locked(**where) as target:
+    with _locked(execute, **where) as target:
         if port is not None and target.home is None:
             raise click.UsageError("--port is for a --data directory with cluster.json; set this node's `listeners`")
         if directory := target.home or where["data"]:

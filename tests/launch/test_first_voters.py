@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import shutil
+import sys
 from pathlib import Path
 
 import pytest
@@ -18,6 +20,7 @@ from blumfeld.launch.first_records import read_first_records
 from blumfeld.launch.own_addresses import is_own_quorum
 from blumfeld.launch.process import BrokerProcess
 from blumfeld.protocol.messages.metadata_log import UserScramCredentialRecord
+from blumfeld.testing.kafka import Kafka
 from tests.launch.brokers import contents, refused
 from tests.launch.trio import HOST, NODES, READY_S, Trio, voters_known_at
 
@@ -112,3 +115,26 @@ def test_bitnamis_variable_names_the_first_voters(tmp_path: Path) -> None:
         for process in trio.processes.values():
             process.wait_ready(READY_S)
         assert set().union(*(voters_known_at(trio.ports[node, "CONTROLLER"]) for node in NODES)) == set(NODES)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="other systems have only one loopback address")
+def test_controllers_with_one_port_on_three_loopback_addresses_form_one_cluster(tmp_path: Path) -> None:
+    with Trio(tmp_path, ("PLAINTEXT", "CONTROLLER"), {}) as trio:
+        port = trio.ports[1, "CONTROLLER"]
+        trio.properties["controller.quorum.bootstrap.servers"] = ",".join(f"127.0.0.{n}:{port}" for n in NODES)
+        trio.properties["controller.quorum.auto.join.enable"] = "true"
+        for node in NODES:
+            client = f"PLAINTEXT://{HOST}:{trio.ports[node, 'PLAINTEXT']}"
+            trio.own[node]["listeners"] = f"{client},CONTROLLER://127.0.0.{node}:{port}"
+        trio.start()
+        for node in NODES:
+            trio.wait_for_log(node, "blumfeld format --initial-controllers")
+        assert list(tmp_path.glob("*.ready")) == []
+        trio.processes.pop(1).kill()
+        shutil.rmtree(tmp_path / "1")
+        result = CliRunner().invoke(cli, ["format", "--config", str(trio.write(1)), "--standalone"])
+        assert result.exit_code == 0, result.output
+        trio.start(1)
+        trio.wait_ready()
+        with Kafka(trio.addresses("PLAINTEXT"), timeout_s=READY_S) as kafka:
+            kafka.wait_until(lambda: set(voters_known_at(port)) == set(NODES), timeout=READY_S)

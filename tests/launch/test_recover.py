@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import json
 import re
+import select
 import shutil
+import socket
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import pytest
@@ -47,15 +49,20 @@ def flip(path: Path, position: int) -> None:
 
 
 @contextmanager
-def serving(data: Path, *arguments: str) -> Iterator[Kafka]:
-    """Start a data directory on the ports that it keeps."""
+def started(data: Path, *arguments: str) -> Iterator[str]:
+    """Start a data directory on the ports that it keeps, and yield its bootstrap servers."""
     process = BrokerProcess(["up", "--data", str(data), *arguments], ready_file=f"{data}.ready", log_file=f"{data}.log")
     process.start()
     try:
-        with Kafka(process.wait_ready(READY_S).bootstrap_servers, timeout_s=READY_S) as kafka:
-            yield kafka
+        yield process.wait_ready(READY_S).bootstrap_servers
     finally:
         process.stop()
+
+
+@contextmanager
+def serving(data: Path, *arguments: str) -> Iterator[Kafka]:
+    with started(data, *arguments) as servers, Kafka(servers, timeout_s=READY_S) as kafka:
+        yield kafka
 
 
 @pytest.fixture(scope="module")
@@ -157,6 +164,59 @@ def test_a_cluster_directory_is_copied_and_rebuilt(tmp_path: Path) -> None:
         kafka.wait_until(lambda: has_voters(plans[0]["nodes"][2]["controller_port"], *NODES), timeout=READY_S)
 
 
+@pytest.mark.parametrize(
+    "options",
+    [
+        ("--brokers", "3", "--user", "alice:secret"),
+        pytest.param(("--user", "alice:secret", "--tls"), marks=pytest.mark.full),
+        pytest.param(("--brokers", "2", "--set", "listeners=PLAINTEXT://127.0.0.1:19092"), marks=pytest.mark.full),
+    ],
+    ids=["users", "tls", "listeners"],
+)
+def test_a_copy_keeps_its_security_and_never_contacts_its_original(tmp_path: Path, options: tuple[str, ...]) -> None:
+    original, copy = tmp_path / "original", tmp_path / "copy"
+
+    def run(data: Path, *arguments: str) -> str:
+        servers = json.loads(Path(f"{data}.ready").read_text())["bootstrap_servers"]
+        login = ["--command-config", str(data / "guard" / "java.properties")] if "--user" in options else []
+        result = CliRunner().invoke(cli, [*arguments, "-b", servers, *login])
+        assert result.exit_code == 0, result.output
+        return result.output
+
+    with started(original, "--port", "0", *options):
+        run(original, "produce", "orders", "coffee")
+    shutil.copytree(original, copy)
+    before = contents(original)
+    with ExitStack() as stack:
+        nodes = json.loads((original / "cluster.json").read_text())["nodes"]
+        ports = [node[key] for node in nodes for key in ("port", "controller_port")]
+        listeners = [stack.enter_context(socket.create_server((HOST, port))) for port in ports]
+        recover("copy", "--data", copy, "--execute")
+        with started(copy):
+            assert "coffee" in run(copy, "consume", "orders", "--from-start", "-n", "1")
+        assert select.select(listeners, [], [], 0)[0] == []
+    assert contents(original) == before
+
+
+def test_a_dry_run_creates_no_file(data: Path) -> None:
+    (data / "1" / ".lock").unlink()
+    (data / "1" / "orders-0").rename(data / "1" / f"lost-0.{'0' * 32}-stray")
+    before = contents(data, leave_out=())
+    for name in "quorum", "strays", "copy":
+        assert "Dry run" in recover(name, "--data", data)
+    assert contents(data, leave_out=()) == before
+
+
+def test_a_copy_gets_the_new_cluster_id_in_a_separate_metadata_directory(data: Path) -> None:
+    (data / "metadata").mkdir()
+    shutil.move(data / "1" / METADATA, data / "metadata")
+    shutil.copy(data / "1" / "meta.properties", data / "metadata")
+    cluster_id = "bbbbbbbbbbbbbbbbbbbbbA"
+    setting = f"metadata.log.dir={data / 'metadata'}"
+    recover("copy", "--data", data, "--set", setting, "--cluster-id", cluster_id, "--execute")
+    assert [cluster_id in path.read_text() for path in data.glob("*/meta.properties")] == [True, True]
+
+
 def elect_uncleanly(kafka: Kafka) -> None:
     result = CliRunner().invoke(cli, ["elect-leaders", "--unclean", "--all", "-b", kafka.bootstrap_servers])
     assert result.exit_code == 0, result.output
@@ -235,6 +295,21 @@ def test_two_blank_voters_that_start_first_destroy_nothing(trio: Trio) -> None:
     trio.start(1)
     trio.wait_ready()
     with client(trio, 1) as kafka:
+        assert values(kafka) == VALUES
+
+
+@pytest.mark.full
+def test_two_blank_voters_follow_a_survivor_that_runs_and_a_waiting_one_says_why(trio: Trio) -> None:
+    for node in "23":
+        shutil.rmtree(trio.home / node)
+    trio.start(1)
+    trio.wait_for_log(1, "blumfeld recover quorum")
+    trio.start(2)
+    trio.wait_for_log(2, "does not vote before it has heard from the controllers [3]")
+    trio.start(3)
+    trio.wait_ready()
+    assert list(trio.home.glob("1/*-stray")) == []
+    with client(trio, *NODES) as kafka:
         assert values(kafka) == VALUES
 
 

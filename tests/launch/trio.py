@@ -6,6 +6,7 @@ from __future__ import annotations
 import asyncio
 import subprocess
 import sys
+import time
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -134,6 +135,12 @@ class Trio:
 
     def log(self, node: int) -> str:
         return (self.home / f"{node}.log").read_text()
+
+    def wait_for_log(self, node: int, text: str) -> None:
+        deadline = time.monotonic() + READY_S
+        while text not in self.log(node):
+            assert time.monotonic() < deadline, self.log(node)
+            time.sleep(0.1)
 
     def __enter__(self) -> Trio:
         return self

@@ -14,6 +14,7 @@ from blumfeld.cluster.image.configs import ConfigResourceType
 from blumfeld.cluster.raft.voters import NO_VOTERS, VoterSet
 from blumfeld.config.addresses import metrics_address
 from blumfeld.config.listeners import parse_listeners
+from blumfeld.config.sources import PLAN
 from blumfeld.launch import kept_settings
 from blumfeld.launch.errors import StartError
 from blumfeld.launch.plan import LOOPBACK, PLAN_FILE
@@ -104,7 +105,7 @@ def require_inside(home: str, nodes: Sequence[StoppedNode]) -> None:
 def _with_new_ports(plan: Plan, config: Config, port: int) -> Plan:
     """Return the plan with new ports. Configured addresses, read from the first node's `config`, move along."""
     taken = {each for node in plan.nodes for each in (node.port, node.controller_port)}
-    is_configured = any(config.is_given(name) for name in _LISTENERS) or bool(plan.nodes[0].addresses)
+    configured = [name for name in _LISTENERS if config.is_given(name) and config.origin(name) != PLAN]
 
     def take() -> int:
         taken.add(found := free_port(LOOPBACK, taken))
@@ -115,7 +116,7 @@ def _with_new_ports(plan: Plan, config: Config, port: int) -> Plan:
         raise StartError(f"--port {port} overlaps the ports of the original. Choose another one, or leave it out")
     taken.update(wanted)
     first = port or take()
-    is_consecutive = bool(port) or is_configured
+    is_consecutive = bool(port or configured)
     ports = [first + i if is_consecutive or not i else take() for i in range(len(plan.nodes))]
     nodes = [replace(n, port=p, controller_port=take(), addresses={}) for n, p in zip(plan.nodes, ports, strict=True)]
     if ports[-1] > _MAX_PORT:
@@ -134,10 +135,10 @@ def _with_new_ports(plan: Plan, config: Config, port: int) -> Plan:
         return ",".join(texts)
 
     settings = {name: "" for name in _QUORUM if config.is_given(name)}
-    if is_configured:
+    if "listeners" in configured:
         settings["listeners"] = moved([*listeners.broker, *(listeners.controller[:1] if len(nodes) == 1 else ())])
-        if listeners.advertised:
-            settings["advertised.listeners"] = moved(list(listeners.advertised.values()))
+    if "advertised.listeners" in configured:
+        settings["advertised.listeners"] = moved(list(listeners.advertised.values()))
     if (metrics := metrics_address(config)) is not None:
         settings[_METRICS] = f"{f'[{metrics[0]}]' if ':' in metrics[0] else metrics[0]}:0"
     kept = kept_settings.without_names(_ADDRESSES, (*plan.settings, *plan.address_settings))

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from blumfeld.cluster.raft.voters import Endpoint, ReplicaKey, Voter, VoterSet
 from blumfeld.config.listeners import controllers_listener, is_every_address, parse_listeners, parse_voters
 from blumfeld.env.disk import DiskBusy
+from blumfeld.env.paths import parent
 from blumfeld.launch.errors import StartError
 from blumfeld.launch.formatting import former_id, metadata_directory
 from blumfeld.launch.plan import LOOPBACK
@@ -42,9 +43,14 @@ class StoppedNode:
         self.is_broker = "broker" in config.list("process.roles")
         self._locks: list[Lock] = []
 
-    def lock(self) -> None:
-        """Lock the log directories. Raises StartError if a process uses one."""
+    def lock(self, *, create: bool = True) -> None:
+        """Lock the log directories. Raises StartError if a process uses one.
+
+        Without `create`, a directory that has no lock file is skipped: no process uses it.
+        """
         for path in self.log_dirs:
+            if not create and not self.env.disk.exists(f"{path}/{checkpoint.LOCK}"):
+                continue
             try:
                 self._locks.append(self.env.disk.lock(f"{path}/{checkpoint.LOCK}"))
             except DiskBusy:
@@ -67,7 +73,9 @@ class StoppedNode:
         return found
 
     def set_cluster_id(self, cluster_id: str) -> None:
-        for path in self.log_dirs:
+        root = parent(self.metadata_directory)  # Apache Kafka also formats a separate metadata.log.dir
+        is_formatted = self.env.disk.exists(f"{root}/{checkpoint.META_PROPERTIES}")
+        for path in dict.fromkeys((*self.log_dirs, *([root] if is_formatted else []))):
             contents = checkpoint.encode_properties({**self.identity(path), "cluster.id": cluster_id})
             self.env.disk.write_file_atomically(f"{path}/{checkpoint.META_PROPERTIES}", contents)
 
@@ -129,7 +137,7 @@ class StoppedNode:
 
 
 @contextmanager
-def stopped_nodes(env: Env, configs: Mapping[int, Config]) -> Iterator[list[StoppedNode]]:
+def stopped_nodes(env: Env, configs: Mapping[int, Config], *, is_dry_run: bool = False) -> Iterator[list[StoppedNode]]:
     """Lock the nodes, given by id. Raises StartError if one is running or none has a formatted directory."""
     nodes = [StoppedNode(env, node_id, config) for node_id, config in configs.items()]
     if not any(node.log_dirs for node in nodes):
@@ -138,7 +146,7 @@ def stopped_nodes(env: Env, configs: Mapping[int, Config]) -> Iterator[list[Stop
     with ExitStack() as stack:
         for node in nodes:
             stack.callback(node.unlock)
-            node.lock()
+            node.lock(create=not is_dry_run)
         cluster_ids = {node.cluster_id for node in nodes if node.log_dirs}
         if len(cluster_ids) > 1:
             raise StartError(

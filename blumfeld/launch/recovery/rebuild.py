@@ -93,7 +93,8 @@ def plan_rebuild(nodes: Sequence[StoppedNode], survivor_id: int | None = None, s
         instructions.append(
             f"Then start the controller(s) {', '.join(map(str, elsewhere))}, either with an empty disk or after"
             " `blumfeld recover rejoin`, and restart the other brokers. `blumfeld quorum` lists the voters; add a"
-            " missing one with `blumfeld quorum --add`."
+            " missing one with `blumfeld quorum --add`. Do not start them with their old metadata: while node"
+            f" {survivor.id} is unreachable, they could form the former quorum again."
         )
     repair.afterwards[:0] = instructions
     return repair
