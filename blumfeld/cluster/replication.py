@@ -86,7 +86,16 @@ class FetchOptions:
 class _State:
     """One partition that is fetched."""
 
-    __slots__ = ("corrupt_offset", "delay_s", "is_throttled", "leader_epoch", "partition", "ready_at", "since")
+    __slots__ = (
+        "corrupt_offset",
+        "delay_s",
+        "is_throttled",
+        "leader_epoch",
+        "partition",
+        "ready_at",
+        "since",
+        "truncated_to",
+    )
 
     def __init__(self, partition: Partition, since: int) -> None:
         self.partition = partition
@@ -97,6 +106,8 @@ class _State:
         self.is_throttled = False
         self.corrupt_offset = -1
         """The fetch offset for which a corrupt batch was last reported."""
+        self.truncated_to = -1
+        """The offset at which the log last diverged from this leader's."""
         self.ready_at: float | None = None
         """When it is fetched again; None: it is fetched."""
 
@@ -323,6 +334,13 @@ class Replication:
         keep = min(end_offset, partition.log_end_offset)
         if ours[0] >= 0:
             keep = min(keep, ours[1])
+        state = self._states[partition]
+        if keep == state.truncated_to < partition.log_end_offset:
+            # Everything from there on came from this leader, so copying it again would repeat this without end.
+            self._report_corrupt(state, f"a batch at or after offset {keep} has a wrong leader epoch")
+            self._delay(partition, now)
+            return False
+        state.truncated_to = keep
         _log.info("truncating %r to %d: the leader's epoch %d ends at %d", partition, keep, epoch, end_offset)
         return self._begin_again(partition, partition.truncate_to(keep), now)
 
@@ -375,6 +393,8 @@ class Replication:
         if leader_start > end:
             _log.warning("dropping %r: the leader's log starts at %d", partition, leader_start)
             return self._begin_again(partition, partition.start_over_at(leader_start), now)
+        if partition.log.latest_epoch > partition.leader_epoch:  # a corrupt leader epoch, which the CRC does not cover
+            return self._diverged(partition, partition.leader_epoch, leader_end, now)
         self._delay(partition, now)  # it was not the range: our epochs are unknown there, say
         return False
 

@@ -634,3 +634,33 @@ def test_strays_are_deleted(world: World) -> None:
     world[2].logs.create("gone", 3, b"x" * 16)
     assert world[2].replicas.remove_strays() == 1
     assert [log.topic for log in world[2].logs.logs()] == ["t"]
+
+
+@pytest.mark.parametrize("elections", [0, 3], ids=["future-epoch", "past-epoch"])
+def test_a_follower_reports_a_corrupt_leader_epoch_and_recovers_under_the_next_leader(
+    world: World, caplog: pytest.LogCaptureFixture, elections: int
+) -> None:
+    world.create_topic([1, 2, 3])
+    world[1].produce("a")
+    segment = world[1].partition().log.active
+    position = segment.size
+    world[1].produce("b")
+    world[3].fetch(world[1], times=2)
+    for _ in range(elections):
+        world.elect(1, [1, 3])
+    segment.data.use().write_at(position + 15, b"\x02")
+
+    def follow(leader: int) -> None:
+        for _ in range(20):
+            world[2].fetch(world[leader])
+            for partition in world[2].replication(leader).lost():
+                world[2].replication(leader).located(partition, 0, 2, world.clock.monotonic())
+            world.clock.advance(ms=1000)
+
+    with caplog.at_level("INFO"):
+        follow(1)
+    assert caplog.text.count("cut from 2 to 1") == 1
+    assert caplog.text.count("a batch at or after offset 1 has a wrong leader epoch") == 1
+    world.elect(3, [3])
+    follow(3)
+    assert bytes_of(world, 2) == bytes_of(world, 3)
