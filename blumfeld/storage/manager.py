@@ -60,7 +60,7 @@ _CHECKPOINTED_LOGS_AT_ONCE = 500
 _RESERVED_IDS = 100  # directory ids below it mean "unassigned", "lost" … (KIP-858)
 _MOST_PREFERRED = 10_000
 _VERIFIED_BYTES = 32 << 20
-"""The most that `verify` reads of all logs together, which bounds the time it adds to a start."""
+"""About how much `verify` reads of all logs together, which bounds the time it adds to a start."""
 EVERY_DIRECTORY = "*"
 
 

@@ -33,7 +33,7 @@ from blumfeld.storage.errors import CorruptLog, IncompleteLog
 from blumfeld.storage.index import MAX_RELATIVE_OFFSET
 from blumfeld.storage.producers import replay
 from blumfeld.storage.results import AbortedTransaction
-from blumfeld.storage.scan import BadBatch, Readable, scan
+from blumfeld.storage.scan import CHUNK_BYTES, BadBatch, Readable, scan
 from blumfeld.storage.segment import (
     INDEX_SUFFIX,
     LOG_SUFFIX,
@@ -442,7 +442,7 @@ def _save_tail(log: Log, index: int, position: int, end_offset: int, *, is_commi
         return None
     segment, later = log.segments[index], [each for each in log.segments[index + 1 :] if each.size]
     intact = find_intact_batch(segment, position + 1)
-    if intact is None and not later and not is_committed:
+    if intact is None and not later and (not is_committed or _has_only_zeros(segment, position)):
         segment.data.close()
         return None
     saved = SavedTail(log)
@@ -454,6 +454,12 @@ def _save_tail(log: Log, index: int, position: int, end_offset: int, *, is_commi
     for each in reversed(later):
         saved.move(each.data.path, each.base_offset)
     return saved
+
+
+def _has_only_zeros(segment: Segment, start: int) -> bool:
+    """Return whether the file is all zeros from `start` on, as after a power cut that kept its size but no data."""
+    chunks = (bytes(segment.data.use().read_at(at, CHUNK_BYTES)) for at in range(start, segment.size, CHUNK_BYTES))
+    return all(chunk.count(0) == len(chunk) for chunk in chunks)
 
 
 def _start_and_end(log: Log, clean: bool, log_start_offset: int) -> None:

@@ -26,10 +26,11 @@ _logger = logging.getLogger(__name__)
 
 
 def truncate_and_save(log: Log, offset: int) -> str:
-    """`Log.truncate_and_save`. Whole segments are moved; only the segment that contains `offset` is copied."""
+    """`Log.truncate_and_save`. Whole segments are moved; only a segment that is cut in two is copied."""
+    keeps_nothing = offset <= log.segments[0].base_offset
     try:
         saved = SavedTail(log)
-        holder = next((segment for segment in reversed(log.segments) if segment.base_offset <= offset), None)
+        holder = None if keeps_nothing else next(each for each in reversed(log.segments) if each.base_offset <= offset)
         found = None if holder is None else holder.find(offset)
         if holder is not None and found is not None:
             saved.copy(holder, found[0], holder.size, found[1][0])
@@ -37,7 +38,10 @@ def truncate_and_save(log: Log, offset: int) -> str:
         failure = error if isinstance(error, OSError) else OSError(str(error))
         log.home.fail(failure, f"saving the committed records of {log.topic_partition}")
         raise failure from error
-    truncate_to(log, offset, saved)
+    if keeps_nothing:
+        truncate_and_start_at(log, offset, saved)
+    else:
+        truncate_to(log, offset, saved)
     return saved.path
 
 
@@ -50,7 +54,7 @@ def truncate_to(log: Log, offset: int, saved: SavedTail | None = None) -> bool:
         log.epochs_changed()
         return False
     if offset < log.segments[0].base_offset:
-        truncate_and_start_at(log, offset, saved)
+        truncate_and_start_at(log, offset)
         return True
     _logger.info("%s: cut from %d to %d", log.topic_partition, log.log_end_offset, offset)
     try:
@@ -76,7 +80,7 @@ def truncate_and_start_at(log: Log, offset: int, saved: SavedTail | None = None)
         new_logs.make(log)
         with log.files_lock:
             _begin(log, min(offset, log.segments[0].base_offset))
-            while len(log.segments) > 1 or (log.segments and log.segments[0].base_offset != offset):
+            while len(log.segments) > 1 or (log.segments and (log.segments[0].base_offset != offset or saved)):
                 drop_segment(log, len(log.segments) - 1, saved)
                 log.home.disk.sync_directory(log.directory)
             if log.segments:

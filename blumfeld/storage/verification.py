@@ -13,7 +13,7 @@ from blumfeld.protocol.batch import HEADER, HEADER_SIZE, MAGIC, PREFIX_SIZE
 from blumfeld.protocol.checksum import crc32c
 from blumfeld.storage.errors import CorruptLog
 from blumfeld.storage.index import MAX_RELATIVE_OFFSET
-from blumfeld.storage.scan import CHUNK_BYTES, BadBatch
+from blumfeld.storage.scan import CHUNK_BYTES, BadBatch, scan
 
 if TYPE_CHECKING:
     from blumfeld.storage.log import Log
@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 
 _ATTRIBUTES_AT: Final = 21
 _MAGIC_AT: Final = 16
+_SMALLEST_READ_BYTES: Final = 4096
 _BOUNDARY_COST_BYTES: Final = 16 << 10
 """Finding the end of a segment counts as reading this many bytes."""
 
@@ -109,9 +110,8 @@ def find_damage_after(log: Log, offset: int, max_bytes: int) -> CorruptLog | Non
 
 def _check_segment(log: Log, segment: Segment, start: int, max_bytes: int) -> None:
     expected, latest_epoch = segment.base_offset, -1
-    for position, header, data in segment.batches(start):
-        if position - start > max_bytes:
-            return
+    chunk_bytes = min(max(max_bytes, _SMALLEST_READ_BYTES), CHUNK_BYTES)
+    for position, header, data in scan(segment.data.use(), start, segment.size, chunk_bytes=chunk_bytes):
         if crc32c(data[_ATTRIBUTES_AT:]) != header[4]:
             raise BadBatch(position, "the CRC does not match")
         if header[0] < expected or 0 <= header[2] < latest_epoch:  # the CRC does not cover these two fields
@@ -119,6 +119,8 @@ def _check_segment(log: Log, segment: Segment, start: int, max_bytes: int) -> No
         recorded = log.epochs.epoch_at(header[0])
         if header[2] != recorded and -1 not in (header[2], recorded):
             raise BadBatch(position, f"the leader epoch is {header[2]}, but the leader epoch file has {recorded}")
+        if position + len(data) - start > max_bytes:
+            return
         expected, latest_epoch = header[0] + header[6] + 1, header[2]
 
 

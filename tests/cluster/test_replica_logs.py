@@ -6,7 +6,7 @@ import shutil
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 import pytest
 
@@ -32,8 +32,9 @@ from blumfeld.protocol.messages.metadata_log import (
 from blumfeld.protocol.schema import Record
 from blumfeld.storage.checkpoint import encode_partition_metadata
 from blumfeld.storage.strays import StrayLog, list_strays
+from blumfeld.storage.verification import check_batches
 from tests.storage.builders import sized_batch
-from tests.storage.office import ID_A, ID_B, Office, everything
+from tests.storage.office import ID_A, ID_B, Office, everything, fill
 
 BATCH_BYTES = 1000
 OTHER_DIRECTORY = b"o" * 16
@@ -445,3 +446,33 @@ def test_a_log_that_returns_after_its_partition_was_recreated_becomes_a_stray(
     broker.start(from_snapshot=keeps_new_disk)
     assert broker.offsets == ([] if keeps_new_disk else None)
     assert [saved_offsets(stray) for stray in broker.strays] == [list(range(9))]
+
+
+def test_a_log_that_is_truncated_entirely_is_moved_and_not_copied(broker: Broker) -> None:
+    broker.fill()
+    inode = broker.segment(0).stat().st_ino
+    broker.commit(change(leader=2, isr=[2]))
+    assert broker.partition.truncate_to(0)
+    assert (Path(broker.strays[0].path) / broker.segment(0).name).stat().st_ino == inode
+    broker.office.release()
+    broker.start()
+    assert (broker.offsets, broker.reported) == ([], [])
+
+
+def test_recovery_does_not_save_the_zeros_that_a_power_cut_leaves(broker: Broker) -> None:
+    broker.fill()
+    broker.office.turn(ms=6_000)
+    broker.office.release()
+    broker.segment(6).write_bytes(broker.segment(6).read_bytes()[:BATCH_BYTES] + bytes(2 * BATCH_BYTES))
+    broker.start()
+    assert (broker.offsets, broker.strays) == (list(range(7)), [])
+
+
+def test_the_startup_check_reads_little_more_than_its_share_of_a_log(broker: Broker) -> None:
+    broker.fill()
+    log = broker.partition.log
+    fill(log, 500, clock=broker.office.clock)
+    file_type = type(log.active.data.use())
+    with patch.object(file_type, "read_at", autospec=True, side_effect=file_type.read_at) as read_at:
+        check_batches(log, 8000)
+    assert 8000 <= sum(call.args[2] for call in read_at.call_args_list) <= 16_000
