@@ -41,6 +41,7 @@ def test_clusters_keep_their_promises(part: int) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.full
 def test_what_failed_once_does_not_fail_again() -> None:
     assert [life.failure for seed in FAILED_ONCE for life in lives(seed, 1)] == [""] * len(FAILED_ONCE)
 

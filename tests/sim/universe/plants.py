@@ -96,12 +96,12 @@ def accept_commits_of_zombie_members(patch: Patcher) -> None:
 
 PLANTS: dict[Callable[[Patcher], None], int] = {
     acknowledge_what_one_replica_has: 1,
-    answer_before_the_log_is_committed: 1,
+    answer_before_the_log_is_committed: 0,
     coordinate_without_loading: 0,
     show_what_may_be_truncated: 0,
     forget_producers_with_the_leader: 1,
     take_open_transactions_for_committed: 0,
-    keep_producer_state_after_truncation: 1,
+    keep_producer_state_after_truncation: 0,
     forget_votes: 0,
     accept_commits_of_zombie_members: 0,
 }

@@ -6,6 +6,7 @@ That takes a second, which would be the first seed's in each of them.
 from __future__ import annotations
 
 import gc
+from contextlib import suppress
 
 from tests.sim.universe.world import World
 
@@ -15,6 +16,7 @@ SEEDS = (37, 1)
 """One has a consumer group, a share group and an operator, the other a streams group."""
 
 for seed in SEEDS:
-    World(seed, SECONDS).run()
+    with suppress(Exception):  # An error here would kill the fork server. The real seeds report it properly.
+        World(seed, SECONDS).run()
 gc.collect()
 gc.freeze()  # what is there now is there for good
