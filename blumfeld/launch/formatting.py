@@ -14,6 +14,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 from dataclasses import replace
+from os.path import realpath
 from typing import TYPE_CHECKING
 
 from blumfeld.cluster.raft.bootstrap import write_bootstrap_checkpoint
@@ -51,6 +52,12 @@ def _metadata_root(config: Config) -> str:
 def metadata_directory(config: Config) -> str:
     """Where the metadata log is."""
     return join(_metadata_root(config), METADATA_DIRECTORY)
+
+
+def separate_metadata_root(config: Config) -> str | None:
+    """Return `metadata.log.dir` unless it is one of the log directories, in which case it shares their lock."""
+    root = _metadata_root(config)
+    return None if realpath(root) in map(realpath, config.log_dirs) else root
 
 
 def first_records(config: Config, env: Env) -> tuple[Record, ...]:

@@ -29,15 +29,17 @@ from blumfeld.cluster.snapshots import Snapshots
 from blumfeld.config.addresses import metrics_address
 from blumfeld.config.listeners import controllers_listener, is_every_address, parse_listeners, parse_voters
 from blumfeld.env.clock import AdjustableClock
+from blumfeld.env.disk import DiskBusy, make_durable_directories
 from blumfeld.env.environment import Env
 from blumfeld.launch.awaited import Awaited
 from blumfeld.launch.broker_role import BrokerRole, Undo
 from blumfeld.launch.errors import StartError, busy_port
-from blumfeld.launch.formatting import first_records, format_directory
+from blumfeld.launch.formatting import first_records, format_directory, separate_metadata_root
 from blumfeld.launch.listening import check_encryption, dispatching, listen, with_controller_ports
 from blumfeld.launch.own_addresses import LOOPBACK, check_controllers_are_found, is_own_quorum, own_host, told
 from blumfeld.launch.quorum import make_raft
 from blumfeld.security.access import OPEN
+from blumfeld.storage.checkpoint import LOCK
 from blumfeld.storage.manager import LogManager
 
 if TYPE_CHECKING:
@@ -157,6 +159,8 @@ class Node:
         config, env = self._config, self._env
         check_encryption((*self._listeners.broker, *self._listeners.controller), config)
         format_directory(self._plan, self.node_id, config, env)
+        if (metadata_root := separate_metadata_root(config)) is not None:
+            self._lock_metadata_root(metadata_root)
         self._logs = LogManager(config, env.disk, env.clock, env.entropy, threads=env.threads)
         self._undo.append(self._close_logs)
         self._logs.open(self.cluster_id, self.node_id)
@@ -441,6 +445,21 @@ class Node:
                 failed = failed or error
         if failed is not None:
             raise failed
+
+    def _lock_metadata_root(self, path: str) -> None:
+        """Keep other nodes and `blumfeld recover` out of a separate `metadata.log.dir` until this node has stopped."""
+        make_durable_directories(self._env.disk, path)
+        try:
+            lock = self._env.disk.lock(f"{path}/{LOCK}")
+        except DiskBusy:
+            raise StartError(
+                f"metadata.log.dir {path} is in use by another process. Stop it, or give this node its own directory"
+            ) from None
+
+        async def release() -> None:
+            lock.release()
+
+        self._undo.append(release)
 
     async def _close_links(self) -> None:
         self._links.close()

@@ -217,6 +217,15 @@ def test_a_copy_gets_the_new_cluster_id_in_a_separate_metadata_directory(data: P
     assert [cluster_id in path.read_text() for path in data.glob("*/meta.properties")] == [True, True]
 
 
+def test_a_copy_that_names_the_metadata_directory_of_its_running_original_is_refused(tmp_path: Path) -> None:
+    setting = f"metadata.log.dir={tmp_path / 'metadata'}"
+    with started(tmp_path / "original", "--port", "0", "--set", setting):
+        copy = shutil.copytree(tmp_path / "original" / "1", tmp_path / "copy")
+        options = ("--set", f"log.dirs={copy}", "--set", setting)
+        assert "metadata is in use" in recover("copy", *options, "--execute", exit_code=1)
+        assert "is in use by another process" in refused(*options)
+
+
 def elect_uncleanly(kafka: Kafka) -> None:
     result = CliRunner().invoke(cli, ["elect-leaders", "--unclean", "--all", "-b", kafka.bootstrap_servers])
     assert result.exit_code == 0, result.output

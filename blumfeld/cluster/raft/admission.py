@@ -45,11 +45,11 @@ _SUPERSEDED = (
     " Run `blumfeld recover rejoin --execute` with this node's configuration, which keeps its partition logs, and start"
     " it again"
 )
+_REBUILT = "the metadata quorum was rebuilt. Start this node again: it backs up its metadata and fetches the new log"
 _DIFFERENT = (
-    "the active controller has a different metadata history than {directory}. Either the quorum was rebuilt, or"
-    " controllers that lost their disks started a new one. To back up this node's metadata and join that quorum, run"
-    " `blumfeld recover rejoin`. To keep it instead, stop all nodes and run `blumfeld recover quorum` on a controller"
-    " that has it"
+    "the active controller has a different metadata history than {directory}: controllers that lost their disks have"
+    " started a new one. To back up this node's metadata and join that quorum, run `blumfeld recover rejoin`. To keep"
+    " it instead, stop all nodes and run `blumfeld recover quorum` on a controller that has it"
 )
 
 
@@ -127,7 +127,9 @@ class Admission:
             verdict = await self._history.check_response(endpoint, response, self._high_watermark())
             if verdict is Verdict.REBUILT and self._key in self._outline.voters:
                 self._on_conflict(await self._threads.result_of(self._mark_superseded))
-            elif verdict in (Verdict.REBUILT, Verdict.DIVERGED):
+            elif verdict is Verdict.REBUILT:
+                self._on_conflict(HistoryConflictError(_REBUILT))
+            elif verdict is Verdict.DIVERGED:
                 self._on_conflict(HistoryConflictError(_DIFFERENT.format(directory=directory)))
         except (OSError, CorruptBatch) as error:
             self._on_conflict(error)

@@ -12,9 +12,8 @@ from typing import TYPE_CHECKING
 from blumfeld.cluster.raft.voters import Endpoint, ReplicaKey, Voter, VoterSet
 from blumfeld.config.listeners import controllers_listener, is_every_address, parse_listeners, parse_voters
 from blumfeld.env.disk import DiskBusy
-from blumfeld.env.paths import parent
 from blumfeld.launch.errors import StartError
-from blumfeld.launch.formatting import former_id, metadata_directory
+from blumfeld.launch.formatting import former_id, metadata_directory, separate_metadata_root
 from blumfeld.launch.plan import LOOPBACK
 from blumfeld.launch.recovery.partition_logs import PartitionLog, live_logs, stray_logs
 from blumfeld.protocol.primitives import uuid_from_text
@@ -41,14 +40,16 @@ class StoppedNode:
         self.log_dirs = [path for path in paths if env.disk.exists(f"{path}/{checkpoint.META_PROPERTIES}")]
         self.is_controller = "controller" in config.list("process.roles")
         self.is_broker = "broker" in config.list("process.roles")
+        root = separate_metadata_root(config)
+        self._directories = [*self.log_dirs, *([root] if root is not None and env.disk.exists(root) else [])]
         self._locks: list[Lock] = []
 
     def lock(self, *, create: bool = True) -> None:
-        """Lock the log directories. Raises StartError if a process uses one.
+        """Lock the log directories and `metadata.log.dir`. Raises StartError if a process uses one.
 
         Without `create`, a directory that has no lock file is skipped: no process uses it.
         """
-        for path in self.log_dirs:
+        for path in self._directories:
             if not create and not self.env.disk.exists(f"{path}/{checkpoint.LOCK}"):
                 continue
             try:
@@ -73,9 +74,9 @@ class StoppedNode:
         return found
 
     def set_cluster_id(self, cluster_id: str) -> None:
-        root = parent(self.metadata_directory)  # Apache Kafka also formats a separate metadata.log.dir
-        is_formatted = self.env.disk.exists(f"{root}/{checkpoint.META_PROPERTIES}")
-        for path in dict.fromkeys((*self.log_dirs, *([root] if is_formatted else []))):
+        for path in self._directories:
+            if not self.env.disk.exists(f"{path}/{checkpoint.META_PROPERTIES}"):
+                continue  # only Apache Kafka formats a separate metadata.log.dir
             contents = checkpoint.encode_properties({**self.identity(path), "cluster.id": cluster_id})
             self.env.disk.write_file_atomically(f"{path}/{checkpoint.META_PROPERTIES}", contents)
 
