@@ -9,11 +9,13 @@ Invariants
 - An entry names the leader epoch in which the partition has no leader. No replica appends or truncates in that epoch,
   so the entry is valid for exactly as long as the partition stays in it.
 - Partitions with one replica are not reported, because there is nothing to compare.
+- A report has at most `MAX_ENTRIES` entries. The remaining partitions follow as the reported ones get leaders.
 """
 
 from __future__ import annotations
 
 import struct
+from itertools import islice
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from blumfeld.cluster.image.topics import NO_LEADER
@@ -28,6 +30,9 @@ LOG_ENDS_TAG: Final = 10_000
 """Far above the tags that Apache Kafka assigns, which count up from 0."""
 UNUSABLE: Final = -2
 """`LogEnd.last_epoch` of a replica that lost records. Its `end_offset` is where the log ended before the loss."""
+
+MAX_ENTRIES: Final = 100_000
+"""Limits a report to 3.6 MB."""
 
 _ENTRY: Final = struct.Struct(">16siiiq")
 
@@ -55,8 +60,8 @@ def encode_log_end(key: PartitionKey, end: LogEnd) -> bytes:
 
 
 def decode_log_ends(report: bytes) -> dict[PartitionKey, LogEnd] | None:
-    """Decode a report. Return None if it is malformed."""
-    if len(report) % _ENTRY.size:
+    """Decode a report. Return None if it is malformed or too large."""
+    if len(report) % _ENTRY.size or len(report) > MAX_ENTRIES * _ENTRY.size:
         return None
     return {
         (topic_id, index): LogEnd(leader_epoch, last_epoch, end_offset)
@@ -79,7 +84,7 @@ class LogEndReporter:
                 for index, registration in topic.partitions.items():
                     if registration.leader == NO_LEADER:
                         self._update(self._entries, topic.name, (topic.id, index), registration)
-        return b"".join(self._entries.values())
+        return b"".join(islice(self._entries.values(), MAX_ENTRIES))
 
     def apply(self, delta: MetadataDelta) -> bool:
         """Follow a delta that the replica manager has applied. Return whether the report has new entries."""

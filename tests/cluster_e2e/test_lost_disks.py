@@ -107,6 +107,24 @@ def test_survivors_lead_after_all_brokers_are_killed_and_one_volume_is_wiped(tmp
         assert "Elected the most complete surviving replica" in cluster.logs
 
 
+@pytest.mark.full
+def test_a_survivor_leads_after_a_clean_stop_and_the_loss_of_the_last_leader(nodes: Nodes) -> None:
+    nodes.start(CONTROLLER, "1", "2")
+    with nodes.client("1") as kafka:
+        kafka.topic("orders", replication_factor=2, config={"min.insync.replicas": "1"})
+        kafka.produce("orders", *VALUES)
+        wiped = str(kafka.leaders("orders")[0])
+    [survivor] = {"1", "2"} - {wiped}
+    for name in (survivor, wiped):
+        nodes.processes[name].signal(signal.SIGTERM)
+    assert [nodes.processes[name].wait(TIMEOUT_S) for name in (survivor, wiped)] == [0, 0]
+    shutil.rmtree(nodes.home / wiped)
+    nodes.start(wiped, survivor)
+    with nodes.client(survivor) as kafka:
+        wait_until(lambda: kafka.isr("orders") == [1, 2], "the blank replica has caught up")
+        assert values(kafka, "orders") == VALUES
+
+
 def test_a_stale_survivor_needs_the_logged_command(nodes: Nodes) -> None:
     nodes.start(CONTROLLER, "1", "2")
     with nodes.client("2") as kafka:

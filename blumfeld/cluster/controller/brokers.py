@@ -36,6 +36,7 @@ from blumfeld.cluster.controller.elections import (
     updates_with,
     updates_without,
 )
+from blumfeld.cluster.controller.joint_shutdown import is_stopping, joint_updates, last_partner, should_wait_for_partner
 from blumfeld.cluster.image.directories import RESERVED_DIRECTORIES
 from blumfeld.cluster.image.features import METADATA_VERSION
 from blumfeld.cluster.log_ends import LOG_ENDS_TAG
@@ -222,7 +223,15 @@ def heartbeat(turn: Turn, request: BrokerHeartbeatRequest) -> Decision[BrokerHea
     broker = turn.image.cluster.brokers[request.broker_id]
     session = turn.sessions.touch(broker.id, broker.epoch, turn.now)
     turn.sessions.note_report(session, (request.unknown_tagged_fields or {}).get(LOG_ENDS_TAG))
+    if request.want_shut_down and session.stop_requested_at is None:
+        session.stop_requested_at = turn.now
     current, following = _next_state(turn, broker, session, request)
+    partner = last_partner(turn, broker) if request.want_shut_down else None
+    is_cluster_stopping = partner is not None and is_stopping(turn, partner)
+    if is_cluster_stopping:
+        following = BrokerState.SHUTDOWN_NOW
+    elif partner is not None and should_wait_for_partner(turn, session):
+        following = current
     if following is BrokerState.UNFENCED:
         turn.sessions.note_serving(broker.id, broker.incarnation_id)
     records: list[Record] = []
@@ -234,6 +243,10 @@ def heartbeat(turn: Turn, request: BrokerHeartbeatRequest) -> Decision[BrokerHea
             if not broker.in_controlled_shutdown:
                 records.append(_registration_change(broker, in_controlled_shutdown=1))
             records.extend(updates_without(turn, broker.id, at_most=turn.settings.max_changes_per_turn))
+        elif is_cluster_stopping:
+            leaving = [each for each in turn.image.cluster.brokers.values() if not each.fenced]
+            records = joint_updates(turn, {each.id for each in leaving})
+            records += [_registration_change(each, fenced=1) for each in leaving]
         elif not broker.fenced:
             records = fencing_records(turn, broker)
     if request.offline_log_dirs:

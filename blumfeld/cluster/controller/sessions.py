@@ -50,6 +50,7 @@ class BrokerSession:
         "metadata_offset",
         "new_until",
         "report",
+        "stop_requested_at",
         "unreachable",
     )
 
@@ -60,6 +61,8 @@ class BrokerSession:
         """The session is new for its first timeout. None once a heartbeat has arrived after that."""
         self.metadata_offset = -1
         self.controlled_shutdown_offset = -1
+        self.stop_requested_at: float | None = None
+        """When the broker first asked to shut down."""
         self.in_touch = False
         self.unreachable = False
         self.report: bytes | None = b""
@@ -125,7 +128,7 @@ class BrokerSessions:
         if report == session.report:
             return
         before, after = session.log_ends, None if report is None else decode_log_ends(report)
-        session.report, session.log_ends = report, after
+        session.report, session.log_ends = None if after is None else report, after
         if after is None or before is None or not after.items() <= before.items():
             self.revision += 1
 

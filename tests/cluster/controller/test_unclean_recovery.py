@@ -10,7 +10,7 @@ import pytest
 from blumfeld.cluster.image.directories import LOST_DIRECTORY
 from blumfeld.cluster.image.features import first_levels
 from blumfeld.cluster.image.topics import RECOVERING
-from blumfeld.cluster.log_ends import LOG_ENDS_TAG, UNUSABLE, LogEnd, encode_log_end
+from blumfeld.cluster.log_ends import LOG_ENDS_TAG, MAX_ENTRIES, UNUSABLE, LogEnd, decode_log_ends, encode_log_end
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.assign_replicas_to_dirs import AssignReplicasToDirsRequest
 from blumfeld.protocol.messages.broker_heartbeat import BrokerHeartbeatResponse
@@ -291,3 +291,37 @@ def test_a_superseded_process_is_refused_while_its_successor_is_down() -> None:
     cluster.kill(1)
     assert cluster.register(1, incarnation=frozen).error_code == ErrorCode.DUPLICATE_BROKER_REGISTRATION
     cluster.start(1, COMPLETE)
+
+
+@pytest.mark.parametrize("min_in_sync", [1, 2])
+@pytest.mark.parametrize("wiped", BROKERS)
+def test_a_cluster_that_stops_as_a_whole_survives_any_wiped_disk(wiped: int, min_in_sync: int) -> None:
+    for stopping in permutations(BROKERS):
+        cluster = Outage(min_in_sync)
+        for broker_id in stopping:
+            cluster.heartbeat(broker_id, want_shut_down=True)
+        assert (cluster.leader, set(cluster.partition("orders").elr)) == (-1, set(stopping[1:]))
+        for broker_id in stopping:
+            assert cluster.heartbeat(broker_id, want_shut_down=True).should_shut_down
+        cluster.running.clear()
+        cluster.start(wiped, BLANK, disk=NEW_DISK)
+        for broker_id in set(BROKERS) - {wiped}:
+            cluster.start(broker_id, COMPLETE, clean=True)
+        assert cluster.leader in set(stopping[1:]) - {wiped}
+
+
+def test_the_second_to_last_broker_leaves_alone_if_the_last_one_keeps_running() -> None:
+    cluster = Outage(1)
+    cluster.kill(3)
+    assert not cluster.heartbeat(1, want_shut_down=True).should_shut_down
+    assert cluster.partition("orders").isr == (1, 2)
+    cluster.pass_time(0.6)
+    cluster.heartbeat(1, want_shut_down=True)
+    partition = cluster.partition("orders")
+    assert (partition.leader, partition.isr, partition.elr, partition.last_known_elr) == (2, (2,), (), ())
+
+
+def test_the_size_of_a_report_is_limited() -> None:
+    entry = encode_log_end((NEW_DISK, 0), LogEnd(0, *COMPLETE))
+    assert decode_log_ends(entry * MAX_ENTRIES) == {(NEW_DISK, 0): LogEnd(0, *COMPLETE)}
+    assert decode_log_ends(entry * (MAX_ENTRIES + 1)) is None
