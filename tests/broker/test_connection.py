@@ -113,7 +113,8 @@ async def test_on_a_busy_loop_requests_wait_for_their_connections_turn(scene: Sc
     writer.write(list_groups(3))
     await scene.until(lambda: len(busy.line[0]._arrived) == 3)
     assert (scene.started, len(busy.line)) == ([], 1)
-    busy.line[0].take_turn()
+    while busy.line:  # a turn is limited in time, so a slow machine needs several
+        busy.line.pop().take_turn()
     assert await correlation_ids(reader, 3) == [1, 2, 3]
 
 

@@ -236,6 +236,7 @@ OPTIONS = (
         [],
         "The names of the config providers that resolve ${name:[path:]key} in property values. Apache Kafka's env, "
         "file and directory providers are supported.",
+        Members(),
     ),
     Option(
         "security.providers",

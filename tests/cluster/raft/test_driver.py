@@ -413,8 +413,8 @@ async def test_what_was_committed_survives_a_power_cut(seed: int) -> None:
             await node.driver.write_snapshot(node.recorder.end, 1, list(node.recorder.records))
         promised = list(node.recorder.records)
         node.driver.append([b"never promised"], node.recorder.leaders[-1].epoch)
+        await node.kill()  # first, or its flush thread would outlive the power cut and reopen the files
         disk.kill() if seed % 3 == 0 else disk.crash()
-        await node.kill()
 
 
 async def test_a_failing_disk_ends_the_replicas_part() -> None:
