@@ -24,6 +24,7 @@ from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.frame import EncodedResponse
 from blumfeld.protocol.keys import ApiKey, response_class
 from blumfeld.protocol.messages.api_versions import ApiVersionsResponse
+from blumfeld.protocol.messages.update_features import UpdateFeaturesResponse
 from blumfeld.protocol.releases import ABSENT, version_limits
 
 if TYPE_CHECKING:
@@ -83,6 +84,9 @@ class _Limits:
             return response(
                 error_code=ErrorCode.UNSUPPORTED_VERSION, error_message=message, member_epoch=0, heartbeat_interval_ms=0
             )
+        if key is ApiKey.UPDATE_FEATURES:  # the client sees limited levels, so it cannot tell what it would change
+            message = "Features cannot be changed while --as-version is set. Restart with --unset blumfeld.as.version."
+            return UpdateFeaturesResponse(error_code=ErrorCode.INVALID_REQUEST, error_message=message)
         return handler(broker, context, request)
 
     def _api_versions(self, handler: Handler, broker: Any, context: Context, request: Any) -> Any:

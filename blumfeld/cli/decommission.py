@@ -135,6 +135,12 @@ async def command(
     click.echo(done if execute else "Nothing was changed.", err=True)
     for number, step in enumerate(steps, start=1):
         click.echo(f"  {number}. {step}", err=True)
+    if execute and not is_running and data is None:
+        click.echo(
+            f"For a cluster of `up --data DIR`, also run `blumfeld decommission {broker} --data DIR --execute` and"
+            " restart it. Until then `up` starts the node again, and default replication factors still count it.",
+            err=True,
+        )
 
 
 async def _wait_until_fenced_if_stopped(cluster: ClusterClient, broker: int) -> None:

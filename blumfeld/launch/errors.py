@@ -70,6 +70,8 @@ def busy_port(host: str, port: int, error: OSError) -> str:
         by = f" by {holder}" if holder else ""
         where = host or "all interfaces"
         choice = "choose another by --port or `listeners` (0: any free one)"
+        if holder and holder.startswith("blumfeld"):
+            choice += "; a copied data directory gets its own ports from `blumfeld recover copy`"
         return f"port {port} on {where} is in use{by}: stop that, or {choice}"
     if error.errno == errno.EADDRNOTAVAIL:
         return f"{host} is no address of this machine: change `listeners`"

@@ -30,7 +30,9 @@ class Refusing:
 
 async def test_what_keeps_it_from_being_is_said_once(caplog: pytest.LogCaptureFixture) -> None:
     controller = Refusing()
-    topic = InternalTopic("__it", partitions=1, replication=lambda: Replication(3, {}), configs={}, controller=cast("Any", controller))
+    topic = InternalTopic(
+        "__it", partitions=1, replication=lambda: Replication(3, {}), configs={}, controller=cast("Any", controller)
+    )
     for reason in ("there is one broker", "there are two brokers"):
         controller.reason = reason
         assert [await topic.ensure(60_000) for _ in range(3)] == [False] * 3

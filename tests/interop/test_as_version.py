@@ -17,6 +17,7 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.api_versions import ApiVersionsRequest
 from blumfeld.protocol.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
 from blumfeld.protocol.messages.metadata import MetadataRequest
+from blumfeld.protocol.messages.update_features import UpdateFeaturesRequest
 from blumfeld.protocol.releases import RELEASES
 from blumfeld.testing import Cluster
 from tests.launch.brokers import refused, running
@@ -50,6 +51,7 @@ def test_newer_features_are_rejected(kafka):
     with Raw(kafka.bootstrap_servers) as raw:
         heartbeat = ConsumerGroupHeartbeatRequest(group_id="g", member_id="", member_epoch=0)
         assert raw.ask(heartbeat, 0).error_code == ErrorCode.UNSUPPORTED_VERSION
+        assert "--as-version" in raw.ask(UpdateFeaturesRequest(feature_updates=[]), 1).error_message
         with pytest.raises(Closed):
             raw.ask(MetadataRequest(topics=[]), 13)
 
