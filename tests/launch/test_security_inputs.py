@@ -186,7 +186,7 @@ HARMLESS_VARIABLES = {
     "KAFKA_CLIENT_SASL_MECHANISM": _CLIENT_FILES,
     "KAFKA_CLUSTER_ID": "names the cluster, and is applied",
     "KAFKA_KRAFT_CLUSTER_ID": "names the cluster, and is applied",
-    "KAFKA_CONFLUENT_AUTHORIZER_ACCESS_RULE_PROVIDERS": "only Confluent's authorizer reads it, which is refused with roles",
+    "KAFKA_CONFLUENT_AUTHORIZER_ACCESS_RULE_PROVIDERS": "Confluent's role-based authorizer is refused",
     "KAFKA_CONFLUENT_METADATA_SERVER_LISTENERS": "there is no metadata service to secure",
     "KAFKA_JMX_HOSTNAME": _JMX,
     "KAFKA_JMX_PORT": _JMX,
