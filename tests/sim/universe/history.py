@@ -104,6 +104,8 @@ class History:
 
     def is_assigned(self, group: str, generation: int, place: Partition, member: str) -> None:
         """A member was given a partition."""
+        if not any(name == group for name, _ in self.committed):
+            return  # an empty group without offsets is deleted, and its generations then start again
         owner = self._owners.setdefault((group, generation, place), member)
         if owner != member:
             raise Violation(f"{_name(place)} belongs to {owner} and {member} in generation {generation} of {group}")
