@@ -17,11 +17,11 @@ from bench.lines import say
 from blumfeld.env.clock import SystemClock
 from blumfeld.env.disk import RealDisk
 from blumfeld.protocol.records import Record, build_batch
-from blumfeld.storage.cleaner import Pace
-from blumfeld.storage.compaction import Limits, Result, Round, assess
-from blumfeld.storage.log import Log
-from blumfeld.storage.log_config import LogConfig
-from blumfeld.storage.log_directory import LogDirectory
+from blumfeld.storage.cleaner.compaction import Limits, Result, Round, assess
+from blumfeld.storage.cleaner.log_cleaner import Pace
+from blumfeld.storage.directories.log_directory import LogDirectory
+from blumfeld.storage.log.log_config import LogConfig
+from blumfeld.storage.log.unified_log import Log
 
 CLOCK = SystemClock()
 _KEYS = 20_000

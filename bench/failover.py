@@ -20,11 +20,11 @@ from bench.first_ack import wait_for_metadata
 from bench.peers.peer import Peer
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import ClientError
-from blumfeld.cluster.link import LinkError
 from blumfeld.env.environment import Env
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
 from blumfeld.protocol.messages.metadata import MetadataResponse
+from blumfeld.rpc.node_client import LinkError
 from tests.cluster_e2e.steady import SteadyProducer
 
 T = TypeVar("T")

@@ -15,12 +15,12 @@ from typing import TypeVar
 from bench.peers.peer import Peer
 from blumfeld.client.cluster import ClusterClient, parse_servers
 from blumfeld.client.errors import ClientError, NoBroker
-from blumfeld.cluster.link import LinkError
 from blumfeld.env.environment import Env
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.metadata import MetadataResponse
 from blumfeld.protocol.messages.produce import ProduceRequest
 from blumfeld.protocol.records import Record, build_batch
+from blumfeld.rpc.node_client import LinkError
 
 T = TypeVar("T")
 

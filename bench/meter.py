@@ -15,11 +15,11 @@ from typing import Any
 
 from bench.figures import at_most
 from bench.lines import missed, say
-from blumfeld.broker.connection import Connection
+from blumfeld.broker.api_table import SERVED
 from blumfeld.broker.dispatch import Dispatcher
-from blumfeld.broker.meter import Meter
-from blumfeld.broker.table import SERVED
-from blumfeld.broker.timing import Requests, TimingDispatcher
+from blumfeld.broker.middleware.request_metrics import Requests, TimingDispatcher
+from blumfeld.broker.middleware.topic_metrics import Meter
+from blumfeld.broker.network.connection import Connection
 from blumfeld.config.sources import load
 from blumfeld.launch import interpreter
 from blumfeld.launch.node import Node

@@ -28,9 +28,9 @@ from blumfeld.env.entropy import SystemEntropy
 from blumfeld.env.memory_disk import MemoryDisk
 from blumfeld.launch.interpreter import take_short_turns
 from blumfeld.protocol.records import Record, build_batch
-from blumfeld.storage.log import Log
-from blumfeld.storage.log_config import LogConfig
-from blumfeld.storage.manager import LogManager
+from blumfeld.storage.log.log_config import LogConfig
+from blumfeld.storage.log.unified_log import Log
+from blumfeld.storage.log_manager import LogManager
 
 CLOCK = SystemClock()
 TOPIC_ID = bytes(range(16))

@@ -24,7 +24,7 @@ from bench.options import add_common
 from bench.peers import peers
 from bench.peers.peer import Peer
 from bench.peers.processes import cpu_seconds
-from blumfeld.launch.authority import Authority
+from blumfeld.launch.security.certificate_authority import Authority
 
 LOADS = tuple(
     Load(1024, partitions, 300_000, ratio_at_least(1.0), ratio_at_least(1.0), None, None) for partitions in (1, 6)

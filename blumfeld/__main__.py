@@ -8,7 +8,7 @@ import sys
 def main() -> None:
     """Entry point of the command. A container asks for its health every few seconds: that needs no command line."""
     if sys.argv[1:] == ["health"]:
-        from blumfeld.launch.answering import health
+        from blumfeld.launch.healthcheck import health
 
         code = health()
         if code is not None:

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from datetime import timedelta
 from pathlib import Path
 
-from blumfeld.launch.authority import VALID, Authority
+from blumfeld.launch.security.certificate_authority import VALID, Authority
 
 HERE = ("localhost", "127.0.0.1", "::1")
 

@@ -11,26 +11,26 @@ from collections.abc import Awaitable, Callable, Generator
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Generic, TypeAlias, TypeVar
 
-from blumfeld.broker.answers import Answers
-from blumfeld.broker.computing import OneThread
-from blumfeld.cluster.pacing import Pace
+from blumfeld.broker.metadata.response_cache import Answers
+from blumfeld.concurrency.serial_executor import OneThread
+from blumfeld.concurrency.time_slicing import Pace
 
 if TYPE_CHECKING:
     from blumfeld.broker.dispatch import Peer
-    from blumfeld.broker.meter import Meter
-    from blumfeld.broker.recently_fenced import RecentlyFenced
-    from blumfeld.broker.sessions import FetchSessions
-    from blumfeld.broker.shares import Shares
-    from blumfeld.broker.sharing.sharing import Sharing
-    from blumfeld.cluster.controller_channel import ControllerChannel
-    from blumfeld.cluster.image.image import MetadataImage
-    from blumfeld.cluster.partition import Partition
-    from blumfeld.cluster.replicas import ReplicaManager
-    from blumfeld.cluster.waiting import Purgatory
+    from blumfeld.broker.fetch.fetch_session_cache import FetchSessions
+    from blumfeld.broker.metadata.recently_fenced import RecentlyFenced
+    from blumfeld.broker.middleware.topic_metrics import Meter
+    from blumfeld.broker.share.components import Shares
+    from blumfeld.broker.share.share_partition_manager import Sharing
+    from blumfeld.cluster.membership.controller_channel import ControllerChannel
+    from blumfeld.cluster.metadata.image import MetadataImage
+    from blumfeld.cluster.replica.partition import Partition
+    from blumfeld.cluster.replica.purgatory import Purgatory
+    from blumfeld.cluster.replica.replica_manager import ReplicaManager
     from blumfeld.config.sources import Config
-    from blumfeld.coordinator.groups import GroupCoordinator
-    from blumfeld.coordinator.transactions import TransactionCoordinator
-    from blumfeld.coordinator.verifying import TransactionVerifier
+    from blumfeld.coordinator.group.group_coordinator import GroupCoordinator
+    from blumfeld.coordinator.txn.partition_verifier import TransactionVerifier
+    from blumfeld.coordinator.txn.transaction_coordinator import TransactionCoordinator
     from blumfeld.env.environment import Env
     from blumfeld.protocol.messages.header import RequestHeader
     from blumfeld.security.authorizer import Access

@@ -1,6 +1,6 @@
 """What a controller listener serves, as a dispatcher's table: deciders, the raft replica, readings, envelopes.
 
-Owns the way from a row of `cluster/controller/table.py` to a handler. Knows no API's meaning. Client requests that
+Owns the way from a row of `cluster/controller/api_table.py` to a handler. Knows no API's meaning. Client requests that
 reach a controller directly (KIP-919) and those that a broker passed on in an Envelope (KIP-590) end in the same
 deciders.
 """
@@ -15,10 +15,10 @@ from typing import TYPE_CHECKING, Any
 
 from blumfeld.broker.api.api_versions import add_features, announce
 from blumfeld.broker.dispatch import Api
+from blumfeld.cluster.controller.api_table import SERVED, Answers, ControllerApi
 from blumfeld.cluster.controller.context import ControllerContext
 from blumfeld.cluster.controller.envelope import open_envelope, seal
-from blumfeld.cluster.controller.refusals import fitted
-from blumfeld.cluster.controller.table import SERVED, Answers, ControllerApi
+from blumfeld.cluster.controller.error_responses import fitted
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.envelope import EnvelopeRequest, EnvelopeResponse
@@ -26,7 +26,7 @@ from blumfeld.protocol.messages.envelope import EnvelopeRequest, EnvelopeRespons
 if TYPE_CHECKING:
     from blumfeld.broker.context import Context, Member
     from blumfeld.broker.dispatch import Handler
-    from blumfeld.cluster.controller_channel import LocalController
+    from blumfeld.cluster.membership.controller_channel import LocalController
     from blumfeld.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
     from blumfeld.protocol.schema import Request, Response
     from blumfeld.security.authorizer import Authorizer
@@ -54,13 +54,13 @@ def controller_table(authorizer: Authorizer | None = None) -> Mapping[int, Api]:
 def _load(row: ControllerApi, authorizer: Authorizer | None) -> Handler:
     handler = _handler(row)
     if row.key is ApiKey.INCREMENTAL_ALTER_CONFIGS:
-        from blumfeld.broker.controller_loggers import with_log_levels
+        from blumfeld.broker.dynamic_config.controller_loggers import with_log_levels
 
         return with_log_levels(handler, authorizer)
     if authorizer is None or row.answers in (Answers.DECIDER, Answers.RAFT):
         return handler
-    from blumfeld.broker.guards import BEFORE_LOGIN, stand_before
-    from blumfeld.broker.guards.controller import guard_of_reading
+    from blumfeld.broker.middleware.authorization import BEFORE_LOGIN, stand_before
+    from blumfeld.broker.middleware.authorization.controller import guard_of_reading
 
     return handler if row.key in BEFORE_LOGIN else stand_before(handler, guard_of_reading(row.key), authorizer)
 

@@ -23,10 +23,10 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, ClassVar, TypeAlias
 
-from blumfeld.broker.computing import OneThread
 from blumfeld.broker.context import Context, InTurn
-from blumfeld.broker.long_requests import LONG_BYTES, takes_long
-from blumfeld.broker.repeated import Repeated
+from blumfeld.broker.network.heartbeat_cache import Repeated
+from blumfeld.broker.network.large_requests import LONG_BYTES, takes_long
+from blumfeld.concurrency.serial_executor import OneThread
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.frame import EncodedResponse, decode_request_header, encode_response
 from blumfeld.protocol.keys import ApiKey, request_class
@@ -35,7 +35,7 @@ from blumfeld.protocol.schema import Request, Response
 from blumfeld.security.principal import ANONYMOUS, Principal
 
 if TYPE_CHECKING:
-    from blumfeld.broker.timing import Counted
+    from blumfeld.broker.middleware.request_metrics import Counted
 
 Answer: TypeAlias = Response | EncodedResponse
 _ANSWERS = (EncodedResponse, Response)
@@ -215,7 +215,8 @@ class Dispatcher:
     def start(self, peer: Peer, frame: bytearray, waited_s: float = 0.0) -> list[Buffer] | Started | None:
         """Decode one request and call its handler. The encoded reply where it is known; None: there will be none.
 
-        `waited_s`: how long its connection has stood in line, for who measures that (`timing.py`).
+        `waited_s`: how long its connection has stood in line, for who measures that
+        (`broker/middleware/request_metrics.py`).
         """
         key, version = _KEY_AND_VERSION.unpack_from(frame)
         api, request_type, handler, counted = self._loaded.get(key) or self._load(key)

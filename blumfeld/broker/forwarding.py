@@ -9,9 +9,9 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Any, Final
 
-from blumfeld.cluster.controller.refusals import refusal
-from blumfeld.cluster.controller_channel import ControllerUnavailable
-from blumfeld.cluster.envelope import EnvelopeRefused
+from blumfeld.cluster.controller.error_responses import refusal
+from blumfeld.cluster.membership.controller_channel import ControllerUnavailable
+from blumfeld.cluster.membership.envelope import EnvelopeRefused
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:

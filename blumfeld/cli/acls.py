@@ -9,9 +9,9 @@ import click
 
 from blumfeld.cli.handing_on import HandingOnGroup
 from blumfeld.cli.session import bootstrap_option, client_command, command_config_option, json_option, show
-from blumfeld.client.acls import create_acls, delete_acls, list_acls
+from blumfeld.client.admin.acls import create_acls, delete_acls, list_acls
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.launch.acl_options import Wanted, acl_options
+from blumfeld.launch.security.acl_options import Wanted, acl_options
 from blumfeld.security.acls import Rule
 
 COLUMNS = ("principal", "permission", "operation", "resource", "name", "pattern", "host")

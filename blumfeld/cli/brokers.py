@@ -18,9 +18,9 @@ from blumfeld.cli.config_changes import (
 from blumfeld.cli.handing_on import HandingOnGroup
 from blumfeld.cli.session import NOTHING, bootstrap_option, client_command, command_config_option, json_option, show
 from blumfeld.cli.sources import Whole
+from blumfeld.client.admin.configs import EVERY_BROKER, Configs, Owner, Source
+from blumfeld.client.admin.topology import describe_brokers, describe_partitions
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.configs import EVERY_BROKER, Configs, Owner, Source
-from blumfeld.client.topology import describe_brokers, describe_partitions
 
 _SOURCES: dict[int, str] = {
     Source.BROKER: "broker",

@@ -114,7 +114,7 @@ def access_for(properties: Mapping[str, str], path: str | None) -> Access:
 
 
 def _login_from_jaas_file() -> dict[str, str]:
-    from blumfeld.launch.java_options import jaas_file, jaas_sections
+    from blumfeld.launch.container.java_options import jaas_file, jaas_sections
 
     path = jaas_file(os.environ)
     if path is None:

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from blumfeld.client.cluster import ClusterClient
-    from blumfeld.launch.seed import Seed
+    from blumfeld.launch.seed.seed_file import Seed
 
 _OF_UP: Final = [option for option in up.command.params if option.name != "seed_file"]
 
@@ -90,7 +90,7 @@ command.params += _OF_UP
 
 
 async def _read(cluster: ClusterClient, topics: tuple[str, ...], records: int, seeds: list[Seed]) -> None:
-    from blumfeld.launch.cloning import seed_of
+    from blumfeld.launch.seed.cloning import seed_of
 
     seed, no_acls = await seed_of(cluster, topics, records)
     if no_acls is not None:
@@ -99,10 +99,10 @@ async def _read(cluster: ClusterClient, topics: tuple[str, ...], records: int, s
 
 
 async def _write(cluster: ClusterClient, seed: Seed) -> None:
-    from blumfeld.client.acls import create_acls
+    from blumfeld.client.admin.acls import create_acls
     from blumfeld.client.errors import RequestFailed
-    from blumfeld.launch.acl_options import rules_of
-    from blumfeld.launch.seed import plant
+    from blumfeld.launch.security.acl_options import rules_of
+    from blumfeld.launch.seed.seed_file import plant
     from blumfeld.protocol.errors import ErrorCode
 
     made = await plant(cluster, seed)
@@ -118,7 +118,7 @@ async def _write(cluster: ClusterClient, seed: Seed) -> None:
 
 
 def _save(seed: Seed, path: str) -> None:
-    from blumfeld.launch.cloning import as_fields
+    from blumfeld.launch.seed.cloning import as_fields
 
     with open(path, "w", encoding="utf-8") as file:
         json.dump(as_fields(seed), file, indent=2, ensure_ascii=False)

@@ -14,8 +14,8 @@ import click
 from blumfeld.cli.session import DEFAULT_BOOTSTRAP, access_by
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import ClientError
-from blumfeld.cluster.link import LinkError
 from blumfeld.env.environment import Env
+from blumfeld.rpc.node_client import LinkError
 
 ASK_S = 1.0
 VARIABLE = "_BLUMFELD_COMPLETE"
@@ -59,7 +59,7 @@ def groups(context: click.Context, parameter: click.Parameter, incomplete: str) 
 
 def transactions(context: click.Context, parameter: click.Parameter, incomplete: str) -> list[str]:
     """Transactions that begin so."""
-    from blumfeld.client.transactions import Transactions
+    from blumfeld.client.admin.transactions import Transactions
 
     async def ask(cluster: ClusterClient) -> list[str]:
         return [transaction.name for transaction in await Transactions(cluster).listed()]

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import click
 
 from blumfeld.cli.session import pair
-from blumfeld.client.configs import Configs, Owner, Setting, Source
+from blumfeld.client.admin.configs import Configs, Owner, Setting, Source
 from blumfeld.client.errors import RequestFailed
 from blumfeld.protocol.errors import ErrorCode
 

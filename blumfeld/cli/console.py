@@ -19,9 +19,9 @@ from blumfeld.cli.session import (
 )
 from blumfeld.cli.sources import Whole
 from blumfeld.client.cluster import ClusterClient, parse_servers
-from blumfeld.launch.answering import READY_FILE
 from blumfeld.launch.console import HOST, PASSWORD, is_loopback, open_socket, url_of
 from blumfeld.launch.errors import StartError
+from blumfeld.launch.healthcheck import READY_FILE
 from blumfeld.launch.ready import Ready
 from blumfeld.launch.text_files import read_text_file
 
@@ -156,7 +156,7 @@ def _run(
     from blumfeld.console.schemas import Schemas
     from blumfeld.console.serving import serve
     from blumfeld.env.environment import Env
-    from blumfeld.launch.ending import listen_for_the_end
+    from blumfeld.launch.shutdown_signals import listen_for_the_end
 
     logging.basicConfig(
         format="console | %(asctime)s.%(msecs)03d %(levelname)s %(message)s", datefmt="%Y-%m-%d %H:%M:%S"

@@ -15,9 +15,9 @@ from blumfeld.cli.progress import Bar
 from blumfeld.cli.session import NOTHING, client_command, escaped
 from blumfeld.cli.sources import Whole
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.consuming import EARLIEST, LATEST, Consumed, Consumer
+from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumed, Consumer
+from blumfeld.client.consumer.filters import Content, Filter
 from blumfeld.client.errors import CorruptRecords
-from blumfeld.client.filters import Content, Filter
 from blumfeld.client.record_json import text, to_fields
 
 FIELDS = "{topic} {partition} {offset} {timestamp} {key} {value} {headers}"
@@ -159,8 +159,8 @@ async def _shared(
     cluster: ClusterClient, topic: str, group: str, reset: int, count: int | None, *, read_committed: bool
 ) -> AsyncGenerator[Consumed, None]:
     """What the group gives us of a topic, `count` records or for ever; committed when more is asked for."""
+    from blumfeld.client.consumer.group_consumer import MAX_RECORDS, GroupConsumer
     from blumfeld.client.errors import Rebalanced
-    from blumfeld.client.group_consuming import MAX_RECORDS, GroupConsumer
 
     await cluster.topic(topic, leading=())
     if sys.stdout.isatty() and sys.stderr.isatty():

@@ -12,7 +12,7 @@ import sys
 from collections.abc import MutableMapping, Sequence
 from typing import TYPE_CHECKING
 
-from blumfeld.launch.answering import READY_FILE, READY_MESSAGE
+from blumfeld.launch.healthcheck import READY_FILE, READY_MESSAGE
 
 if TYPE_CHECKING:
     from _typeshed import ReadableBuffer

@@ -16,7 +16,7 @@ from typing import Any, TypeAlias
 
 import click
 
-from blumfeld.launch.answering import READY_FILE
+from blumfeld.launch.healthcheck import READY_FILE
 from blumfeld.launch.ready import IN_DATA, Ready
 from blumfeld.testing.controlling import Control, ControlRefused
 

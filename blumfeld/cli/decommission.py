@@ -17,16 +17,16 @@ from blumfeld.cli.moves import Plan, execution_options, ids
 from blumfeld.cli.refusals import explained
 from blumfeld.cli.session import client_command, json_option
 from blumfeld.cli.sources import Whole
+from blumfeld.client.admin.elections import elect_leaders
+from blumfeld.client.admin.features import features_of
+from blumfeld.client.admin.nodes import quorum
+from blumfeld.client.admin.placement import Assignment, NotEnoughBrokers, drain
+from blumfeld.client.admin.reassignments import alter_reassignments
+from blumfeld.client.admin.rebalancing import Layout, read_layout
+from blumfeld.client.admin.topology import describe_brokers, unregister_broker
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.elections import elect_leaders
 from blumfeld.client.errors import ClientError, LinkError, RequestFailed
-from blumfeld.client.features import features_of
-from blumfeld.client.nodes import quorum
-from blumfeld.client.placement import Assignment, NotEnoughBrokers, drain
-from blumfeld.client.reassignments import alter_reassignments
-from blumfeld.client.rebalancing import Layout, read_layout
-from blumfeld.client.topology import describe_brokers, unregister_broker
-from blumfeld.cluster.image.features import KRAFT_VERSION
+from blumfeld.cluster.metadata.features import KRAFT_VERSION
 from blumfeld.launch.shrinking import check_node, remove_node
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
 from blumfeld.protocol.messages.metadata import MetadataRequest

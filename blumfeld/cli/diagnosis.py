@@ -15,19 +15,28 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from blumfeld import __version__
 from blumfeld.cli.replication_checks import Problem, ReplicationChecks
+from blumfeld.client.admin.nodes import quorum
+from blumfeld.client.admin.reassignments import list_reassignments
+from blumfeld.client.admin.topology import describe_brokers, describe_partitions
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import ClientError, RequestFailed
-from blumfeld.client.nodes import quorum
-from blumfeld.client.reassignments import list_reassignments
-from blumfeld.client.topology import describe_brokers, describe_partitions
-from blumfeld.cluster.image.releases import release_of
-from blumfeld.cluster.link import Closed, HandshakeFailed, Link, LinkError, Refused, TimedOut, UnsupportedByPeer, probe
+from blumfeld.cluster.metadata.releases import release_of
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
 from blumfeld.protocol.messages.metadata import MetadataRequest, MetadataResponse
 from blumfeld.protocol.messages.sasl_handshake import WHICH_ONES, SaslHandshakeRequest
+from blumfeld.rpc.node_client import (
+    Closed,
+    HandshakeFailed,
+    Link,
+    LinkError,
+    Refused,
+    TimedOut,
+    UnsupportedByPeer,
+    probe,
+)
 from blumfeld.security.access import OPEN, Access
 
 if TYPE_CHECKING:

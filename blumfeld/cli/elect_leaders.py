@@ -9,10 +9,16 @@ import click
 from blumfeld.cli.completion import topics as complete_topics
 from blumfeld.cli.session import NOTHING, client_command, json_option, show
 from blumfeld.cli.sources import Whole
+from blumfeld.client.admin.elections import ElectionResult, elect_leaders
+from blumfeld.client.admin.topology import (
+    PartitionState,
+    TopicPartition,
+    by_topic,
+    describe_partitions,
+    partition_states,
+)
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.elections import ElectionResult, elect_leaders
 from blumfeld.client.errors import RequestFailed
-from blumfeld.client.topology import PartitionState, TopicPartition, by_topic, describe_partitions, partition_states
 from blumfeld.protocol.errors import ErrorCode
 
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import click
 
 from blumfeld.cli.session import client_command, json_option, show
+from blumfeld.client.admin.features import Feature, features_of, move_features
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.features import Feature, features_of, move_features
-from blumfeld.cluster.image.features import CHANGED_RECORDS, KRAFT_VERSION, LEVELS, METADATA_VERSION, first_levels
-from blumfeld.cluster.image.releases import level_of, release_of
+from blumfeld.cluster.metadata.features import CHANGED_RECORDS, KRAFT_VERSION, LEVELS, METADATA_VERSION, first_levels
+from blumfeld.cluster.metadata.releases import level_of, release_of
 
 
 @click.command("features")

@@ -30,13 +30,13 @@ def check_cluster_id(context: click.Context, parameter: click.Parameter, value: 
 
 
 def _levels(release: str | None, features: Sequence[str]) -> Mapping[str, int] | None:
-    from blumfeld.launch.first_records import parse_levels
+    from blumfeld.launch.bootstrap_metadata import parse_levels
 
     return parse_levels(release, features)
 
 
 def _credentials(users: Sequence[str], env: Env) -> Sequence[Record]:
-    from blumfeld.launch.first_records import parse_user
+    from blumfeld.launch.bootstrap_metadata import parse_user
 
     return [parse_user(text, env.entropy) for text in users]
 
@@ -85,7 +85,7 @@ def command(
     ignore_formatted: bool,
 ) -> None:
     """Format the log directories of one node that properties describe, or of a cluster in --data."""
-    from blumfeld.cluster.raft.voters import NO_VOTERS
+    from blumfeld.cluster.raft.core.voters import NO_VOTERS
     from blumfeld.config.listeners import controllers_listener
     from blumfeld.env.environment import Env
     from blumfeld.launch.errors import StartError

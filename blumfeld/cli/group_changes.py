@@ -13,10 +13,9 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import click
 
 from blumfeld.cli.session import NOTHING, show
-from blumfeld.client.consuming import EARLIEST, LATEST
-from blumfeld.client.group_members import group as found_group
-from blumfeld.client.group_members import remove_member
-from blumfeld.client.group_offsets import (
+from blumfeld.client.admin.group_members import group as found_group
+from blumfeld.client.admin.group_members import remove_member
+from blumfeld.client.admin.group_offsets import (
     AsCommitted,
     AtOffset,
     AtTime,
@@ -25,8 +24,9 @@ from blumfeld.client.group_offsets import (
     ShiftedBy,
     places,
 )
+from blumfeld.client.admin.streams_groups import topics_of
+from blumfeld.client.consumer.consumer import EARLIEST, LATEST
 from blumfeld.client.groups import STREAMS
-from blumfeld.client.streams_groups import topics_of
 from blumfeld.config import durations
 from blumfeld.env import times
 

@@ -11,10 +11,10 @@ import click
 from blumfeld.cli.completion import groups as groups_like
 from blumfeld.cli.group_changes import change, change_options, check_options, given
 from blumfeld.cli.session import NOTHING, client_command, json_option, show
+from blumfeld.client.admin.share_groups import positions
+from blumfeld.client.admin.streams_groups import NO_TASK, tasks
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.groups import CLASSIC, SHARE, STREAMS, Groups
-from blumfeld.client.share_groups import positions
-from blumfeld.client.streams_groups import NO_TASK, tasks
 
 
 @click.command("groups")

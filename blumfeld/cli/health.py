@@ -1,6 +1,6 @@
 """`blumfeld health`: whether the node of the same properties and environment serves. A container's health check.
 
-Without options, and where the node has left a ready file, `__main__` has it done by `launch/answering.py` alone.
+Without options, and where the node has left a ready file, `__main__` has it done by `launch/healthcheck.py` alone.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from blumfeld.cli.refusals import explained
 def command(profile: str, config_file: str | None, settings: tuple[str, ...], timeout_s: float) -> None:
     """Exit with 0 where the node that this environment describes answers on its first listener, else with 1."""
     from blumfeld.config.listeners import parse_listeners
-    from blumfeld.launch.answering import Silent, ask
+    from blumfeld.launch.healthcheck import Silent, ask
     from blumfeld.launch.resolution import Request, resolve
 
     with explained():

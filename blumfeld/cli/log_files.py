@@ -17,10 +17,12 @@ from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.primitives import uuid_to_text
 from blumfeld.protocol.records import ControlType, Record, control_type_of, read_records
-from blumfeld.storage import checkpoint, epochs, snapshots
-from blumfeld.storage.epochs import MalformedCheckpoint
-from blumfeld.storage.scan import BadBatch, scan
-from blumfeld.storage.snapshots import CorruptSnapshot
+from blumfeld.storage.directories import checkpoint
+from blumfeld.storage.log import leader_epoch_cache
+from blumfeld.storage.log.leader_epoch_cache import MalformedCheckpoint
+from blumfeld.storage.producer_state import snapshots
+from blumfeld.storage.producer_state.snapshots import CorruptSnapshot
+from blumfeld.storage.segment.scan import BadBatch, scan
 
 if TYPE_CHECKING:
     from blumfeld.protocol.primitives import Buffer
@@ -42,7 +44,7 @@ _METADATA, _OFFSETS, _TRANSACTIONS = "__cluster_metadata", "__consumer_offsets",
 _SMALL_FILES = {
     ".txnindex",
     ".snapshot",
-    epochs.FILE_NAME,
+    leader_epoch_cache.FILE_NAME,
     *_CHECKPOINTS,
     checkpoint.PARTITION_METADATA,
     checkpoint.CLEAN_SHUTDOWN,
@@ -143,8 +145,8 @@ def _small_file(path: str, suffix: str, data: bytes) -> Iterator[Item]:
                 "producer_id epoch last_sequence last_offset offset_delta timestamp coordinator_epoch txn_first_offset"
             )
             yield {"kind": "producer", **dict(zip(names.split(), producer.as_tuple(), strict=True))}
-    elif suffix == epochs.FILE_NAME:
-        for epoch, start in epochs.decode(data):
+    elif suffix == leader_epoch_cache.FILE_NAME:
+        for epoch, start in leader_epoch_cache.decode(data):
             yield {"kind": "epoch", "epoch": epoch, "start_offset": start}
     elif suffix in _CHECKPOINTS:
         for (topic, partition), offset in sorted(checkpoint.decode_offsets(data).items()):
@@ -269,7 +271,7 @@ def _metadata(record: Record) -> tuple[Buffer | None, str]:
 
 def _hide_secrets(record: Any) -> bool:
     """Put something else in their place; whether there were any."""
-    from blumfeld.cluster.image.configs import ConfigResourceType
+    from blumfeld.cluster.metadata.configs import ConfigResourceType
     from blumfeld.config.options import option_behind
     from blumfeld.config.values import HIDDEN
     from blumfeld.protocol.messages.metadata_log import ConfigRecord, UserScramCredentialRecord

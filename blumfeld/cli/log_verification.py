@@ -16,10 +16,11 @@ from blumfeld.env.disk import RealDisk
 from blumfeld.protocol.batch import CorruptBatch, RecordBatch
 from blumfeld.protocol.primitives import uuid_from_text
 from blumfeld.protocol.records import ControlType, control_type, read_records
-from blumfeld.storage import checkpoint, max_timestamps
-from blumfeld.storage.log_config import LogConfig
-from blumfeld.storage.producers import ProducerStates, replay
-from blumfeld.storage.scan import BadBatch, scan
+from blumfeld.storage.directories import checkpoint
+from blumfeld.storage.log import max_timestamps
+from blumfeld.storage.log.log_config import LogConfig
+from blumfeld.storage.producer_state.state_manager import ProducerStates, replay
+from blumfeld.storage.segment.scan import BadBatch, scan
 
 _DATA, _SNAPSHOT = ".log", ".checkpoint"
 _UNNEEDED = (".deleted", ".cleaned", ".part")

@@ -13,9 +13,9 @@ import click
 
 from blumfeld.cli.progress import BYTES, Bar
 from blumfeld.cli.session import NOTHING, show
-from blumfeld.client.elections import elect_leaders
-from blumfeld.client.reassignments import Move, alter_reassignments, remove_throttle, set_throttle
-from blumfeld.client.rebalancing import (
+from blumfeld.client.admin.elections import elect_leaders
+from blumfeld.client.admin.reassignments import Move, alter_reassignments, remove_throttle, set_throttle
+from blumfeld.client.admin.rebalancing import (
     Layout,
     ReassignmentIncomplete,
     replica_sizes,
@@ -24,8 +24,8 @@ from blumfeld.client.rebalancing import (
 )
 
 if TYPE_CHECKING:
+    from blumfeld.client.admin.topology import TopicPartition
     from blumfeld.client.cluster import ClusterClient
-    from blumfeld.client.topology import TopicPartition
 
 F = TypeVar("F", bound=Callable[..., Any])
 

@@ -22,9 +22,9 @@ from blumfeld.client import record_json
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import ClientError
 from blumfeld.client.producing import Message, Producer
-from blumfeld.cluster.link import LinkError
 from blumfeld.env.clock import SystemClock
 from blumfeld.protocol.compression import Codec
+from blumfeld.rpc.node_client import LinkError
 
 RECORDS_PER_BATCH = 500
 READ_BYTES = 64 << 10

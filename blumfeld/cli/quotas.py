@@ -17,8 +17,8 @@ from blumfeld.cli.session import (
     pair,
     show,
 )
+from blumfeld.client.admin.quotas import CLIENT_ID, IP, USER, Entity, change_quotas, list_quotas, rate, words
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.quotas import CLIENT_ID, IP, USER, Entity, change_quotas, list_quotas, rate, words
 
 F = TypeVar("F", bound=Callable[..., Any])
 

@@ -13,11 +13,11 @@ from blumfeld.cli.completion import topics as complete_topics
 from blumfeld.cli.moves import Plan, execution_options, ids
 from blumfeld.cli.session import client_command, json_option
 from blumfeld.cli.sources import Whole
+from blumfeld.client.admin.placement import Assignment, NotEnoughBrokers, rebalance
+from blumfeld.client.admin.reassignments import remove_throttle, throttled_topics
+from blumfeld.client.admin.rebalancing import Layout, read_layout
+from blumfeld.client.admin.topology import by_topic
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.placement import Assignment, NotEnoughBrokers, rebalance
-from blumfeld.client.reassignments import remove_throttle, throttled_topics
-from blumfeld.client.rebalancing import Layout, read_layout
-from blumfeld.client.topology import by_topic
 
 _EXCLUSIVE: Final = {
     "show_list": ("cancel", "wait", "execute", "no_wait", "throttle", "timeout_s", "brokers", "replicas", "factor"),

@@ -9,10 +9,10 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from blumfeld.client.topology import Broker, PartitionState, TopicPartition, by_topic
+from blumfeld.client.admin.topology import Broker, PartitionState, TopicPartition, by_topic
 
 if TYPE_CHECKING:
-    from blumfeld.client.reassignments import Move
+    from blumfeld.client.admin.reassignments import Move
 
 MAX_NAMED: Final = 5
 """Partitions or topics that one problem lists by name."""

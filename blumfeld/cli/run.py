@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from blumfeld.cli import up
-from blumfeld.launch.answering import READY_FILE
+from blumfeld.launch.healthcheck import READY_FILE
 
 if TYPE_CHECKING:
     from blumfeld.launch.ready import Ready

@@ -20,9 +20,9 @@ from click.core import ParameterSource
 from blumfeld.cli.client_config import access_for, bootstrap_servers_in, read_client_config
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import ClientError, NoBroker, NoKafka, OutOfReach, RequestFailed
-from blumfeld.cluster.link import Closed, HandshakeFailed, LinkError, LoginFailed
 from blumfeld.env.environment import Env
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
+from blumfeld.rpc.node_client import Closed, HandshakeFailed, LinkError, LoginFailed
 from blumfeld.security.access import Access
 
 F = TypeVar("F", bound=Callable[..., Any])

@@ -29,8 +29,8 @@ def _seconds(context: click.Context, parameter: click.Parameter, text: str) -> f
 @bootstrap_option
 def command(name: str, expires: float, scopes: tuple[str, ...], data: str | None, bootstrap: str) -> None:
     """Print a token by which NAME logs in at the cluster that `blumfeld up --oauth` started on this host."""
-    from blumfeld.launch.guard import Guard, guard_at
-    from blumfeld.launch.issuer import KEY_FILE, sign
+    from blumfeld.launch.security.cluster_security import Guard, guard_at
+    from blumfeld.launch.security.token_issuer import KEY_FILE, sign
 
     port = bootstrap.partition(",")[0].rpartition(":")[2]
     try:

@@ -19,8 +19,8 @@ from blumfeld.cli.session import (
     show,
 )
 from blumfeld.cli.sources import Whole
+from blumfeld.client.admin.configs import Configs, Owner
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.configs import Configs, Owner
 from blumfeld.client.errors import RequestFailed
 
 internal_option = click.option("--internal", is_flag=True, help="Internal topics too.")

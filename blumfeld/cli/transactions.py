@@ -10,8 +10,8 @@ import click
 
 from blumfeld.cli.completion import transactions as transactions_like
 from blumfeld.cli.session import NOTHING, client_command, json_option, show
+from blumfeld.client.admin.transactions import Held, Transaction, Transactions
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.transactions import Held, Transaction, Transactions
 from blumfeld.env.environment import Env
 
 UNITS = (("h", 3_600_000), ("min", 60_000), ("s", 1_000))

@@ -16,9 +16,9 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Mapping
 
     from blumfeld.launch.console import Console
-    from blumfeld.launch.guard import Guard
     from blumfeld.launch.resolution import Request, Resolved
-    from blumfeld.launch.seed import Seed
+    from blumfeld.launch.security.cluster_security import Guard
+    from blumfeld.launch.seed.seed_file import Seed
 
 PASSWORD = "BLUMFELD_PASSWORD"  # noqa: S105  a variable's name
 A_YEAR_S = 365 * 86_400.0
@@ -143,7 +143,7 @@ def command(
     if seed_file is not None:
         if node is not None:
             raise click.UsageError("--seed is for a whole cluster, not for one --node of it")
-        from blumfeld.launch.seed import read_seed
+        from blumfeld.launch.seed.seed_file import read_seed
 
         with explained():
             seed = read_seed(seed_file)
@@ -208,7 +208,7 @@ def command(
 
 def _planter(seed: Seed, guard: Guard | None) -> Callable[[str], Coroutine[Any, Any, None]]:
     """What puts the seed into the cluster at an address."""
-    from blumfeld.launch.seed import plant_at, properties_of_planter
+    from blumfeld.launch.seed.seed_file import plant_at, properties_of_planter
 
     properties = properties_of_planter(guard)
     return lambda address: plant_at(address, seed, properties)
@@ -217,7 +217,7 @@ def _planter(seed: Seed, guard: Guard | None) -> Callable[[str], Coroutine[Any, 
 def _console(address: str, guard: Guard | None) -> Console:
     """The console, which goes with this command; it may do everything."""
     from blumfeld.launch.console import Console
-    from blumfeld.launch.seed import properties_of_planter
+    from blumfeld.launch.seed.seed_file import properties_of_planter
 
     has_logins = guard is not None and bool(guard.mechanisms)
     console = click.get_current_context().with_resource(Console(address, has_logins=has_logins))
@@ -236,9 +236,9 @@ def _guard(
     tls: bool,
 ) -> Guard:
     """What clients have to show; it goes with this command."""
-    from blumfeld.launch.guard import Guard
-    from blumfeld.launch.guarding import put_up
-    from blumfeld.launch.users import read_users
+    from blumfeld.launch.security.cluster_security import Guard
+    from blumfeld.launch.security.security_setup import put_up
+    from blumfeld.launch.security.users import read_users
 
     def advertised() -> list[str]:
         from blumfeld.config.sources import load
@@ -286,7 +286,7 @@ def _password(name: str) -> str:
 def _set_up(guard: Guard, resolved: Resolved) -> None:
     """Save it, now that the cluster may be where it is to be."""
     from blumfeld.config.listeners import parse_listeners
-    from blumfeld.launch.guard import Signposts
+    from blumfeld.launch.security.cluster_security import Signposts
 
     guard.save()
     nodes = resolved.plan.nodes

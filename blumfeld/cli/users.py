@@ -6,8 +6,8 @@ import click
 
 from blumfeld.cli.handing_on import HandingOnGroup
 from blumfeld.cli.session import bootstrap_option, client_command, command_config_option, json_option, show
+from blumfeld.client.admin.users import MECHANISMS, list_users, remove_user, set_password
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.users import MECHANISMS, list_users, remove_user, set_password
 
 PASSWORD = "BLUMFELD_PASSWORD"  # noqa: S105  a variable's name
 

@@ -12,7 +12,6 @@ from copy import copy
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from blumfeld.client.errors import ClientError, NoBroker, NoKafka, OutOfReach, RequestFailed, UnsupportedByPeer, check
-from blumfeld.cluster.link import CONNECT_TIMEOUT_MS, HandshakeFailed, Link, LinkError, LoginFailed, Unreachable
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.messages.create_partitions import CreatePartitionsRequest
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
@@ -20,6 +19,7 @@ from blumfeld.protocol.messages.delete_topics import DeleteTopicsRequest
 from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
 from blumfeld.protocol.messages.metadata import MetadataRequest, MetadataResponse
 from blumfeld.protocol.primitives import ZERO_UUID
+from blumfeld.rpc.node_client import CONNECT_TIMEOUT_MS, HandshakeFailed, Link, LinkError, LoginFailed, Unreachable
 from blumfeld.security.access import OPEN
 
 if TYPE_CHECKING:

@@ -8,8 +8,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from blumfeld.client.errors import NoBroker
-from blumfeld.cluster.link import Link, LinkError
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.rpc.node_client import Link, LinkError
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient

@@ -15,7 +15,8 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from blumfeld.cluster.failures import (
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.rpc.errors import (
     Closed,
     HandshakeFailed,
     LinkError,
@@ -24,7 +25,6 @@ from blumfeld.cluster.failures import (
     Unreachable,
     UnsupportedByPeer,
 )
-from blumfeld.protocol.errors import ErrorCode
 
 __all__ = [
     "ClientError",

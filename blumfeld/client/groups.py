@@ -6,10 +6,9 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.client.consuming import LATEST, Consumer
+from blumfeld.client.admin.share_groups import positions_of
+from blumfeld.client.consumer.consumer import LATEST, Consumer
 from blumfeld.client.errors import check
-from blumfeld.client.share_groups import positions_of
-from blumfeld.cluster.failures import UnsupportedByPeer
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.consumer_group_describe import ConsumerGroupDescribeRequest
 from blumfeld.protocol.messages.describe_groups import DescribeGroupsRequest
@@ -17,6 +16,7 @@ from blumfeld.protocol.messages.list_groups import ListGroupsRequest, ListGroups
 from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest
 from blumfeld.protocol.messages.share_group_describe import ShareGroupDescribeRequest
 from blumfeld.protocol.messages.streams_group_describe import StreamsGroupDescribeRequest
+from blumfeld.rpc.errors import UnsupportedByPeer
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.client.delivering import NO_ACKS, Delivery, Outcome
-from blumfeld.client.partitioner import partition_for
+from blumfeld.client.producer.partitioner import partition_for
+from blumfeld.client.producer.sender import NO_ACKS, Delivery, Outcome
 from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.records import Header, Record
 

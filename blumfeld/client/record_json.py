@@ -12,7 +12,7 @@ from base64 import b64decode, b64encode
 from collections.abc import Sequence
 from typing import Any
 
-from blumfeld.client.consuming import Consumed
+from blumfeld.client.consumer.consumer import Consumed
 from blumfeld.client.producing import Message
 
 Headers = Sequence[tuple[str, bytes | None]]

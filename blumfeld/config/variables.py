@@ -37,7 +37,7 @@ USERS = tuple(
     )
     for suffix in ("", "_FILE")
 )
-"""Of Bitnami's image: see `launch/mounted_users.py`."""
+"""Of Bitnami's image: see `launch/container/mounted_users.py`."""
 
 OLD_USERS = ("KAFKA_BROKER_USER", "KAFKA_BROKER_PASSWORD")
 """Bitnami's former names for KAFKA_CLIENT_USERS and KAFKA_CLIENT_PASSWORDS."""

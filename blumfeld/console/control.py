@@ -15,7 +15,7 @@ from blumfeld.client.errors import ClientError
 from blumfeld.env import web
 
 if TYPE_CHECKING:
-    from blumfeld.client.states import Steps
+    from blumfeld.client.admin.snapshots import Steps
 
 TIMEOUT_S: Final = 10.0
 STEP_S: Final = 60.0

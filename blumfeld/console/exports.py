@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import Final, NamedTuple
 
-from blumfeld.client.consuming import Consumed
+from blumfeld.client.consumer.consumer import Consumed
 from blumfeld.client.record_json import to_fields
 from blumfeld.console import texts
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from http import HTTPStatus
 from typing import Final, NamedTuple
 
+from blumfeld.client.admin.group_offsets import HasMembers
 from blumfeld.client.errors import (
     ClientError,
     Closed,
@@ -17,7 +18,6 @@ from blumfeld.client.errors import (
     RequestFailed,
     UnsupportedByPeer,
 )
-from blumfeld.client.group_offsets import HasMembers
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 
 TROUBLES: Final = (ClientError, LinkError, ProtocolError)

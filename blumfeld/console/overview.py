@@ -18,10 +18,10 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, TypeAlias
 
+from blumfeld.client.admin.bulk_queries import Known, Place, offsets, sizes
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.consuming import EARLIEST, LATEST
+from blumfeld.client.consumer.consumer import EARLIEST, LATEST
 from blumfeld.client.groups import Groups, Summary
-from blumfeld.client.surveys import Known, Place, offsets, sizes
 from blumfeld.console.failures import TROUBLES
 from blumfeld.console.history import History
 

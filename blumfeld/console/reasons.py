@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from blumfeld.client.admin.transactions import Active, Transactions
 from blumfeld.client.groups import SHARE
-from blumfeld.client.transactions import Active, Transactions
 from blumfeld.console.connections import LATELY_MS
 from blumfeld.console.failures import TROUBLES
 from blumfeld.console.pages.clients import Seen, home, look, name_of
@@ -16,8 +16,8 @@ from blumfeld.console.texts import span
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from blumfeld.client.group_members import Group
-    from blumfeld.client.standing import Standing
+    from blumfeld.client.admin.group_members import Group
+    from blumfeld.client.admin.lag import Standing
     from blumfeld.console.visit import Visit
 
 MOST: Final = 5

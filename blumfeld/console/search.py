@@ -15,11 +15,11 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from blumfeld.client.consuming import LATEST, Consumed
+from blumfeld.client.consumer.consumer import LATEST, Consumed
+from blumfeld.client.consumer.filters import Content, Filter
+from blumfeld.client.consumer.scanning import Extent, Piece, Scan, Topic, look_up, positions_at
 from blumfeld.client.errors import no_such_partition
-from blumfeld.client.filters import Content, Filter
 from blumfeld.client.record_json import text
-from blumfeld.client.scanning import Extent, Piece, Scan, Topic, look_up, positions_at
 from blumfeld.console import texts
 from blumfeld.console.contents import VIEWS, Opened, Seen, seen, written
 from blumfeld.console.internal_records import TOPICS, opened

@@ -11,9 +11,9 @@ from blumfeld.control.node import Refused
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from blumfeld.cluster.image.cluster import BrokerRegistration
-    from blumfeld.cluster.image.delta import MetadataDelta
-    from blumfeld.cluster.image.image import MetadataImage
+    from blumfeld.cluster.metadata.cluster import BrokerRegistration
+    from blumfeld.cluster.metadata.delta import MetadataDelta
+    from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.control.node import Node
 
 MOST: Final = 1_000

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from blumfeld.control.node import Refused
 from blumfeld.control.troubles import Described, Troubles
-from blumfeld.storage.memory_bound import MemoryBound
+from blumfeld.storage.directories.memory_bound import MemoryBound
 
 if TYPE_CHECKING:
     from blumfeld.control.node import Node

@@ -11,14 +11,14 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, cast
 
-from blumfeld.cluster.followers import NEVER
+from blumfeld.cluster.replica.follower_state import NEVER
 from blumfeld.control.node import Refused
 from blumfeld.control.troubles import Described, Troubles
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker
-    from blumfeld.cluster.partition import Partition
-    from blumfeld.cluster.replicas import Followed, ReplicaManager
+    from blumfeld.cluster.replica.partition import Partition
+    from blumfeld.cluster.replica.replica_manager import Followed, ReplicaManager
     from blumfeld.control.node import Node
 
 PATIENCE_S = 10.0

@@ -12,13 +12,13 @@ from typing import TYPE_CHECKING, TypeVar, cast
 if TYPE_CHECKING:
     from blumfeld.broker.context import Member
     from blumfeld.broker.dispatch import Around
-    from blumfeld.broker.listener import Listener
-    from blumfeld.cluster.controller.shell import QuorumController
-    from blumfeld.cluster.link import Links
-    from blumfeld.cluster.loader import Publisher
+    from blumfeld.broker.network.listener import Listener
+    from blumfeld.cluster.controller.quorum_controller import QuorumController
+    from blumfeld.cluster.metadata.loader import Publisher
     from blumfeld.cluster.raft.driver import RaftDriver
+    from blumfeld.rpc.node_client import Links
     from blumfeld.security.access import GivesAccess
-    from blumfeld.storage.manager import LogManager
+    from blumfeld.storage.log_manager import LogManager
 
 T = TypeVar("T")
 

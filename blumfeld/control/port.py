@@ -21,7 +21,7 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final, cast
 from urllib.parse import parse_qsl
 
-from blumfeld.broker.computing import OneThread
+from blumfeld.concurrency.serial_executor import OneThread
 from blumfeld.control.node import Refused
 from blumfeld.control.routes import READING, as_asked, ask, verb
 

@@ -12,11 +12,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
-from blumfeld.broker.answers import awaited
-from blumfeld.broker.guards import FREE, guard_of
-from blumfeld.broker.guards.asking import Asking
-from blumfeld.broker.sessions import FIRST_EPOCH
-from blumfeld.cluster.controller.refusals import fitted, refusal
+from blumfeld.broker.fetch.fetch_session_cache import FIRST_EPOCH
+from blumfeld.broker.metadata.response_cache import awaited
+from blumfeld.broker.middleware.authorization import FREE, guard_of
+from blumfeld.broker.middleware.authorization.authorized_request import Asking
+from blumfeld.cluster.controller.error_responses import fitted, refusal
 from blumfeld.control.parts import answered, asked, index_of, joined, parted
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.keys import ApiKey

@@ -15,9 +15,9 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from blumfeld.cluster.conversation import Conversation
 from blumfeld.control.node import Refused
 from blumfeld.env.watched_network import WatchedNetwork
+from blumfeld.rpc.connection import Conversation
 
 if TYPE_CHECKING:
     from blumfeld.control.node import Node

@@ -29,7 +29,7 @@ from blumfeld.control.state import (
     without_configs,
     without_topics,
 )
-from blumfeld.coordinator.groups import OFFSETS_TOPIC
+from blumfeld.coordinator.group.group_coordinator import OFFSETS_TOPIC
 from blumfeld.protocol.batch import CONTROL_FLAG, TRANSACTIONAL_FLAG, RecordBatch
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.metadata_log import (
@@ -38,17 +38,17 @@ from blumfeld.protocol.messages.metadata_log import (
     TopicRecord,
 )
 from blumfeld.protocol.records import read_records
-from blumfeld.storage.scan import scan
+from blumfeld.storage.segment.scan import scan
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from blumfeld.cluster.controller.decision import Turn
-    from blumfeld.cluster.image.image import MetadataImage
+    from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.control.node import Node
     from blumfeld.protocol.schema import Record
-    from blumfeld.storage.files import DataFile
-    from blumfeld.storage.log import Log
+    from blumfeld.storage.log.unified_log import Log
+    from blumfeld.storage.segment.files import DataFile
 
 MOST = 100
 PIECE_BATCHES = 100

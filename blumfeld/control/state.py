@@ -10,17 +10,17 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any, cast
 
-from blumfeld.broker.published import wait_for_metadata
+from blumfeld.broker.metadata.published_image import wait_for_metadata
 from blumfeld.cluster.controller.decision import Decision
-from blumfeld.cluster.controller.min_in_sync import as_configured
-from blumfeld.cluster.image.configs import ConfigResourceType
+from blumfeld.cluster.controller.min_isr import as_configured
+from blumfeld.cluster.metadata.configs import ConfigResourceType
 from blumfeld.control.node import Refused
 from blumfeld.protocol.messages.metadata_log import ClientQuotaRecord, ConfigRecord, RemoveTopicRecord
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker
     from blumfeld.cluster.controller.decision import Turn
-    from blumfeld.cluster.image.image import MetadataImage
+    from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.control.node import Node
     from blumfeld.protocol.schema import Record
 

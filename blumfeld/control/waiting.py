@@ -12,14 +12,14 @@ from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.consuming import LATEST, Consumer
+from blumfeld.client.consumer.consumer import LATEST, Consumer
 from blumfeld.client.errors import ClientError
 from blumfeld.client.waiting import Seen
 from blumfeld.client.waiting import assigned as is_assigned
 from blumfeld.client.waiting import consumed as is_consumed
-from blumfeld.cluster.link import LinkError
 from blumfeld.control.node import Refused
 from blumfeld.env.environment import Env
+from blumfeld.rpc.node_client import LinkError
 
 if TYPE_CHECKING:
     from blumfeld.control.node import Node

@@ -11,10 +11,10 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any, cast
 
-from blumfeld.broker.answers import awaited
 from blumfeld.broker.api.fetch import Fetching
 from blumfeld.broker.context import InTurn
-from blumfeld.broker.throttling import told_to_wait
+from blumfeld.broker.metadata.response_cache import awaited
+from blumfeld.broker.middleware.quotas import told_to_wait
 from blumfeld.control.fault import REPLY, REQUEST
 from blumfeld.control.node import Refused
 from blumfeld.control.refusing import about, refused

@@ -18,7 +18,7 @@ from blumfeld.config.values import ConfigError
 from blumfeld.launch.errors import StartError
 
 if TYPE_CHECKING:
-    from blumfeld.broker.listener import Listener
+    from blumfeld.broker.network.listener import Listener
     from blumfeld.config.listeners import Endpoint
     from blumfeld.config.sources import Config
 
@@ -86,7 +86,7 @@ class BrokerListeners:
             return
         self._wanted = self._configured
         if any(setting.source is not Source.STATIC_BROKER for name in names for setting in config.settings(name)):
-            from blumfeld.broker.listener_changes import dynamic_listeners
+            from blumfeld.broker.dynamic_config.listener_changes import dynamic_listeners
 
             try:
                 self._wanted = dynamic_listeners(self._static, config).broker

@@ -14,25 +14,25 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Se
 from functools import partial
 from typing import TYPE_CHECKING
 
-from blumfeld.broker.admission import Admission
 from blumfeld.broker.api.describe_configs import current_config
+from blumfeld.broker.api_table import SERVED
 from blumfeld.broker.context import Broker, Member
-from blumfeld.broker.listener import Listener
-from blumfeld.broker.published import publish
-from blumfeld.broker.recently_fenced import RecentlyFenced
-from blumfeld.broker.sessions import FetchSessions
-from blumfeld.broker.shares import Shares
-from blumfeld.broker.table import SERVED
+from blumfeld.broker.fetch.fetch_session_cache import FetchSessions
+from blumfeld.broker.metadata.published_image import publish
+from blumfeld.broker.metadata.recently_fenced import RecentlyFenced
+from blumfeld.broker.network.connection_limits import Admission
+from blumfeld.broker.network.listener import Listener
+from blumfeld.broker.share.components import Shares
 from blumfeld.cluster.controller.settings import SUPPORTED_FEATURES
-from blumfeld.cluster.data_plane import DataPlane
-from blumfeld.cluster.image.cluster import Endpoint as RegisteredEndpoint
-from blumfeld.cluster.lifecycle import BrokerLifecycle, Identity
-from blumfeld.cluster.log_ends import LogEndReporter
-from blumfeld.cluster.pacing import Pace
-from blumfeld.cluster.waiting import Purgatory
+from blumfeld.cluster.membership.broker_lifecycle import BrokerLifecycle, Identity
+from blumfeld.cluster.metadata.cluster import Endpoint as RegisteredEndpoint
+from blumfeld.cluster.replica.data_plane import DataPlane
+from blumfeld.cluster.replica.log_end_reporter import LogEndReporter
+from blumfeld.cluster.replica.purgatory import Purgatory
+from blumfeld.concurrency.time_slicing import Pace
 from blumfeld.config.listeners import Endpoint, Listeners
 from blumfeld.config.tables.replication import RACK_AWARE
-from blumfeld.coordinator.groups import GroupCoordinator
+from blumfeld.coordinator.group.group_coordinator import GroupCoordinator
 from blumfeld.launch.broker_listeners import BrokerListeners
 from blumfeld.launch.listening import dispatching, listen
 from blumfeld.launch.own_addresses import check_brokers_meet, told
@@ -41,15 +41,15 @@ from blumfeld.security.access import OPEN
 if TYPE_CHECKING:
     from blumfeld.broker.context import Nearest
     from blumfeld.broker.dispatch import Api, Around
-    from blumfeld.broker.lost_clients import LostClients
-    from blumfeld.broker.throttling import Throttling
-    from blumfeld.cluster.image.delta import MetadataDelta
-    from blumfeld.cluster.image.image import MetadataImage
+    from blumfeld.broker.middleware.advertised_listener_check import LostClients
+    from blumfeld.broker.middleware.quotas import Throttling
+    from blumfeld.cluster.metadata.delta import MetadataDelta
+    from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.config.sources import Config
-    from blumfeld.coordinator.transactions import TransactionCoordinator
+    from blumfeld.coordinator.txn.transaction_coordinator import TransactionCoordinator
     from blumfeld.security.access import GivesAccess
     from blumfeld.security.authorizer import Authorizer
-    from blumfeld.storage.manager import LogManager
+    from blumfeld.storage.log_manager import LogManager
 
 TRANSACTIONS_TOPIC = "__transaction_state"
 METADATA_TURN_S = 0.003
@@ -67,7 +67,7 @@ def _nearest(config: Config) -> Nearest | None:
     """Whom consumers read from, as configured; None: leaders."""
     if config.optional_str("replica.selector.class") != RACK_AWARE:
         return None
-    from blumfeld.cluster.nearest import nearest_in_rack
+    from blumfeld.cluster.replica.replica_selector import nearest_in_rack
 
     return nearest_in_rack
 
@@ -173,7 +173,7 @@ class BrokerRole:
     def _open_transactions(self) -> TransactionCoordinator:
         """The transaction coordinator: made, and its modules imported, when there is something for it to do."""
         if self._transactions is None:
-            from blumfeld.coordinator.transactions import TransactionCoordinator
+            from blumfeld.coordinator.txn.transaction_coordinator import TransactionCoordinator
 
             broker = self.broker
             self._transactions = TransactionCoordinator(
@@ -273,7 +273,7 @@ class BrokerRole:
         if self._throttling is None:
             if not quotas:
                 return
-            from blumfeld.broker.throttling import Throttling
+            from blumfeld.broker.middleware.quotas import Throttling
 
             self._throttling = Throttling(self.broker.env.clock.elapsed, self.broker.config)
         before = self._throttling.kinds
@@ -344,11 +344,11 @@ class BrokerRole:
         lost = self._lost_clients(endpoint.name)
         table: Mapping[int, Api] = lost.table if lost else SERVED
         if release := config.optional_str("blumfeld.as.version"):
-            from blumfeld.broker.as_version import limited
+            from blumfeld.broker.middleware.as_version import limited
 
             table = limited(table, release)
         if self._authorizer is not None:
-            from blumfeld.broker.guards import guarded
+            from blumfeld.broker.middleware.authorization import guarded
 
             table = guarded(table, self._authorizer)
         dispatcher = dispatching(self.broker, table, self.broker.meter)
@@ -375,7 +375,7 @@ class BrokerRole:
         """Clients can only get lost where they are sent elsewhere than they came."""
         if listener not in self._listeners.advertised:
             return None
-        from blumfeld.broker.lost_clients import LostClients
+        from blumfeld.broker.middleware.advertised_listener_check import LostClients
 
         return LostClients(self.broker)
 

@@ -18,8 +18,8 @@ class StartError(Exception):
 
 def start_failures() -> tuple[type[Exception], ...]:
     """What a start may raise without a defect of ours: what it was told, or what it found, is not right."""
-    from blumfeld.cluster.controller_channel import ControllerUnavailable
-    from blumfeld.cluster.lifecycle import RegistrationRefused
+    from blumfeld.cluster.membership.broker_lifecycle import RegistrationRefused
+    from blumfeld.cluster.membership.controller_channel import ControllerUnavailable
     from blumfeld.config.values import ConfigError
     from blumfeld.storage.errors import StorageError
 
@@ -29,8 +29,8 @@ def start_failures() -> tuple[type[Exception], ...]:
 
 def _damages() -> tuple[type[Exception], ...]:
     """What a metadata log that does not read is refused with."""
+    from blumfeld.cluster.raft.io.recovery import InconsistentLogError
     from blumfeld.cluster.raft.quorum_state import CorruptQuorumStateError
-    from blumfeld.cluster.raft.recovery import InconsistentLogError
     from blumfeld.protocol.batch import CorruptBatch
 
     return (CorruptQuorumStateError, InconsistentLogError, CorruptBatch)

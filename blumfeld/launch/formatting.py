@@ -17,10 +17,10 @@ from dataclasses import replace
 from os.path import realpath
 from typing import TYPE_CHECKING
 
-from blumfeld.cluster.raft.bootstrap import write_bootstrap_checkpoint
-from blumfeld.cluster.raft.checkpoint import file_name
-from blumfeld.cluster.raft.outline import BOOTSTRAP_SNAPSHOT
-from blumfeld.cluster.raft.voters import NO_VOTERS, Endpoint, ReplicaKey, Voter, VoterSet
+from blumfeld.cluster.raft.core.log_outline import BOOTSTRAP_SNAPSHOT
+from blumfeld.cluster.raft.core.voters import NO_VOTERS, Endpoint, ReplicaKey, Voter, VoterSet
+from blumfeld.cluster.raft.io.bootstrap import write_bootstrap_checkpoint
+from blumfeld.cluster.raft.io.checkpoint import file_name
 from blumfeld.config.listeners import controllers_listener, parse_listeners, parse_voters, split_address
 from blumfeld.env.disk import make_durable_directories
 from blumfeld.env.paths import join, parent
@@ -28,7 +28,7 @@ from blumfeld.launch.errors import StartError
 from blumfeld.launch.own_addresses import is_own_quorum
 from blumfeld.launch.plan import BEGUN, PLAN_FILE
 from blumfeld.protocol.primitives import uuid_from_text, uuid_to_text
-from blumfeld.storage.checkpoint import META_PROPERTIES, decode_properties, encode_properties
+from blumfeld.storage.directories.checkpoint import META_PROPERTIES, decode_properties, encode_properties
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -68,7 +68,7 @@ def first_records(config: Config, env: Env) -> tuple[Record, ...]:
     has_file = env.disk.exists(join(directory, FIRST_RECORDS))
     if not users and not acls and not has_file:
         return ()
-    from blumfeld.launch.first_records import parse_acl, parse_user, read_first_records
+    from blumfeld.launch.bootstrap_metadata import parse_acl, parse_user, read_first_records
 
     made: list[Record] = [parse_user(line, env.entropy) for line in (users or "").splitlines() if line.strip()]
     made += [parse_acl(line, env.entropy) for line in dict.fromkeys((acls or "").splitlines()) if line.strip()]
@@ -159,7 +159,7 @@ def format_node(
         _undo_interrupted(env.disk, metadata_directory(config))
         format_quorum(env, metadata_directory(config), voters)
         if (users or levels) and "controller" in config.list("process.roles"):
-            from blumfeld.launch.first_records import write_first_records
+            from blumfeld.launch.bootstrap_metadata import write_first_records
 
             write_first_records(env, _metadata_root(config), users, levels)
     for path in fresh:

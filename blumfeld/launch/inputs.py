@@ -25,7 +25,7 @@ from blumfeld.config.variables import (
     USERS,
     environment_properties,
 )
-from blumfeld.launch.mounted import BITNAMI_CONFIG, copied_path, mounted_config
+from blumfeld.launch.container.mounted import BITNAMI_CONFIG, copied_path, mounted_config
 
 INIT_SCRIPTS: Final = "/docker-entrypoint-initdb.d"
 _ADDRESSES: Final = ("listeners", "advertised.listeners")
@@ -55,7 +55,7 @@ class Inputs(NamedTuple):
     def check(self, config: Config) -> None:
         """Raise ConfigError if a variable or Java option restricts access and the configuration does not apply it."""
         if ALLOW_PLAINTEXT in self.environment or any(name in self.environment for name in JAVA_OPTIONS):
-            from blumfeld.launch.variable_checks import check_variables
+            from blumfeld.launch.container.variable_checks import check_variables
 
             check_variables(config, self.environment)
 
@@ -74,7 +74,7 @@ def read_inputs(config_file: str | None, settings: Sequence[str], original: Mapp
     """
     environment = _with_file_variables(original)
     if any("\\" in value for name, value in environment.items() if name.startswith(PREFIX)):
-        from blumfeld.launch.variable_escapes import with_escapes_applied
+        from blumfeld.launch.container.variable_escapes import with_escapes_applied
 
         environment = with_escapes_applied(environment)
     path = config_file or mounted_config(environment)
@@ -83,7 +83,7 @@ def read_inputs(config_file: str | None, settings: Sequence[str], original: Mapp
     from_variables = environment_properties(environment)
     is_container = bool(environment.get(MOUNTED_CONFIG))
     if config_file is None and (path is not None or is_container):
-        from blumfeld.launch.variable_checks import check_mounted_file, check_unread_files
+        from blumfeld.launch.container.variable_checks import check_mounted_file, check_unread_files
 
         if path is None:
             check_unread_files()
@@ -100,7 +100,7 @@ def read_inputs(config_file: str | None, settings: Sequence[str], original: Mapp
         for name, text in layer.properties.items()
     }
     if any("SSL" in str(given.get(name, "")).upper() for name in (*_ADDRESSES, _PROTOCOLS)):
-        from blumfeld.launch.mounted_keys import with_mounted_keys
+        from blumfeld.launch.container.mounted_keys import with_mounted_keys
 
         environment = with_mounted_keys(environment, from_file)
     layers = _sasl_layers(environment, given)
@@ -146,13 +146,13 @@ def _sasl_layers(environment: Mapping[str, str], given: Mapping[str, str | list[
     uses_sasl = bool(listeners)
     jaas = None
     if uses_sasl or "java.security.auth" in environment.get("KAFKA_OPTS", ""):
-        from blumfeld.launch.java_options import login_file
+        from blumfeld.launch.container.java_options import login_file
 
         jaas = login_file(environment, uses_sasl=uses_sasl)
     layers = [] if jaas is None else [jaas]
     is_bitnami = uses_sasl and any(name.startswith((LONG_PREFIX, *OLD_USERS)) for name in environment)
     if is_bitnami or any(environment.get(name) for name in USERS):
-        from blumfeld.launch.mounted_users import users_of_bitnami
+        from blumfeld.launch.container.mounted_users import users_of_bitnami
 
         layers.append(users_of_bitnami(environment, given, listeners, jaas))
     return layers

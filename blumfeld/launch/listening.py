@@ -5,17 +5,17 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import TYPE_CHECKING
 
-from blumfeld.broker.connection import Connection
 from blumfeld.broker.dispatch import Dispatcher
-from blumfeld.broker.listener import Listener
+from blumfeld.broker.network.connection import Connection
+from blumfeld.broker.network.listener import Listener
 from blumfeld.launch.errors import StartError, busy_port
 from blumfeld.launch.ports import free_port
 
 if TYPE_CHECKING:
-    from blumfeld.broker.admission import Admission
     from blumfeld.broker.dispatch import Api
-    from blumfeld.broker.encryption import Encryption
-    from blumfeld.broker.meter import Meter
+    from blumfeld.broker.middleware.topic_metrics import Meter
+    from blumfeld.broker.network.connection_limits import Admission
+    from blumfeld.broker.network.tls_listener import Encryption
     from blumfeld.config.listeners import Endpoint, Listeners
     from blumfeld.config.sources import Config
     from blumfeld.env.environment import Env
@@ -59,7 +59,7 @@ def dispatching(subject: object, table: Mapping[int, Api], meter: Meter | None) 
     """What starts a listener's requests; counted where there is a meter."""
     if meter is None:
         return Dispatcher(subject, table)
-    from blumfeld.broker.timing import TimingDispatcher
+    from blumfeld.broker.middleware.request_metrics import TimingDispatcher
 
     return TimingDispatcher(subject, table, meter.requests)
 
@@ -70,8 +70,8 @@ def _connecting(
     """What serves a connection, by the listener's security protocol."""
     if not endpoint.security_protocol.startswith("SASL_"):
         return Connection
-    from blumfeld.broker.login_connection import LoginConnection
-    from blumfeld.broker.logins import Logins
+    from blumfeld.broker.network.sasl_connection import LoginConnection
+    from blumfeld.broker.network.sasl_listener import Logins
 
     logins = Logins(endpoint, config, env, known)
     return lambda listener: LoginConnection(listener, logins)
@@ -81,7 +81,7 @@ def _encryption(endpoint: Endpoint, env: Env, config: Config) -> Encryption | No
     """What encrypts the connections of a listener; None where they are plain. Raises ConfigError."""
     if not endpoint.security_protocol.endswith("SSL"):
         return None
-    from blumfeld.broker.encryption import Encryption
+    from blumfeld.broker.network.tls_listener import Encryption
 
     return Encryption(env, config, endpoint.name, is_sasl=endpoint.security_protocol == "SASL_SSL")
 

@@ -21,12 +21,12 @@ from typing import TYPE_CHECKING, Any
 
 from blumfeld.config import rules, unserved
 from blumfeld.launch import interpreter
-from blumfeld.launch.answering import READY_MESSAGE
-from blumfeld.launch.ending import listen_for_the_end
 from blumfeld.launch.errors import StartError, explain, explain_os_error, start_failures
+from blumfeld.launch.healthcheck import READY_MESSAGE
 from blumfeld.launch.log_limit import LogLimit
 from blumfeld.launch.open_files import bound_open_files, raise_open_files
 from blumfeld.launch.ready import GREETING, IN_DATA, Ready, ReadyBroker
+from blumfeld.launch.shutdown_signals import listen_for_the_end
 
 if TYPE_CHECKING:
     from blumfeld.config.sources import Config

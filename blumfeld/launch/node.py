@@ -15,39 +15,39 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from blumfeld.broker.admission import Admission
 from blumfeld.broker.context import Member
 from blumfeld.broker.controller_apis import ControllerNode, controller_table
-from blumfeld.cluster.controller.registration import ControllerRegistrar, controller_registration
+from blumfeld.broker.network.connection_limits import Admission
+from blumfeld.cluster.controller.quorum_controller import QuorumController
 from blumfeld.cluster.controller.settings import SUPPORTED_FEATURES, ControllerSettings
-from blumfeld.cluster.controller.shell import QuorumController
-from blumfeld.cluster.controller_channel import ControllerChannel, ControllerUnavailable
-from blumfeld.cluster.image.cluster import Endpoint as RegisteredEndpoint
-from blumfeld.cluster.link import Links
-from blumfeld.cluster.loader import MetadataLoader
-from blumfeld.cluster.snapshots import Snapshots
+from blumfeld.cluster.membership.controller_channel import ControllerChannel, ControllerUnavailable
+from blumfeld.cluster.membership.controller_registration import ControllerRegistrar, controller_registration
+from blumfeld.cluster.metadata.cluster import Endpoint as RegisteredEndpoint
+from blumfeld.cluster.metadata.loader import MetadataLoader
+from blumfeld.cluster.metadata.snapshot_generator import Snapshots
 from blumfeld.config.addresses import metrics_address
 from blumfeld.config.listeners import controllers_listener, is_every_address, parse_listeners, parse_voters
 from blumfeld.env.clock import AdjustableClock
 from blumfeld.env.disk import DiskBusy, make_durable_directories
 from blumfeld.env.environment import Env
-from blumfeld.launch.awaited import Awaited
 from blumfeld.launch.broker_role import BrokerRole, Undo
 from blumfeld.launch.errors import StartError, busy_port
 from blumfeld.launch.formatting import first_records, format_directory, separate_metadata_root
 from blumfeld.launch.listening import check_encryption, dispatching, listen, with_controller_ports
 from blumfeld.launch.own_addresses import LOOPBACK, check_controllers_are_found, is_own_quorum, own_host, told
 from blumfeld.launch.quorum import make_raft
+from blumfeld.launch.startup_progress import Awaited
+from blumfeld.rpc.node_client import Links
 from blumfeld.security.access import OPEN
-from blumfeld.storage.checkpoint import LOCK
-from blumfeld.storage.manager import LogManager
+from blumfeld.storage.directories.checkpoint import LOCK
+from blumfeld.storage.log_manager import LogManager
 
 if TYPE_CHECKING:
-    from blumfeld.broker.listener import Listener
-    from blumfeld.broker.meter import Meter
-    from blumfeld.cluster.controller_channel import LocalController
-    from blumfeld.cluster.image.delta import MetadataDelta
-    from blumfeld.cluster.image.image import MetadataImage
+    from blumfeld.broker.middleware.topic_metrics import Meter
+    from blumfeld.broker.network.listener import Listener
+    from blumfeld.cluster.membership.controller_channel import LocalController
+    from blumfeld.cluster.metadata.delta import MetadataDelta
+    from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.cluster.raft.driver import RaftDriver
     from blumfeld.config.listeners import Endpoint
     from blumfeld.config.sources import Config
@@ -227,7 +227,7 @@ class Node:
             controllers_listener(config)[1] == "PLAINTEXT"
         ):
             return OPEN, OPEN
-        from blumfeld.launch.between_nodes import access_to_brokers, access_to_controllers
+        from blumfeld.launch.inter_broker_security import access_to_brokers, access_to_controllers
 
         is_alone = len(self._plan.nodes) == 1 and all(voter.id == self.node_id for voter in parse_voters(config))
         is_alone = is_alone and self._is_controller and await is_own_quorum(config, listeners, env.network.names)
@@ -245,7 +245,7 @@ class Node:
                 f"not registered within initial.broker.registration.timeout.ms: waited for {what}"
             ) from error
         if self._config.is_given("blumfeld.create.topics"):
-            from blumfeld.launch.first_topics import make_first_topics
+            from blumfeld.launch.initial_topics import make_first_topics
 
             await make_first_topics(broker.broker)
         await broker.loaded()
@@ -276,8 +276,8 @@ class Node:
 
     def _make_meter(self) -> Meter:
         """What counts for those who read metrics."""
-        from blumfeld.broker.meter import Meter
-        from blumfeld.broker.timing import Requests
+        from blumfeld.broker.middleware.request_metrics import Requests
+        from blumfeld.broker.middleware.topic_metrics import Meter
 
         return Meter(lambda: self._loader.image.topics, Requests(self._env.clock.monotonic))
 
@@ -377,13 +377,13 @@ class Node:
         config = self._config
         if not config.str("authorizer.class.name"):
             return controller
-        from blumfeld.broker.guards.authorizing import make_authorizer
+        from blumfeld.broker.middleware.authorization.authorizer_factory import make_authorizer
 
         self._authorizer = authorizer = make_authorizer(config, self._env.clock)
         self._loader.publish_to(lambda _, image: authorizer.follow(image.security.acls))
         if controller is None:
             return None
-        from blumfeld.broker.guards.controller import GuardedController
+        from blumfeld.broker.middleware.authorization.controller import GuardedController
 
         return GuardedController(controller, authorizer)
 

@@ -21,8 +21,8 @@ from blumfeld.env.names import is_address
 from blumfeld.launch.errors import StartError
 
 if TYPE_CHECKING:
-    from blumfeld.cluster.image.cluster import ClusterImage
-    from blumfeld.cluster.image.cluster import Endpoint as RegisteredEndpoint
+    from blumfeld.cluster.metadata.cluster import ClusterImage
+    from blumfeld.cluster.metadata.cluster import Endpoint as RegisteredEndpoint
     from blumfeld.config.listeners import Listeners
     from blumfeld.config.sources import Config
     from blumfeld.env.names import Names

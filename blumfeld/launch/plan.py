@@ -20,7 +20,7 @@ from blumfeld.env.disk import DiskBusy, RealDisk, make_durable_directories
 from blumfeld.env.entropy import SystemEntropy
 from blumfeld.launch.ports import free_port, is_free
 from blumfeld.protocol.primitives import uuid_from_text, uuid_to_text
-from blumfeld.storage.checkpoint import LOCK, META_PROPERTIES, decode_properties
+from blumfeld.storage.directories.checkpoint import LOCK, META_PROPERTIES, decode_properties
 
 if TYPE_CHECKING:
     from blumfeld.config.sources import Config
@@ -73,7 +73,7 @@ class Plan:
     config_file: str | None = None
     """The properties file of all nodes."""
     guard: str | None = None
-    """The directory of what keeps others out (`guard.py`), if something does."""
+    """The directory of what keeps others out (`launch/security/cluster_security.py`), if something does."""
     is_temporary: bool = False
     """Its data go with who started it, so nothing waits for the device: they outlive a killed process, no power cut."""
     address_settings: tuple[str, ...] = ()
@@ -295,7 +295,7 @@ class Plan:
             "default.replication.factor": factor,
         }
         if self.guard is not None:
-            from blumfeld.launch.guard import guarded_listeners
+            from blumfeld.launch.security.cluster_security import guarded_listeners
 
             properties |= guarded_listeners(host, node.port, controller, alone=len(self.nodes) == 1)
         if controller:
@@ -335,7 +335,8 @@ def is_log_directory(path: str) -> bool:
 
 
 def is_guarded(data: str | None) -> bool:
-    """Whether clients of the cluster there had to show something the last time (`guard.py`): they still have to."""
+    """Whether clients of the cluster there had to show something the last time (`launch/security/cluster_security.py`):
+    they still have to."""
     return data is not None and os.path.exists(os.path.join(data, "guard", "nodes.json"))
 
 

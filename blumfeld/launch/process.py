@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING
 from blumfeld.launch.ready import GREETING, Ready
 
 if TYPE_CHECKING:
-    from blumfeld.launch.nursery import Child
+    from blumfeld.launch.forkserver import Child
 
 POLL_S = 0.005
 LAST_WORDS_S = 1.0
@@ -50,7 +50,7 @@ def able_to_import_us(environment: Mapping[str, str]) -> dict[str, str]:
 def warm_up() -> None:
     """Begin to make ready what processes with a `scratch` directory are forked from."""
     if CAN_FORK:
-        from blumfeld.launch.nursery import nursery
+        from blumfeld.launch.forkserver import nursery
 
         nursery(able_to_import_us(os.environ))
 
@@ -128,7 +128,7 @@ class BrokerProcess:
         """The child, from the nursery; None where there can be none, or not with this environment."""
         if self._scratch is None or not CAN_FORK:
             return None
-        from blumfeld.launch.nursery import nursery
+        from blumfeld.launch.forkserver import nursery
 
         try:
             found = nursery(environment)

@@ -20,7 +20,7 @@ from blumfeld.config.placeholders import DIRECTORY, ENV, FILE, PROVIDERS, USUAL_
 from blumfeld.config.properties import parse_properties
 from blumfeld.config.sources import Layer
 from blumfeld.config.values import ConfigError, parse, split_list
-from blumfeld.launch.java_options import system_properties
+from blumfeld.launch.container.java_options import system_properties
 from blumfeld.launch.text_files import read_text_file
 
 if TYPE_CHECKING:

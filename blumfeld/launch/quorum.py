@@ -6,9 +6,9 @@ import math
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
+from blumfeld.cluster.raft.core.options import RaftOptions
+from blumfeld.cluster.raft.core.voters import Endpoint, ReplicaKey, Voter, VoterSet
 from blumfeld.cluster.raft.driver import PeerLinks, RaftDriver
-from blumfeld.cluster.raft.options import RaftOptions
-from blumfeld.cluster.raft.voters import Endpoint, ReplicaKey, Voter, VoterSet
 from blumfeld.config.listeners import Listeners, controllers_listener, is_every_address, parse_bootstrap, parse_voters
 from blumfeld.launch.errors import StartError
 from blumfeld.launch.formatting import (
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from blumfeld.config.sources import Config
     from blumfeld.env.environment import Env
     from blumfeld.launch.plan import Plan
-    from blumfeld.storage.manager import LogManager
+    from blumfeld.storage.log_manager import LogManager
 
 BLANK_VOTER_WAIT_MS = 5_000
 """How long a majority of empty voters waits for the remaining ones before it starts a new cluster."""

@@ -23,10 +23,10 @@ from blumfeld.config.unserved import check_served
 from blumfeld.config.values import ConfigError, split_list
 from blumfeld.config.variables import CLUSTER_ID, CLUSTER_ID_SYNONYMS, default_properties
 from blumfeld.launch import kept_settings
+from blumfeld.launch.container.mounted import mounted_data
+from blumfeld.launch.data_directory_check import check_new, check_place
 from blumfeld.launch.inputs import Inputs, read_inputs
 from blumfeld.launch.kept_settings import CONTROL_PORT, NOTHING, Kept, Settings, without_names
-from blumfeld.launch.misplaced import check_new, check_place
-from blumfeld.launch.mounted import mounted_data
 from blumfeld.launch.plan import (
     LOOPBACK,
     PLAN_FILE,
@@ -41,7 +41,7 @@ from blumfeld.launch.plan import (
 from blumfeld.launch.ports import free_port
 
 if TYPE_CHECKING:
-    from blumfeld.launch.guard import Guard
+    from blumfeld.launch.security.cluster_security import Guard
 
 DEFAULT_PORT = 9092
 SHARED_CLUSTER_ID = "5L6g3nShT-eMCtK--X86sw"
@@ -347,7 +347,7 @@ def _alone(sources: _Sources, given: Config, directories: list[str] | None = Non
     profile = sources.profile or ("durable" if sources.image or is_bare else "dev")
     planned = None if described else _proposal(given.node_id, profile)
     if planned is not None and request.guard is not None:
-        from blumfeld.launch.guard import guarded_listeners
+        from blumfeld.launch.security.cluster_security import guarded_listeners
 
         planned |= {**guarded_listeners(LOOPBACK, DEFAULT_PORT, "", alone=True), **request.guard.node_properties}
     command = [] if request.data is None else [Layer("--data", {"log.dirs": [os.path.abspath(request.data)]})]
@@ -450,7 +450,7 @@ def _planned(sources: _Sources, plan: Plan, node_id: int) -> Config:
         command.append(Layer("--brokers" if sources.request.data is None else "--data", directories))
     planned = plan.properties(node_id)
     if plan.guard is not None:
-        from blumfeld.launch.guard import read_node_properties
+        from blumfeld.launch.security.cluster_security import read_node_properties
 
         guard = sources.request.guard
         planned |= read_node_properties(plan.guard) if guard is None else guard.node_properties
@@ -463,7 +463,7 @@ def _planned(sources: _Sources, plan: Plan, node_id: int) -> Config:
 
 def _check_guarded(config: Config) -> None:
     """Raise ConfigError where clients would come in by a listener that nobody guards."""
-    from blumfeld.launch.guard import GUARDED
+    from blumfeld.launch.security.cluster_security import GUARDED
 
     names = {endpoint.name for endpoint in parse_listeners(config).broker}
     if not names <= GUARDED:

@@ -9,7 +9,7 @@ from itertools import count
 
 from blumfeld.env.disk import DiskBusy, RealDisk
 from blumfeld.launch.plan import BEGUN, PLAN_FILE, Plan, PlanError, is_home
-from blumfeld.storage.checkpoint import LOCK
+from blumfeld.storage.directories.checkpoint import LOCK
 
 
 def check_node(data: str, node_id: int, cluster_id: str | None) -> None:

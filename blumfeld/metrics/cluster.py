@@ -15,7 +15,7 @@ from blumfeld.metrics.text import GAUGE, family, labelled, single
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker
-    from blumfeld.cluster.image.topics import TopicsImage
+    from blumfeld.cluster.metadata.topics import TopicsImage
 
 _Place: TypeAlias = tuple[bytes, int]
 

@@ -10,12 +10,11 @@ import asyncio
 from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from blumfeld.broker.answers import awaited
+from blumfeld.broker.api_table import SERVED
 from blumfeld.broker.context import Context
 from blumfeld.broker.dispatch import Peer
-from blumfeld.broker.table import SERVED
-from blumfeld.cluster.failures import LinkError
-from blumfeld.coordinator.other_brokers import OtherBrokers
+from blumfeld.broker.metadata.response_cache import awaited
+from blumfeld.coordinator.broker_pool import OtherBrokers
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.frame import EncodedResponse
 from blumfeld.protocol.keys import response_class
@@ -27,6 +26,7 @@ from blumfeld.protocol.messages.list_groups import ListGroupsRequest
 from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest
 from blumfeld.protocol.messages.share_group_describe import ShareGroupDescribeRequest
 from blumfeld.protocol.messages.streams_group_describe import StreamsGroupDescribeRequest
+from blumfeld.rpc.errors import LinkError
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker

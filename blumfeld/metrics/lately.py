@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.broker.timing import KINDS
+from blumfeld.broker.middleware.request_metrics import KINDS
 
 if TYPE_CHECKING:
-    from blumfeld.broker.timing import Timed
+    from blumfeld.broker.middleware.request_metrics import Timed
 
 QUANTILES: Final = ("0.50", "0.75", "0.95", "0.98", "0.99", "0.999")
 """As Apache Kafka's percentiles become labels."""

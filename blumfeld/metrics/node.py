@@ -6,17 +6,17 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from blumfeld.cluster.image.topics import RECOVERING
+from blumfeld.cluster.metadata.topics import RECOVERING
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Member
-    from blumfeld.broker.listener import Listener
-    from blumfeld.broker.meter import Meter
-    from blumfeld.cluster.controller.shell import QuorumController
-    from blumfeld.cluster.image.delta import MetadataDelta
-    from blumfeld.cluster.image.image import MetadataImage
+    from blumfeld.broker.middleware.topic_metrics import Meter
+    from blumfeld.broker.network.listener import Listener
+    from blumfeld.cluster.controller.quorum_controller import QuorumController
+    from blumfeld.cluster.metadata.delta import MetadataDelta
+    from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.cluster.raft.driver import RaftDriver
-    from blumfeld.storage.manager import LogManager
+    from blumfeld.storage.log_manager import LogManager
 
 
 @dataclass(frozen=True, slots=True)

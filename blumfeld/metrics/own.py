@@ -1,7 +1,8 @@
 """What a node tells of itself, by the names that Apache Kafka's metrics have behind Prometheus' JMX exporter.
 
 Owns these families. They are made of what there is at that moment; only what clients wrote and asked is counted for
-them (`broker/meter.py`). What belongs to a role that this node lacks is 0, but for the state of a broker.
+them (`broker/middleware/topic_metrics.py`). What belongs to a role that this node lacks is 0, but for the state of a
+broker.
 
 Figures about the whole cluster are told by the active controller; other nodes say 0, so that sums are right.
 """
@@ -12,15 +13,15 @@ from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from blumfeld.broker.context import Broker
-from blumfeld.broker.timing import KINDS
+from blumfeld.broker.middleware.request_metrics import KINDS
 from blumfeld.env import process
 from blumfeld.metrics.lately import QUANTILES, Lately, quantiles_ms
 from blumfeld.metrics.text import COUNTER, GAUGE, UNTYPED, family, labelled, single
 
 if TYPE_CHECKING:
-    from blumfeld.cluster.image.cluster import BrokerRegistration
-    from blumfeld.cluster.image.topics import TopicsImage
-    from blumfeld.cluster.partition import Partition
+    from blumfeld.cluster.metadata.cluster import BrokerRegistration
+    from blumfeld.cluster.metadata.topics import TopicsImage
+    from blumfeld.cluster.replica.partition import Partition
     from blumfeld.metrics.node import Node
 
 BY_TOPIC: Final = (

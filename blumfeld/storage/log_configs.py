@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 from blumfeld.config.topics import topic_config
-from blumfeld.storage.log_config import LogConfig
+from blumfeld.storage.log.log_config import LogConfig
 
 if TYPE_CHECKING:
     from blumfeld.config.sources import Config

@@ -15,11 +15,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from blumfeld.client.consuming import Consumed as Consumed
+    from blumfeld.client.admin.transactions import Transaction as Transaction
+    from blumfeld.client.consumer.consumer import Consumed as Consumed
     from blumfeld.client.errors import ClientError as ClientError
     from blumfeld.client.errors import NoBroker as NoBroker
     from blumfeld.client.errors import RequestFailed as RequestFailed
-    from blumfeld.client.transactions import Transaction as Transaction
     from blumfeld.launch.process import StartFailed as StartFailed
     from blumfeld.protocol.errors import ErrorCode as ErrorCode
     from blumfeld.testing.arguments import Message as Message
@@ -36,7 +36,7 @@ _HOMES = {
     "ClientError": "blumfeld.client.errors",
     "Clients": "blumfeld.testing.clients",
     "Cluster": "blumfeld.testing.cluster",
-    "Consumed": "blumfeld.client.consuming",
+    "Consumed": "blumfeld.client.consumer.consumer",
     "ControlRefused": "blumfeld.testing.controlling",
     "ErrorCode": "blumfeld.protocol.errors",
     "Kafka": "blumfeld.testing.kafka",
@@ -45,7 +45,7 @@ _HOMES = {
     "OpenTransaction": "blumfeld.testing.transactions",
     "RequestFailed": "blumfeld.client.errors",
     "StartFailed": "blumfeld.launch.process",
-    "Transaction": "blumfeld.client.transactions",
+    "Transaction": "blumfeld.client.admin.transactions",
     "unique_name": "blumfeld.testing.names",
 }
 

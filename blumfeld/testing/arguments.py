@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, TypeAlias
 from blumfeld.client.producing import Message as WireMessage
 
 if TYPE_CHECKING:
-    from blumfeld.launch.certificates import Fault
+    from blumfeld.launch.security.certificates import Fault
 
 Data: TypeAlias = bytes | bytearray | memoryview | str | None
 """Of a key, a value or a header. None is Kafka's null."""

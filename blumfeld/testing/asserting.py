@@ -16,7 +16,7 @@ from blumfeld.testing import arguments
 from blumfeld.testing.arguments import Data
 
 if TYPE_CHECKING:
-    from blumfeld.client.consuming import Consumed
+    from blumfeld.client.consumer.consumer import Consumed
     from blumfeld.testing.kafka import Kafka
 
 Expected: TypeAlias = "Data | Callable[[bytes | None], object] | EllipsisType"

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 from blumfeld.testing import arguments
 
 if TYPE_CHECKING:
-    from blumfeld.launch.guard import Guard
+    from blumfeld.launch.security.cluster_security import Guard
     from blumfeld.testing.arguments import Seconds
 
 
@@ -63,7 +63,7 @@ class Clients:
 
     def token(self, name: str, *, expires: Seconds = 3600, scopes: Sequence[str] = ()) -> str:
         """A bearer token that lets in `name`, for a cluster with `sasl="OAUTHBEARER"`."""
-        from blumfeld.launch.issuer import KEY_FILE, sign
+        from blumfeld.launch.security.token_issuer import KEY_FILE, sign
 
         key = None if self._guard is None else self._guard.kept(KEY_FILE)
         if key is None:

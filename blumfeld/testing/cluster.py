@@ -33,11 +33,11 @@ from blumfeld.testing.kafka import DEFAULT_TIMEOUT_S, Kafka
 from blumfeld.testing.names import unique_name
 
 if TYPE_CHECKING:
-    from blumfeld.launch.certificates import Fault as TlsFault
-    from blumfeld.launch.guard import Guard
-    from blumfeld.launch.issuer import Issuer
     from blumfeld.launch.ready import ReadyBroker
-    from blumfeld.launch.seed import Given, Seed
+    from blumfeld.launch.security.certificates import Fault as TlsFault
+    from blumfeld.launch.security.cluster_security import Guard
+    from blumfeld.launch.security.token_issuer import Issuer
+    from blumfeld.launch.seed.seed_file import Given, Seed
     from blumfeld.testing.clock import Clock
     from blumfeld.testing.controlling import Control
     from blumfeld.testing.disk import Disk
@@ -55,7 +55,7 @@ _OVERLOOKING: dict[TlsFault | None, dict[str, str]] = {
 
 
 def _read_seed(given: Given) -> Seed:
-    from blumfeld.launch.seed import read_seed
+    from blumfeld.launch.seed.seed_file import read_seed
 
     return read_seed(given)
 
@@ -292,9 +292,9 @@ class Cluster:
             user = [":".join(each) for each in seed.users.items()]
         if user is None and sasl is None and not tls and not is_guarded(data):
             return None
-        from blumfeld.launch.guard import Guard
-        from blumfeld.launch.guarding import put_up
-        from blumfeld.launch.users import read_users
+        from blumfeld.launch.security.cluster_security import Guard
+        from blumfeld.launch.security.security_setup import put_up
+        from blumfeld.launch.security.users import read_users
 
         guard = Guard.beside(data or self._scratch)
         has_tokens = str(sasl).upper() == arguments.BEARER
@@ -321,7 +321,7 @@ class Cluster:
     def _security(self) -> dict[str, str]:
         """How a test's own requests get in, whatever clients may do."""
         if self._guard is not None and "blumfeld.create.acls" in self._guard.nodes:
-            from blumfeld.launch.seed import properties_of_planter
+            from blumfeld.launch.seed.seed_file import properties_of_planter
 
             return {**properties_of_planter(self._guard, DAY_S), **_OVERLOOKING.get(self._fault, {})}
         return {**(self.clients.security or {}), **_OVERLOOKING.get(self._fault, {})}

@@ -17,23 +17,23 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from blumfeld.client import waiting
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.consuming import EARLIEST, LATEST, Consumed, Consumer
+from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumed, Consumer
 from blumfeld.client.errors import NoBroker, RequestFailed
 from blumfeld.client.groups import Groups
 from blumfeld.client.producing import Message as WireMessage
 from blumfeld.client.producing import Producer
-from blumfeld.cluster.link import LinkError
 from blumfeld.env.environment import Env
 from blumfeld.protocol.errors import ErrorCode
+from blumfeld.rpc.node_client import LinkError
 from blumfeld.security.access import OPEN, client_access
 from blumfeld.testing import arguments
 from blumfeld.testing.arguments import Configs, Data, Headers, Message, Seconds, Timestamp
 from blumfeld.testing.names import unique_name
 
 if TYPE_CHECKING:
+    from blumfeld.client.admin.transactions import Transaction
     from blumfeld.client.groups import Summary
-    from blumfeld.client.transactions import Transaction
-    from blumfeld.launch.seed import Given, Seed
+    from blumfeld.launch.seed.seed_file import Given, Seed
     from blumfeld.testing.aio import Aio
     from blumfeld.testing.asserting import Expected
     from blumfeld.testing.cluster import Cluster
@@ -153,7 +153,7 @@ class Kafka:
 
     def seed(self, given: Given | Seed) -> list[str]:
         """Make those topics of a seed, a file or a mapping, that are not there yet, with their records; which ones."""
-        from blumfeld.launch.seed import Seed, plant, read_seed
+        from blumfeld.launch.seed.seed_file import Seed, plant, read_seed
 
         seed = given if isinstance(given, Seed) else read_seed(given)
         if seed is not given and (seed.users or seed.acls):
@@ -189,13 +189,13 @@ class Kafka:
 
     def replicas(self, topic: str, partition: int = 0) -> list[int]:
         """Node ids of a partition's replicas; the first is preferred as leader."""
-        from blumfeld.client.leaders import Leaders
+        from blumfeld.client.admin.leaders import Leaders
 
         return list(self._run(self._on(topic, Leaders(self._cluster).of(topic, partition))).replica_nodes)
 
     def move_leader(self, topic: str, partition: int = 0, *, to: int) -> None:
         """Have another replica lead, one that is in sync; returns when all know it that are asked."""
-        from blumfeld.client.leaders import Leaders
+        from blumfeld.client.admin.leaders import Leaders
 
         self._run(self._on(topic, Leaders(self._cluster).move(topic, partition, to)))
         self._wait(lambda: self.leaders(topic)[partition] == to, f"{to} leads {topic}-{partition}", None, lambda: "")
@@ -203,7 +203,7 @@ class Kafka:
     def elect_unclean(self, topic: str, partition: int = 0) -> int:
         """Have a replica lead that was out of sync, where no other is left. Returns the offset where its log ends: what
         was there from this one on is lost, although its producers were told that it was safe."""
-        from blumfeld.client.leaders import UNCLEAN, Leaders
+        from blumfeld.client.admin.leaders import UNCLEAN, Leaders
 
         leaders = Leaders(self._cluster)
         self._run(self._on(topic, leaders.elect(topic, partition, UNCLEAN)))
@@ -252,8 +252,8 @@ class Kafka:
             transactional_id: producers that had it before are fenced; a unique one if none is given.
             timeout: when the cluster aborts the transaction by itself.
         """
-        from blumfeld.client.transactional import TransactionalProducer
-        from blumfeld.client.transactions import Transactions
+        from blumfeld.client.admin.transactions import Transactions
+        from blumfeld.client.producer.transactional import TransactionalProducer
         from blumfeld.testing.transactions import OpenTransaction
 
         name = arguments.text("transactional_id", transactional_id or unique_name("transaction"))
@@ -263,7 +263,7 @@ class Kafka:
 
     def transactions(self) -> list[Transaction]:
         """What each transactional id has done last, or has open."""
-        from blumfeld.client.transactions import Transactions
+        from blumfeld.client.admin.transactions import Transactions
 
         return self._run(Transactions(self._cluster).listed())
 

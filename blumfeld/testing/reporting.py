@@ -6,7 +6,7 @@ import time
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.client.consuming import EARLIEST
+from blumfeld.client.consumer.consumer import EARLIEST
 from blumfeld.client.errors import ClientError
 from blumfeld.testing.asserting import shown_record
 from blumfeld.testing.controlling import ControlRefused

@@ -1,13 +1,13 @@
 """What a cluster has, emptied, saved and there again: `cluster.reset()` and `blumfeld snapshot` come here.
 
-Takes the control ports of all brokers, and asks them what `client/states.py` says.
+Takes the control ports of all brokers, and asks them what `client/admin/snapshots.py` says.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from blumfeld.client import states
+from blumfeld.client.admin import snapshots
 from blumfeld.testing.controlling import ControlRefused
 
 if TYPE_CHECKING:
@@ -18,20 +18,20 @@ if TYPE_CHECKING:
 
 def reset(nodes: Sequence[Control]) -> None:
     """Remove all topics, groups, transactions and configs."""
-    _take(states.reset(nodes))
+    _take(snapshots.reset(nodes))
 
 
 def save(nodes: Sequence[Control], name: str) -> None:
     """Have every broker keep what it has."""
-    _take(states.save(nodes, name))
+    _take(snapshots.save(nodes, name))
 
 
 def restore(nodes: Sequence[Control], name: str) -> None:
     """Have again what was saved."""
-    _take(states.restore(nodes, name))
+    _take(snapshots.restore(nodes, name))
 
 
-def _take(steps: states.Steps[Control]) -> None:
+def _take(steps: snapshots.Steps[Control]) -> None:
     try:
         node, verb, what = next(steps)
         while True:
@@ -43,5 +43,5 @@ def _take(steps: states.Steps[Control]) -> None:
                 node, verb, what = steps.send(answer)
     except StopIteration:
         return
-    except states.Impossible as error:
+    except snapshots.Impossible as error:
         raise ControlRefused(str(error)) from error

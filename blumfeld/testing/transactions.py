@@ -1,6 +1,6 @@
 """A transaction as a test uses it: what is produced in it counts when the block ends, or never.
 
-Owns the words; the protocol is `client/transactional.py`'s.
+Owns the words; the protocol is `client/producer/transactional.py`'s.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from blumfeld.testing.arguments import Data, Headers, Message, Timestamp, on_the
 if TYPE_CHECKING:
     from types import TracebackType
 
-    from blumfeld.client.transactional import TransactionalProducer
+    from blumfeld.client.producer.transactional import TransactionalProducer
     from blumfeld.env.clock import Clock
 
 

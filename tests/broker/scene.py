@@ -7,11 +7,11 @@ import struct
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from blumfeld.broker.admission import Admission
 from blumfeld.broker.api.api_versions import announce
 from blumfeld.broker.context import Context
 from blumfeld.broker.dispatch import Api, Dispatcher, Peer
-from blumfeld.broker.listener import Listener
+from blumfeld.broker.network.connection_limits import Admission
+from blumfeld.broker.network.listener import Listener
 from blumfeld.config.sources import Config, load
 from blumfeld.env.environment import Env
 from blumfeld.protocol.frame import encode_request
@@ -60,7 +60,7 @@ class Scene:
         env, config = Env.real(), configured(**settings)
         encryption = None
         if encrypted:
-            from blumfeld.broker.encryption import Encryption
+            from blumfeld.broker.network.tls_listener import Encryption
 
             encryption = Encryption(env, config, name)
         self.listener = Listener(name, env, config, dispatcher, admission=admission, encryption=encryption)

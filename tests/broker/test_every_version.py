@@ -12,14 +12,14 @@ from typing import Any
 
 import pytest
 
-from blumfeld.broker.table import SERVED
-from blumfeld.cluster.link import Link
+from blumfeld.broker.api_table import SERVED
 from blumfeld.env.environment import Env
 from blumfeld.protocol.keys import ApiKey, request_class
 from blumfeld.protocol.messages.consumer_protocol import ConsumerProtocolSubscription
 from blumfeld.protocol.primitives import ZERO_UUID
 from blumfeld.protocol.records import Record, build_batch
 from blumfeld.protocol.schema import Request
+from blumfeld.rpc.node_client import Link
 from blumfeld.testing import Cluster
 
 PRODUCE_REFUSED = (0, 1, 2)

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from blumfeld.broker.api_table import SERVED
 from blumfeld.broker.controller_apis import controller_table
-from blumfeld.broker.table import SERVED
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.frame import decode_request_header
 from blumfeld.protocol.keys import ApiKey, request_class

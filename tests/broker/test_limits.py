@@ -9,10 +9,10 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from blumfeld.broker.admission import Admission
-from blumfeld.broker.complaints import BURST, INTERVAL_S, Complaints
-from blumfeld.broker.connection import MAX_QUEUED_BYTES, SMALLEST_FRAME_BYTES
-from blumfeld.broker.listener import RECEIVE_BUFFER_BYTES, Listener
+from blumfeld.broker.network.connection import MAX_QUEUED_BYTES, SMALLEST_FRAME_BYTES
+from blumfeld.broker.network.connection_limits import Admission
+from blumfeld.broker.network.listener import RECEIVE_BUFFER_BYTES, Listener
+from blumfeld.broker.network.rate_limited_log import BURST, INTERVAL_S, Complaints
 from blumfeld.config.values import ConfigError
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.net import RealNetwork

@@ -13,8 +13,8 @@ import pytest
 from blumfeld.broker.api.fetch import fetch
 from blumfeld.broker.api.produce import produce
 from blumfeld.broker.context import InTurn
-from blumfeld.broker.wide_produce import AT_ONCE, produce_in_parts
-from blumfeld.cluster.pacing import TURN_S, Pace
+from blumfeld.broker.produce.sliced_produce import AT_ONCE, produce_in_parts
+from blumfeld.concurrency.time_slicing import TURN_S, Pace
 from blumfeld.env.clock import ManualClock
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.keys import ApiKey
@@ -101,7 +101,7 @@ def ask_to_produce(world: World, request: ProduceRequest) -> Any:
 async def test_all_partitions_are_read_while_others_are_served(
     world: World, monkeypatch: pytest.MonkeyPatch, encoded_at_once: int
 ) -> None:
-    monkeypatch.setattr("blumfeld.broker.wide_fetch.ENCODED_AT_ONCE", encoded_at_once)
+    monkeypatch.setattr("blumfeld.broker.fetch.sliced_fetch.ENCODED_AT_ONCE", encoded_at_once)
     for index in range(0, PARTITIONS, 2):
         world[1].produce(f"value {index}", index=index)
     others = Others()

@@ -17,8 +17,8 @@ from blumfeld.protocol.messages.coordinator_log import encode_key, encode_value
 from blumfeld.protocol.messages.metadata_log import TopicRecord, encode_metadata_record
 from blumfeld.protocol.messages.offsets_log import OffsetCommitKey, OffsetCommitValue
 from blumfeld.protocol.records import ControlType, Header, Record, build_batch, control_batch
-from blumfeld.storage import checkpoint
-from blumfeld.storage.snapshots import decode, encode
+from blumfeld.storage.directories import checkpoint
+from blumfeld.storage.producer_state.snapshots import decode, encode
 from tests.storage.builders import batch
 from tests.storage.history import History
 

@@ -9,7 +9,7 @@ from struct import pack_into
 
 import pytest
 
-from blumfeld.client.consuming import Consumed
+from blumfeld.client.consumer.consumer import Consumed
 from blumfeld.client.producing import Message
 from blumfeld.client.record_json import NotARecord, from_line, to_fields
 from blumfeld.protocol.checksum import crc32c

@@ -6,15 +6,15 @@ import asyncio
 
 import pytest
 
-from blumfeld.client.assigning import COOPERATIVE_STICKY
-from blumfeld.client.classic import ClassicMembership
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.consuming import EARLIEST, Consumed
+from blumfeld.client.consumer.assignors import COOPERATIVE_STICKY
+from blumfeld.client.consumer.classic_membership import ClassicMembership
+from blumfeld.client.consumer.consumer import EARLIEST, Consumed
+from blumfeld.client.consumer.group_consumer import GroupConsumer
 from blumfeld.client.errors import Rebalanced, RequestFailed
-from blumfeld.client.group_consuming import GroupConsumer
+from blumfeld.client.producer.idempotence import Fate
+from blumfeld.client.producer.transactional import TransactionalProducer
 from blumfeld.client.producing import IdempotentProducer, Message, Outcome, Producer
-from blumfeld.client.sequencing import Fate
-from blumfeld.client.transactional import TransactionalProducer
 from blumfeld.testing.simulation import SimulatedCluster, Universe
 
 COUNT = 300

@@ -8,11 +8,11 @@ from collections.abc import AsyncIterator, Iterator
 import pytest
 
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.consuming import EARLIEST, LATEST, Consumed, Consumer
-from blumfeld.client.delivering import Delivery
+from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumed, Consumer
 from blumfeld.client.errors import RequestFailed
+from blumfeld.client.producer.idempotence import Fate
+from blumfeld.client.producer.sender import Delivery
 from blumfeld.client.producing import IdempotentProducer, Message, Outcome, Producer
-from blumfeld.client.sequencing import Fate
 from blumfeld.env.environment import Env
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.testing import Cluster, unique_name

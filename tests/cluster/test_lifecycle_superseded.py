@@ -6,12 +6,12 @@ import asyncio
 
 import pytest
 
-from blumfeld.cluster.controller_channel import ControllerUnavailable
-from blumfeld.cluster.image.cluster import BrokerRegistration, ClusterImage, ControllerRegistration, Endpoint
-from blumfeld.cluster.lifecycle import State
+from blumfeld.cluster.membership.broker_lifecycle import State
+from blumfeld.cluster.membership.controller_channel import ControllerUnavailable
+from blumfeld.cluster.metadata.cluster import BrokerRegistration, ClusterImage, ControllerRegistration, Endpoint
 from blumfeld.env.clock import ManualClock
 from blumfeld.protocol.errors import ErrorCode
-from tests.cluster.test_lifecycle import EPOCH, LISTENERS, Life, life, until
+from tests.cluster.membership.test_broker_lifecycle import EPOCH, LISTENERS, Life, life, until
 
 __all__ = ["life"]
 

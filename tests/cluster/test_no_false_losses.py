@@ -11,8 +11,8 @@ import pytest
 from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.metadata_log import ConfigRecord, PartitionChangeRecord, RemoveTopicRecord
-from blumfeld.storage.compaction import Interrupted
-from tests.cluster.test_replica_logs import Broker
+from blumfeld.storage.cleaner.compaction import Interrupted
+from tests.cluster.replica.test_replica_logs import Broker
 from tests.storage.builders import batch
 
 

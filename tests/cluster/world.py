@@ -13,18 +13,18 @@ from typing import Any, cast
 from blumfeld.broker.api.fetch import fetch
 from blumfeld.broker.context import Broker, Context
 from blumfeld.broker.dispatch import Peer
-from blumfeld.broker.recently_fenced import RecentlyFenced
-from blumfeld.broker.sessions import FetchSessions
-from blumfeld.cluster.followers import Membership
-from blumfeld.cluster.image.delta import MetadataDelta
-from blumfeld.cluster.image.image import EMPTY_IMAGE, MetadataImage
-from blumfeld.cluster.isr import IsrProposal
-from blumfeld.cluster.isr_changes import IsrQueue
-from blumfeld.cluster.partition import Partition
-from blumfeld.cluster.replicas import ReplicaManager
-from blumfeld.cluster.replication import FetchOptions, Replication
-from blumfeld.cluster.waiting import Purgatory
-from blumfeld.cluster.watching import Signal
+from blumfeld.broker.fetch.fetch_session_cache import FetchSessions
+from blumfeld.broker.metadata.recently_fenced import RecentlyFenced
+from blumfeld.cluster.metadata.delta import MetadataDelta
+from blumfeld.cluster.metadata.image import EMPTY_IMAGE, MetadataImage
+from blumfeld.cluster.replica.alter_partition_manager import IsrQueue
+from blumfeld.cluster.replica.follower_fetch_state import FetchOptions, Replication
+from blumfeld.cluster.replica.follower_state import Membership
+from blumfeld.cluster.replica.isr import IsrProposal
+from blumfeld.cluster.replica.partition import Partition
+from blumfeld.cluster.replica.partition_listeners import Signal
+from blumfeld.cluster.replica.purgatory import Purgatory
+from blumfeld.cluster.replica.replica_manager import ReplicaManager
 from blumfeld.config.sources import Config, Layer
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.disk import Disk
@@ -48,11 +48,11 @@ from blumfeld.protocol.messages.metadata_log import (
 )
 from blumfeld.protocol.records import Record, build_batch
 from blumfeld.protocol.schema import Record as MetadataRecord
+from blumfeld.storage.directories.stored_logs import StoredLog
 from blumfeld.storage.errors import StorageError
-from blumfeld.storage.log import Log
-from blumfeld.storage.log_config import LogConfig
-from blumfeld.storage.results import AppendResult
-from blumfeld.storage.stored_logs import StoredLog
+from blumfeld.storage.log.log_config import LogConfig
+from blumfeld.storage.log.results import AppendResult
+from blumfeld.storage.log.unified_log import Log
 
 FETCH_VERSION = 17
 TOPIC = "t"
@@ -357,7 +357,7 @@ class World:
 
     def publish(self, node_id: int) -> None:
         """Bring one broker's metadata up to date."""
-        from blumfeld.cluster.image.delta import difference
+        from blumfeld.cluster.metadata.delta import difference
 
         member = self.members[node_id]
         member.apply(self.image, difference(member.image, self.image))

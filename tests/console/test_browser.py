@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 import pytest
 from playwright.async_api import expect
 
+from blumfeld.client.admin.group_offsets import GroupOffsets, Move
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.group_offsets import GroupOffsets, Move
 from blumfeld.console.pages import pages
 from blumfeld.env.environment import Env
 from blumfeld.testing import Cluster, Kafka, unique_name

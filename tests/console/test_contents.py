@@ -8,7 +8,7 @@ import json
 
 import pytest
 
-from blumfeld.client.consuming import Consumed
+from blumfeld.client.consumer.consumer import Consumed
 from blumfeld.client.record_json import from_line
 from blumfeld.console.contents import MOST_FOLDS, Opened, plain, seen
 from blumfeld.console.exports import FORMATS, LARGE

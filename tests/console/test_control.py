@@ -7,7 +7,7 @@ import json
 
 import pytest
 
-from blumfeld.client import states
+from blumfeld.client.admin import snapshots
 from blumfeld.console import control
 from blumfeld.console.control import ControlRefused, Controls
 from blumfeld.testing import Cluster
@@ -55,5 +55,5 @@ async def test_large_answers_and_slow_steps_are_waited_for(monkeypatch: pytest.M
     controls = Controls(lambda: {1: f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"})
     assert len(await controls.ask(1, "clients")) == 2 << 20
     monkeypatch.setattr(control, "TIMEOUT_S", 0.01)
-    await controls.take(states.save([1], "all"))
+    await controls.take(snapshots.save([1], "all"))
     server.close()

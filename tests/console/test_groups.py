@@ -14,8 +14,8 @@ from typing import Any
 import pytest
 from confluent_kafka import Consumer
 
-from blumfeld.client.consuming import EARLIEST, LATEST
-from blumfeld.client.group_offsets import AtOffset, AtTime, ShiftedBy
+from blumfeld.client.admin.group_offsets import AtOffset, AtTime, ShiftedBy
+from blumfeld.client.consumer.consumer import EARLIEST, LATEST
 from blumfeld.console.forms import Form
 from blumfeld.console.history import GAP_S, MOST, STEP_S, History, curve
 from blumfeld.console.pages.group import ranges

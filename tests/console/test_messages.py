@@ -13,13 +13,13 @@ from urllib.parse import urlencode
 
 import pytest
 
-from blumfeld.client import scanning
+from blumfeld.client.admin.bulk_queries import Known, offsets
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.consuming import LATEST
+from blumfeld.client.consumer import scanning
+from blumfeld.client.consumer.consumer import LATEST
 from blumfeld.client.producing import Message as WireMessage
 from blumfeld.client.producing import Producer
 from blumfeld.client.record_json import from_line
-from blumfeld.client.surveys import Known, offsets
 from blumfeld.console import search
 from blumfeld.console.schemas import Missing
 from blumfeld.testing import Cluster, Consumed, Kafka

@@ -8,7 +8,7 @@ import pytest
 from starlette.datastructures import URL
 from starlette.requests import Request
 
-from blumfeld.client.configs import Configs, Owner
+from blumfeld.client.admin.configs import Configs, Owner
 from blumfeld.console import forms
 from blumfeld.console.page import READ_ONLY
 from blumfeld.testing import Cluster, Kafka, unique_name

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from blumfeld.client.cluster import ClusterClient
+from blumfeld.client.producer.transactional import TransactionalProducer
 from blumfeld.client.producing import Message
-from blumfeld.client.transactional import TransactionalProducer
 from blumfeld.env.environment import Env
 from blumfeld.testing import Cluster, Kafka, unique_name
 from tests.cli.shell import commit

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from blumfeld.broker.table import SERVED
-from blumfeld.cluster.image.configs import ConfigResourceType
+from blumfeld.broker.api_table import SERVED
+from blumfeld.cluster.metadata.configs import ConfigResourceType
 from blumfeld.control.parts import asked, joined, parted
 from blumfeld.control.refusing import errors_in, refused_whole
 from blumfeld.protocol.errors import ErrorCode

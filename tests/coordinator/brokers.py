@@ -14,11 +14,11 @@ from typing import Any, Self, cast
 
 from blumfeld.broker.context import Context
 from blumfeld.broker.dispatch import Peer
-from blumfeld.cluster.image.delta import MetadataDelta
-from blumfeld.cluster.image.image import MetadataImage
+from blumfeld.cluster.metadata.delta import MetadataDelta
+from blumfeld.cluster.metadata.image import MetadataImage
 from blumfeld.config.sources import Config, Layer
-from blumfeld.coordinator.groups import OFFSETS_TOPIC, GroupCoordinator
-from blumfeld.coordinator.transactions import TransactionCoordinator
+from blumfeld.coordinator.group.group_coordinator import OFFSETS_TOPIC, GroupCoordinator
+from blumfeld.coordinator.txn.transaction_coordinator import TransactionCoordinator
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.frame import EncodedResponse
 from blumfeld.protocol.keys import ApiKey, response_class

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Any
 
-from blumfeld.coordinator.shard_log import Appended
+from blumfeld.coordinator.runtime.shard_log import Appended
 from blumfeld.protocol.batch import RecordBatch, set_offset_and_epoch
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.records import Record, read_records

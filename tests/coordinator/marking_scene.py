@@ -7,11 +7,11 @@ from collections.abc import Callable, Iterable
 from contextlib import AsyncExitStack
 from typing import Any, Self
 
-from blumfeld.cluster.image.delta import MetadataDelta
-from blumfeld.cluster.image.image import MetadataImage
+from blumfeld.cluster.metadata.delta import MetadataDelta
+from blumfeld.cluster.metadata.image import MetadataImage
 from blumfeld.config.sources import Config, Layer
-from blumfeld.coordinator.marker_writing import MarkerWriter
-from blumfeld.coordinator.marking import MarkerSender
+from blumfeld.coordinator.txn.marker_sender import MarkerSender
+from blumfeld.coordinator.txn.marker_writer import MarkerWriter
 from blumfeld.coordinator.txn.markers import Markers, TopicPartition
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from blumfeld.coordinator.transactions import TRANSACTIONS_TOPIC
+from blumfeld.coordinator.txn.transaction_coordinator import TRANSACTIONS_TOPIC
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.add_offsets_to_txn import AddOffsetsToTxnRequest
 from blumfeld.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnRequest, AddPartitionsToTxnTopic

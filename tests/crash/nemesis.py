@@ -21,7 +21,6 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from blumfeld.cluster.link import Link, LinkError
 from blumfeld.env.environment import Env
 from blumfeld.launch.process import StartFailed
 from blumfeld.protocol.errors import ProtocolError
@@ -31,7 +30,8 @@ from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.protocol.messages.remove_raft_voter import RemoveRaftVoterRequest
 from blumfeld.protocol.primitives import uuid_from_text, uuid_to_text
 from blumfeld.protocol.schema import Request
-from blumfeld.storage.checkpoint import META_PROPERTIES, decode_properties
+from blumfeld.rpc.node_client import Link, LinkError
+from blumfeld.storage.directories.checkpoint import META_PROPERTIES, decode_properties
 from tests.crash.history import Fault, History
 from tests.crash.links import HOST
 from tests.crash.proxied import Node, ProxiedCluster

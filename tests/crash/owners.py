@@ -12,7 +12,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from typing import TypeAlias
 
-from blumfeld.coordinator.decision import LogRecord
+from blumfeld.coordinator.runtime.decision import LogRecord
 from blumfeld.protocol.messages.offsets_log import (
     ConsumerGroupCurrentMemberAssignmentKey,
     ConsumerGroupCurrentMemberAssignmentValue,

@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from blumfeld.coordinator.decision import LogRecord
 from blumfeld.coordinator.group.consumer import records as consumer_records
 from blumfeld.coordinator.group.consumer.member import ConsumerMember
 from blumfeld.coordinator.group.streams import records as streams_records
 from blumfeld.coordinator.group.streams.member import StreamsMember
 from blumfeld.coordinator.group.streams.tasks import Owned
+from blumfeld.coordinator.runtime.decision import LogRecord
 from blumfeld.protocol.batch import iterate_batches
 from blumfeld.protocol.records import Record, build_batch, end_transaction_batch
 from tests.crash.checker import check

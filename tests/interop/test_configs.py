@@ -6,10 +6,10 @@ from collections.abc import Iterator, Mapping
 
 import pytest
 
-from blumfeld.broker.admission import Admission
+from blumfeld.broker.network.connection_limits import Admission
 from blumfeld.cluster.controller.config_rules import ConfigRules
-from blumfeld.cluster.image.configs import ConfigResource, ConfigResourceType
-from blumfeld.cluster.image.image import MetadataImage
+from blumfeld.cluster.metadata.configs import ConfigResource, ConfigResourceType
+from blumfeld.cluster.metadata.image import MetadataImage
 from blumfeld.config.listeners import check_roles, parse_bootstrap, parse_listeners
 from blumfeld.config.options import BROKER_OPTIONS, TOPIC_OPTIONS
 from blumfeld.config.rules import check_rules

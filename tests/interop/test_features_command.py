@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from blumfeld.cluster.image.features import KRAFT_VERSION, first_levels
-from blumfeld.cluster.image.releases import level_of
+from blumfeld.cluster.metadata.features import KRAFT_VERSION, first_levels
+from blumfeld.cluster.metadata.releases import level_of
 from blumfeld.testing import Cluster
 from tests.interop.java_tools import JavaTools, ToolFailed
 

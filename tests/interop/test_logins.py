@@ -27,9 +27,9 @@ from confluent_kafka.admin import (
 )
 
 from blumfeld.cluster.controller.activation import feature_records
-from blumfeld.cluster.image.features import first_levels
+from blumfeld.cluster.metadata.features import first_levels
 from blumfeld.env.environment import Env
-from blumfeld.launch.first_records import parse_user, read_first_records, write_first_records
+from blumfeld.launch.bootstrap_metadata import parse_user, read_first_records, write_first_records
 from blumfeld.security.sasl.scram import KINDS, credential
 from blumfeld.testing.kafka import unique_name
 from tests.certificates import HERE

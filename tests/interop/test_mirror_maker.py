@@ -141,8 +141,8 @@ class Way:
 
 def configs(kafka: Kafka, topic: str) -> dict[str, str | None]:
     """Those that the topic has of its own."""
+    from blumfeld.client.admin.configs import Configs, Owner
     from blumfeld.client.cluster import ClusterClient
-    from blumfeld.client.configs import Configs, Owner
     from blumfeld.env.environment import Env
 
     async def ask() -> dict[str, str | None]:

@@ -11,7 +11,7 @@ import pytest
 from blumfeld.launch.process import BrokerProcess
 from blumfeld.protocol.messages.add_raft_voter import AddRaftVoterRequest
 from blumfeld.protocol.messages.remove_raft_voter import RemoveRaftVoterRequest
-from blumfeld.storage.checkpoint import META_PROPERTIES, decode_properties
+from blumfeld.storage.directories.checkpoint import META_PROPERTIES, decode_properties
 from tests.cluster_e2e.story import wait_until
 from tests.interop.test_java_tools import tool
 from tests.interop.test_mixed_cluster import CONTROLLER, OURS, READY_S, Ports

@@ -12,7 +12,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from blumfeld.client.transactions import Transactions as TransactionsOf
+from blumfeld.client.admin.transactions import Transactions as TransactionsOf
 from blumfeld.launch.process import BrokerProcess
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
 from blumfeld.testing import Kafka

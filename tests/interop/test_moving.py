@@ -26,10 +26,10 @@ from blumfeld.launch.plan import PLAN_FILE, Plan
 from blumfeld.launch.process import BrokerProcess
 from blumfeld.protocol.batch import iterate_batches
 from blumfeld.protocol.records import Record, build_batch, read_records
-from blumfeld.storage.compaction import Limits, Round, assess
-from blumfeld.storage.log import Log
-from blumfeld.storage.manager import LogManager
-from blumfeld.storage.producers import Verification
+from blumfeld.storage.cleaner.compaction import Limits, Round, assess
+from blumfeld.storage.log.unified_log import Log
+from blumfeld.storage.log_manager import LogManager
+from blumfeld.storage.producer_state.state_manager import Verification
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import Kafka
 from tests.interop.clients.confluent import Confluent

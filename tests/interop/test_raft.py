@@ -18,12 +18,11 @@ import pytest
 
 from blumfeld.broker.api.api_versions import announce
 from blumfeld.broker.dispatch import Api, Dispatcher
-from blumfeld.broker.listener import Listener
-from blumfeld.cluster.link import Link, LinkError, Links
-from blumfeld.cluster.raft.bootstrap import write_bootstrap_checkpoint
+from blumfeld.broker.network.listener import Listener
+from blumfeld.cluster.raft.core.options import RaftOptions
+from blumfeld.cluster.raft.core.voters import Endpoint, ReplicaKey, Voter, VoterSet
 from blumfeld.cluster.raft.driver import RaftDriver
-from blumfeld.cluster.raft.options import RaftOptions
-from blumfeld.cluster.raft.voters import Endpoint, ReplicaKey, Voter, VoterSet
+from blumfeld.cluster.raft.io.bootstrap import write_bootstrap_checkpoint
 from blumfeld.config.sources import Config
 from blumfeld.env.environment import Env
 from blumfeld.launch.ports import free_port
@@ -37,6 +36,7 @@ from blumfeld.protocol.messages.metadata_log import (
     encode_metadata_record,
 )
 from blumfeld.protocol.primitives import uuid_from_text
+from blumfeld.rpc.node_client import Link, LinkError, Links
 from tests.cluster.raft.drivers import Recorder, wait_for
 from tests.interop.java import java_command, require_java
 from tests.interop.test_java_tools import DUMP, tool

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from blumfeld.cluster.image.security import SecurityImage
+from blumfeld.cluster.metadata.security import SecurityImage
 from blumfeld.config.restrictions import bound_endpoints
 from blumfeld.config.sources import Config
 from blumfeld.config.unserved import advice

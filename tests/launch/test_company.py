@@ -9,8 +9,8 @@ from collections.abc import AsyncIterator
 import pytest
 
 from bench.company import ALL_TOPICS
-from blumfeld.broker.turns import LATENESS_MS
 from blumfeld.client.cluster import ClusterClient
+from blumfeld.concurrency.scheduler import LATENESS_MS
 from blumfeld.config.sources import load
 from blumfeld.env.environment import Env
 from blumfeld.launch.node import Node

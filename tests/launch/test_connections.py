@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import pytest
 
-from blumfeld.broker.connection import SIZE_BYTES
+from blumfeld.broker.network.connection import SIZE_BYTES
 from blumfeld.protocol.messages.api_versions import ApiVersionsRequest
 from blumfeld.protocol.messages.fetch import FetchRequest
 from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest

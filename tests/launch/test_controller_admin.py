@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 
-from blumfeld.broker.controller_loggers import with_log_levels
-from blumfeld.cluster.image.configs import ConfigResourceType
+from blumfeld.broker.dynamic_config.controller_loggers import with_log_levels
+from blumfeld.cluster.metadata.configs import ConfigResourceType
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.describe_configs import DescribeConfigsRequest
 from blumfeld.protocol.messages.describe_delegation_token import DescribeDelegationTokenRequest

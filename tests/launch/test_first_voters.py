@@ -11,12 +11,12 @@ import pytest
 from click.testing import CliRunner
 
 from blumfeld.cli.main import cli
-from blumfeld.cluster.raft.checkpoint import found_in
+from blumfeld.cluster.raft.io.checkpoint import found_in
 from blumfeld.config.listeners import parse_listeners
 from blumfeld.config.sources import load
 from blumfeld.env.disk import RealDisk
 from blumfeld.env.names import Names
-from blumfeld.launch.first_records import read_first_records
+from blumfeld.launch.bootstrap_metadata import read_first_records
 from blumfeld.launch.own_addresses import is_own_quorum
 from blumfeld.launch.process import BrokerProcess
 from blumfeld.protocol.messages.metadata_log import UserScramCredentialRecord

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from blumfeld.cluster.raft.checkpoint import found_in
+from blumfeld.cluster.raft.io.checkpoint import found_in
 from blumfeld.config.listeners import parse_listeners
 from blumfeld.config.sources import load
 from blumfeld.env.clock import SystemClock
@@ -31,7 +31,7 @@ from blumfeld.launch.formatting import (
 from blumfeld.launch.own_addresses import is_own_quorum
 from blumfeld.launch.plan import Plan
 from blumfeld.protocol.primitives import uuid_to_text
-from blumfeld.storage.checkpoint import META_PROPERTIES, decode_properties
+from blumfeld.storage.directories.checkpoint import META_PROPERTIES, decode_properties
 from tests.launch.known_names import KnownNames
 
 DIRECTORY = bytes(range(16))

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from blumfeld.config.values import ConfigError
-from blumfeld.launch import variable_checks
+from blumfeld.launch.container import variable_checks
 from tests.launch.admission import PLAIN, accepts_password, node, started, variables, warnings_of, write_properties
 from tests.launch.test_bitnami import bitnami, image
 from tests.launch.test_container import image_environment

@@ -7,14 +7,14 @@ from collections.abc import Iterator
 
 import pytest
 
-from blumfeld.cluster.data_plane import DataPlane
+from blumfeld.cluster.replica.data_plane import DataPlane
 from blumfeld.config.sources import load
 from blumfeld.launch import node as launch
 from blumfeld.launch.main import bring_up, take_down
 from blumfeld.launch.node import Node
 from blumfeld.launch.plan import Plan
-from blumfeld.storage.checkpoint import CLEAN_SHUTDOWN, decode_clean_shutdown
-from blumfeld.storage.manager import LogManager
+from blumfeld.storage.directories.checkpoint import CLEAN_SHUTDOWN, decode_clean_shutdown
+from blumfeld.storage.log_manager import LogManager
 
 
 async def test_a_turn_of_the_logs_that_fails_does_not_end_the_others(monkeypatch: pytest.MonkeyPatch) -> None:

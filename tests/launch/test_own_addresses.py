@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from blumfeld.cluster.image.cluster import BrokerRegistration, ClusterImage, ControllerRegistration
-from blumfeld.cluster.image.cluster import Endpoint as RegisteredEndpoint
+from blumfeld.cluster.metadata.cluster import BrokerRegistration, ClusterImage, ControllerRegistration
+from blumfeld.cluster.metadata.cluster import Endpoint as RegisteredEndpoint
 from blumfeld.config.listeners import Endpoint, parse_listeners
 from blumfeld.config.sources import load
 from blumfeld.launch.errors import StartError

@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from blumfeld.broker.config_changes import why_not_broker_configs
+from blumfeld.broker.dynamic_config.config_changes import why_not_broker_configs
 from blumfeld.config.describe import describe_broker, describe_others
 from blumfeld.config.placeholders import DIRECTORY, ENV, FILE
 from blumfeld.config.sources import Config
 from blumfeld.config.values import ConfigError
-from blumfeld.launch.java_options import system_properties
+from blumfeld.launch.container.java_options import system_properties
 from blumfeld.launch.providers import resolve_providers
 from tests.launch.admission import JAAS, PLAIN, accepts_password, node, started, variables, warnings_of
 

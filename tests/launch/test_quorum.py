@@ -12,7 +12,6 @@ from typing import Any
 
 import pytest
 
-from blumfeld.cluster.link import Link, LinkError
 from blumfeld.env.environment import Env
 from blumfeld.launch.plan import PLAN_FILE
 from blumfeld.launch.ports import free_port
@@ -22,6 +21,7 @@ from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
 from blumfeld.protocol.messages.update_features import UpdateFeaturesRequest
 from blumfeld.protocol.primitives import ZERO_UUID
 from blumfeld.protocol.schema import Request
+from blumfeld.rpc.node_client import Link, LinkError
 from blumfeld.testing import Cluster, Kafka
 from tests.cli.shell import blumfeld
 from tests.cluster_e2e.story import METADATA_TOPIC, wait_for_isr, wait_until

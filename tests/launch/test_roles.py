@@ -12,7 +12,6 @@ from typing import Any
 
 import pytest
 
-from blumfeld.cluster.link import Link, LinkError
 from blumfeld.env.environment import Env
 from blumfeld.launch.ports import free_port
 from blumfeld.launch.process import BrokerProcess
@@ -22,7 +21,8 @@ from blumfeld.protocol.messages.describe_configs import DescribeConfigsRequest
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
 from blumfeld.protocol.primitives import uuid_to_text
 from blumfeld.protocol.schema import Request
-from blumfeld.storage.checkpoint import decode_properties
+from blumfeld.rpc.node_client import Link, LinkError
+from blumfeld.storage.directories.checkpoint import decode_properties
 from blumfeld.testing import Kafka
 from tests.cluster_e2e.steady import SteadyProducer
 from tests.cluster_e2e.story import wait_until

@@ -20,7 +20,7 @@ from blumfeld.config.sources import Config
 from blumfeld.config.tables import oauth, sasl, tls, tokens
 from blumfeld.config.values import ConfigError, format_value
 from blumfeld.config.variables import FILE_VARIABLES, JAVA_OPTIONS, USERS, variable_of
-from blumfeld.launch import mounted_keys
+from blumfeld.launch.container import mounted_keys
 from blumfeld.launch.resolution import Request, resolve
 from tests.certificates import Certificates
 from tests.launch.admission import JAAS, PLAIN, node, started, variables, warnings_of

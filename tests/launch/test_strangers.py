@@ -8,9 +8,9 @@ from contextlib import ExitStack
 
 import pytest
 
+from blumfeld.broker.api_table import SERVED
 from blumfeld.broker.controller_apis import controller_table
-from blumfeld.broker.logins import MOST_LARGE
-from blumfeld.broker.table import SERVED
+from blumfeld.broker.network.sasl_listener import MOST_LARGE
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.api_versions import ApiVersionsRequest
 from blumfeld.protocol.messages.sasl_handshake import SaslHandshakeRequest

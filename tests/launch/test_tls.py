@@ -202,9 +202,10 @@ def test_a_plain_broker_imports_nothing_of_all_that_guards_others(
         assert len(broker.kafka.consume(topic)) == 1
     lines = (tmp_path / "log").read_text().splitlines()
     imported = {line.rpartition("|")[2].strip() for line in lines if line.startswith("import time:")}
-    assert "blumfeld.broker.listener" in imported
-    rooms = ("blumfeld.security.", "blumfeld.broker.guards", "cryptography", "jwt")
+    assert "blumfeld.broker.network.listener" in imported
+    rooms = ("blumfeld.security.", "blumfeld.broker.middleware.authorization", "cryptography", "jwt")
     small = {"blumfeld.security.access", "blumfeld.security.principal"}
     assert {name for name in imported if name.startswith(rooms)} <= small
-    others = {"login_connection", "encryption", "throttling", "connection_rates", "certificate_changes"}
+    others = {"network.sasl_connection", "network.tls_listener", "network.connection_rates", "middleware.quotas"}
+    others.add("dynamic_config.certificate_changes")
     assert imported.isdisjoint(f"blumfeld.broker.{name}" for name in others)

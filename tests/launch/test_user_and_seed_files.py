@@ -10,8 +10,8 @@ from confluent_kafka.admin import AdminClient
 
 from blumfeld.launch.errors import StartError
 from blumfeld.launch.process import BrokerProcess
-from blumfeld.launch.seed import Seed, SeedError, read_seed
-from blumfeld.launch.users import read_users
+from blumfeld.launch.security.users import read_users
+from blumfeld.launch.seed.seed_file import Seed, SeedError, read_seed
 from tests.launch.brokers import refused
 
 

@@ -10,11 +10,11 @@ import time
 from collections.abc import Mapping
 from pathlib import Path
 
-from blumfeld.cluster.link import Link, LinkError
 from blumfeld.env.environment import Env
 from blumfeld.launch.ports import free_port
 from blumfeld.launch.process import BrokerProcess
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest, DescribeQuorumResponse
+from blumfeld.rpc.node_client import Link, LinkError
 from tests.cluster_e2e.story import METADATA_TOPIC
 from tests.guarded import jaas
 

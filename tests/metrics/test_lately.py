@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from blumfeld.broker.timing import KINDS
+from blumfeld.broker.middleware.request_metrics import KINDS
 from blumfeld.metrics.lately import LATELY_S, NOTHING, QUANTILES, Lately, quantiles_ms
 
 

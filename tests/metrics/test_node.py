@@ -5,7 +5,7 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any
 
-from blumfeld.cluster.image.topics import RECOVERED, RECOVERING
+from blumfeld.cluster.metadata.topics import RECOVERED, RECOVERING
 from blumfeld.metrics.node import UncleanElections
 
 

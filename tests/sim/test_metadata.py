@@ -20,9 +20,9 @@ from blumfeld.broker.api.delete_records import delete_records
 from blumfeld.broker.api.fetch import fetch
 from blumfeld.broker.api.offset_commit import offset_commit
 from blumfeld.broker.api.produce import produce
-from blumfeld.cluster.image.directories import LOST_DIRECTORY
+from blumfeld.cluster.metadata.directories import LOST_DIRECTORY
 from blumfeld.config.sources import Config, Layer
-from blumfeld.coordinator.groups import OFFSETS_TOPIC, GroupCoordinator
+from blumfeld.coordinator.group.group_coordinator import OFFSETS_TOPIC, GroupCoordinator
 from blumfeld.env.memory_disk import MemoryDisk
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey

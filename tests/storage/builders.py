@@ -13,10 +13,10 @@ from blumfeld.protocol.checksum import crc32c
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.primitives import encode_varint
 from blumfeld.protocol.records import Record, build_batch, end_transaction_batch, read_records
-from blumfeld.storage.log import Log
-from blumfeld.storage.log_config import LogConfig
-from blumfeld.storage.log_directory import LogDirectory
-from blumfeld.storage.results import AppendResult, ReadResult, TimestampOffset
+from blumfeld.storage.directories.log_directory import LogDirectory
+from blumfeld.storage.log.log_config import LogConfig
+from blumfeld.storage.log.results import AppendResult, ReadResult, TimestampOffset
+from blumfeld.storage.log.unified_log import Log
 
 NOW = 1_700_000_000_000
 

@@ -20,9 +20,9 @@ from blumfeld.protocol.records import (
     end_transaction_batch,
     read_records,
 )
-from blumfeld.storage.compaction import Limits, Result, Round, assess
-from blumfeld.storage.log import Log
-from blumfeld.storage.log_config import LogConfig
+from blumfeld.storage.cleaner.compaction import Limits, Result, Round, assess
+from blumfeld.storage.log.log_config import LogConfig
+from blumfeld.storage.log.unified_log import Log
 
 DIRECTORY = "/logs/topic-0"
 _EPOCH = 1

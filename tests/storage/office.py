@@ -12,8 +12,8 @@ from blumfeld.env.clock import ManualClock
 from blumfeld.env.disk import Disk
 from blumfeld.env.entropy import SeededEntropy
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.storage.log import Log
-from blumfeld.storage.manager import LogManager
+from blumfeld.storage.log.unified_log import Log
+from blumfeld.storage.log_manager import LogManager
 from tests.storage.builders import offsets, sized_batch
 
 CLUSTER = "cluster-of-the-tests"

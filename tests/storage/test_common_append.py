@@ -13,7 +13,7 @@ from blumfeld.env.memory_disk import MemoryDisk
 from blumfeld.protocol.batch import HEADER
 from blumfeld.protocol.checksum import crc32c
 from blumfeld.protocol.compression import Codec
-from blumfeld.storage.log import Log
+from blumfeld.storage.log.unified_log import Log
 from tests.storage.builders import NOW, LogBench, batch, marker
 
 FIELDS = {"base_offset": (0, ">q"), "length": (8, ">i"), "magic": (16, ">b"), "attributes": (21, ">h")} | {

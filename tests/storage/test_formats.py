@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from blumfeld.storage import formats, index, snapshots, txn_index
-from blumfeld.storage.producers import Producer
+from blumfeld.storage import formats
+from blumfeld.storage.producer_state import snapshots
+from blumfeld.storage.producer_state.state_manager import Producer
+from blumfeld.storage.segment import index, txn_index
 from tests.storage.builders import batch
 
 

@@ -10,7 +10,7 @@ import pytest
 from blumfeld.protocol.batch import HEADER_SIZE
 from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.storage import validate
+from blumfeld.storage.log import log_validator
 from tests.storage.builders import NOW, LogBench, batch
 
 CODECS = [Codec.GZIP, Codec.SNAPPY, Codec.LZ4, Codec.ZSTD]
@@ -41,7 +41,7 @@ def test_what_unpacks_to_the_bound_is_opened_and_a_byte_more_is_not(
 
 
 def test_a_batch_of_too_many_records_is_not_opened(bench: LogBench, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(validate, "MAX_OPENED_RECORDS", 100)
+    monkeypatch.setattr(log_validator, "MAX_OPENED_RECORDS", 100)
     bench.configure(cleanup_policy=("compact",))
     bench.append(batch(count=100))
     result = bench.try_append(batch(count=101))

@@ -14,10 +14,10 @@ from blumfeld.env.clock import SystemClock
 from blumfeld.env.disk import DiskBusy, RealDisk
 from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.records import Record, build_batch
-from blumfeld.storage.compaction import Limits, Round, assess
-from blumfeld.storage.log import Log
-from blumfeld.storage.log_config import LogConfig
-from blumfeld.storage.segment import Segment
+from blumfeld.storage.cleaner.compaction import Limits, Round, assess
+from blumfeld.storage.log.log_config import LogConfig
+from blumfeld.storage.log.unified_log import Log
+from blumfeld.storage.segment.log_segment import Segment
 from tests.storage.builders import batch, look_up, marker
 from tests.storage.kafka_logs import KafkaLogs, dump, files_of
 

@@ -15,7 +15,7 @@ from blumfeld.env.disk import RealDisk
 from blumfeld.protocol.batch import RecordBatch
 from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.records import read_records
-from blumfeld.storage.compaction import assess
+from blumfeld.storage.cleaner.compaction import assess
 from tests.storage.history import History
 from tests.storage.kafka_logs import KafkaLogs, dump, files_of
 

@@ -10,9 +10,9 @@ import pytest
 
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.disk import Disk
-from blumfeld.storage import checkpoint
-from blumfeld.storage.compaction import Interrupted, Limits, Round, assess
-from blumfeld.storage.log import Log
+from blumfeld.storage.cleaner.compaction import Interrupted, Limits, Round, assess
+from blumfeld.storage.directories import checkpoint
+from blumfeld.storage.log.unified_log import Log
 from tests.storage.builders import batch
 from tests.storage.office import ID_A, ID_B, Late, Office, fill
 

@@ -12,7 +12,7 @@ from blumfeld.env.disk import Buffer
 from blumfeld.env.faulty_disk import FaultyDisk, FaultyFile
 from blumfeld.protocol.batch import iterate_batches
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.storage.results import ReadResult
+from blumfeld.storage.log.results import ReadResult
 from tests.storage.builders import NOW, LogBench, batch, ranges, sized_batch
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.storage.producers import MAX_SEQUENCE
+from blumfeld.storage.producer_state.state_manager import MAX_SEQUENCE
 from tests.storage.builders import LogBench, batch
 
 

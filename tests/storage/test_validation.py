@@ -10,7 +10,7 @@ import pytest
 from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.records import Record, build_batch
-from blumfeld.storage.log_config import FOREVER
+from blumfeld.storage.log.log_config import FOREVER
 from tests.storage.builders import NOW, LogBench, batch, far_future, marker, sized_batch
 
 

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Mapping
 from typing import TYPE_CHECKING
 
-from blumfeld.broker.fenced_clients import for_older_clients
-from blumfeld.coordinator.groups import OFFSETS_TOPIC
+from blumfeld.broker.produce.fencing_errors import for_older_clients
+from blumfeld.coordinator.group.group_coordinator import OFFSETS_TOPIC
 from blumfeld.protocol.messages.add_offsets_to_txn import AddOffsetsToTxnRequest, AddOffsetsToTxnResponse
 
 if TYPE_CHECKING:

@@ -14,8 +14,8 @@ import asyncio
 from collections.abc import Awaitable, Collection, Iterable, Mapping
 from typing import TYPE_CHECKING, TypeAlias
 
-from blumfeld.broker.fenced_clients import for_older_clients
-from blumfeld.broker.published import wait_for_metadata
+from blumfeld.broker.metadata.published_image import wait_for_metadata
+from blumfeld.broker.produce.fencing_errors import for_older_clients
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.add_partitions_to_txn import (
     AddPartitionsToTxnRequest,
@@ -25,7 +25,7 @@ from blumfeld.protocol.messages.add_partitions_to_txn import (
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context, Reply
-    from blumfeld.cluster.image.image import MetadataImage
+    from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.coordinator.txn.markers import TopicPartition
 
     Errors: TypeAlias = Mapping[TopicPartition, ErrorCode]

@@ -9,12 +9,12 @@ from collections.abc import Collection, Mapping
 from typing import TYPE_CHECKING
 
 from blumfeld.broker.forwarding import forward
-from blumfeld.broker.published import wait_for_changes
+from blumfeld.broker.metadata.published_image import wait_for_changes
 from blumfeld.protocol.messages.alter_client_quotas import AlterClientQuotasRequest, AlterClientQuotasResponse
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
-    from blumfeld.cluster.image.security import QuotaEntity
+    from blumfeld.cluster.metadata.security import QuotaEntity
 
 
 async def alter_client_quotas(

@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from blumfeld.broker.certificate_changes import bring_certificates, why_not_certificates
-from blumfeld.broker.config_changes import Changes, why_not_broker_configs, why_not_resource
+from blumfeld.broker.dynamic_config.certificate_changes import bring_certificates, why_not_certificates
+from blumfeld.broker.dynamic_config.config_changes import Changes, why_not_broker_configs, why_not_resource
+from blumfeld.broker.dynamic_config.listener_changes import why_not_listeners
 from blumfeld.broker.forwarding import forward
-from blumfeld.broker.listener_changes import why_not_listeners
 from blumfeld.cluster.controller.decision import ApiError
-from blumfeld.cluster.image.configs import ConfigResource, ConfigResourceType
+from blumfeld.cluster.metadata.configs import ConfigResource, ConfigResourceType
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_configs import AlterConfigsRequest, AlterConfigsResponse
 

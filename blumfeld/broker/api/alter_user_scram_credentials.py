@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.broker.forwarding import forward
-from blumfeld.broker.published import wait_for_metadata
+from blumfeld.broker.metadata.published_image import wait_for_metadata
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_user_scram_credentials import (
     AlterUserScramCredentialsRequest,
@@ -18,7 +18,7 @@ from blumfeld.protocol.messages.alter_user_scram_credentials import (
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
-    from blumfeld.cluster.image.image import MetadataImage
+    from blumfeld.cluster.metadata.image import MetadataImage
 
 LONGEST_WAIT_MS: Final = 5_000
 

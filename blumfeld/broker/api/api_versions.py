@@ -10,7 +10,7 @@ import re
 from typing import TYPE_CHECKING
 
 from blumfeld.cluster.controller.settings import SUPPORTED_FEATURES
-from blumfeld.cluster.image.features import KRAFT_VERSION
+from blumfeld.cluster.metadata.features import KRAFT_VERSION
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
@@ -28,7 +28,7 @@ _SOFTWARE = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?")
 
 def api_versions(broker: Broker, context: Context, request: ApiVersionsRequest) -> ApiVersionsResponse:
     """Announce the table, and the finalized features of the current image."""
-    from blumfeld.broker.table import SERVED
+    from blumfeld.broker.api_table import SERVED
 
     response = announce(SERVED.values(), context, request)
     if response.error_code == ErrorCode.NONE:

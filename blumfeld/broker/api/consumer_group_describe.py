@@ -14,7 +14,7 @@ from blumfeld.protocol.messages.consumer_group_describe import (
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
-    from blumfeld.coordinator.groups import GroupCoordinator
+    from blumfeld.coordinator.group.group_coordinator import GroupCoordinator
 
 
 def consumer_group_describe(

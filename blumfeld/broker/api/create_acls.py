@@ -8,8 +8,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from blumfeld.broker.forwarding import forward
-from blumfeld.broker.published import wait_for_acls
-from blumfeld.cluster.controller.acls import are_new
+from blumfeld.broker.metadata.published_image import wait_for_acls
+from blumfeld.cluster.controller.api.acls import are_new
 from blumfeld.protocol.messages.create_acls import CreateAclsRequest, CreateAclsResponse
 
 if TYPE_CHECKING:

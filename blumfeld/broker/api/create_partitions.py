@@ -8,15 +8,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.broker.auto_creation import have_leaders
 from blumfeld.broker.forwarding import allowed_ms, forward
-from blumfeld.broker.published import wait_for_metadata
+from blumfeld.broker.metadata.auto_topic_creation import have_leaders
+from blumfeld.broker.metadata.published_image import wait_for_metadata
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.create_partitions import CreatePartitionsRequest, CreatePartitionsResponse
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
-    from blumfeld.cluster.image.image import MetadataImage
+    from blumfeld.cluster.metadata.image import MetadataImage
 
 LONGEST_WAIT_MS: Final = 5_000
 

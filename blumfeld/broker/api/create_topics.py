@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.broker.auto_creation import have_leaders
 from blumfeld.broker.forwarding import allowed_ms, forward
-from blumfeld.broker.published import wait_for_metadata
+from blumfeld.broker.metadata.auto_topic_creation import have_leaders
+from blumfeld.broker.metadata.published_image import wait_for_metadata
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.frame import EncodedResponse
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse

@@ -8,8 +8,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from blumfeld.broker.forwarding import forward
-from blumfeld.broker.published import wait_for_acls
-from blumfeld.cluster.controller.acls import are_gone
+from blumfeld.broker.metadata.published_image import wait_for_acls
+from blumfeld.cluster.controller.api.acls import are_gone
 from blumfeld.protocol.messages.delete_acls import DeleteAclsRequest, DeleteAclsResponse
 
 if TYPE_CHECKING:

@@ -11,13 +11,13 @@ from collections.abc import Awaitable, Generator, Hashable
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.broker.api.produce import INTERNAL_TOPICS
-from blumfeld.cluster.waiting import EXPIRED
+from blumfeld.cluster.replica.purgatory import EXPIRED
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.delete_records import DeleteRecordsRequest, DeleteRecordsResponse
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
-    from blumfeld.cluster.partition import Partition
+    from blumfeld.cluster.replica.partition import Partition
 
 _Answer = DeleteRecordsResponse.Topic.Partition
 _Response = DeleteRecordsResponse

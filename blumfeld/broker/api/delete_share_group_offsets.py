@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from blumfeld.cluster.image.features import SHARE_VERSION
+from blumfeld.cluster.metadata.features import SHARE_VERSION
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.delete_share_group_offsets import (
     DeleteShareGroupOffsetsRequest,

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.broker.forwarding import allowed_ms, forward
-from blumfeld.broker.published import wait_for_metadata
+from blumfeld.broker.metadata.published_image import wait_for_metadata
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.delete_topics import DeleteTopicsRequest, DeleteTopicsResponse
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.cluster.controller.acls import filter_of
+from blumfeld.cluster.controller.api.acls import filter_of
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.frame import EncodedResponse
 from blumfeld.protocol.messages.describe_acls import DescribeAclsRequest, DescribeAclsResponse

@@ -10,7 +10,7 @@ from blumfeld.security.quotas.limits import CLIENT_ID, IP, USER
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
-    from blumfeld.cluster.image.security import QuotaEntity
+    from blumfeld.cluster.metadata.security import QuotaEntity
 
 EXACTLY: Final = 0
 ANY: Final = 2

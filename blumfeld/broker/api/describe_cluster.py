@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.broker.addresses import Addresses
 from blumfeld.broker.api.metadata import controller_id
-from blumfeld.broker.partitions_view import CLUSTER_OPERATIONS, NO_OPERATIONS_ASKED
+from blumfeld.broker.metadata.advertised_addresses import Addresses
+from blumfeld.broker.metadata.partitions_view import CLUSTER_OPERATIONS, NO_OPERATIONS_ASKED
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
 

@@ -11,13 +11,13 @@ from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.broker.answers import one_by_one
-from blumfeld.broker.config_descriptions import describe_client_metrics, describe_group
-from blumfeld.broker.loggers import levels
+from blumfeld.broker.dynamic_config.config_descriptions import describe_client_metrics, describe_group
+from blumfeld.broker.dynamic_config.loggers import levels
+from blumfeld.broker.metadata.response_cache import one_by_one
 from blumfeld.cluster.controller.config_rules import type_name
 from blumfeld.cluster.controller.decision import ApiError
 from blumfeld.cluster.controller.topic_names import invalid_topic_name
-from blumfeld.cluster.image.configs import ConfigResource, ConfigResourceType
+from blumfeld.cluster.metadata.configs import ConfigResource, ConfigResourceType
 from blumfeld.config.describe import ConfigEntry, describe_broker, describe_others, describe_topic
 from blumfeld.config.sources import Config, Source
 from blumfeld.config.values import Type

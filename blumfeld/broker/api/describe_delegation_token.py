@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from blumfeld.cluster.controller.delegation_tokens import NAMES_REQUESTER
+from blumfeld.cluster.controller.api.delegation_tokens import NAMES_REQUESTER
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.describe_delegation_token import (
     DescribeDelegationTokenRequest,

@@ -15,8 +15,8 @@ if TYPE_CHECKING:
     from collections.abc import Generator
 
     from blumfeld.broker.context import Broker, Context, Reply
-    from blumfeld.storage.data_directory import DataDirectory
-    from blumfeld.storage.log import Log
+    from blumfeld.storage.directories.data_directory import DataDirectory
+    from blumfeld.storage.log.unified_log import Log
 
 _Result = DescribeLogDirsResponse.Result
 

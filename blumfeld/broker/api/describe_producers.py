@@ -10,7 +10,7 @@ from blumfeld.protocol.messages.describe_producers import DescribeProducersReque
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
-    from blumfeld.cluster.partition import Partition
+    from blumfeld.cluster.replica.partition import Partition
 
 _Answer = DescribeProducersResponse.Topic.Partition
 

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final, TypeAlias
 
-from blumfeld.cluster.image.features import SHARE_VERSION
-from blumfeld.cluster.pacing import unhurried
+from blumfeld.cluster.metadata.features import SHARE_VERSION
+from blumfeld.concurrency.time_slicing import unhurried
 from blumfeld.coordinator.share.state import ShareKey
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.describe_share_group_offsets import (

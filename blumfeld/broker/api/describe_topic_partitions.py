@@ -8,8 +8,8 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
-from blumfeld.broker.answers import are_few
-from blumfeld.broker.partitions_view import NO_OPERATIONS_ASKED, TOPIC_OPERATIONS, PartitionsView
+from blumfeld.broker.metadata.partitions_view import NO_OPERATIONS_ASKED, TOPIC_OPERATIONS, PartitionsView
+from blumfeld.broker.metadata.response_cache import are_few
 from blumfeld.cluster.controller.topic_names import invalid_topic_name, is_internal_topic
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.frame import EncodedResponse
@@ -21,8 +21,8 @@ from blumfeld.protocol.primitives import ZERO_UUID
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context, Reply
-    from blumfeld.cluster.image.image import MetadataImage
-    from blumfeld.cluster.image.topics import PartitionRegistration, TopicImage
+    from blumfeld.cluster.metadata.image import MetadataImage
+    from blumfeld.cluster.metadata.topics import PartitionRegistration, TopicImage
     from blumfeld.security.authorizer import Access
 
 _Topic = DescribeTopicPartitionsResponse.Topic

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from blumfeld.broker.forwarding import forward
-from blumfeld.cluster.controller.refusals import fitted
+from blumfeld.cluster.controller.error_responses import fitted
 from blumfeld.protocol.messages.elect_leaders import ElectLeadersRequest, ElectLeadersResponse
 
 if TYPE_CHECKING:

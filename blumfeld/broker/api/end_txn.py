@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Awaitable
 from typing import TYPE_CHECKING
 
-from blumfeld.broker.fenced_clients import for_older_clients
+from blumfeld.broker.produce.fencing_errors import for_older_clients
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.end_txn import EndTxnRequest, EndTxnResponse
 

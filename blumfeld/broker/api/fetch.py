@@ -6,13 +6,14 @@ metadata log is fetched from controllers, not here.
 
 A fetch with enough to tell is answered by plain return. Otherwise one waiter goes into the purgatory: under its
 session, which its partitions wake, or under each of its partitions. Records that are not in memory are read in a
-thread. What is asked of many partitions is done in short turns (`wide_fetch.py`), and so is a large answer.
+thread. What is asked of many partitions is done in short turns (`broker/fetch/sliced_fetch.py`), and so is a large
+answer.
 
-Differences to Apache Kafka: of a session only partitions that moved are looked at (see `sessions.py`); a fetch that is
-overtaken by the next one of its session is answered at once, with the same error; a large answer is not filled up to
-its last bytes. A follower whose progress moves the high watermark hears so in that answer, there in the next one. Where
-consumers read from followers, these hear of a new high watermark at once; there they do with the next records, or after
-replica.fetch.wait.max.ms.
+Differences to Apache Kafka: of a session only partitions that moved are looked at (see
+`broker/fetch/fetch_session_cache.py`); a fetch that is overtaken by the next one of its session is answered at once,
+with the same error; a large answer is not filled up to its last bytes. A follower whose progress moves the high
+watermark hears so in that answer, there in the next one. Where consumers read from followers, these hear of a new high
+watermark at once; there they do with the next records, or after replica.fetch.wait.max.ms.
 """
 
 from __future__ import annotations
@@ -22,22 +23,22 @@ from collections.abc import Awaitable, Hashable, Iterable, Iterator
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.broker.hints import leader_of, node_endpoints
-from blumfeld.broker.parts import PARTITIONS_AT_ONCE
-from blumfeld.cluster.reading import refused
-from blumfeld.cluster.waiting import EXPIRED
+from blumfeld.broker.metadata.leader_hints import leader_of, node_endpoints
+from blumfeld.broker.request_slices import PARTITIONS_AT_ONCE
+from blumfeld.cluster.replica.purgatory import EXPIRED
+from blumfeld.cluster.replica.read_result import refused
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.fetch import FetchRequest, FetchResponse
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
-    from blumfeld.broker.sessions import Entry, FetchSession, Plan
-    from blumfeld.cluster.partition import Partition
-    from blumfeld.cluster.reading import Reading
-    from blumfeld.cluster.replication_throttle import ReplicationThrottle
+    from blumfeld.broker.fetch.fetch_session_cache import Entry, FetchSession, Plan
+    from blumfeld.cluster.replica.partition import Partition
+    from blumfeld.cluster.replica.read_result import Reading
+    from blumfeld.cluster.replica.replication_throttle import ReplicationThrottle
     from blumfeld.protocol.frame import EncodedResponse
     from blumfeld.security.authorizer import Access
-    from blumfeld.storage.log import Log
+    from blumfeld.storage.log.unified_log import Log
 
 _Answer = FetchResponse.Topic.Partition
 
@@ -65,7 +66,7 @@ def fetch(
     if work.plan.error is not ErrorCode.NONE:
         return FetchResponse(error_code=work.plan.error, responses=[])
     if len(work.plan.entries) > PARTITIONS_AT_ONCE:
-        from blumfeld.broker.wide_fetch import fetch_in_turns
+        from blumfeld.broker.fetch.sliced_fetch import fetch_in_turns
 
         return fetch_in_turns(broker, request, context.api_version, work)
     now = broker.env.clock.monotonic()

@@ -10,15 +10,15 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import TYPE_CHECKING
 
-from blumfeld.broker.addresses import Address
-from blumfeld.broker.hints import node_endpoints
+from blumfeld.broker.metadata.advertised_addresses import Address
+from blumfeld.broker.metadata.leader_hints import node_endpoints
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
 from blumfeld.protocol.primitives import uuid_from_text
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context, Reply
-    from blumfeld.coordinator.internal_topic import InternalTopic
+    from blumfeld.coordinator.runtime.internal_topic import InternalTopic
 
 CREATION_WAIT_MS = 3_000
 FIRST_VERSION_WITH_SEVERAL_KEYS = 4

@@ -9,15 +9,15 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.broker.certificate_changes import bring_certificates, why_not_certificates
-from blumfeld.broker.config_changes import Changes, why_not_broker_configs, why_not_resource
+from blumfeld.broker.dynamic_config.certificate_changes import bring_certificates, why_not_certificates
+from blumfeld.broker.dynamic_config.config_changes import Changes, why_not_broker_configs, why_not_resource
+from blumfeld.broker.dynamic_config.listener_changes import why_not_listeners
+from blumfeld.broker.dynamic_config.loggers import change_levels
 from blumfeld.broker.forwarding import forward
-from blumfeld.broker.listener_changes import why_not_listeners
-from blumfeld.broker.loggers import change_levels
-from blumfeld.cluster.controller.alter_configs import Operation, incremental_changes
+from blumfeld.cluster.controller.api.alter_configs import Operation, incremental_changes
 from blumfeld.cluster.controller.config_rules import is_list
 from blumfeld.cluster.controller.decision import ApiError
-from blumfeld.cluster.image.configs import ConfigResource, ConfigResourceType
+from blumfeld.cluster.metadata.configs import ConfigResource, ConfigResourceType
 from blumfeld.config.options import BROKER_OPTIONS
 from blumfeld.config.values import format_value
 from blumfeld.protocol.errors import ErrorCode

@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Awaitable
 from typing import TYPE_CHECKING
 
-from blumfeld.broker.fenced_clients import for_older_clients
-from blumfeld.cluster.controller_channel import ControllerUnavailable
+from blumfeld.broker.produce.fencing_errors import for_older_clients
+from blumfeld.cluster.membership.controller_channel import ControllerUnavailable
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.init_producer_id import InitProducerIdRequest, InitProducerIdResponse
 

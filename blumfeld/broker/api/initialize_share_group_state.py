@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from blumfeld.broker.share_requests import answer_each
-from blumfeld.coordinator.shares import ShareCoordinator
+from blumfeld.broker.share.state_requests import answer_each
+from blumfeld.coordinator.share.share_coordinator import ShareCoordinator
 from blumfeld.protocol.messages.initialize_share_group_state import (
     InitializeShareGroupStateRequest,
     InitializeShareGroupStateResponse,

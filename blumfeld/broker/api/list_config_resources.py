@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from blumfeld.cluster.image.configs import ConfigResourceType
+from blumfeld.cluster.metadata.configs import ConfigResourceType
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.list_config_resources import ListConfigResourcesRequest, ListConfigResourcesResponse
 

@@ -16,15 +16,15 @@ from collections.abc import Callable, Generator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.broker.answers import awaited
+from blumfeld.broker.metadata.response_cache import awaited
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
-from blumfeld.storage.results import LookUpResult
+from blumfeld.storage.log.results import LookUpResult
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context, Reply
-    from blumfeld.cluster.partition import Partition
-    from blumfeld.storage.results import TimestampOffset
+    from blumfeld.cluster.replica.partition import Partition
+    from blumfeld.storage.log.results import TimestampOffset
 
 _Answer = ListOffsetsResponse.Topic.Partition
 _Asked = ListOffsetsRequest.Topic.Partition

@@ -16,10 +16,15 @@ from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
-from blumfeld.broker.addresses import Address, Addresses
-from blumfeld.broker.answers import are_few, awaited, one_by_one
-from blumfeld.broker.partitions_view import CLUSTER_OPERATIONS, NO_OPERATIONS_ASKED, TOPIC_OPERATIONS, PartitionsView
-from blumfeld.broker.published import wait_for_metadata
+from blumfeld.broker.metadata.advertised_addresses import Address, Addresses
+from blumfeld.broker.metadata.partitions_view import (
+    CLUSTER_OPERATIONS,
+    NO_OPERATIONS_ASKED,
+    TOPIC_OPERATIONS,
+    PartitionsView,
+)
+from blumfeld.broker.metadata.published_image import wait_for_metadata
+from blumfeld.broker.metadata.response_cache import are_few, awaited, one_by_one
 from blumfeld.cluster.controller.topic_names import invalid_topic_name, is_internal_topic
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.frame import EncodedResponse
@@ -28,8 +33,8 @@ from blumfeld.protocol.primitives import ZERO_UUID
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context, Member, Reply
-    from blumfeld.cluster.image.image import MetadataImage
-    from blumfeld.cluster.image.topics import PartitionRegistration, TopicImage
+    from blumfeld.cluster.metadata.image import MetadataImage
+    from blumfeld.cluster.metadata.topics import PartitionRegistration, TopicImage
     from blumfeld.security.authorizer import Access
 
 _Topic = MetadataResponse.Topic
@@ -59,7 +64,7 @@ def metadata(broker: Broker, context: Context, request: MetadataRequest) -> Repl
 
 
 async def _after_creation(broker: Broker, context: Context, request: MetadataRequest, names: list[str]) -> _Answer:
-    from blumfeld.broker.auto_creation import create_missing_topics  # seldom needed
+    from blumfeld.broker.metadata.auto_topic_creation import create_missing_topics  # seldom needed
 
     await create_missing_topics(broker, context, names)
     return await awaited(_answer(broker, context, request))

@@ -11,14 +11,14 @@ from collections.abc import Awaitable, Generator
 from copy import copy
 from typing import TYPE_CHECKING
 
-from blumfeld.broker.answers import awaited
-from blumfeld.broker.parts import are_many, in_parts
+from blumfeld.broker.metadata.response_cache import awaited
+from blumfeld.broker.request_slices import are_many, in_parts
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context, Reply
-    from blumfeld.cluster.image.topics import TopicsImage
+    from blumfeld.cluster.metadata.topics import TopicsImage
 
 FIRST_VERSION_WITH_TOPIC_IDS = 10
 

@@ -10,7 +10,7 @@ from blumfeld.protocol.messages.offset_delete import OffsetDeleteRequest, Offset
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context, Reply
-    from blumfeld.cluster.image.topics import TopicsImage
+    from blumfeld.cluster.metadata.topics import TopicsImage
 
 _Topic = OffsetDeleteRequest.Topic
 _TopicAnswer = OffsetDeleteResponse.Topic

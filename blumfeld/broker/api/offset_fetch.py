@@ -10,15 +10,15 @@ from collections.abc import Generator
 from copy import copy
 from typing import TYPE_CHECKING
 
-from blumfeld.broker.answers import awaited
-from blumfeld.broker.parts import are_many, in_parts
+from blumfeld.broker.metadata.response_cache import awaited
+from blumfeld.broker.request_slices import are_many, in_parts
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest, OffsetFetchResponse
 from blumfeld.protocol.primitives import ZERO_UUID
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context, Reply
-    from blumfeld.cluster.image.topics import TopicsImage
+    from blumfeld.cluster.metadata.topics import TopicsImage
 
 FIRST_VERSION_WITH_TOP_LEVEL_ERROR = 2
 FIRST_VERSION_WITH_SEVERAL_GROUPS = 8

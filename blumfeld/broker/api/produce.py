@@ -3,8 +3,8 @@
 KIP-98 (3), KIP-110 zstd (7), KIP-467 record errors (8), KIP-951 leader hints (10), KIP-890 (11, 12), KIP-516 topic ids
 (13). acks 0 and 1 are answered by plain return, without a task or a future; acks=all puts one waiter for the whole
 request into the purgatory.
-What has many partitions, or much in them, is appended in parts (`broker/wide_produce.py`).
-Of transactional requests the coordinator may have to be asked first (`broker/confirming.py`).
+What has many partitions, or much in them, is appended in parts (`broker/produce/sliced_produce.py`).
+Of transactional requests the coordinator may have to be asked first (`broker/produce/txn_verification.py`).
 
 Differences to Apache Kafka: records are not opened, so those that are not what the batch's header says are taken. A
 partition that is named twice is appended to twice.
@@ -16,8 +16,8 @@ from collections.abc import Awaitable, Hashable, Mapping
 from struct import Struct
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.broker.hints import leader_of, node_endpoints
-from blumfeld.cluster.waiting import EXPIRED
+from blumfeld.broker.metadata.leader_hints import leader_of, node_endpoints
+from blumfeld.cluster.replica.purgatory import EXPIRED
 from blumfeld.protocol.batch import is_torn
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.messages.produce import ProduceRequest, ProduceResponse
@@ -26,11 +26,11 @@ if TYPE_CHECKING:
     import asyncio
     from concurrent.futures import Future
 
-    from blumfeld.broker.confirming import Confirmed
     from blumfeld.broker.context import Broker, Context
-    from blumfeld.cluster.partition import Partition
+    from blumfeld.broker.produce.txn_verification import Confirmed
+    from blumfeld.cluster.replica.partition import Partition
     from blumfeld.protocol.primitives import Records
-    from blumfeld.storage.results import AppendResult
+    from blumfeld.storage.log.results import AppendResult
 
 _Topic = ProduceResponse.Topic
 _Answer = ProduceResponse.Topic.Partition
@@ -104,7 +104,7 @@ def produce(
     """Append; answer at once, when all in-sync replicas have it (acks=all), or not at all (acks=0)."""
     topics = request.topic_data
     if len(topics) != 1 or len(topics[0].partition_data) > 1:
-        from blumfeld.broker.wide_produce import is_wide, produce_in_parts
+        from blumfeld.broker.produce.sliced_produce import is_wide, produce_in_parts
 
         if is_wide(request):
             return produce_in_parts(broker, request, lambda part: _produce(broker, context, part))
@@ -116,7 +116,7 @@ def _produce(
 ) -> ProduceResponse | Awaitable[ProduceResponse | None] | None:
     if request.transactional_id is None:
         return _append(broker, context, request)
-    from blumfeld.broker.confirming import append_confirmed
+    from blumfeld.broker.produce.txn_verification import append_confirmed
 
     return append_confirmed(broker, context, request, _append)
 

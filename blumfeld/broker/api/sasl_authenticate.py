@@ -1,4 +1,4 @@
-"""SaslAuthenticate 0–2: a token of a login (KIP-152), which `broker/login.py` takes while there is one.
+"""SaslAuthenticate 0–2: handled by `broker/network/sasl_authenticator.py` during authentication (KIP-152).
 
 Here it comes when there is none.
 """

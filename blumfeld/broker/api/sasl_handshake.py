@@ -1,7 +1,8 @@
 """SaslHandshake 0–1: begins a login (KIP-43).
 
 Listeners with SASL take it before any other request, and where sessions have a lifetime also later: see
-`broker/login.py`. Here it comes where there is nothing to log in to, or somebody has logged in already.
+`broker/network/sasl_authenticator.py`. Here it comes where there is nothing to log in to, or somebody has logged in
+already.
 """
 
 from __future__ import annotations

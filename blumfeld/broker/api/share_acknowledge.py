@@ -10,15 +10,15 @@ from collections.abc import Awaitable, Generator
 from typing import TYPE_CHECKING, TypeAlias, cast
 
 from blumfeld.broker.api.share_fetch import SENT_ELSEWHERE, at_once, may_read, why_not
-from blumfeld.broker.hints import leader_of, node_endpoints
-from blumfeld.broker.sharing.acknowledging import Answers, acknowledge, settled
-from blumfeld.broker.sharing.sessions import FINAL_EPOCH, FIRST_EPOCH, MemberKey
+from blumfeld.broker.metadata.leader_hints import leader_of, node_endpoints
+from blumfeld.broker.share.acknowledgements import Answers, acknowledge, settled
+from blumfeld.broker.share.share_session_cache import FINAL_EPOCH, FIRST_EPOCH, MemberKey
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.share_acknowledge import ShareAcknowledgeRequest, ShareAcknowledgeResponse
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context, Reply
-    from blumfeld.broker.sharing.sessions import TopicPartition
+    from blumfeld.broker.share.share_session_cache import TopicPartition
     from blumfeld.protocol.frame import EncodedResponse
 
 _Answer: TypeAlias = ShareAcknowledgeResponse.Topic.Partition

@@ -4,7 +4,7 @@ KIP-1206 a strict number of records, KIP-1222 renewal of locks (2).
 
 A fetch that gets records, or an error, is answered at once; otherwise one waiter goes into the purgatory, under the
 partitions' signals: the log has more, a record was released, a lock ran out, a state was read. What is asked of many
-partitions is done in short turns (`wide_share_fetch.py`).
+partitions is done in short turns (`broker/share/sliced_share_fetch.py`).
 
 Differences to Apache Kafka: of a partition no more than `PARTITION_BYTES` are read at once; partitions without news are
 never mentioned.
@@ -16,22 +16,22 @@ import asyncio
 from collections.abc import Awaitable, Callable, Generator, Hashable, Iterable
 from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar, cast
 
-from blumfeld.broker.hints import leader_of, node_endpoints
-from blumfeld.broker.sharing.acknowledging import Answers, acknowledge, settled
-from blumfeld.broker.sharing.acquiring import Acquired, Wanted, acquire
-from blumfeld.broker.sharing.reading import batches_in
-from blumfeld.broker.sharing.sessions import FINAL_EPOCH, FIRST_EPOCH, MemberKey, ShareSession, change
-from blumfeld.cluster.image.features import SHARE_VERSION
-from blumfeld.cluster.reading import unchanged
-from blumfeld.cluster.waiting import EXPIRED
+from blumfeld.broker.metadata.leader_hints import leader_of, node_endpoints
+from blumfeld.broker.share.acknowledgements import Answers, acknowledge, settled
+from blumfeld.broker.share.acquisition import Acquired, Wanted, acquire
+from blumfeld.broker.share.log_reader import batches_in
+from blumfeld.broker.share.share_session_cache import FINAL_EPOCH, FIRST_EPOCH, MemberKey, ShareSession, change
+from blumfeld.cluster.metadata.features import SHARE_VERSION
+from blumfeld.cluster.replica.purgatory import EXPIRED
+from blumfeld.cluster.replica.read_result import unchanged
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.share_fetch import ShareFetchRequest, ShareFetchResponse
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context, Reply
-    from blumfeld.broker.sharing.sessions import TopicPartition
-    from blumfeld.broker.sharing.shared import SharedPartition
-    from blumfeld.cluster.reading import Reading
+    from blumfeld.broker.share.share_partition import SharedPartition
+    from blumfeld.broker.share.share_session_cache import TopicPartition
+    from blumfeld.cluster.replica.read_result import Reading
     from blumfeld.protocol.frame import EncodedResponse
     from blumfeld.protocol.primitives import Buffer
 
@@ -94,7 +94,7 @@ def share_fetch(
     )
     work = ShareFetching(broker, context, request, session)
     if len(said) > FEW or len(session.partitions) > FEW:
-        from blumfeld.broker.wide_share_fetch import share_fetch_in_turns
+        from blumfeld.broker.share.sliced_share_fetch import share_fetch_in_turns
 
         return share_fetch_in_turns(broker, request, context.api_version, work, passing)
     acknowledged = at_once(passing)

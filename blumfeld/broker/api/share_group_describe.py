@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from blumfeld.broker.api.describe_groups import operations_on
-from blumfeld.cluster.image.features import SHARE_VERSION
+from blumfeld.cluster.metadata.features import SHARE_VERSION
 from blumfeld.coordinator.group.share.groups import undescribed
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.share_group_describe import ShareGroupDescribeRequest, ShareGroupDescribeResponse

@@ -14,7 +14,7 @@ from blumfeld.protocol.messages.streams_group_describe import (
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
-    from blumfeld.coordinator.groups import GroupCoordinator
+    from blumfeld.coordinator.group.group_coordinator import GroupCoordinator
 
 
 def streams_group_describe(

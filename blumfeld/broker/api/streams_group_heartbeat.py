@@ -10,7 +10,7 @@ from __future__ import annotations
 import inspect
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.cluster.controller_channel import ControllerUnavailable
+from blumfeld.cluster.membership.controller_channel import ControllerUnavailable
 from blumfeld.coordinator.group.member import Client
 from blumfeld.coordinator.group.modern.refusing import Refused
 from blumfeld.coordinator.group.streams.groups import refused_beat

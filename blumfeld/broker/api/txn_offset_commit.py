@@ -11,10 +11,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
+from blumfeld.coordinator.group.group_coordinator import OFFSETS_TOPIC
 from blumfeld.coordinator.group.offsets import refused_commit
-from blumfeld.coordinator.groups import OFFSETS_TOPIC
-from blumfeld.coordinator.shard import client_error
-from blumfeld.coordinator.shard_log import Transaction
+from blumfeld.coordinator.runtime.shard import client_error
+from blumfeld.coordinator.runtime.shard_log import Transaction
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
 from blumfeld.protocol.messages.txn_offset_commit import TxnOffsetCommitRequest, TxnOffsetCommitResponse
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable
 
     from blumfeld.broker.context import Broker, Context, Reply
-    from blumfeld.cluster.image.topics import TopicsImage
+    from blumfeld.cluster.metadata.topics import TopicsImage
 
 FIRST_VERSION_THAT_KNOWS_LOADING = 2
 """Older producers may end at COORDINATOR_LOAD_IN_PROGRESS (KAFKA-7296)."""

@@ -10,13 +10,13 @@ from __future__ import annotations
 from collections.abc import Awaitable, Iterable, Mapping
 from typing import TYPE_CHECKING
 
-from blumfeld.coordinator.marker_writing import MarkerWriter
+from blumfeld.coordinator.txn.marker_writer import MarkerWriter
 from blumfeld.coordinator.txn.markers import Markers
 from blumfeld.protocol.messages.write_txn_markers import WriteTxnMarkersRequest, WriteTxnMarkersResponse
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context, Reply
-    from blumfeld.coordinator.marker_writing import Errors
+    from blumfeld.coordinator.txn.marker_writer import Errors
 
 _Answer = WriteTxnMarkersResponse.Marker
 

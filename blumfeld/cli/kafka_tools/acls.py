@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 import click
 
 from blumfeld.cli.kafka_tools.common import ToolParser, run_with_client
-from blumfeld.client.acls import (
+from blumfeld.client.admin.acls import (
     Filter,
     Operation,
     PatternType,
@@ -21,7 +21,7 @@ from blumfeld.client.acls import (
     list_acls,
 )
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.launch.acl_options import Wanted
+from blumfeld.launch.security.acl_options import Wanted
 
 _RESOURCES = ("topic", "group", "transactional-id", "delegation-token", "user-principal")
 _PRINCIPALS = ("allow-principal", "deny-principal", "allow-host", "deny-host")

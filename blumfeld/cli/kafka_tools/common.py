@@ -16,7 +16,7 @@ TIMEOUT_S = 60.0
 
 def kafka_release() -> str:
     """Return the Apache Kafka release that this version implements, such as `4.3`."""
-    from blumfeld.cluster.image.releases import LAST, release_of
+    from blumfeld.cluster.metadata.releases import LAST, release_of
 
     return release_of(LAST)
 

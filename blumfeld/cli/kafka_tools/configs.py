@@ -7,9 +7,9 @@ from argparse import Namespace
 from collections.abc import Mapping, Sequence
 
 from blumfeld.cli.kafka_tools.common import ToolParser, run_with_client
-from blumfeld.client import quotas, users
+from blumfeld.client.admin import quotas, users
+from blumfeld.client.admin.configs import EVERY_BROKER, Configs, Owner, Source
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.configs import EVERY_BROKER, Configs, Owner, Source
 from blumfeld.client.groups import Groups
 from blumfeld.config.properties import parse_properties
 from blumfeld.launch.text_files import read_text_file

@@ -30,7 +30,7 @@ def main(arguments: Sequence[str]) -> int:
     async def consume(cluster: ClusterClient) -> None:
         import asyncio
 
-        from blumfeld.client.consuming import EARLIEST, LATEST, Consumer
+        from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumer
 
         consumer = Consumer(cluster)
         chosen = None if options.partition is None else [options.partition]

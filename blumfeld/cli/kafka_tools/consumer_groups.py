@@ -10,12 +10,9 @@ from argparse import Namespace
 from collections.abc import Sequence
 
 from blumfeld.cli.kafka_tools.common import TIMEOUT_S, ToolParser, run_with_client
-from blumfeld.client import group_members
-from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.consuming import EARLIEST, LATEST
-from blumfeld.client.errors import RequestFailed
-from blumfeld.client.group_members import CONSUMER, Group, Member
-from blumfeld.client.group_offsets import (
+from blumfeld.client.admin import group_members
+from blumfeld.client.admin.group_members import CONSUMER, Group, Member
+from blumfeld.client.admin.group_offsets import (
     AsCommitted,
     AtOffset,
     AtTime,
@@ -25,6 +22,9 @@ from blumfeld.client.group_offsets import (
     ShiftedBy,
     places,
 )
+from blumfeld.client.cluster import ClusterClient
+from blumfeld.client.consumer.consumer import EARLIEST, LATEST
+from blumfeld.client.errors import RequestFailed
 from blumfeld.client.groups import CLASSIC, Groups
 from blumfeld.config.durations import duration
 from blumfeld.env import times

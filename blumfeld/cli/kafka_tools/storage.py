@@ -68,7 +68,7 @@ def _load(file: str | None, cluster_id: str | None) -> Config:
 
 
 def _meta_properties(directory: str) -> str:
-    from blumfeld.storage.checkpoint import META_PROPERTIES
+    from blumfeld.storage.directories.checkpoint import META_PROPERTIES
 
     return os.path.join(directory, META_PROPERTIES)
 
@@ -101,7 +101,7 @@ def _format(options: Namespace, file: str | None) -> int:
 
 
 def _info(config: Config) -> int:
-    from blumfeld.storage.checkpoint import decode_properties
+    from blumfeld.storage.directories.checkpoint import decode_properties
 
     if not config.keeps_data:
         print("No directories specified.")

@@ -10,8 +10,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from blumfeld.cluster.controller.settings import SUPPORTED_FEATURES
-from blumfeld.cluster.image.configs import ConfigResourceType
-from blumfeld.cluster.image.features import (
+from blumfeld.cluster.metadata.configs import ConfigResourceType
+from blumfeld.cluster.metadata.features import (
     ELIGIBLE_LEADER_REPLICAS_VERSION,
     METADATA_VERSION,
     first_levels,
@@ -22,7 +22,7 @@ from blumfeld.protocol.messages.metadata_log import AbortTransactionRecord, Conf
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from blumfeld.cluster.image.image import MetadataImage
+    from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.protocol.schema import Record
 
 

@@ -13,11 +13,11 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from blumfeld.cluster.controller.decision import ApiError
-from blumfeld.cluster.image.topics import PartitionRegistration
+from blumfeld.cluster.metadata.topics import PartitionRegistration
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
-    from blumfeld.cluster.image.cluster import ClusterImage
+    from blumfeld.cluster.metadata.cluster import ClusterImage
 
 
 def new_partition(

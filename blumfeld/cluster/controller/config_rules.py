@@ -1,7 +1,7 @@
 """What configs mean to the controller: effective values, and which may be set.
 
 Owns the layering of dynamic configs over the static ones of this controller's node, and the validation
-of dynamic configs. Must never know how they are stored (`cluster/image/configs.py`), nor what an option does.
+of dynamic configs. Must never know how they are stored (`cluster/metadata/configs.py`), nor what an option does.
 """
 
 from __future__ import annotations
@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from blumfeld.cluster.controller.config_texts import why_not
+from blumfeld.cluster.controller.config_messages import why_not
 from blumfeld.cluster.controller.decision import NO_ERROR, ApiError
 from blumfeld.cluster.controller.default_replication import TARGETS
 from blumfeld.cluster.controller.other_configs import validate_client_metrics, validate_group
 from blumfeld.cluster.controller.topic_names import invalid_topic_name
-from blumfeld.cluster.image.configs import ConfigResource, ConfigResourceType
+from blumfeld.cluster.metadata.configs import ConfigResource, ConfigResourceType
 from blumfeld.config.describe import ConfigEntry, describe_topic
 from blumfeld.config.options import BROKER_OPTIONS, TOPIC_OPTIONS
 from blumfeld.config.sources import Config
@@ -23,8 +23,8 @@ from blumfeld.config.values import Option, Type, format_value
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
-    from blumfeld.cluster.image.configs import ConfigsImage
-    from blumfeld.cluster.image.image import MetadataImage
+    from blumfeld.cluster.metadata.configs import ConfigsImage
+    from blumfeld.cluster.metadata.image import MetadataImage
 
 MAX_VALUE_LENGTH: Final = 32_767
 
@@ -68,7 +68,7 @@ class ConfigRules:
         self._static = config
         self._node_id = node_id
         self._seen: tuple[ConfigsImage, _Effective] | None = None
-        """Replaced as one: threads decide too (`ahead.py`), perhaps by an older image."""
+        """Replaced as one: threads decide too (`precompute.py`), perhaps by an older image."""
 
     def for_elections(self, image: MetadataImage, topic: str) -> ElectionRules:
         """By which rules the partitions of a topic change."""

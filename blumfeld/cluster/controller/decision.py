@@ -14,10 +14,10 @@ from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
     from blumfeld.cluster.controller.context import ControllerContext
+    from blumfeld.cluster.controller.heartbeat_manager import BrokerSessions
     from blumfeld.cluster.controller.mutation_quotas import Permits
-    from blumfeld.cluster.controller.sessions import BrokerSessions
     from blumfeld.cluster.controller.settings import ControllerSettings
-    from blumfeld.cluster.image.image import MetadataImage
+    from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.env.entropy import Entropy
     from blumfeld.protocol.schema import Record
 

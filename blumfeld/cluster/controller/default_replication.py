@@ -20,7 +20,7 @@ from blumfeld.cluster.controller.placement import usable_brokers
 from blumfeld.config.sources import is_proposed
 
 if TYPE_CHECKING:
-    from blumfeld.cluster.image.cluster import ClusterImage
+    from blumfeld.cluster.metadata.cluster import ClusterImage
     from blumfeld.config.sources import Config
 
 FULL_FACTOR: Final = 3

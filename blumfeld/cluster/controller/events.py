@@ -16,14 +16,14 @@ import logging
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.cluster.image.topics import NO_LEADER, RECOVERING
+from blumfeld.cluster.metadata.topics import NO_LEADER, RECOVERING
 
 if TYPE_CHECKING:
-    from blumfeld.cluster.image.cluster import ClusterDelta, ClusterImage
-    from blumfeld.cluster.image.delta import MetadataDelta
-    from blumfeld.cluster.image.image import MetadataImage
-    from blumfeld.cluster.image.topics import PartitionRegistration
     from blumfeld.cluster.log_ends import PartitionKey
+    from blumfeld.cluster.metadata.cluster import ClusterDelta, ClusterImage
+    from blumfeld.cluster.metadata.delta import MetadataDelta
+    from blumfeld.cluster.metadata.image import MetadataImage
+    from blumfeld.cluster.metadata.topics import PartitionRegistration
 
 _log = logging.getLogger(__name__)
 

@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from blumfeld.cluster.controller.api.elections import Changes, Placed
 from blumfeld.cluster.controller.decision import Decision, Turn
 from blumfeld.cluster.controller.default_replication import (
     FULL_FACTOR,
@@ -19,17 +20,16 @@ from blumfeld.cluster.controller.default_replication import (
     TARGET_MIN_ISR,
     TARGETS,
 )
-from blumfeld.cluster.controller.elections import Changes, Placed
-from blumfeld.cluster.controller.min_in_sync import after_changes
+from blumfeld.cluster.controller.min_isr import after_changes
 from blumfeld.cluster.controller.partition_change import Election, Target
-from blumfeld.cluster.image.configs import ConfigResourceType
+from blumfeld.cluster.metadata.configs import ConfigResourceType
 from blumfeld.protocol.messages.metadata_log import ConfigRecord
 
 if TYPE_CHECKING:
-    from blumfeld.cluster.image.cluster import ClusterImage
-    from blumfeld.cluster.image.configs import ConfigsImage
-    from blumfeld.cluster.image.image import MetadataImage
-    from blumfeld.cluster.image.topics import TopicImage
+    from blumfeld.cluster.metadata.cluster import ClusterImage
+    from blumfeld.cluster.metadata.configs import ConfigsImage
+    from blumfeld.cluster.metadata.image import MetadataImage
+    from blumfeld.cluster.metadata.topics import TopicImage
     from blumfeld.protocol.schema import Record
 
 

@@ -11,15 +11,15 @@ from __future__ import annotations
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.cluster.controller.elections import Changes, partitions_where
+from blumfeld.cluster.controller.api.elections import Changes, partitions_where
 from blumfeld.cluster.controller.partition_change import Target
 
 if TYPE_CHECKING:
     from collections.abc import Collection
 
     from blumfeld.cluster.controller.decision import Turn
-    from blumfeld.cluster.controller.sessions import BrokerSession
-    from blumfeld.cluster.image.cluster import BrokerRegistration
+    from blumfeld.cluster.controller.heartbeat_manager import BrokerSession
+    from blumfeld.cluster.metadata.cluster import BrokerRegistration
     from blumfeld.protocol.schema import Record
 
 PARTNER_TIMEOUT_S: Final = 0.5

@@ -23,7 +23,7 @@ from blumfeld.security.quotas.rates import MS, TokenBucket, Window
 if TYPE_CHECKING:
     from blumfeld.cluster.controller.context import ControllerContext
     from blumfeld.cluster.controller.settings import ControllerSettings
-    from blumfeld.cluster.image.security import QuotaEntity
+    from blumfeld.cluster.metadata.security import QuotaEntity
 
 KIND: Final = "controller_mutation_rate"
 REFUSED_FROM: Final = {ApiKey.CREATE_TOPICS: 6, ApiKey.DELETE_TOPICS: 5, ApiKey.CREATE_PARTITIONS: 3}

@@ -10,7 +10,7 @@ import re
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.cluster.controller.config_texts import why_not
+from blumfeld.cluster.controller.config_messages import why_not
 from blumfeld.cluster.controller.decision import NO_ERROR, ApiError
 from blumfeld.config.durations import milliseconds
 from blumfeld.config.group_options import BOUNDS, GROUP_OPTIONS, OFFSET_RESET

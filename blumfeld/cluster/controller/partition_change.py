@@ -32,7 +32,7 @@ from collections.abc import Callable, Mapping, Sequence
 from enum import Enum
 from typing import NamedTuple
 
-from blumfeld.cluster.image.topics import NO_LEADER, NO_LEADER_CHANGE, RECOVERING, PartitionRegistration
+from blumfeld.cluster.metadata.topics import NO_LEADER, NO_LEADER_CHANGE, RECOVERING, PartitionRegistration
 from blumfeld.protocol.messages.metadata_log import PartitionChangeRecord
 
 

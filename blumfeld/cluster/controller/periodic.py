@@ -17,9 +17,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, Final
 
-from blumfeld.cluster.controller.brokers import fence_silent_broker
-from blumfeld.cluster.controller.decision import Decision, Turn
-from blumfeld.cluster.controller.elections import (
+from blumfeld.cluster.controller.api.brokers import fence_silent_broker
+from blumfeld.cluster.controller.api.elections import (
     Places,
     balance_leaders,
     elect_unclean_leaders,
@@ -27,14 +26,15 @@ from blumfeld.cluster.controller.elections import (
     needs_balancing,
     needs_unclean_election,
 )
+from blumfeld.cluster.controller.decision import Decision, Turn
 from blumfeld.cluster.controller.expansion import Expansion
 from blumfeld.protocol.messages.metadata_log import NoOpRecord
 
 if TYPE_CHECKING:
-    from blumfeld.cluster.controller.sessions import BrokerSessions
+    from blumfeld.cluster.controller.heartbeat_manager import BrokerSessions
     from blumfeld.cluster.controller.settings import ControllerSettings
-    from blumfeld.cluster.image.cluster import ClusterImage
-    from blumfeld.cluster.image.image import MetadataImage
+    from blumfeld.cluster.metadata.cluster import ClusterImage
+    from blumfeld.cluster.metadata.image import MetadataImage
 
 PeriodicDecider = Callable[[Turn], Decision[Any]]
 
@@ -131,7 +131,7 @@ class Periodic:
             if needs_unclean_election(image):
                 yield elect_unclean_leaders
         if self._has_tokens(image) and self._sweep_at <= now:
-            from blumfeld.cluster.controller.delegation_tokens import sweep_expired_tokens
+            from blumfeld.cluster.controller.api.delegation_tokens import sweep_expired_tokens
 
             self._sweep_at = now + self._sweep_interval_s
             yield sweep_expired_tokens

@@ -20,7 +20,7 @@ from blumfeld.cluster.controller.decision import ApiError
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
-    from blumfeld.cluster.image.cluster import ClusterImage
+    from blumfeld.cluster.metadata.cluster import ClusterImage
     from blumfeld.env.entropy import Entropy
 
 

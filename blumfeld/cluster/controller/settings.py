@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.cluster.controller.config_rules import ConfigRules
 from blumfeld.cluster.controller.default_replication import ReplicationDefaults
-from blumfeld.cluster.image.cluster import VersionRange
-from blumfeld.cluster.image.features import (
+from blumfeld.cluster.metadata.cluster import VersionRange
+from blumfeld.cluster.metadata.features import (
     KRAFT_VERSION,
     LATEST_METADATA_VERSION,
     LEVELS,

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from blumfeld.cluster.image.topics import TopicsImage
+from blumfeld.cluster.metadata.topics import TopicsImage
 from blumfeld.config.topics import topic_name_error
 
 CLUSTER_METADATA_TOPIC: Final = "__cluster_metadata"

@@ -25,14 +25,14 @@ from collections.abc import Callable, Sequence
 from enum import Enum, auto
 from typing import TYPE_CHECKING, NamedTuple
 
-from blumfeld.cluster.image.topics import NO_LEADER
 from blumfeld.cluster.log_ends import UNUSABLE
+from blumfeld.cluster.metadata.topics import NO_LEADER
 
 if TYPE_CHECKING:
-    from blumfeld.cluster.controller.sessions import BrokerSessions
-    from blumfeld.cluster.image.cluster import ClusterImage
-    from blumfeld.cluster.image.topics import PartitionRegistration
+    from blumfeld.cluster.controller.heartbeat_manager import BrokerSessions
     from blumfeld.cluster.log_ends import PartitionKey
+    from blumfeld.cluster.metadata.cluster import ClusterImage
+    from blumfeld.cluster.metadata.topics import PartitionRegistration
 
 
 class Status(Enum):

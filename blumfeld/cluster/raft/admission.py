@@ -2,8 +2,8 @@
 
 | Finding | Result |
 |---|---|
-| The log is damaged, and there are other voters | The log is backed up and fetched again (`healing.py`). |
-| The log is damaged, and this is the only voter | The start fails. |
+| The log is damaged, and there are other voters | The log is backed up and fetched again
+(`cluster/raft/io/healing.py`). | | The log is damaged, and this is the only voter | The start fails. |
 | Most voters have a different history at the start | The log is backed up and fetched again. |
 | A leader has a different history later | The replica stops. |
 | The quorum was rebuilt | A former voter is refused until `blumfeld recover rejoin`; others start over or stop. |
@@ -17,23 +17,23 @@ import logging
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, TypeAlias
 
-from blumfeld.cluster.raft import marks
 from blumfeld.cluster.raft.history import History, Verdict
-from blumfeld.cluster.raft.integrity import DamagedLogError
+from blumfeld.cluster.raft.io import marks
+from blumfeld.cluster.raft.io.integrity import DamagedLogError
+from blumfeld.cluster.raft.io.recovery import InconsistentLogError
 from blumfeld.cluster.raft.quorum_state import CorruptQuorumStateError
-from blumfeld.cluster.raft.recovery import InconsistentLogError
 from blumfeld.env import paths
 from blumfeld.protocol.batch import CorruptBatch
 from blumfeld.storage.errors import CorruptLog, StorageError
 
 if TYPE_CHECKING:
-    from blumfeld.cluster.raft.calls import Calls
-    from blumfeld.cluster.raft.messages import Response
-    from blumfeld.cluster.raft.outline import LogOutline
+    from blumfeld.cluster.raft.core.log_outline import LogOutline
+    from blumfeld.cluster.raft.core.messages import Response
+    from blumfeld.cluster.raft.core.voters import Endpoint, ReplicaKey, VoterSet
+    from blumfeld.cluster.raft.io.network_channel import Calls
+    from blumfeld.cluster.raft.io.storage import RaftStorage
+    from blumfeld.cluster.raft.io.threads import Threads
     from blumfeld.cluster.raft.quorum_state import ElectionState
-    from blumfeld.cluster.raft.storing import RaftStorage
-    from blumfeld.cluster.raft.threads import Threads
-    from blumfeld.cluster.raft.voters import Endpoint, ReplicaKey, VoterSet
     from blumfeld.env.environment import Env
 
 _log = logging.getLogger(__name__)
@@ -143,7 +143,7 @@ class Admission:
         try:
             return self._storage.open(self._static_voters)
         except _DAMAGE as error:
-            from blumfeld.cluster.raft.healing import discard_damaged_log
+            from blumfeld.cluster.raft.io.healing import discard_damaged_log
 
             self._storage.abandon()
             is_discarded = discard_damaged_log(
@@ -167,7 +167,7 @@ class Admission:
         return HistoryConflictError(_SUPERSEDED.format(directory=directory))
 
     def _start_over(self, verdict: Verdict) -> _Opened:
-        from blumfeld.cluster.raft import backups
+        from blumfeld.cluster.raft.io import backups
 
         directory = self._storage.directory
         self._storage.close()

@@ -1,7 +1,8 @@
 """The metadata quorum on a real loop, log and network.
 
-Owns one replica of `__cluster_metadata-0`: it feeds events to the pure core (`core.py`, by `pump.py`), has its effects
-carried out (`carrying.py`), and delivers what is committed to the listeners. Knows nothing of what the records mean.
+Owns one replica of `__cluster_metadata-0`: it feeds events to the pure core (`cluster/raft/core/state_machine.py`, by
+`cluster/raft/io/event_pump.py`), has its effects carried out (`cluster/raft/io/effect_executor.py`), and delivers what
+is committed to the listeners. Knows nothing of what the records mean.
 
 Public face, for the controller, the broker and `launch/`:
 
@@ -25,15 +26,8 @@ import logging
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import TYPE_CHECKING
 
-from blumfeld.cluster.raft import rpc
 from blumfeld.cluster.raft.admission import Admission, HistoryConflictError
-from blumfeld.cluster.raft.calls import Calls, PeerLinks
-from blumfeld.cluster.raft.carrying import Carrier
-from blumfeld.cluster.raft.checkpoint import Contents
-from blumfeld.cluster.raft.core import RaftCore
-from blumfeld.cluster.raft.delivery import Delivery
-from blumfeld.cluster.raft.describe import describe_quorum, state_of
-from blumfeld.cluster.raft.events import (
+from blumfeld.cluster.raft.core.events import (
     Append,
     Clean,
     Effect,
@@ -46,25 +40,32 @@ from blumfeld.cluster.raft.events import (
     SnapshotTaken,
     Upgrade,
 )
+from blumfeld.cluster.raft.core.log_outline import Position
+from blumfeld.cluster.raft.core.messages import sender_of
+from blumfeld.cluster.raft.core.options import RaftOptions
+from blumfeld.cluster.raft.core.roles import Follower, Leader
+from blumfeld.cluster.raft.core.state_machine import RaftCore
+from blumfeld.cluster.raft.core.voter_changes import voters_told
+from blumfeld.cluster.raft.core.voters import NO_VOTERS, Endpoint, ReplicaKey
+from blumfeld.cluster.raft.io.checkpoint import Contents
+from blumfeld.cluster.raft.io.delivery import Delivery
+from blumfeld.cluster.raft.io.effect_executor import Carrier
+from blumfeld.cluster.raft.io.event_pump import Pump
+from blumfeld.cluster.raft.io.network_channel import Calls, PeerLinks
+from blumfeld.cluster.raft.io.storage import RaftStorage
+from blumfeld.cluster.raft.io.threads import Threads
 from blumfeld.cluster.raft.listener import BatchTooLargeError, LeaderAndEpoch, OffsetAndEpoch, RaftListener
-from blumfeld.cluster.raft.messages import sender_of
-from blumfeld.cluster.raft.options import RaftOptions
-from blumfeld.cluster.raft.outline import Position
-from blumfeld.cluster.raft.pump import Pump
 from blumfeld.cluster.raft.quorum_state import encode
-from blumfeld.cluster.raft.roles import Follower, Leader
-from blumfeld.cluster.raft.storing import RaftStorage
-from blumfeld.cluster.raft.threads import Threads
-from blumfeld.cluster.raft.voter_changes import voters_told
-from blumfeld.cluster.raft.voters import NO_VOTERS, Endpoint, ReplicaKey
+from blumfeld.cluster.raft.rpc import apis
+from blumfeld.cluster.raft.rpc.describe_quorum import describe_quorum, state_of
 from blumfeld.config.listeners import is_every_address, is_loopback
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
 from blumfeld.protocol.messages.fetch import FetchRequest
 
 if TYPE_CHECKING:
-    from blumfeld.cluster.raft import messages
-    from blumfeld.cluster.raft.voters import VoterSet
+    from blumfeld.cluster.raft.core import messages
+    from blumfeld.cluster.raft.core.voters import VoterSet
     from blumfeld.env.environment import Env
     from blumfeld.protocol.schema import Request, Response
 
@@ -487,7 +488,7 @@ class RaftDriver:
         version = type(request).VERSIONS.high if api_version is None else api_version
         if self._core is None and _is_anonymous_fetch(request):
             # Replicas that start together ask each other for the leader; none may wait for the others' start.
-            future.set_result(rpc.refuse(request, ErrorCode.NOT_LEADER_OR_FOLLOWER))
+            future.set_result(apis.refuse(request, ErrorCode.NOT_LEADER_OR_FOLLOWER))
         elif self._core is None:
             return self._handle_when_started(request, version, listener)
         elif isinstance(request, DescribeQuorumRequest):
@@ -506,13 +507,13 @@ class RaftDriver:
                 if listener and len(response.endpoints) > 1:
                     there = tuple(end for end in response.endpoints if end.name == listener)
                     response = response._replace(endpoints=there)
-                future.set_result(rpc.write_response(request, response, version))
+                future.set_result(apis.write_response(request, response, version))
 
-        received = rpc.read_request(request, self._cluster_id)
+        received = apis.read_request(request, self._cluster_id)
         if isinstance(received, ErrorCode):
-            future.set_result(rpc.refuse(request, received))
+            future.set_result(apis.refuse(request, received))
         elif self._over:
-            future.set_result(rpc.refuse(request, ErrorCode.BROKER_NOT_AVAILABLE))
+            future.set_result(apis.refuse(request, ErrorCode.BROKER_NOT_AVAILABLE))
         else:
             self._calls.refusing.discard(sender_of(received))
             self._post(Received(received, answer))

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from blumfeld.cluster.raft.marks import START, in_log_order
+from blumfeld.cluster.raft.io.marks import START, in_log_order
 
 if TYPE_CHECKING:
     from blumfeld.cluster.raft.listener import OffsetAndEpoch

@@ -17,17 +17,17 @@ from contextlib import suppress
 from enum import Enum
 from typing import TYPE_CHECKING
 
-from blumfeld.cluster.link import LinkError
+from blumfeld.cluster.raft.core.messages import FetchRequest, FetchResponse
+from blumfeld.cluster.raft.core.voters import Endpoint, ReplicaKey
+from blumfeld.cluster.raft.io.marks import START
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
-from blumfeld.cluster.raft.marks import START
-from blumfeld.cluster.raft.messages import FetchRequest, FetchResponse
-from blumfeld.cluster.raft.voters import Endpoint, ReplicaKey
 from blumfeld.protocol.batch import iterate_batches
 from blumfeld.protocol.errors import ProtocolError
+from blumfeld.rpc.node_client import LinkError
 
 if TYPE_CHECKING:
-    from blumfeld.cluster.raft.messages import Response
-    from blumfeld.cluster.raft.outline import LogOutline
+    from blumfeld.cluster.raft.core.log_outline import LogOutline
+    from blumfeld.cluster.raft.core.messages import Response
     from blumfeld.protocol.batch import RecordBatch
 
 REBUILD_EPOCH_STEP = 1_000_000

@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 from typing import Any, NamedTuple
 
-from blumfeld.cluster.raft.voters import ReplicaKey
+from blumfeld.cluster.raft.core.voters import ReplicaKey
 from blumfeld.protocol.primitives import ZERO_UUID, uuid_from_text, uuid_to_text
 
 FILE_NAME = "quorum-state"

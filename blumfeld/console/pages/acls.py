@@ -8,7 +8,7 @@ from typing import Final
 
 from starlette.responses import Response
 
-from blumfeld.client.acls import (
+from blumfeld.client.admin.acls import (
     CLUSTER_NAME,
     SUPPORTED,
     WILDCARD,

@@ -7,10 +7,10 @@ from typing import NamedTuple
 
 from starlette.responses import Response
 
+from blumfeld.client.admin.configs import Owner
+from blumfeld.client.admin.nodes import Quorum, Replica, quorum, volumes
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.configs import Owner
 from blumfeld.client.errors import UnsupportedByPeer
-from blumfeld.client.nodes import Quorum, Replica, quorum, volumes
 from blumfeld.console import texts
 from blumfeld.console.failures import TROUBLES
 from blumfeld.console.happenings import happenings

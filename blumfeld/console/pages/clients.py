@@ -7,7 +7,7 @@ from typing import Any, Final, NamedTuple
 
 from starlette.responses import Response
 
-from blumfeld.client.configs import Owner
+from blumfeld.client.admin.configs import Owner
 from blumfeld.console import texts
 from blumfeld.console.connections import LATELY_MS, Client, Connection, Refusal, Who, clients, some
 from blumfeld.console.page import Page

@@ -7,7 +7,7 @@ from typing import Final
 
 from starlette.responses import Response
 
-from blumfeld.client.configs import EVERY_BROKER, Configs, Owner, Setting, Source
+from blumfeld.client.admin.configs import EVERY_BROKER, Configs, Owner, Setting, Source
 from blumfeld.console import texts
 from blumfeld.console.page import Page
 from blumfeld.console.tables import Column, Table

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from starlette.responses import Response
 
-from blumfeld.client import states
+from blumfeld.client.admin import snapshots
 from blumfeld.console import texts
 from blumfeld.console.commands import controlling
 from blumfeld.console.disturbances import Disturbance
@@ -143,7 +143,7 @@ async def clock(visit: Visit) -> Response:
 async def save(visit: Visit) -> Response:
     """Remember what the cluster has."""
     name = visit.form["name"].strip() or "snapshot"
-    await visit.controls.take(states.save(_nodes(visit), name))
+    await visit.controls.take(snapshots.save(_nodes(visit), name))
     return visit.go("/faults", f"{name} is saved, for as long as the brokers run.")
 
 
@@ -158,5 +158,5 @@ async def farewell(visit: Visit) -> Response:
 async def restore(visit: Visit) -> Response:
     """Have again what was saved, and nothing else."""
     name = visit.query.get("name", "")
-    await visit.controls.take(states.restore(_nodes(visit), name))
+    await visit.controls.take(snapshots.restore(_nodes(visit), name))
     return visit.go("/topics", f"All is as it was when {name} was saved.")

@@ -7,10 +7,10 @@ from typing import Final, NamedTuple
 
 from starlette.responses import Response
 
+from blumfeld.client.admin.group_members import Group, Member, Partition, group, remove_member
+from blumfeld.client.admin.lag import Standing, standings
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.group_members import Group, Member, Partition, group, remove_member
 from blumfeld.client.groups import CLASSIC, SHARE
-from blumfeld.client.standing import Standing, standings
 from blumfeld.console import texts
 from blumfeld.console.commands import command
 from blumfeld.console.history import curve

@@ -7,8 +7,7 @@ from typing import Final
 
 from starlette.responses import Response
 
-from blumfeld.client.consuming import EARLIEST, LATEST
-from blumfeld.client.group_offsets import (
+from blumfeld.client.admin.group_offsets import (
     AtOffset,
     AtTime,
     Destination,
@@ -17,6 +16,7 @@ from blumfeld.client.group_offsets import (
     ShiftedBy,
     places,
 )
+from blumfeld.client.consumer.consumer import EARLIEST, LATEST
 from blumfeld.config.durations import duration
 from blumfeld.console import texts
 from blumfeld.console.commands import command

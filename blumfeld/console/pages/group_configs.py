@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from starlette.responses import Response
 
-from blumfeld.client.configs import Owner
+from blumfeld.client.admin.configs import Owner
 from blumfeld.console.page import Page
 from blumfeld.console.pages.configs import settings, table
 from blumfeld.console.pages.group import asked

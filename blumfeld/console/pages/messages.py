@@ -9,7 +9,7 @@ from shlex import join
 
 from starlette.responses import Response, StreamingResponse
 
-from blumfeld.client.scanning import Scan, Topic, look_up
+from blumfeld.client.consumer.scanning import Scan, Topic, look_up
 from blumfeld.console.contents import VIEWS
 from blumfeld.console.exports import FORMATS, Format
 from blumfeld.console.failures import explained

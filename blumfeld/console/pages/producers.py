@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from starlette.responses import Response
 
-from blumfeld.client.transactions import Active, Transactions
+from blumfeld.client.admin.transactions import Active, Transactions
 from blumfeld.console import texts
 from blumfeld.console.page import Page
 from blumfeld.console.pages.transactions import home_of

@@ -6,7 +6,7 @@ from typing import Final
 
 from starlette.responses import Response
 
-from blumfeld.client.quotas import (
+from blumfeld.client.admin.quotas import (
     CLIENT_ID,
     IP,
     OF_ADDRESSES,

@@ -9,7 +9,7 @@ from typing import Final
 
 from starlette.responses import Response
 
-from blumfeld.client.consuming import Consumed
+from blumfeld.client.consumer.consumer import Consumed
 from blumfeld.client.producing import IdempotentProducer, Message
 from blumfeld.console import texts
 from blumfeld.console.page import Page

@@ -6,7 +6,7 @@ from base64 import b64encode
 
 from starlette.responses import Response
 
-from blumfeld.client.tokens import AS_LONG_AS_POSSIBLE, Token, end_token, list_tokens, make_token, renew_token
+from blumfeld.client.admin.tokens import AS_LONG_AS_POSSIBLE, Token, end_token, list_tokens, make_token, renew_token
 from blumfeld.config.durations import duration
 from blumfeld.console import texts
 from blumfeld.console.page import Page

@@ -7,9 +7,9 @@ from dataclasses import dataclass
 
 from starlette.responses import Response
 
+from blumfeld.client.admin.bulk_queries import offsets
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.consuming import EARLIEST, LATEST
-from blumfeld.client.surveys import offsets
+from blumfeld.client.consumer.consumer import EARLIEST, LATEST
 from blumfeld.console import texts
 from blumfeld.console.failures import TROUBLES
 from blumfeld.console.page import Page

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from starlette.responses import Response
 
-from blumfeld.client.transactions import Held, Transaction, Transactions
+from blumfeld.client.admin.transactions import Held, Transaction, Transactions
 from blumfeld.console import texts
 from blumfeld.console.commands import command
 from blumfeld.console.page import Page

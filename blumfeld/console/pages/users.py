@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from starlette.responses import Response
 
-from blumfeld.client.users import MECHANISMS, User, list_users, remove_user, set_password
+from blumfeld.client.admin.users import MECHANISMS, User, list_users, remove_user, set_password
 from blumfeld.console.commands import command
 from blumfeld.console.page import Page
 from blumfeld.console.pages.access import Told, told

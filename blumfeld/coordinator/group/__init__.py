@@ -1,4 +1,7 @@
-"""Groups: pure machines, one for each partition of `__consumer_offsets`.
+"""The group coordinator, which stores its state in `__consumer_offsets`.
+
+`group_coordinator.py` is the entry point, and `share_group_service.py` that of share groups. They drive one state
+machine for each partition, which does no I/O:
 
 machine.py        the door: every request, every deadline, replay
 classic.py        a classic group: state, members, votes        member.py, state.py

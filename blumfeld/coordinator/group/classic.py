@@ -23,7 +23,7 @@ from blumfeld.coordinator.group.subscription import CONSUMER_PROTOCOL_TYPE, subs
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
-    from blumfeld.coordinator.decision import Ticket
+    from blumfeld.coordinator.runtime.decision import Ticket
     from blumfeld.protocol.messages.offsets_log import GroupMetadataValue
 
 _PREVIOUS_STATES = {

@@ -10,20 +10,20 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from blumfeld.coordinator.decision import NOTHING, Decision, LogRecord
 from blumfeld.coordinator.group import records
 from blumfeld.coordinator.group.classic import ClassicGroup
 from blumfeld.coordinator.group.state import GroupState
+from blumfeld.coordinator.runtime.decision import NOTHING, Decision, LogRecord
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
     from typing import Any
 
-    from blumfeld.coordinator.decision import Timers
     from blumfeld.coordinator.group.config import GroupConfig
     from blumfeld.coordinator.group.modern.group import ModernGroup
     from blumfeld.coordinator.group.offset_store import OffsetStore
     from blumfeld.coordinator.group.records import CommittedOffset
+    from blumfeld.coordinator.runtime.decision import Timers
 
 SWEEP_KEY = ("sweep",)
 TOMBSTONES_PER_TURN = 1_000

@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, NamedTuple
 
-from blumfeld.coordinator.decision import Answer, Decision, Ticket
 from blumfeld.coordinator.group import records
 from blumfeld.coordinator.group.classic import ClassicGroup, largest
 from blumfeld.coordinator.group.config import (
@@ -20,10 +19,11 @@ from blumfeld.coordinator.group.config import (
 from blumfeld.coordinator.group.member import Client, Member, MemberProtocol, distinct_protocols
 from blumfeld.coordinator.group.rebalance import Rebalances, joined, refused_join, refused_sync
 from blumfeld.coordinator.group.state import GroupState
+from blumfeld.coordinator.runtime.decision import Answer, Decision, Ticket
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
-    from blumfeld.coordinator.decision import LogRecord
+    from blumfeld.coordinator.runtime.decision import LogRecord
     from blumfeld.env.entropy import Entropy
     from blumfeld.protocol.messages.join_group import JoinGroupRequest
 

@@ -1,8 +1,8 @@
 """The machine of one partition of `__consumer_offsets`: every group request and deadline, and replay.
 
 Owns the groups and offsets of the partition; the decisions are its parts' (`join.py`, `sync.py`, `offsets.py`, …).
-Pure: see `decision.py`. Groups of the newer protocols are of kinds (`modern/kind.py`), which are imported when the
-first such group is there or asked for.
+Pure: see `coordinator/runtime/decision.py`. Groups of the newer protocols are of kinds (`modern/kind.py`), which are
+imported when the first such group is there or asked for.
 
 Law: loading a machine's log gives its `durable_state()` again, as far as that tells of groups that are at rest, and
 all its offsets; groups in a rebalance go back to the generation before.
@@ -13,7 +13,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, cast
 
-from blumfeld.coordinator.decision import NOTHING, Decision, LogRecord, Ticket, Timers
 from blumfeld.coordinator.group import records
 from blumfeld.coordinator.group.classic import ClassicGroup
 from blumfeld.coordinator.group.expiry import SWEEP_KEY, Expiry
@@ -27,6 +26,7 @@ from blumfeld.coordinator.group.rebalance import Rebalances
 from blumfeld.coordinator.group.records import CommittedOffset
 from blumfeld.coordinator.group.state import GroupState
 from blumfeld.coordinator.group.sync import Syncing
+from blumfeld.coordinator.runtime.decision import NOTHING, Decision, LogRecord, Ticket, Timers
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.offsets_log import (
     GroupMetadataKey,

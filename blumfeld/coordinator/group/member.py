@@ -10,8 +10,8 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
-    from blumfeld.coordinator.decision import Ticket
     from blumfeld.coordinator.group.records import Stored
+    from blumfeld.coordinator.runtime.decision import Ticket
     from blumfeld.protocol.messages.join_group import JoinGroupRequest
     from blumfeld.protocol.messages.offsets_log import GroupMetadataValue
 

@@ -9,11 +9,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from blumfeld.coordinator.decision import Answer, Decision, LogRecord, Ticket
 from blumfeld.coordinator.group import records
 from blumfeld.coordinator.group.classic import ClassicGroup
 from blumfeld.coordinator.group.records import CommittedOffset
 from blumfeld.coordinator.group.state import GroupState
+from blumfeld.coordinator.runtime.decision import Answer, Decision, LogRecord, Ticket
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
 from blumfeld.protocol.messages.offset_delete import OffsetDeleteRequest, OffsetDeleteResponse

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from blumfeld.coordinator.decision import Answer, Decision, LogRecord, Ticket
 from blumfeld.coordinator.group import records
 from blumfeld.coordinator.group.state import DEAD, GroupState
+from blumfeld.coordinator.runtime.decision import Answer, Decision, LogRecord, Ticket
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.delete_groups import DeleteGroupsResponse
 from blumfeld.protocol.messages.describe_groups import DescribeGroupsResponse

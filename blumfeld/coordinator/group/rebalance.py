@@ -17,18 +17,18 @@ from collections.abc import Iterator
 from itertools import chain
 from typing import TYPE_CHECKING
 
-from blumfeld.coordinator.decision import NOTHING, Answer, Decision
 from blumfeld.coordinator.group import records
 from blumfeld.coordinator.group.state import GroupState
+from blumfeld.coordinator.runtime.decision import NOTHING, Answer, Decision
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.join_group import JoinGroupResponse
 from blumfeld.protocol.messages.sync_group import SyncGroupResponse
 
 if TYPE_CHECKING:
-    from blumfeld.coordinator.decision import Ticket, Timers
     from blumfeld.coordinator.group.classic import ClassicGroup
     from blumfeld.coordinator.group.config import GroupConfig
     from blumfeld.coordinator.group.member import Member
+    from blumfeld.coordinator.runtime.decision import Ticket, Timers
 
 _log = logging.getLogger(__name__)
 

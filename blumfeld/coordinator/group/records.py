@@ -9,7 +9,7 @@ from __future__ import annotations
 from struct import Struct
 from typing import TYPE_CHECKING, NamedTuple
 
-from blumfeld.coordinator.decision import LogRecord
+from blumfeld.coordinator.runtime.decision import LogRecord
 from blumfeld.protocol.messages.coordinator_log import encode_key, encode_value
 from blumfeld.protocol.messages.offsets_log import (
     RECORD_TYPES,

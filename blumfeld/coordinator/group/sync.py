@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from blumfeld.coordinator.decision import Answer, Decision, Ticket
 from blumfeld.coordinator.group import records
 from blumfeld.coordinator.group.rebalance import Rebalances, refused_sync, synced
 from blumfeld.coordinator.group.state import GroupState
+from blumfeld.coordinator.runtime.decision import Answer, Decision, Ticket
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.leave_group import LeaveGroupResponse
 

@@ -1,6 +1,5 @@
-"""The machine of share states: what one partition of `__share_group_state` tells of records that share groups deliver.
+"""The share coordinator, which stores the delivery state of share groups in `__share_group_state`.
 
-machine.py    decides about one partition of a topic in one group at a time
-state.py      what is known of it                  batches.py: which records are available, acknowledged, archived
-records.py    Kafka's record formats               config.py: options
+`share_coordinator.py` is the entry point, and `persister.py` is its client. `machine.py` decides without I/O,
+`state.py` and `batches.py` hold the state of one partition, and `records.py` has the log formats.
 """

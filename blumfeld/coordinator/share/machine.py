@@ -1,7 +1,8 @@
 """The machine of one partition of `__share_group_state`: every request about share states, deadlines, and replay.
 
 Owns the states of the partition, and who may write them: leaders of the partition that a state is about, fenced by
-leader epoch, and administrators through the group's coordinator, who raise the state epoch. Pure: see `decision.py`.
+leader epoch, and administrators through the group's coordinator, who raise the state epoch. Pure: see
+`coordinator/runtime/decision.py`.
 
     initialize ──▶ snapshot ──write──▶ updates … ──▶ snapshot ──▶ …        delete, or the topic's end ──▶ tombstone
 
@@ -16,7 +17,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
-from blumfeld.coordinator.decision import NOTHING, Answer, Decision, LogRecord, Ticket, Timers
+from blumfeld.coordinator.runtime.decision import NOTHING, Answer, Decision, LogRecord, Ticket, Timers
 from blumfeld.coordinator.share import records
 from blumfeld.coordinator.share.batches import NO_OFFSET, StateBatch, overlay
 from blumfeld.coordinator.share.state import UNKNOWN_COUNT, ShareKey, ShareState

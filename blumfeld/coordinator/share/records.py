@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, TypeAlias
 
-from blumfeld.coordinator.decision import LogRecord
+from blumfeld.coordinator.runtime.decision import LogRecord
 from blumfeld.coordinator.share.batches import StateBatch
 from blumfeld.protocol.messages.coordinator_log import encode_key, encode_value
 from blumfeld.protocol.messages.share_state_log import (

@@ -1,5 +1,5 @@
-"""The machine of transactions: what one partition of `__transaction_state` tells.
+"""The transaction coordinator, which stores its state in `__transaction_state`.
 
-`machine.py` decides; `state.py` draws the states; `records.py` has the log's formats; `markers.py` is what leaders
-of partitions are told when a transaction ends. Nothing here is imported before a transactional id is asked for.
+`transaction_coordinator.py` is the entry point. `machine.py` decides without I/O, `state.py` has the states and
+`records.py` the log formats. `marker_sender.py` sends transaction markers, and `marker_writer.py` appends them.
 """

@@ -1,7 +1,7 @@
 """The machine of one partition of `__transaction_state`: every request about transactional ids, deadlines, and replay.
 
 Owns the transactional ids of the partition and who may do what with them; `ending.py` judges ends, `state.py` makes the
-steps. Pure: see `decision.py`. What it needs of the world is a `Surroundings`.
+steps. Pure: see `coordinator/runtime/decision.py`. What it needs of the world is a `Surroundings`.
 
     EndTxn → PREPARE_* written → committed → markers sent → all there (`marked`) → COMPLETE_* written
 
@@ -18,7 +18,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
-from blumfeld.coordinator.decision import NOTHING, Answer, Decision, LogRecord, Ticket, Timers
+from blumfeld.coordinator.runtime.decision import NOTHING, Answer, Decision, LogRecord, Ticket, Timers
 from blumfeld.coordinator.txn import records
 from blumfeld.coordinator.txn.config import UNLIMITED_TIMEOUT_MS
 from blumfeld.coordinator.txn.ending import why_not_end

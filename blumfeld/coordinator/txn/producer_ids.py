@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from blumfeld.cluster.controller_channel import ControllerUnavailable
+from blumfeld.cluster.membership.controller_channel import ControllerUnavailable
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
-    from blumfeld.cluster.controller_channel import ControllerChannel
+    from blumfeld.cluster.membership.controller_channel import ControllerChannel
 
 
 class SpareProducerId:

@@ -8,7 +8,7 @@ ours.
 
 from __future__ import annotations
 
-from blumfeld.coordinator.decision import LogRecord
+from blumfeld.coordinator.runtime.decision import LogRecord
 from blumfeld.coordinator.txn.state import Transaction, TransactionState
 from blumfeld.protocol.messages.coordinator_log import encode_key, encode_value
 from blumfeld.protocol.messages.transactions_log import RECORD_TYPES, TransactionLogKey, TransactionLogValue

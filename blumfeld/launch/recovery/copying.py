@@ -10,8 +10,8 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
-from blumfeld.cluster.image.configs import ConfigResourceType
-from blumfeld.cluster.raft.voters import NO_VOTERS, VoterSet
+from blumfeld.cluster.metadata.configs import ConfigResourceType
+from blumfeld.cluster.raft.core.voters import NO_VOTERS, VoterSet
 from blumfeld.config.addresses import metrics_address
 from blumfeld.config.listeners import parse_listeners
 from blumfeld.config.sources import PLAN

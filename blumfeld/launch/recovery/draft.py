@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from blumfeld.cluster.image.configs import ConfigResource, ConfigsImage
-from blumfeld.cluster.image.directories import UNASSIGNED_DIRECTORY
-from blumfeld.cluster.image.topics import NO_LEADER, PartitionRegistration, TopicImage, TopicsImage
+from blumfeld.cluster.metadata.configs import ConfigResource, ConfigsImage
+from blumfeld.cluster.metadata.directories import UNASSIGNED_DIRECTORY
+from blumfeld.cluster.metadata.topics import NO_LEADER, PartitionRegistration, TopicImage, TopicsImage
 from blumfeld.launch.recovery import partition_logs
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from blumfeld.cluster.image.image import MetadataImage
+    from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.launch.recovery.nodes import StoppedNode
     from blumfeld.launch.recovery.partition_logs import PartitionLog
-    from blumfeld.storage.manager import LogManager
+    from blumfeld.storage.log_manager import LogManager
 
 RETENTION = "retention.ms"
 INTERNAL_TOPICS = {

@@ -5,15 +5,15 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from blumfeld.cluster.link import LinkError, Links, probe
-from blumfeld.cluster.raft import rpc
 from blumfeld.cluster.raft.history import leader_query
+from blumfeld.cluster.raft.rpc import apis
 from blumfeld.config.listeners import is_every_address, parse_bootstrap, parse_listeners
-from blumfeld.launch.between_nodes import access_to_controllers
 from blumfeld.launch.errors import StartError
+from blumfeld.launch.inter_broker_security import access_to_controllers
 from blumfeld.launch.plan import LOOPBACK
 from blumfeld.launch.recovery.stored_metadata import read_metadata
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
+from blumfeld.rpc.node_client import LinkError, Links, probe
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -35,7 +35,7 @@ async def require_quorum_down(nodes: Sequence[StoppedNode]) -> None:
         if await probe(env, host, port, timeout_ms=TIMEOUT_MS) is not None:
             return None
         try:
-            request = rpc.write_request(leader_query(), node.cluster_id)
+            request = apis.write_request(leader_query(), node.cluster_id)
             response = await links.send(host, port, request, timeout_ms=TIMEOUT_MS)
         except (LinkError, ProtocolError) as error:
             return f"{host}:{port} accepts connections and may be a controller of this cluster ({error})"

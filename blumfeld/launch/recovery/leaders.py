@@ -11,13 +11,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from blumfeld.cluster.image.directories import MIGRATING_DIRECTORY, UNASSIGNED_DIRECTORY
-from blumfeld.cluster.image.topics import NO_LEADER, RECOVERED
+from blumfeld.cluster.metadata.directories import MIGRATING_DIRECTORY, UNASSIGNED_DIRECTORY
+from blumfeld.cluster.metadata.topics import NO_LEADER, RECOVERED
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
 
-    from blumfeld.cluster.image.topics import PartitionRegistration
+    from blumfeld.cluster.metadata.topics import PartitionRegistration
     from blumfeld.launch.recovery.draft import Draft
     from blumfeld.launch.recovery.nodes import StoppedNode
 

@@ -9,7 +9,7 @@ from contextlib import ExitStack, contextmanager
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-from blumfeld.cluster.raft.voters import Endpoint, ReplicaKey, Voter, VoterSet
+from blumfeld.cluster.raft.core.voters import Endpoint, ReplicaKey, Voter, VoterSet
 from blumfeld.config.listeners import controllers_listener, is_every_address, parse_listeners, parse_voters
 from blumfeld.env.disk import DiskBusy
 from blumfeld.launch.errors import StartError
@@ -17,8 +17,8 @@ from blumfeld.launch.formatting import former_id, metadata_directory, separate_m
 from blumfeld.launch.plan import LOOPBACK
 from blumfeld.launch.recovery.partition_logs import PartitionLog, live_logs, stray_logs
 from blumfeld.protocol.primitives import uuid_from_text
-from blumfeld.storage import checkpoint
-from blumfeld.storage.manager import LogManager
+from blumfeld.storage.directories import checkpoint
+from blumfeld.storage.log_manager import LogManager
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping

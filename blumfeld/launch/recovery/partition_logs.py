@@ -5,12 +5,13 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
-from blumfeld.cluster.raft.integrity import CRC_COVERS_FROM, segment_files
+from blumfeld.cluster.raft.io.integrity import CRC_COVERS_FROM, segment_files
 from blumfeld.protocol.checksum import crc32c
-from blumfeld.storage import checkpoint, epochs, strays
-from blumfeld.storage.loading import METADATA_TOPIC
-from blumfeld.storage.log import FUTURE, parse_name
-from blumfeld.storage.scan import BadBatch, scan
+from blumfeld.storage.directories import checkpoint, strays
+from blumfeld.storage.directories.loading import METADATA_TOPIC
+from blumfeld.storage.log import leader_epoch_cache
+from blumfeld.storage.log.unified_log import FUTURE, parse_name
+from blumfeld.storage.segment.scan import BadBatch, scan
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator
@@ -93,7 +94,7 @@ def forget_checkpoints(disk: Disk, log_dir: str, keys: Collection[tuple[str, int
     if disk.exists(f"{log_dir}/{checkpoint.CLEAN_SHUTDOWN}"):
         disk.remove(f"{log_dir}/{checkpoint.CLEAN_SHUTDOWN}")
     for name in _CHECKPOINTS:
-        with suppress(FileNotFoundError, epochs.MalformedCheckpoint):
+        with suppress(FileNotFoundError, leader_epoch_cache.MalformedCheckpoint):
             offsets = checkpoint.decode_offsets(disk.read_file(f"{log_dir}/{name}"))
             kept = {key: offset for key, offset in offsets.items() if key not in keys}
             disk.write_file_atomically(f"{log_dir}/{name}", checkpoint.encode_offsets(kept))
@@ -134,6 +135,6 @@ def reset_leader_epochs(disk: Disk, path: str) -> None:
             file.sync()
         finally:
             file.close()
-    if disk.exists(f"{path}/{epochs.FILE_NAME}"):
-        disk.remove(f"{path}/{epochs.FILE_NAME}")
+    if disk.exists(f"{path}/{leader_epoch_cache.FILE_NAME}"):
+        disk.remove(f"{path}/{leader_epoch_cache.FILE_NAME}")
         disk.sync_directory(path)

@@ -5,9 +5,9 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
-from blumfeld.cluster.raft import backups
-from blumfeld.cluster.raft.salvage import salvage
-from blumfeld.cluster.raft.voters import VoterSet
+from blumfeld.cluster.raft.core.voters import VoterSet
+from blumfeld.cluster.raft.io import backups
+from blumfeld.cluster.raft.io.salvage import salvage
 from blumfeld.launch.errors import StartError
 from blumfeld.launch.recovery.draft import Draft, largest
 from blumfeld.launch.recovery.repair import Repair

@@ -5,16 +5,16 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
-from blumfeld.cluster.image.cluster import BrokerRegistration, ClusterImage
-from blumfeld.cluster.raft import backups
+from blumfeld.cluster.metadata.cluster import BrokerRegistration, ClusterImage
+from blumfeld.cluster.raft.io import backups
 from blumfeld.launch.recovery.leaders import choose_leaders
 from blumfeld.launch.recovery.stored_metadata import back_up, write_metadata
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
+    from blumfeld.cluster.raft.core.voters import VoterSet
     from blumfeld.cluster.raft.listener import OffsetAndEpoch
-    from blumfeld.cluster.raft.voters import VoterSet
     from blumfeld.launch.recovery.draft import Draft
     from blumfeld.launch.recovery.nodes import StoppedNode
     from blumfeld.launch.recovery.repair import Repair

@@ -12,28 +12,29 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.cluster.controller.activation import feature_records
 from blumfeld.cluster.controller.settings import SUPPORTED_FEATURES
-from blumfeld.cluster.image.delta import MetadataDelta, UnknownMetadataRecordError
-from blumfeld.cluster.image.features import METADATA_VERSION, UnsupportedFeature, first_levels, refuse_unsupported
-from blumfeld.cluster.image.versions import encode_record
-from blumfeld.cluster.raft import backups, checkpoint, marks, quorum_state
+from blumfeld.cluster.metadata.delta import MetadataDelta, UnknownMetadataRecordError
+from blumfeld.cluster.metadata.features import METADATA_VERSION, UnsupportedFeature, first_levels, refuse_unsupported
+from blumfeld.cluster.metadata.versions import encode_record
+from blumfeld.cluster.raft import quorum_state
+from blumfeld.cluster.raft.core.options import RaftOptions
+from blumfeld.cluster.raft.core.voters import NO_VOTERS
 from blumfeld.cluster.raft.history import rebuild_epoch
+from blumfeld.cluster.raft.io import backups, checkpoint, marks
+from blumfeld.cluster.raft.io.salvage import Salvaged, salvage
+from blumfeld.cluster.raft.io.storage import RaftStorage
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
-from blumfeld.cluster.raft.options import RaftOptions
-from blumfeld.cluster.raft.salvage import Salvaged, salvage
-from blumfeld.cluster.raft.storing import RaftStorage
-from blumfeld.cluster.raft.voters import NO_VOTERS
 from blumfeld.env.disk import make_durable_directories
 from blumfeld.launch.errors import StartError
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.messages import metadata_log
 from blumfeld.protocol.records import read_records
-from blumfeld.storage.checkpoint import META_PROPERTIES, PARTITION_METADATA
+from blumfeld.storage.directories.checkpoint import META_PROPERTIES, PARTITION_METADATA
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
-    from blumfeld.cluster.image.image import MetadataImage
-    from blumfeld.cluster.raft.voters import VoterSet
+    from blumfeld.cluster.metadata.image import MetadataImage
+    from blumfeld.cluster.raft.core.voters import VoterSet
     from blumfeld.launch.recovery.nodes import StoppedNode
     from blumfeld.protocol.schema import Record
 

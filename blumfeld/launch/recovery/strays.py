@@ -12,7 +12,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from blumfeld.cluster.controller.topic_names import invalid_topic_name
-from blumfeld.cluster.raft.voters import VoterSet
+from blumfeld.cluster.raft.core.voters import VoterSet
 from blumfeld.launch.errors import StartError
 from blumfeld.launch.recovery.draft import Draft, largest
 from blumfeld.launch.recovery.partition_logs import reset_leader_epochs

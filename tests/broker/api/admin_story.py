@@ -14,13 +14,13 @@ from typing import Any, Self, cast
 
 from blumfeld.broker.context import Broker, Context
 from blumfeld.broker.dispatch import Peer
-from blumfeld.broker.published import publish
-from blumfeld.broker.recently_fenced import RecentlyFenced
-from blumfeld.cluster.controller_channel import ControllerUnavailable
-from blumfeld.cluster.followers import Membership
-from blumfeld.cluster.image.cluster import ClusterImage
-from blumfeld.cluster.image.delta import difference
-from blumfeld.cluster.waiting import Purgatory
+from blumfeld.broker.metadata.published_image import publish
+from blumfeld.broker.metadata.recently_fenced import RecentlyFenced
+from blumfeld.cluster.membership.controller_channel import ControllerUnavailable
+from blumfeld.cluster.metadata.cluster import ClusterImage
+from blumfeld.cluster.metadata.delta import difference
+from blumfeld.cluster.replica.follower_state import Membership
+from blumfeld.cluster.replica.purgatory import Purgatory
 from blumfeld.config.sources import Config, Layer
 from blumfeld.env.clock import ManualClock, SystemClock
 from blumfeld.env.environment import Env

@@ -13,8 +13,8 @@ from blumfeld.broker.api.alter_configs import alter_configs
 from blumfeld.broker.api.create_acls import create_acls
 from blumfeld.broker.api.delete_acls import delete_acls
 from blumfeld.broker.api.incremental_alter_configs import incremental_alter_configs
-from blumfeld.broker.published import publish
-from blumfeld.cluster.controller import acls
+from blumfeld.broker.metadata.published_image import publish
+from blumfeld.cluster.controller.api import acls
 from blumfeld.protocol.messages.alter_client_quotas import AlterClientQuotasRequest
 from blumfeld.protocol.messages.alter_configs import AlterConfigsRequest
 from blumfeld.protocol.messages.create_acls import CreateAclsRequest

@@ -12,7 +12,7 @@ from blumfeld.broker.api.delete_records import delete_records
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.delete_records import DeleteRecordsRequest, DeleteRecordsResponse
-from blumfeld.storage.log_config import LogConfig
+from blumfeld.storage.log.log_config import LogConfig
 from tests.cluster.world import World, context
 
 

@@ -12,17 +12,17 @@ from typing import Any, cast
 import pytest
 
 from blumfeld.broker.api.fetch import COLD_AT_ONCE, READ_AT_ONCE, fetch, read_cold
-from blumfeld.broker.sessions import FetchSessions
-from blumfeld.cluster.nearest import nearest_in_rack
-from blumfeld.cluster.partition import Partition
+from blumfeld.broker.fetch.fetch_session_cache import FetchSessions
+from blumfeld.cluster.replica.partition import Partition
+from blumfeld.cluster.replica.replica_selector import nearest_in_rack
 from blumfeld.env.memory_disk import MemoryFile
 from blumfeld.protocol.batch import iterate_batches
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.fetch import FetchRequest, FetchResponse
 from blumfeld.protocol.records import end_transaction_batch, read_records
-from blumfeld.storage.results import ReadResult
-from blumfeld.storage.txn_index import TransactionIndex
+from blumfeld.storage.log.results import ReadResult
+from blumfeld.storage.segment.txn_index import TransactionIndex
 from tests.cluster.world import World, batch, context
 
 _Asked = FetchRequest.Topic.Partition

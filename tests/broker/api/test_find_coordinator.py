@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from blumfeld.coordinator.partitioning import partition_for
-from blumfeld.coordinator.transactions import TRANSACTIONS_TOPIC
+from blumfeld.coordinator.txn.transaction_coordinator import TRANSACTIONS_TOPIC
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
+from blumfeld.protocol.partitioning import partition_for
 from tests.coordinator.brokers import Brokers
 
 

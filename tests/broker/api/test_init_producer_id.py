@@ -7,7 +7,7 @@ from typing import Any, cast
 import pytest
 
 from blumfeld.broker.api.init_producer_id import init_producer_id
-from blumfeld.cluster.controller_channel import ControllerUnavailable
+from blumfeld.cluster.membership.controller_channel import ControllerUnavailable
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.init_producer_id import InitProducerIdRequest, InitProducerIdResponse

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from blumfeld.broker.answers import FEW_PARTITIONS
 from blumfeld.broker.api.metadata import metadata
-from blumfeld.broker.recently_fenced import NAMED_S
-from blumfeld.cluster.waiting import Purgatory
+from blumfeld.broker.metadata.recently_fenced import NAMED_S
+from blumfeld.broker.metadata.response_cache import FEW_PARTITIONS
+from blumfeld.cluster.replica.purgatory import Purgatory
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.broker_registration import BrokerRegistrationRequest
 from blumfeld.protocol.messages.metadata import MetadataRequest

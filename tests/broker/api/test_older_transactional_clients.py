@@ -10,7 +10,7 @@ import pytest
 
 from blumfeld.broker.api.end_txn import end_txn
 from blumfeld.broker.api.init_producer_id import init_producer_id
-from blumfeld.coordinator.later import Later
+from blumfeld.coordinator.runtime.lazy_response import Later
 from blumfeld.protocol.messages.end_txn import EndTxnRequest
 from blumfeld.protocol.messages.init_producer_id import InitProducerIdRequest
 

@@ -12,7 +12,7 @@ from blumfeld.broker.api.produce import produce
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.produce import ProduceRequest, ProduceResponse
-from blumfeld.storage.log_config import LogConfig
+from blumfeld.storage.log.log_config import LogConfig
 from tests.cluster.world import World, batch, context
 
 _Data = ProduceRequest.Topic.Partition

@@ -12,17 +12,17 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Self
 
 from blumfeld.cluster.controller.activation import activation_records, feature_records
+from blumfeld.cluster.controller.api_table import decider
 from blumfeld.cluster.controller.config_rules import ConfigRules
 from blumfeld.cluster.controller.context import ControllerContext
 from blumfeld.cluster.controller.decision import Decision, Turn
+from blumfeld.cluster.controller.heartbeat_manager import BrokerSessions
 from blumfeld.cluster.controller.periodic import Periodic
-from blumfeld.cluster.controller.sessions import BrokerSessions
 from blumfeld.cluster.controller.settings import ControllerSettings
-from blumfeld.cluster.controller.table import decider
-from blumfeld.cluster.image.delta import MetadataDelta
-from blumfeld.cluster.image.image import MetadataImage
-from blumfeld.cluster.image.topics import PartitionRegistration
-from blumfeld.cluster.image.versions import encode_record
+from blumfeld.cluster.metadata.delta import MetadataDelta
+from blumfeld.cluster.metadata.image import MetadataImage
+from blumfeld.cluster.metadata.topics import PartitionRegistration
+from blumfeld.cluster.metadata.versions import encode_record
 from blumfeld.config.sources import Config, Layer
 from blumfeld.env.entropy import SeededEntropy
 from blumfeld.protocol.errors import ErrorCode

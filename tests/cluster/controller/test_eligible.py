@@ -7,15 +7,15 @@ from typing import Any
 
 import pytest
 
-from blumfeld.cluster.image.features import first_levels
+from blumfeld.cluster.metadata.features import first_levels
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_configs import AlterConfigsRequest
 from blumfeld.protocol.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest
 from blumfeld.protocol.messages.metadata_log import ConfigRecord
 from blumfeld.protocol.messages.unregister_broker import UnregisterBrokerRequest
+from tests.cluster.controller.api.test_alter_configs import BROKER, DELETE, SET, change, set_topic_config
+from tests.cluster.controller.api.test_elections import UNCLEAN, elect
 from tests.cluster.controller.story import Controller, uuid
-from tests.cluster.controller.test_alter_configs import BROKER, DELETE, SET, change, set_topic_config
-from tests.cluster.controller.test_elections import UNCLEAN, elect
 from tests.cluster.controller.test_features import SAFE, UPGRADE, update
 
 ELIGIBLE = "eligible.leader.replicas.version"

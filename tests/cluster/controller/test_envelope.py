@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
+from blumfeld.cluster.controller.api_table import SERVED, Answers, decider
 from blumfeld.cluster.controller.context import ControllerContext
 from blumfeld.cluster.controller.envelope import Enclosed, open_envelope, seal
-from blumfeld.cluster.controller.table import SERVED, Answers, decider
-from blumfeld.cluster.envelope import unwrap, wrap
+from blumfeld.cluster.membership.envelope import unwrap, wrap
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey, request_class
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse

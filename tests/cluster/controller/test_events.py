@@ -9,7 +9,7 @@ from collections.abc import Sequence
 import pytest
 
 from blumfeld.cluster.controller import events
-from blumfeld.cluster.image.delta import MetadataDelta
+from blumfeld.cluster.metadata.delta import MetadataDelta
 from blumfeld.protocol.schema import Record
 from tests.cluster.controller.test_unclean_recovery import BLANK, COMPLETE, NEW_DISK, SHORT, Outage
 

@@ -13,12 +13,12 @@ from blumfeld.cluster.controller.default_replication import (
     ReplicationDefaults,
 )
 from blumfeld.config.sources import load
-from blumfeld.coordinator.internal_topic import replication_of
+from blumfeld.coordinator.runtime.internal_topic import replication_of
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_configs import AlterConfigsRequest
 from blumfeld.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
+from tests.cluster.controller.api.test_reassignments import reassign
 from tests.cluster.controller.story import Controller
-from tests.cluster.controller.test_reassignments import reassign
 
 OFFSETS, TRANSACTIONS = "offsets.topic", "transaction.state.log"
 

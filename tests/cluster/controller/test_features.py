@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from blumfeld.cluster.controller.activation import activation_records, feature_records
-from blumfeld.cluster.image.features import UnsupportedFeature, first_levels
-from blumfeld.cluster.image.image import EMPTY_IMAGE
+from blumfeld.cluster.metadata.features import UnsupportedFeature, first_levels
+from blumfeld.cluster.metadata.image import EMPTY_IMAGE
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.allocate_producer_ids import AllocateProducerIdsRequest
 from blumfeld.protocol.messages.controller_registration import ControllerRegistrationRequest

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from blumfeld.cluster.controller.placement import Placement
-from blumfeld.cluster.image.directories import LOST_DIRECTORY
+from blumfeld.cluster.metadata.directories import LOST_DIRECTORY
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.assign_replicas_to_dirs import AssignReplicasToDirsRequest
 from blumfeld.protocol.messages.create_partitions import CreatePartitionsRequest

@@ -7,15 +7,15 @@ from typing import Any
 
 import pytest
 
-from blumfeld.cluster.image.directories import LOST_DIRECTORY
-from blumfeld.cluster.image.features import first_levels
-from blumfeld.cluster.image.topics import RECOVERING
 from blumfeld.cluster.log_ends import LOG_ENDS_TAG, MAX_ENTRIES, UNUSABLE, LogEnd, decode_log_ends, encode_log_end
+from blumfeld.cluster.metadata.directories import LOST_DIRECTORY
+from blumfeld.cluster.metadata.features import first_levels
+from blumfeld.cluster.metadata.topics import RECOVERING
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.assign_replicas_to_dirs import AssignReplicasToDirsRequest
 from blumfeld.protocol.messages.broker_heartbeat import BrokerHeartbeatResponse
+from tests.cluster.controller.api.test_elections import UNCLEAN, elect
 from tests.cluster.controller.story import AT_KAFKA_4_0, Controller, uuid
-from tests.cluster.controller.test_elections import UNCLEAN, elect
 
 BROKERS = (1, 2, 3)
 BLANK, SHORT, COMPLETE = (-1, 0), (0, 40), (0, 100)

@@ -9,11 +9,10 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from blumfeld.cluster.link import Closed, Refused, TimedOut
-from blumfeld.cluster.raft.bootstrap import write_bootstrap_checkpoint
+from blumfeld.cluster.raft.core.options import RaftOptions
 from blumfeld.cluster.raft.driver import RaftDriver
+from blumfeld.cluster.raft.io.bootstrap import write_bootstrap_checkpoint
 from blumfeld.cluster.raft.listener import CommittedBatch, LeaderAndEpoch, OffsetAndEpoch, Snapshot
-from blumfeld.cluster.raft.options import RaftOptions
 from blumfeld.env import paths
 from blumfeld.env.clock import AdjustableClock, Clock, SystemClock
 from blumfeld.env.disk import Disk
@@ -23,6 +22,7 @@ from blumfeld.env.memory_disk import MemoryDisk
 from blumfeld.env.net import RealNetwork
 from blumfeld.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from blumfeld.protocol.schema import Request
+from blumfeld.rpc.node_client import Closed, Refused, TimedOut
 from tests.cluster.raft.quorum import endpoint_of, key_of, voters_of
 
 CLUSTER_ID = "a-cluster"

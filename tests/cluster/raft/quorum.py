@@ -15,8 +15,7 @@ from dataclasses import dataclass
 from random import Random
 from typing import Any, NamedTuple, TypeVar
 
-from blumfeld.cluster.raft.core import RaftCore
-from blumfeld.cluster.raft.events import (
+from blumfeld.cluster.raft.core.events import (
     AdvanceLogStart,
     Answered,
     Append,
@@ -47,13 +46,14 @@ from blumfeld.cluster.raft.events import (
     Truncate,
     WriteSnapshotPart,
 )
+from blumfeld.cluster.raft.core.messages import BatchInfo, Request, Response, VersionsRequest, VersionsResponse
+from blumfeld.cluster.raft.core.options import RaftOptions
+from blumfeld.cluster.raft.core.roles import Follower, Leader, Role
+from blumfeld.cluster.raft.core.state_machine import RaftCore
+from blumfeld.cluster.raft.core.voters import NO_VOTERS, Endpoint, ReplicaKey, Voter, VoterSet
+from blumfeld.cluster.raft.io.recovery import FoundSnapshot, recover
 from blumfeld.cluster.raft.listener import LeaderAndEpoch, OffsetAndEpoch
-from blumfeld.cluster.raft.messages import BatchInfo, Request, Response, VersionsRequest, VersionsResponse
-from blumfeld.cluster.raft.options import RaftOptions
 from blumfeld.cluster.raft.quorum_state import ElectionState
-from blumfeld.cluster.raft.recovery import FoundSnapshot, recover
-from blumfeld.cluster.raft.roles import Follower, Leader, Role
-from blumfeld.cluster.raft.voters import NO_VOTERS, Endpoint, ReplicaKey, Voter, VoterSet
 from blumfeld.protocol.errors import ErrorCode
 
 LISTENER = "CONTROLLER"

@@ -7,24 +7,24 @@ from dataclasses import replace
 
 import pytest
 
-from blumfeld.cluster.raft import backups, integrity, marks
-from blumfeld.cluster.raft.batches import data_batch
-from blumfeld.cluster.raft.checkpoint import Contents
-from blumfeld.cluster.raft.healing import MAX_DAMAGED_BACKUPS, discard_damaged_log
-from blumfeld.cluster.raft.integrity import DamagedLogError
+from blumfeld.cluster.raft.core.messages import BatchInfo
+from blumfeld.cluster.raft.core.options import RaftOptions
+from blumfeld.cluster.raft.io import backups, integrity, marks
+from blumfeld.cluster.raft.io.batches import data_batch
+from blumfeld.cluster.raft.io.checkpoint import Contents
+from blumfeld.cluster.raft.io.healing import MAX_DAMAGED_BACKUPS, discard_damaged_log
+from blumfeld.cluster.raft.io.integrity import DamagedLogError
+from blumfeld.cluster.raft.io.salvage import salvage
+from blumfeld.cluster.raft.io.storage import RaftStorage
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
-from blumfeld.cluster.raft.messages import BatchInfo
-from blumfeld.cluster.raft.options import RaftOptions
-from blumfeld.cluster.raft.salvage import salvage
-from blumfeld.cluster.raft.storing import RaftStorage
 from blumfeld.env.disk import Disk
 from blumfeld.env.environment import Env
 from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.protocol.batch import CorruptBatch
 from blumfeld.protocol.records import read_records
 from tests.cluster.raft.drivers import DIRECTORY, Machine, Machines, wait_for
+from tests.cluster.raft.io.test_storage import opened
 from tests.cluster.raft.quorum import voters_of
-from tests.cluster.raft.test_storing import opened
 
 SEGMENT = f"{DIRECTORY}/{0:020}.log"
 RECORDS = [b"first", b"second", b"last"]

@@ -11,9 +11,9 @@ from typing import Any
 
 import pytest
 
+from blumfeld.cluster.raft.core.options import RaftOptions
 from blumfeld.cluster.raft.driver import NotLeaderError
 from blumfeld.cluster.raft.listener import BatchTooLargeError, LeaderAndEpoch, OffsetAndEpoch
-from blumfeld.cluster.raft.options import RaftOptions
 from blumfeld.cluster.raft.quorum_state import CorruptQuorumStateError
 from blumfeld.env.disk import RealDisk
 from blumfeld.env.faulty_disk import FaultyDisk

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from blumfeld.cluster.raft import checkpoint
+from blumfeld.cluster.raft.io import checkpoint
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from blumfeld.env.disk import RealDisk
 from blumfeld.protocol.errors import ErrorCode

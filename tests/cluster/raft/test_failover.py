@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import pytest
 
-from blumfeld.cluster.raft.events import PeerUnreachable, Resign, Shutdown, ShutdownComplete, Stalled
-from blumfeld.cluster.raft.listener import LeaderAndEpoch
-from blumfeld.cluster.raft.messages import (
+from blumfeld.cluster.raft.core.events import PeerUnreachable, Resign, Shutdown, ShutdownComplete, Stalled
+from blumfeld.cluster.raft.core.messages import (
     EndQuorumEpochRequest,
     EndQuorumEpochResponse,
     FetchRequest,
     VoteRequest,
 )
-from blumfeld.cluster.raft.roles import Follower, Leader, Prospective, Resigned
+from blumfeld.cluster.raft.core.roles import Follower, Leader, Prospective, Resigned
+from blumfeld.cluster.raft.listener import LeaderAndEpoch
 from blumfeld.protocol.errors import ErrorCode
 from tests.cluster.raft.quorum import Quorum, endpoint_of, key_of
 

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from blumfeld.cluster.raft.events import AppendVoters, SnapshotInstalled, Upgrade
-from blumfeld.cluster.raft.listener import OffsetAndEpoch
-from blumfeld.cluster.raft.messages import (
+from blumfeld.cluster.raft.core.events import AppendVoters, SnapshotInstalled, Upgrade
+from blumfeld.cluster.raft.core.messages import (
     AddVoterRequest,
     BeginQuorumEpochRequest,
     ChangeVotersResponse,
@@ -15,9 +14,10 @@ from blumfeld.cluster.raft.messages import (
     UpdateVoterRequest,
     VoteRequest,
 )
-from blumfeld.cluster.raft.roles import Candidate, Follower, Leader, Prospective, Resigned, Unattached
-from blumfeld.cluster.raft.voter_changes import voters_told
-from blumfeld.cluster.raft.voters import Endpoint, ReplicaKey, Voter, VoterSet
+from blumfeld.cluster.raft.core.roles import Candidate, Follower, Leader, Prospective, Resigned, Unattached
+from blumfeld.cluster.raft.core.voter_changes import voters_told
+from blumfeld.cluster.raft.core.voters import Endpoint, ReplicaKey, Voter, VoterSet
+from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from blumfeld.protocol.errors import ErrorCode
 from tests.cluster.raft.quorum import Node, Quorum, endpoint_of, key_of, voters_of
 

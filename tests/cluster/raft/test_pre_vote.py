@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from blumfeld.cluster.raft.events import PeerUnreachable, PersistElection
-from blumfeld.cluster.raft.messages import FetchRequest, VoteRequest, VoteResponse
-from blumfeld.cluster.raft.roles import Candidate, Follower, Leader, Prospective, Unattached
+from blumfeld.cluster.raft.core.events import PeerUnreachable, PersistElection
+from blumfeld.cluster.raft.core.messages import FetchRequest, VoteRequest, VoteResponse
+from blumfeld.cluster.raft.core.roles import Candidate, Follower, Leader, Prospective, Unattached
 from tests.cluster.raft.quorum import Quorum, key_of
 
 

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from blumfeld.cluster.raft.core.voters import ReplicaKey
 from blumfeld.cluster.raft.quorum_state import CorruptQuorumStateError, ElectionState, decode, encode
-from blumfeld.cluster.raft.voters import ReplicaKey
 
 IDS = st.integers(0, 2**31 - 1)
 STATES = st.builds(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from blumfeld.cluster.raft.events import (
+from blumfeld.cluster.raft.core.events import (
     AbandonSnapshot,
     AdvanceLogStart,
     Answered,
@@ -14,14 +14,14 @@ from blumfeld.cluster.raft.events import (
     SnapshotRejected,
     WriteSnapshotPart,
 )
-from blumfeld.cluster.raft.listener import OffsetAndEpoch
-from blumfeld.cluster.raft.messages import (
+from blumfeld.cluster.raft.core.messages import (
     FetchRequest,
     FetchResponse,
     FetchSnapshotRequest,
     FetchSnapshotResponse,
 )
-from blumfeld.cluster.raft.roles import Follower
+from blumfeld.cluster.raft.core.roles import Follower
+from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from blumfeld.protocol.errors import ErrorCode
 from tests.cluster.raft.quorum import Node, Quorum, key_of
 

@@ -7,9 +7,9 @@ import math
 
 import pytest
 
-from blumfeld.cluster.raft import backups
-from blumfeld.cluster.raft.bootstrap import write_bootstrap_checkpoint
 from blumfeld.cluster.raft.history import is_rebuilt_since, rebuild_epoch
+from blumfeld.cluster.raft.io import backups
+from blumfeld.cluster.raft.io.bootstrap import write_bootstrap_checkpoint
 from tests.cluster.raft.drivers import DIRECTORY, QUICK, Machine, Machines, wait_for
 from tests.cluster.raft.quorum import voters_of
 

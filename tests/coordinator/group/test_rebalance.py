@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from blumfeld.coordinator.decision import Decision
 from blumfeld.coordinator.group.config import NEW_MEMBER_JOIN_TIMEOUT_MS
+from blumfeld.coordinator.runtime.decision import Decision
 from blumfeld.protocol.errors import ErrorCode
 from tests.coordinator.group.world import REBALANCE_MS, SESSION_MS, World
 

@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from blumfeld.coordinator.decision import LogRecord
 from blumfeld.coordinator.group import records
 from blumfeld.coordinator.group.classic import ClassicGroup
 from blumfeld.coordinator.group.member import Client, Member, MemberProtocol
 from blumfeld.coordinator.group.records import CommittedOffset
+from blumfeld.coordinator.runtime.decision import LogRecord
 from blumfeld.protocol.messages.coordinator_log import encode_value
 from tests.interop.java import java_command, require_java
 

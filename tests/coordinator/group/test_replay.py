@@ -220,14 +220,14 @@ def test_a_member_that_came_again_with_other_timeouts_is_loaded_with_these() -> 
 
 
 def test_record_types_that_nobody_knows_are_skipped() -> None:
-    from blumfeld.coordinator.decision import LogRecord
+    from blumfeld.coordinator.runtime.decision import LogRecord
 
     world = World([LogRecord(None, None, b"\0\x63whatever", b"\0\0x"), LogRecord(None, None, b"\0\x63", None)])
     assert world.machine.durable_state() == World().machine.durable_state()
 
 
 def test_very_old_records_are_read() -> None:
-    from blumfeld.coordinator.decision import LogRecord
+    from blumfeld.coordinator.runtime.decision import LogRecord
     from blumfeld.protocol.messages.coordinator_log import encode_key, encode_value
     from blumfeld.protocol.messages.offsets_log import LegacyOffsetCommitKey, LegacyOffsetCommitValue
 

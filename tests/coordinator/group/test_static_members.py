@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from blumfeld.coordinator.decision import Decision
+from blumfeld.coordinator.runtime.decision import Decision
 from blumfeld.protocol.errors import ErrorCode
 from tests.coordinator.group.world import RANGE, REBALANCE_MS, SESSION_MS, Consumer, World
 

@@ -11,13 +11,13 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Any
 
-from blumfeld.coordinator.deadlines import DeadlineQueue
-from blumfeld.coordinator.decision import Decision, LogRecord, Ticket
 from blumfeld.coordinator.group.classic import ClassicGroup
 from blumfeld.coordinator.group.config import GroupConfig
 from blumfeld.coordinator.group.machine import GroupMachine
 from blumfeld.coordinator.group.member import Client
 from blumfeld.coordinator.group.modern.metadata import Topic
+from blumfeld.coordinator.runtime.deadlines import DeadlineQueue
+from blumfeld.coordinator.runtime.decision import Decision, LogRecord, Ticket
 from blumfeld.env.entropy import SeededEntropy
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.heartbeat import HeartbeatRequest, HeartbeatResponse

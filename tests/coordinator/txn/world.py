@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import Any, Self
 
-from blumfeld.coordinator.decision import Decision, LogRecord
+from blumfeld.coordinator.runtime.decision import Decision, LogRecord
 from blumfeld.coordinator.txn.config import TransactionConfig
 from blumfeld.coordinator.txn.machine import TransactionMachine
 from blumfeld.coordinator.txn.markers import Markers, TopicPartition

@@ -5,7 +5,7 @@ from __future__ import annotations
 import struct
 from typing import Any
 
-from blumfeld.broker.table import SERVED
+from blumfeld.broker.api_table import SERVED
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.add_raft_voter import AddRaftVoterRequest
 from blumfeld.protocol.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Any
 
-from blumfeld.coordinator.partitioning import partition_for
 from blumfeld.protocol.messages.delete_groups import DeleteGroupsRequest
 from blumfeld.protocol.messages.describe_groups import DescribeGroupsRequest
 from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
@@ -16,6 +15,7 @@ from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest
 from blumfeld.protocol.messages.offset_delete import OffsetDeleteRequest
 from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest
 from blumfeld.protocol.messages.sync_group import SyncGroupRequest
+from blumfeld.protocol.partitioning import partition_for
 from tests.interop.differential.script import Script
 from tests.interop.differential.topics import UNKNOWN_ID, make
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from blumfeld.cluster.image.security import SecurityImage
+from blumfeld.cluster.metadata.security import SecurityImage
 from blumfeld.config.sources import Config, Layer
 from blumfeld.config.values import ConfigError
 from blumfeld.env.environment import Env

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from blumfeld.cluster.image.security import SecurityImage
+from blumfeld.cluster.metadata.security import SecurityImage
 from blumfeld.config.sources import Config, Layer
 from blumfeld.config.values import ConfigError
 from blumfeld.env.clock import ManualClock

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from blumfeld.cluster.image.security import SecurityImage
+from blumfeld.cluster.metadata.security import SecurityImage
 from blumfeld.config.sources import Config, Layer
 from blumfeld.env.environment import Env
 from blumfeld.security.principal import Principal

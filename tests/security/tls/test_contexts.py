@@ -8,7 +8,7 @@ import pytest
 
 from blumfeld.config.sources import Config, load
 from blumfeld.config.values import ConfigError
-from blumfeld.launch.authority import Authority
+from blumfeld.launch.security.certificate_authority import Authority
 from blumfeld.security.tls.contexts import client_context, own_keys, server_context
 
 ISSUED = Authority().issue("broker", ["localhost"])

@@ -14,7 +14,7 @@ from cryptography.x509 import load_pem_x509_certificate
 
 from blumfeld.config.sources import Config, load
 from blumfeld.config.values import ConfigError
-from blumfeld.launch.authority import Authority
+from blumfeld.launch.security.certificate_authority import Authority
 from blumfeld.security.tls.certificates import read_certificate
 from blumfeld.security.tls.contexts import client_context, own_keys, server_context
 from blumfeld.security.tls.stores import read_key_store, read_trust_store

@@ -12,7 +12,7 @@ from cryptography.x509.oid import NameOID
 
 from blumfeld.config.sources import load
 from blumfeld.config.values import ConfigError
-from blumfeld.launch.authority import Authority
+from blumfeld.launch.security.certificate_authority import Authority
 from blumfeld.security.principal import ANONYMOUS, Principal
 from blumfeld.security.tls.certificates import date_of, distinguished_name, read_certificate
 from blumfeld.security.tls.users import NoRule, Users

@@ -13,11 +13,11 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.consuming import Consumer
+from blumfeld.client.consumer.consumer import Consumer
 from blumfeld.client.errors import ClientError
 from blumfeld.client.producing import Message, Producer
-from blumfeld.cluster.link import LinkError
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
+from blumfeld.rpc.node_client import LinkError
 from tests.sim.accidents import cases
 from tests.sim.accidents.bit_flips import flip_bit
 from tests.sim.accidents.deployment import NODES, Deployment

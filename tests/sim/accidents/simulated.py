@@ -5,8 +5,8 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING
 
+from blumfeld.client.admin.leaders import UNCLEAN, Leaders
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.leaders import UNCLEAN, Leaders
 from blumfeld.launch.plan import BEGUN, PLAN_FILE
 from blumfeld.testing.simulation import SimulatedCluster, Universe
 from blumfeld.testing.simulation.cluster import CONTROLLER_PORT, DIRECTORY

@@ -14,19 +14,20 @@ from typing import TYPE_CHECKING, Any, cast
 from blumfeld.broker.api.fetch import fetch
 from blumfeld.broker.context import Broker, Context
 from blumfeld.broker.dispatch import Peer
-from blumfeld.broker.recently_fenced import RecentlyFenced
-from blumfeld.broker.sessions import FetchSessions
+from blumfeld.broker.fetch.fetch_session_cache import FetchSessions
+from blumfeld.broker.metadata.recently_fenced import RecentlyFenced
 from blumfeld.cluster.controller.settings import SUPPORTED_FEATURES
-from blumfeld.cluster.followers import Membership
-from blumfeld.cluster.image.delta import MetadataDelta
-from blumfeld.cluster.image.image import EMPTY_IMAGE, MetadataImage
-from blumfeld.cluster.isr_changes import IsrQueue
-from blumfeld.cluster.lifecycle import FORGOTTEN
-from blumfeld.cluster.log_ends import LOG_ENDS_TAG, LogEndReporter
-from blumfeld.cluster.partition import Partition
-from blumfeld.cluster.replicas import ReplicaManager
-from blumfeld.cluster.replication import FetchOptions, Replication
-from blumfeld.cluster.watching import Signal
+from blumfeld.cluster.log_ends import LOG_ENDS_TAG
+from blumfeld.cluster.membership.broker_lifecycle import FORGOTTEN
+from blumfeld.cluster.metadata.delta import MetadataDelta
+from blumfeld.cluster.metadata.image import EMPTY_IMAGE, MetadataImage
+from blumfeld.cluster.replica.alter_partition_manager import IsrQueue
+from blumfeld.cluster.replica.follower_fetch_state import FetchOptions, Replication
+from blumfeld.cluster.replica.follower_state import Membership
+from blumfeld.cluster.replica.log_end_reporter import LogEndReporter
+from blumfeld.cluster.replica.partition import Partition
+from blumfeld.cluster.replica.partition_listeners import Signal
+from blumfeld.cluster.replica.replica_manager import ReplicaManager
 from blumfeld.config.sources import Config, Layer
 from blumfeld.env.entropy import SeededEntropy
 from blumfeld.env.environment import Env
@@ -39,11 +40,11 @@ from blumfeld.protocol.messages.broker_heartbeat import BrokerHeartbeatRequest, 
 from blumfeld.protocol.messages.broker_registration import BrokerRegistrationRequest, BrokerRegistrationResponse
 from blumfeld.protocol.messages.fetch import FetchRequest, FetchResponse
 from blumfeld.protocol.messages.header import RequestHeader
-from blumfeld.storage.manager import LogManager
+from blumfeld.storage.log_manager import LogManager
 from tests.sim.cluster.controller import CLUSTER_ID, CONTROLLER
 
 if TYPE_CHECKING:
-    from blumfeld.storage.log import Log
+    from blumfeld.storage.log.unified_log import Log
     from tests.sim.cluster.world import World
 
 FETCH_VERSION = 17

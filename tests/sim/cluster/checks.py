@@ -24,18 +24,18 @@ from __future__ import annotations
 from bisect import bisect_right
 from typing import TYPE_CHECKING
 
-from blumfeld.cluster.image.topics import RECOVERING
+from blumfeld.cluster.metadata.topics import RECOVERING
 from blumfeld.protocol.batch import iterate_batches
 from tests.sim.cluster.promises import Promise
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from blumfeld.cluster.image.image import MetadataImage
-    from blumfeld.cluster.image.topics import PartitionRegistration
-    from blumfeld.cluster.partition import Partition
+    from blumfeld.cluster.metadata.image import MetadataImage
+    from blumfeld.cluster.metadata.topics import PartitionRegistration
+    from blumfeld.cluster.replica.partition import Partition
     from blumfeld.protocol.primitives import Buffer
-    from blumfeld.storage.log import Log
+    from blumfeld.storage.log.unified_log import Log
     from tests.sim.cluster.broker import SimBroker
     from tests.sim.cluster.world import World
 

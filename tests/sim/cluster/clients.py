@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from blumfeld.cluster.partition import ALL_IN_SYNC, Partition
+from blumfeld.cluster.replica.partition import ALL_IN_SYNC, Partition
 from blumfeld.protocol.batch import iterate_batches
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.records import Record, build_batch, read_records

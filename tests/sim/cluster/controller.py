@@ -12,17 +12,17 @@ from random import Random
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from blumfeld.cluster.controller.activation import activation_records, feature_records
+from blumfeld.cluster.controller.api_table import decider
 from blumfeld.cluster.controller.config_rules import ConfigRules
 from blumfeld.cluster.controller.context import ControllerContext
 from blumfeld.cluster.controller.decision import Decision, Turn
+from blumfeld.cluster.controller.error_responses import refusal
+from blumfeld.cluster.controller.heartbeat_manager import BrokerSessions
 from blumfeld.cluster.controller.periodic import Periodic
-from blumfeld.cluster.controller.refusals import refusal
-from blumfeld.cluster.controller.sessions import BrokerSessions
 from blumfeld.cluster.controller.settings import ControllerSettings
-from blumfeld.cluster.controller.table import decider
-from blumfeld.cluster.image.delta import MetadataDelta
-from blumfeld.cluster.image.features import first_levels
-from blumfeld.cluster.image.image import EMPTY_IMAGE, MetadataImage
+from blumfeld.cluster.metadata.delta import MetadataDelta
+from blumfeld.cluster.metadata.features import first_levels
+from blumfeld.cluster.metadata.image import EMPTY_IMAGE, MetadataImage
 from blumfeld.config.sources import Config
 from blumfeld.env.entropy import SeededEntropy
 from blumfeld.protocol.errors import ErrorCode

@@ -9,15 +9,16 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any, Protocol, cast
 
-from blumfeld.cluster.controller import brokers, partition_change
+from blumfeld.cluster.controller import partition_change
+from blumfeld.cluster.controller.api import brokers
 from blumfeld.cluster.controller.decision import Turn
-from blumfeld.cluster.followers import Follower, Membership
-from blumfeld.cluster.isr import Answered, Isr, IsrProposal
-from blumfeld.cluster.leadership import Leadership
-from blumfeld.cluster.partition import Partition
-from blumfeld.cluster.reading import Reading
-from blumfeld.cluster.replicas import ReplicaManager
-from blumfeld.cluster.replication import Replication
+from blumfeld.cluster.replica.follower_fetch_state import Replication
+from blumfeld.cluster.replica.follower_state import Follower, Membership
+from blumfeld.cluster.replica.isr import Answered, Isr, IsrProposal
+from blumfeld.cluster.replica.leader_state import Leadership
+from blumfeld.cluster.replica.partition import Partition
+from blumfeld.cluster.replica.read_result import Reading
+from blumfeld.cluster.replica.replica_manager import ReplicaManager
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.schema import Record
 

@@ -9,8 +9,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
-    from blumfeld.cluster.image.cluster import ClusterImage
-    from blumfeld.cluster.image.topics import PartitionRegistration
+    from blumfeld.cluster.metadata.cluster import ClusterImage
+    from blumfeld.cluster.metadata.topics import PartitionRegistration
 
 
 class _Death(NamedTuple):

@@ -24,7 +24,7 @@ from tests.sim.cluster.clients import Clients
 from tests.sim.cluster.controller import CONTROLLER, Controller
 
 if TYPE_CHECKING:
-    from blumfeld.cluster.partition import Partition
+    from blumfeld.cluster.replica.partition import Partition
 
 STEPS = 1_000
 OPERATOR_S = 3.0

@@ -9,10 +9,10 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
-from blumfeld.coordinator.deadlines import NEVER, Deadline
 from blumfeld.coordinator.group.machine import GroupMachine
-from blumfeld.coordinator.shard import Shard, ShardTimers, State
-from blumfeld.coordinator.shard_log import Appended
+from blumfeld.coordinator.runtime.deadlines import NEVER, Deadline
+from blumfeld.coordinator.runtime.shard import Shard, ShardTimers, State
+from blumfeld.coordinator.runtime.shard_log import Appended
 from blumfeld.env.entropy import SeededEntropy
 from blumfeld.protocol.batch import RecordBatch
 from blumfeld.protocol.errors import ErrorCode
@@ -22,7 +22,7 @@ from tests.sim.transactions.checks import demand
 from tests.sim.transactions.coordinator import Asked
 
 if TYPE_CHECKING:
-    from blumfeld.coordinator.decision import Decision, LogRecord
+    from blumfeld.coordinator.runtime.decision import Decision, LogRecord
     from tests.sim.groups.world import World
 
 Reply = Callable[[Any], None]

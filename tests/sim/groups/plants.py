@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from blumfeld.coordinator.decision import NOTHING, Decision
 from blumfeld.coordinator.group.consumer import reconciling
 from blumfeld.coordinator.group.consumer.group import ConsumerGroup
 from blumfeld.coordinator.group.consumer.groups import ConsumerGroups
@@ -13,6 +12,7 @@ from blumfeld.coordinator.group.consumer.membership import Membership
 from blumfeld.coordinator.group.modern.assigning import Assigner
 from blumfeld.coordinator.group.modern.group import ModernGroup
 from blumfeld.coordinator.group.streams.group import StreamsGroup
+from blumfeld.coordinator.runtime.decision import NOTHING, Decision
 from blumfeld.protocol.errors import ErrorCode
 from tests.sim.transactions.plants import Patcher
 

@@ -16,11 +16,11 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from blumfeld.coordinator.decision import Answer, Decision
 from blumfeld.coordinator.group.config import GroupConfig
 from blumfeld.coordinator.group.consumer.group import ConsumerGroup
 from blumfeld.coordinator.group.modern import assigning
 from blumfeld.coordinator.group.streams.group import StreamsGroup
+from blumfeld.coordinator.runtime.decision import Answer, Decision
 from blumfeld.protocol.messages.heartbeat import HeartbeatResponse
 from tests.coordinator.group.world import Topics
 from tests.sim.groups import streams

@@ -9,10 +9,10 @@ from __future__ import annotations
 from bisect import bisect_right
 from typing import NamedTuple
 
+from blumfeld.cluster.raft.core.messages import BatchInfo
+from blumfeld.cluster.raft.io.recovery import FoundSnapshot
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
-from blumfeld.cluster.raft.messages import BatchInfo
 from blumfeld.cluster.raft.quorum_state import ElectionState
-from blumfeld.cluster.raft.recovery import FoundSnapshot
 
 
 class Entry(NamedTuple):

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from blumfeld.cluster.raft.events import AppendEpochStart, HighWatermark, Truncate
-from blumfeld.cluster.raft.roles import Leader, Resigned
-from blumfeld.cluster.raft.voters import ReplicaKey
+from blumfeld.cluster.raft.core.events import AppendEpochStart, HighWatermark, Truncate
+from blumfeld.cluster.raft.core.roles import Leader, Resigned
+from blumfeld.cluster.raft.core.voters import ReplicaKey
 
 if TYPE_CHECKING:
-    from blumfeld.cluster.raft.messages import BatchInfo
+    from blumfeld.cluster.raft.core.messages import BatchInfo
     from tests.sim.raft.disk import Entry, LogFile
     from tests.sim.raft.replica import Replica
 

@@ -9,19 +9,19 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Protocol
 
-from blumfeld.cluster.raft import election, replication, voter_changes
-from blumfeld.cluster.raft.core import RaftCore
-from blumfeld.cluster.raft.events import (
+from blumfeld.cluster.raft.core import election, replication, voter_changes
+from blumfeld.cluster.raft.core.events import (
     Effect,
     HighWatermark,
     PersistElection,
 )
+from blumfeld.cluster.raft.core.log_outline import LogOutline, Position
+from blumfeld.cluster.raft.core.messages import BatchInfo, VoteRequest
+from blumfeld.cluster.raft.core.roles import Ballots, Leader, Prospective, Unattached
+from blumfeld.cluster.raft.core.state_machine import RaftCore
+from blumfeld.cluster.raft.core.voters import VoterSet
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
-from blumfeld.cluster.raft.messages import BatchInfo, VoteRequest
-from blumfeld.cluster.raft.outline import LogOutline, Position
 from blumfeld.cluster.raft.quorum_state import ElectionState
-from blumfeld.cluster.raft.roles import Ballots, Leader, Prospective, Unattached
-from blumfeld.cluster.raft.voters import VoterSet
 
 
 class Patcher(Protocol):

@@ -10,8 +10,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from blumfeld.cluster.raft.core import RaftCore
-from blumfeld.cluster.raft.events import (
+from blumfeld.cluster.raft.core.events import (
     AdvanceLogStart,
     Answered,
     Append,
@@ -41,13 +40,14 @@ from blumfeld.cluster.raft.events import (
     Upgrade,
     WriteSnapshotPart,
 )
+from blumfeld.cluster.raft.core.messages import VoteRequest, VoteResponse
+from blumfeld.cluster.raft.core.options import RaftOptions
+from blumfeld.cluster.raft.core.roles import Leader
+from blumfeld.cluster.raft.core.state_machine import RaftCore
+from blumfeld.cluster.raft.core.voter_changes import voters_told
+from blumfeld.cluster.raft.core.voters import Endpoint, ReplicaKey, VoterSet
+from blumfeld.cluster.raft.io.recovery import FoundSnapshot, recover
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
-from blumfeld.cluster.raft.messages import VoteRequest, VoteResponse
-from blumfeld.cluster.raft.options import RaftOptions
-from blumfeld.cluster.raft.recovery import FoundSnapshot, recover
-from blumfeld.cluster.raft.roles import Leader
-from blumfeld.cluster.raft.voter_changes import voters_told
-from blumfeld.cluster.raft.voters import Endpoint, ReplicaKey, VoterSet
 from blumfeld.protocol.errors import ErrorCode
 from tests.sim.raft.disk import Disk, Entry, Operation, SnapshotFile
 

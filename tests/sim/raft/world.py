@@ -14,9 +14,8 @@ from collections.abc import Callable
 from random import Random
 from typing import Any, NamedTuple
 
-from blumfeld.cluster.raft.events import Failed, Failure, PeerUnreachable, Resign, Send, Shutdown, Stalled
-from blumfeld.cluster.raft.listener import OffsetAndEpoch
-from blumfeld.cluster.raft.messages import (
+from blumfeld.cluster.raft.core.events import Failed, Failure, PeerUnreachable, Resign, Send, Shutdown, Stalled
+from blumfeld.cluster.raft.core.messages import (
     AddVoterRequest,
     FetchRequest,
     RemoveVoterRequest,
@@ -24,10 +23,11 @@ from blumfeld.cluster.raft.messages import (
     VersionsRequest,
     VersionsResponse,
 )
-from blumfeld.cluster.raft.options import RaftOptions
-from blumfeld.cluster.raft.recovery import FoundSnapshot
-from blumfeld.cluster.raft.roles import Leader
-from blumfeld.cluster.raft.voters import Endpoint, ReplicaKey, Voter, VoterSet
+from blumfeld.cluster.raft.core.options import RaftOptions
+from blumfeld.cluster.raft.core.roles import Leader
+from blumfeld.cluster.raft.core.voters import Endpoint, ReplicaKey, Voter, VoterSet
+from blumfeld.cluster.raft.io.recovery import FoundSnapshot
+from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from blumfeld.protocol.errors import ErrorCode
 from tests.sim.raft.invariants import Invariants, ViolationError
 from tests.sim.raft.replica import Replica

@@ -6,9 +6,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
-from blumfeld.coordinator.deadlines import NEVER, Deadline
-from blumfeld.coordinator.shard import Shard, ShardTimers, State
-from blumfeld.coordinator.shard_log import Appended
+from blumfeld.coordinator.runtime.deadlines import NEVER, Deadline
+from blumfeld.coordinator.runtime.shard import Shard, ShardTimers, State
+from blumfeld.coordinator.runtime.shard_log import Appended
 from blumfeld.coordinator.share import records
 from blumfeld.coordinator.share.machine import ShareMachine
 from blumfeld.protocol.batch import RecordBatch
@@ -18,7 +18,7 @@ from tests.sim.shares.checks import demand
 from tests.sim.transactions.coordinator import Asked
 
 if TYPE_CHECKING:
-    from blumfeld.coordinator.decision import Decision, LogRecord
+    from blumfeld.coordinator.runtime.decision import Decision, LogRecord
     from tests.sim.shares.world import World
 
 Reply = Callable[[Any], None]

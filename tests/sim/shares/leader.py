@@ -1,6 +1,6 @@
 """A broker that leads the shared partition, or believes so: the real deliveries, whose changes go to the keeper.
 
-As `broker/sharing/shared.py`, without its tasks.
+As `broker/share/share_partition.py`, without its tasks.
 """
 
 from __future__ import annotations
@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
-from blumfeld.broker.sharing.acquiring import Acquired, Wanted, acquire
-from blumfeld.broker.sharing.deliveries import Change, Deliveries, Saved, Word
-from blumfeld.broker.sharing.shared import OUTDATED
+from blumfeld.broker.share.acquisition import Acquired, Wanted, acquire
+from blumfeld.broker.share.delivery_state import Change, Deliveries, Saved, Word
+from blumfeld.broker.share.share_partition import OUTDATED
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.write_share_group_state import WriteShareGroupStateRequest
 from tests.sim.shares.checks import demand

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from blumfeld.broker.sharing.acquiring import Acquired, Wanted
-from blumfeld.broker.sharing.deliveries import ACCEPT, GAP, REJECT, RELEASE, RENEW, Word
+from blumfeld.broker.share.acquisition import Acquired, Wanted
+from blumfeld.broker.share.delivery_state import ACCEPT, GAP, REJECT, RELEASE, RENEW, Word
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from blumfeld.broker.sharing import deliveries
-from blumfeld.broker.sharing.deliveries import Change, Deliveries
+from blumfeld.broker.share import delivery_state
+from blumfeld.broker.share.delivery_state import Change, Deliveries
 from blumfeld.coordinator.share import machine as share_machine
 from blumfeld.coordinator.share.batches import StateBatch
 from blumfeld.coordinator.share.machine import ShareMachine
@@ -99,8 +99,8 @@ def give_up_too_early(patch: Patcher) -> None:
     def after(run: Any, state: Any, limits: Any) -> Any:
         return original(run, state, limits._replace(max_deliveries=limits.max_deliveries - 1))
 
-    original = deliveries._after_delivery
-    patch.setattr(deliveries, "_after_delivery", after)
+    original = delivery_state._after_delivery
+    patch.setattr(delivery_state, "_after_delivery", after)
 
 
 PLANTS: dict[Callable[[Patcher], None], int] = {

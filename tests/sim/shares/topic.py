@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from random import Random
 
-from blumfeld.broker.sharing.acquiring import Found
+from blumfeld.broker.share.acquisition import Found
 
 BATCHES_PER_READ = 3
 

@@ -12,7 +12,7 @@ from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, Any
 
-from blumfeld.broker.sharing.limits import Limits
+from blumfeld.broker.share.limits import Limits
 from blumfeld.coordinator.share.config import ShareStateConfig
 from blumfeld.coordinator.share.state import ShareKey
 from blumfeld.protocol.errors import ErrorCode
@@ -24,7 +24,7 @@ from tests.sim.shares.members import Member
 from tests.sim.shares.topic import Topic
 
 if TYPE_CHECKING:
-    from blumfeld.coordinator.decision import Decision
+    from blumfeld.coordinator.runtime.decision import Decision
     from blumfeld.coordinator.share.machine import ShareMachine
     from tests.sim.transactions.coordinator import Asked
 

@@ -9,9 +9,9 @@ from __future__ import annotations
 from itertools import pairwise
 
 from blumfeld.protocol.batch import RecordBatch, iterate_batches
-from blumfeld.storage.log import Log
-from blumfeld.storage.producers import Producer
-from blumfeld.storage.segment import Segment
+from blumfeld.storage.log.unified_log import Log
+from blumfeld.storage.producer_state.state_manager import Producer
+from blumfeld.storage.segment.log_segment import Segment
 from tests.sim.storage.model import Line, Model
 
 

@@ -11,8 +11,8 @@ from collections.abc import Iterator
 
 from blumfeld.protocol.batch import RecordBatch
 from blumfeld.protocol.records import Record, read_records
-from blumfeld.storage.producers import ProducerStates, replay
-from blumfeld.storage.results import AbortedTransaction
+from blumfeld.storage.log.results import AbortedTransaction
+from blumfeld.storage.producer_state.state_manager import ProducerStates, replay
 
 
 class Entry:

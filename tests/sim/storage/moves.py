@@ -22,7 +22,7 @@ from random import Random
 from types import SimpleNamespace
 from typing import Any, cast
 
-from blumfeld.cluster.moving import Move, Stage, Throttle
+from blumfeld.cluster.replica.log_dir_move import Move, Stage, Throttle
 from blumfeld.config.sources import Config, Layer
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.entropy import SeededEntropy
@@ -30,10 +30,10 @@ from blumfeld.env.faulty_disk import FaultyDisk, PowerCut
 from blumfeld.protocol.batch import iterate_batches
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.records import Record, build_batch, read_records
-from blumfeld.storage import future_logs
-from blumfeld.storage.future_logs import FutureLogs
-from blumfeld.storage.log import FUTURE, Log
-from blumfeld.storage.manager import LogManager
+from blumfeld.storage.directories import future_logs
+from blumfeld.storage.directories.future_logs import FutureLogs
+from blumfeld.storage.log.unified_log import FUTURE, Log
+from blumfeld.storage.log_manager import LogManager
 from tests.sim.storage.world import SimulationFailure
 
 TOPIC_ID = b"t" * 16

@@ -10,12 +10,13 @@ from contextlib import AbstractContextManager, contextmanager
 from typing import Any
 
 from blumfeld.protocol.batch import RecordBatch
-from blumfeld.storage import cleaning, compaction, removal
-from blumfeld.storage.cleaned_transactions import CleanedTransactions
-from blumfeld.storage.data_directory import DataDirectory
-from blumfeld.storage.index import OffsetIndex, TimeIndex
-from blumfeld.storage.offset_map import OffsetMap
-from blumfeld.storage.segment import Segment
+from blumfeld.storage.cleaner import batch_filter, compaction
+from blumfeld.storage.cleaner.cleaned_transactions import CleanedTransactions
+from blumfeld.storage.cleaner.offset_map import OffsetMap
+from blumfeld.storage.directories.data_directory import DataDirectory
+from blumfeld.storage.log import removal
+from blumfeld.storage.segment.index import OffsetIndex, TimeIndex
+from blumfeld.storage.segment.log_segment import Segment
 from tests.sim.storage.world import SimulationFailure, World
 
 
@@ -71,7 +72,7 @@ def newest_value_lost() -> AbstractContextManager[None]:
         noted.update({key: offset + 1 for key, offset in noted.items() if offset >= batch.base_offset})
         return room
 
-    original = cleaning.fill
+    original = batch_filter.fill
     return _instead(compaction, "fill", fill)
 
 

@@ -18,13 +18,14 @@ from blumfeld.env.faulty_disk import FaultyDisk, PowerCut
 from blumfeld.protocol.batch import iterate_batches, set_append_time, set_offset_and_epoch
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.records import Record, build_batch, end_transaction_batch
-from blumfeld.storage import checkpoint, retention
-from blumfeld.storage.compaction import Interrupted, Limits, Result, Round, Step, assess
-from blumfeld.storage.data_directory import DataDirectory
-from blumfeld.storage.log import Log
-from blumfeld.storage.log_config import LogConfig
-from blumfeld.storage.results import LookUpResult, ReadResult
-from blumfeld.storage.validate import Origin
+from blumfeld.storage.cleaner.compaction import Interrupted, Limits, Result, Round, Step, assess
+from blumfeld.storage.directories import checkpoint
+from blumfeld.storage.directories.data_directory import DataDirectory
+from blumfeld.storage.log import retention
+from blumfeld.storage.log.log_config import LogConfig
+from blumfeld.storage.log.log_validator import Origin
+from blumfeld.storage.log.results import LookUpResult, ReadResult
+from blumfeld.storage.log.unified_log import Log
 from tests.sim.storage import checks
 from tests.sim.storage.checks import Violation, require
 from tests.sim.storage.model import Entry, Line, Model

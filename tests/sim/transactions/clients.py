@@ -17,7 +17,7 @@ from blumfeld.protocol.messages.init_producer_id import InitProducerIdRequest
 from tests.sim.transactions.partitions import OFFSETS, Reply, Write
 
 if TYPE_CHECKING:
-    from blumfeld.coordinator.decision import Decision
+    from blumfeld.coordinator.runtime.decision import Decision
     from blumfeld.coordinator.txn.machine import TransactionMachine
     from blumfeld.coordinator.txn.markers import TopicPartition
     from tests.sim.transactions.coordinator import Asked

@@ -5,8 +5,8 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
-from blumfeld.coordinator.deadlines import NEVER, Deadline
-from blumfeld.coordinator.shard import RequestTicket, Shard, ShardTimers, State
+from blumfeld.coordinator.runtime.deadlines import NEVER, Deadline
+from blumfeld.coordinator.runtime.shard import RequestTicket, Shard, ShardTimers, State
 from blumfeld.coordinator.txn.machine import TransactionMachine
 from blumfeld.coordinator.txn.state import EPOCH_RAISING_VERSION
 from blumfeld.protocol.errors import ErrorCode
@@ -16,7 +16,7 @@ from tests.sim.transactions.log import Log, Written
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from blumfeld.coordinator.decision import Decision
+    from blumfeld.coordinator.runtime.decision import Decision
     from blumfeld.coordinator.txn.markers import Markers, TopicPartition
     from tests.sim.transactions.partitions import DataPartition, Reply
     from tests.sim.transactions.world import World
@@ -156,7 +156,7 @@ class Leader:
         return self.world.new_producer_id()
 
     def send(self, markers: Markers) -> None:
-        """As `coordinator/marking.py`: to each partition until it has it, whatever happens."""
+        """As `coordinator/txn/marker_sender.py`: to each partition until it has it, whatever happens."""
         sending = self._sending[markers.transactional_id] = _Sending(self, markers)
         sending.begin()
 

@@ -10,14 +10,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from blumfeld.coordinator.shard_log import Appended
+from blumfeld.coordinator.runtime.shard_log import Appended
 from blumfeld.coordinator.txn import records
 from blumfeld.protocol.batch import RecordBatch
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.records import read_records
 
 if TYPE_CHECKING:
-    from blumfeld.coordinator.decision import LogRecord
+    from blumfeld.coordinator.runtime.decision import LogRecord
     from blumfeld.coordinator.txn.machine import TransactionMachine
     from blumfeld.coordinator.txn.state import Transaction
     from tests.sim.transactions.world import World

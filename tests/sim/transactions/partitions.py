@@ -15,9 +15,9 @@ from blumfeld.coordinator.group.records import CommittedOffset
 from blumfeld.protocol.batch import RecordBatch
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.records import Record, build_batch, end_transaction_batch
-from blumfeld.storage import appending
-from blumfeld.storage.producers import ProducerStates, Verification
-from blumfeld.storage.validate import Refused
+from blumfeld.storage.log import appending
+from blumfeld.storage.log.log_validator import Refused
+from blumfeld.storage.producer_state.state_manager import ProducerStates, Verification
 from tests.sim.transactions.checks import demand
 
 if TYPE_CHECKING:

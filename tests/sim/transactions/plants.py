@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Protocol
 
-from blumfeld.coordinator.decision import NOTHING, Decision
 from blumfeld.coordinator.group.offset_store import OffsetStore
+from blumfeld.coordinator.runtime.decision import NOTHING, Decision
 from blumfeld.coordinator.txn.machine import TransactionMachine
 from blumfeld.coordinator.txn.state import Transaction
-from blumfeld.storage import appending
+from blumfeld.storage.log import appending
 
 
 class Patcher(Protocol):

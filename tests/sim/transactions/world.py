@@ -13,7 +13,7 @@ from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, Any
 
-from blumfeld.coordinator.shard import State
+from blumfeld.coordinator.runtime.shard import State
 from blumfeld.coordinator.txn import records
 from blumfeld.coordinator.txn.config import TransactionConfig
 from blumfeld.coordinator.txn.state import LAST_EPOCH, Transaction, TransactionState
@@ -25,7 +25,7 @@ from tests.sim.transactions.log import Written
 from tests.sim.transactions.partitions import OFFSETS, DataPartition, OffsetsPartition, Reply
 
 if TYPE_CHECKING:
-    from blumfeld.coordinator.decision import Decision
+    from blumfeld.coordinator.runtime.decision import Decision
     from blumfeld.coordinator.txn.machine import TransactionMachine
     from blumfeld.coordinator.txn.markers import TopicPartition
 
@@ -230,7 +230,8 @@ class World:
     def confirm(
         self, transactional_id: str, producer_id: int, epoch: int, place: TopicPartition, resume: Reply, *, add: bool
     ) -> None:
-        """The question of a partition's leader before a transaction's first write (`coordinator/verifying.py`)."""
+        """The question of a partition's leader before a transaction's first write
+        (`coordinator/txn/partition_verifier.py`)."""
 
         def decide(machine: TransactionMachine, ticket: Asked, now_ms: int) -> Decision:
             if add:

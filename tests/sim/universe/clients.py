@@ -10,18 +10,18 @@ import asyncio
 from collections.abc import Callable, Collection, Coroutine
 from typing import TYPE_CHECKING, Any
 
-from blumfeld.client.classic import ClassicMembership
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.consuming import EARLIEST, Consumed, Consumer
-from blumfeld.client.delivering import Outcome
+from blumfeld.client.consumer.classic_membership import ClassicMembership
+from blumfeld.client.consumer.consumer import EARLIEST, Consumed, Consumer
+from blumfeld.client.consumer.group_consumer import GroupConsumer
+from blumfeld.client.consumer.membership import Membership
 from blumfeld.client.errors import ClientError, check
-from blumfeld.client.group_consuming import GroupConsumer
-from blumfeld.client.membership import Membership
+from blumfeld.client.producer.idempotence import Fate
+from blumfeld.client.producer.sender import Outcome
+from blumfeld.client.producer.transactional import TransactionalProducer
 from blumfeld.client.producing import IdempotentProducer, Message
-from blumfeld.client.sequencing import Fate
-from blumfeld.client.transactional import TransactionalProducer
-from blumfeld.cluster.link import LinkError
 from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest
+from blumfeld.rpc.node_client import LinkError
 from tests.sim.universe.history import Partition, Sent, Violation
 from tests.sim.universe.memberships import ConsumerMembership, StreamsMembership
 

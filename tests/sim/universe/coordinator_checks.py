@@ -13,7 +13,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from blumfeld.coordinator.group import records as group_records
-from blumfeld.coordinator.shard import State
+from blumfeld.coordinator.runtime.shard import State
 from blumfeld.coordinator.txn import records as transaction_records
 from blumfeld.coordinator.txn.state import TransactionState
 from tests.sim.universe.history import Partition, Violation
@@ -21,7 +21,7 @@ from tests.sim.universe.history import Partition, Violation
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from blumfeld.coordinator.decision import LogRecord
+    from blumfeld.coordinator.runtime.decision import LogRecord
     from blumfeld.testing.simulation import SimulatedNode
     from tests.sim.universe.replica_checks import Commit, ReplicaChecks
     from tests.sim.universe.stored import Batch, StoredRecord

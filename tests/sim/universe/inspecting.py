@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from blumfeld.client.consuming import _open
+from blumfeld.client.consumer.consumer import _open
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.fetch import FetchRequest
 from blumfeld.protocol.messages.list_offsets import ListOffsetsRequest

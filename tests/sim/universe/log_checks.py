@@ -23,8 +23,8 @@ from tests.sim.universe.producer_model import SEQUENCES, ModelProducer, Producer
 from tests.sim.universe.stored import Batch, StoredLog, file_at, parse_batches, without_faults
 
 if TYPE_CHECKING:
-    from blumfeld.storage.log import Log
-    from blumfeld.storage.producers import Producer
+    from blumfeld.storage.log.unified_log import Log
+    from blumfeld.storage.producer_state.state_manager import Producer
     from blumfeld.testing.simulation import SimulatedNode
     from blumfeld.testing.simulation.disk import SimulatedDisk
 

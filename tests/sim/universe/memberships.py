@@ -11,9 +11,9 @@ import asyncio
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
+from blumfeld.client.consumer.membership import Member, Owner, Partition
 from blumfeld.client.coordinator import MOVED, GroupCoordinator
 from blumfeld.client.errors import ClientError, NoBroker, RequestFailed, check
-from blumfeld.client.membership import Member, Owner, Partition
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
 from blumfeld.protocol.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest, TaskIds

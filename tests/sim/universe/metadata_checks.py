@@ -14,15 +14,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from blumfeld.cluster.image.delta import MetadataDelta
-from blumfeld.cluster.image.image import EMPTY_IMAGE, MetadataImage
+from blumfeld.cluster.metadata.delta import MetadataDelta
+from blumfeld.cluster.metadata.image import EMPTY_IMAGE, MetadataImage
 from blumfeld.protocol.messages import metadata_log
 from tests.sim.universe.history import Partition, Violation
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from blumfeld.cluster.image.topics import PartitionRegistration
+    from blumfeld.cluster.metadata.topics import PartitionRegistration
     from blumfeld.protocol.schema import Record
     from blumfeld.testing.simulation import SimulatedNode
     from tests.sim.universe.stored import Batch

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 
-from blumfeld.client.leaders import PREFERRED, Leaders
+from blumfeld.client.admin.leaders import PREFERRED, Leaders
 from tests.sim.universe.clients import EVENTS, PAYMENTS, Client
 
 

@@ -8,15 +8,15 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Protocol
 
-from blumfeld.cluster.partition import Partition
-from blumfeld.cluster.raft import election
+from blumfeld.cluster.raft.core import election
+from blumfeld.cluster.replica.partition import Partition
 from blumfeld.coordinator.group.offsets import Offsets
-from blumfeld.coordinator.replica_log import ReplicaLog
-from blumfeld.coordinator.runtime import CoordinatorRuntime
+from blumfeld.coordinator.runtime.coordinator_runtime import CoordinatorRuntime
+from blumfeld.coordinator.runtime.replica_log import ReplicaLog
 from blumfeld.protocol.batch import RecordBatch
 from blumfeld.protocol.errors import ErrorCode
-from blumfeld.storage import appending, truncation
-from blumfeld.storage.producers import ProducerStates
+from blumfeld.storage.log import appending, truncation
+from blumfeld.storage.producer_state.state_manager import ProducerStates
 
 
 class Patcher(Protocol):

@@ -1,6 +1,6 @@
 """Producer state and transactions as they follow from a sequence of batches.
 
-This is a second implementation on purpose: it shares no code with `blumfeld.storage.producers`.
+This is a second implementation on purpose: it shares no code with `blumfeld.storage.producer_state.state_manager`.
 """
 
 from __future__ import annotations

@@ -17,17 +17,17 @@ from collections.abc import Callable
 from random import Random
 from typing import TYPE_CHECKING, Any
 
-from blumfeld.cluster.raft.events import Received, Reply, Send
-from blumfeld.cluster.raft.messages import FetchRequest, VoteRequest, VoteResponse
-from blumfeld.cluster.raft.roles import Leader
+from blumfeld.cluster.raft.core.events import Received, Reply, Send
+from blumfeld.cluster.raft.core.messages import FetchRequest, VoteRequest, VoteResponse
+from blumfeld.cluster.raft.core.roles import Leader
 from tests.sim.universe.history import Violation
 from tests.sim.universe.ledger import Ledger
 from tests.sim.universe.log_checks import CheckedLog
 from tests.sim.universe.stored import durable_contents
 
 if TYPE_CHECKING:
+    from blumfeld.cluster.raft.core.voters import ReplicaKey
     from blumfeld.cluster.raft.driver import RaftDriver
-    from blumfeld.cluster.raft.voters import ReplicaKey
     from blumfeld.testing.simulation import SimulatedNode
     from tests.sim.universe.stored import Batch
 

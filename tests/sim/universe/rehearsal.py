@@ -11,7 +11,7 @@ from random import Random
 from blumfeld.env.disk import make_durable_directories
 from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.protocol.records import Record, build_batch
-from blumfeld.storage.log import Log
+from blumfeld.storage.log.unified_log import Log
 from tests.sim.universe.log_checks import CheckedLog
 from tests.sim.universe.stored import Batch, file_at
 

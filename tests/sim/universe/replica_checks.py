@@ -19,15 +19,15 @@ from collections import defaultdict
 from random import Random
 from typing import TYPE_CHECKING
 
-from blumfeld.cluster.partition import Role
+from blumfeld.cluster.replica.partition import Role
 from tests.sim.universe.history import History, Partition, Violation
 from tests.sim.universe.ledger import Ledger
 from tests.sim.universe.log_checks import CheckedLog
 from tests.sim.universe.rehearsal import rehearse_recovery
 
 if TYPE_CHECKING:
-    from blumfeld.cluster.partition import Partition as LivePartition
-    from blumfeld.storage.log import Log
+    from blumfeld.cluster.replica.partition import Partition as LivePartition
+    from blumfeld.storage.log.unified_log import Log
     from blumfeld.testing.simulation import SimulatedNode
     from tests.sim.universe.metadata_checks import MetadataChecks
     from tests.sim.universe.producer_model import EndedTransaction

@@ -10,17 +10,17 @@ import asyncio
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
-from blumfeld.cluster.link import Link
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_partition import AlterPartitionRequest
 from blumfeld.protocol.messages.broker_heartbeat import BrokerHeartbeatRequest
 from blumfeld.protocol.messages.fetch import FetchRequest
 from blumfeld.protocol.messages.vote import VoteRequest
+from blumfeld.rpc.node_client import Link
 from tests.sim.universe.clients import TROUBLE
 from tests.sim.universe.history import Violation
 
 if TYPE_CHECKING:
-    from blumfeld.cluster.image.topics import PartitionRegistration
+    from blumfeld.cluster.metadata.topics import PartitionRegistration
     from blumfeld.protocol.schema import Request
     from blumfeld.testing.simulation import SimulatedNode
     from tests.sim.universe.world import World

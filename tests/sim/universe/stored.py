@@ -17,8 +17,8 @@ from blumfeld.protocol.records import read_records
 from tests.sim.universe.history import Violation
 
 if TYPE_CHECKING:
-    from blumfeld.storage.log import Log
-    from blumfeld.storage.segment import Segment
+    from blumfeld.storage.log.unified_log import Log
+    from blumfeld.storage.segment.log_segment import Segment
     from blumfeld.testing.simulation.disk import SimulatedDisk
 
 LENGTH_PREFIX_BYTES = 12

@@ -14,9 +14,9 @@ from contextlib import contextmanager, suppress
 from random import Random
 from typing import TYPE_CHECKING
 
+from blumfeld.client.admin.share_groups import positions
+from blumfeld.client.admin.transactions import Transactions
 from blumfeld.client.cluster import ClusterClient
-from blumfeld.client.share_groups import positions
-from blumfeld.client.transactions import Transactions
 from blumfeld.protocol.batch import iterate_batches
 from blumfeld.protocol.records import read_records
 from blumfeld.testing.simulation import ProcessEnded, SimulatedCluster, Universe
@@ -54,8 +54,8 @@ from tests.sim.universe.transacting import Transactor
 from tests.sim.universe.zombie_members import ZombieMember
 
 if TYPE_CHECKING:
-    from blumfeld.cluster.partition import Partition as ClusterPartition
-    from blumfeld.storage.log import Log
+    from blumfeld.cluster.replica.partition import Partition as ClusterPartition
+    from blumfeld.storage.log.unified_log import Log
     from blumfeld.testing.simulation import SimulatedNode
 
 SECONDS = 60.0

@@ -11,9 +11,9 @@ from collections.abc import Awaitable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
+from blumfeld.client.consumer.membership import Member
 from blumfeld.client.coordinator import GroupCoordinator
 from blumfeld.client.errors import ClientError, check
-from blumfeld.client.membership import Member
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
 from blumfeld.protocol.messages.delete_groups import DeleteGroupsRequest

@@ -9,13 +9,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from blumfeld.coordinator.decision import NOTHING, Answer, Decision
 from blumfeld.coordinator.group.consumer import conversion, protocol
 from blumfeld.coordinator.group.consumer.member import ClassicMembership, ConsumerMember, MemberState
 from blumfeld.coordinator.group.consumer.membership import KIND, Membership, check_instance
 from blumfeld.coordinator.group.join import FIRST_VERSION_WITH_MEMBER_IDS, Join
 from blumfeld.coordinator.group.modern.refusing import Refused
 from blumfeld.coordinator.group.rebalance import refused_sync
+from blumfeld.coordinator.runtime.decision import NOTHING, Answer, Decision
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.messages.join_group import JoinGroupResponse
 from blumfeld.protocol.messages.leave_group import LeaveGroupResponse
@@ -25,9 +25,9 @@ from blumfeld.protocol.primitives import uuid_to_text
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection
 
-    from blumfeld.coordinator.decision import LogRecord, Ticket
     from blumfeld.coordinator.group.consumer.group import ConsumerGroup
     from blumfeld.coordinator.group.modern.kind import Partition
+    from blumfeld.coordinator.runtime.decision import LogRecord, Ticket
     from blumfeld.protocol.messages.heartbeat import HeartbeatRequest
     from blumfeld.protocol.messages.leave_group import LeaveGroupRequest
     from blumfeld.protocol.messages.sync_group import SyncGroupRequest

@@ -11,7 +11,6 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, NamedTuple
 
-from blumfeld.coordinator.decision import Answer, Decision
 from blumfeld.coordinator.group import records as classic_records
 from blumfeld.coordinator.group.classic import ClassicGroup
 from blumfeld.coordinator.group.consumer import protocol, records
@@ -21,13 +20,14 @@ from blumfeld.coordinator.group.member import Client, Member
 from blumfeld.coordinator.group.modern.group import NO_PARTITIONS
 from blumfeld.coordinator.group.modern.refusing import Refused
 from blumfeld.coordinator.group.rebalance import refused_join, refused_sync
+from blumfeld.coordinator.runtime.decision import Answer, Decision
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 
 if TYPE_CHECKING:
     from collections.abc import Collection
 
-    from blumfeld.coordinator.decision import LogRecord
     from blumfeld.coordinator.group.modern.kind import Partition
+    from blumfeld.coordinator.runtime.decision import LogRecord
 
 _log = logging.getLogger(__name__)
 

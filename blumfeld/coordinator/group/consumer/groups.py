@@ -16,7 +16,6 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING
 
-from blumfeld.coordinator.decision import NOTHING, Answer, Decision, Ticket
 from blumfeld.coordinator.group.consumer import records
 from blumfeld.coordinator.group.consumer.classic_members import ClassicMembers
 from blumfeld.coordinator.group.consumer.conversion import (
@@ -40,6 +39,7 @@ from blumfeld.coordinator.group.consumer.regexes import Regexes
 from blumfeld.coordinator.group.modern.groups import RETRY_MS, ModernGroups
 from blumfeld.coordinator.group.modern.refusing import Refused
 from blumfeld.coordinator.group.records import group_tombstone
+from blumfeld.coordinator.runtime.decision import NOTHING, Answer, Decision, Ticket
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.consumer_group_describe import ConsumerGroupDescribeResponse
 from blumfeld.protocol.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatResponse

@@ -9,7 +9,6 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING
 
-from blumfeld.coordinator.decision import NOTHING, Decision
 from blumfeld.coordinator.group.consumer import records
 from blumfeld.coordinator.group.consumer.group import ConsumerGroup
 from blumfeld.coordinator.group.consumer.member import ConsumerMember, MemberState
@@ -18,15 +17,16 @@ from blumfeld.coordinator.group.modern.assigning import Assigner
 from blumfeld.coordinator.group.modern.assignors.spec import GroupSpec, MemberSpec
 from blumfeld.coordinator.group.modern.group import NO_EPOCH, NO_PARTITIONS, Assignment
 from blumfeld.coordinator.group.modern.refusing import Refused
+from blumfeld.coordinator.runtime.decision import NOTHING, Decision
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
 
-    from blumfeld.coordinator.decision import LogRecord
     from blumfeld.coordinator.group.consumer.regexes import Regexes
     from blumfeld.coordinator.group.modern.assignors.spec import Assignor
     from blumfeld.coordinator.group.modern.kind import Partition
+    from blumfeld.coordinator.runtime.decision import LogRecord
 
 _log = logging.getLogger(__name__)
 

@@ -22,10 +22,10 @@ from blumfeld.protocol.messages.offsets_log import (
 )
 
 if TYPE_CHECKING:
-    from blumfeld.coordinator.decision import LogRecord
     from blumfeld.coordinator.group.consumer.group import ResolvedRegex
     from blumfeld.coordinator.group.consumer.member import ConsumerMember, Owned
     from blumfeld.coordinator.group.modern.group import Assignment
+    from blumfeld.coordinator.runtime.decision import LogRecord
 
 _VERSION = 0
 _Classic = ConsumerGroupMemberMetadataValue.ClassicMemberMetadata

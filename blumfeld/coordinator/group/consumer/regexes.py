@@ -8,19 +8,19 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from blumfeld.coordinator.decision import NOTHING, Decision
 from blumfeld.coordinator.group.consumer import records
 from blumfeld.coordinator.group.consumer.group import ConsumerGroup, ResolvedRegex
 from blumfeld.coordinator.group.modern.refusing import Refused
 from blumfeld.coordinator.patterns import complaint, matcher
+from blumfeld.coordinator.runtime.decision import NOTHING, Decision
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from blumfeld.coordinator.decision import LogRecord
     from blumfeld.coordinator.group.consumer.member import ConsumerMember
     from blumfeld.coordinator.group.modern.kind import Partition
+    from blumfeld.coordinator.runtime.decision import LogRecord
 
 CHARACTERS_IN_A_SLICE = 4_000
 """Topic name characters matched before other requests get a turn, over all patterns of the group."""

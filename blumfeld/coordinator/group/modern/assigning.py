@@ -10,14 +10,14 @@ from __future__ import annotations
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Protocol, TypeVar
 
-from blumfeld.coordinator.decision import NOTHING, Decision
 from blumfeld.coordinator.group.modern.assignors.spec import Assignor, GroupSpec, at_once
 from blumfeld.coordinator.group.modern.group import NO_PARTITIONS, Assignment, ModernGroup
+from blumfeld.coordinator.runtime.decision import NOTHING, Decision
 
 if TYPE_CHECKING:
     from collections.abc import Container, Generator, Iterable, Iterator, Mapping
 
-    from blumfeld.coordinator.decision import LogRecord, Timers
+    from blumfeld.coordinator.runtime.decision import LogRecord, Timers
 
 MEMBERS_AT_ONCE = 100
 PARTITIONS_AT_ONCE = 1_000

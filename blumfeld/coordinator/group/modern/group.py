@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Self
 
-    from blumfeld.coordinator.decision import LogRecord
+    from blumfeld.coordinator.runtime.decision import LogRecord
     from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest
 
 Assignment: TypeAlias = Mapping[bytes, tuple[int, ...]]

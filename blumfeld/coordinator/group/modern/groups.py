@@ -14,8 +14,8 @@ from blumfeld.protocol.errors import ErrorCode
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from blumfeld.coordinator.decision import LogRecord
     from blumfeld.coordinator.group.modern.kind import Partition
+    from blumfeld.coordinator.runtime.decision import LogRecord
 
 G = TypeVar("G", bound=ModernGroup[Any])
 

@@ -14,13 +14,13 @@ from blumfeld.coordinator.group.classic import ClassicGroup
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection
 
-    from blumfeld.coordinator.decision import Decision, LogRecord, Timers
     from blumfeld.coordinator.group.config import GroupConfig
     from blumfeld.coordinator.group.join import Joining
     from blumfeld.coordinator.group.modern.group import ModernGroup
     from blumfeld.coordinator.group.modern.metadata import Metadata, TopicHashes
     from blumfeld.coordinator.group.offset_store import OffsetStore
     from blumfeld.coordinator.group.rebalance import Rebalances
+    from blumfeld.coordinator.runtime.decision import Decision, LogRecord, Timers
     from blumfeld.env.entropy import Entropy
 
 

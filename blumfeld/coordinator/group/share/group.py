@@ -11,7 +11,7 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages import offsets_log as log
 
 if TYPE_CHECKING:
-    from blumfeld.coordinator.decision import LogRecord
+    from blumfeld.coordinator.runtime.decision import LogRecord
     from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest
 
 

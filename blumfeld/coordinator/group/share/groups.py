@@ -1,7 +1,7 @@
 """All share groups of one partition of `__consumer_offsets`: ShareGroupHeartbeat, its deadlines, and replay.
 
 Owns membership, and which partitions have a state for a group: only these are assigned. The states themselves are
-the share coordinator's, which `coordinator/share_groups.py` asks; what came of it is told here.
+the share coordinator's, which `coordinator/group/share_group_service.py` asks; what came of it is told here.
 
     session (group, member)  a member must be heard of
     assign  (group)          a large group's target is being made
@@ -15,7 +15,6 @@ import logging
 from functools import partial
 from typing import TYPE_CHECKING
 
-from blumfeld.coordinator.decision import NOTHING, Answer, Decision, LogRecord, Ticket
 from blumfeld.coordinator.group.modern.assigning import Assigner
 from blumfeld.coordinator.group.modern.assignors.spec import GroupSpec, MemberSpec
 from blumfeld.coordinator.group.modern.group import NO_EPOCH, NO_PARTITIONS, Assignment
@@ -24,6 +23,7 @@ from blumfeld.coordinator.group.modern.refusing import Refused
 from blumfeld.coordinator.group.share import records, states
 from blumfeld.coordinator.group.share.group import ShareGroup, ShareMember, StateTopics
 from blumfeld.coordinator.group.share.simple import assign_simply
+from blumfeld.coordinator.runtime.decision import NOTHING, Answer, Decision, LogRecord, Ticket
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.share_group_describe import ShareGroupDescribeResponse
 from blumfeld.protocol.messages.share_group_heartbeat import ShareGroupHeartbeatResponse

@@ -21,9 +21,9 @@ from blumfeld.protocol.messages.offsets_log import (
 )
 
 if TYPE_CHECKING:
-    from blumfeld.coordinator.decision import LogRecord
     from blumfeld.coordinator.group.modern.group import Assignment
     from blumfeld.coordinator.group.share.group import ShareMember, States, StateTopics
+    from blumfeld.coordinator.runtime.decision import LogRecord
 
 _VERSION = 0
 _STABLE = 0

@@ -12,11 +12,11 @@ from blumfeld.coordinator.group.streams.tasks import NOTHING
 if TYPE_CHECKING:
     from collections.abc import Generator, Mapping
 
-    from blumfeld.coordinator.decision import LogRecord
     from blumfeld.coordinator.group.modern.assignors.spec import Assignor
     from blumfeld.coordinator.group.modern.kind import Partition
     from blumfeld.coordinator.group.streams.group import StreamsGroup
     from blumfeld.coordinator.group.streams.member import StreamsMember
+    from blumfeld.coordinator.runtime.decision import LogRecord
 
 STANDBYS = "num.standby.replicas"
 COST_OF_A_TASK = 3

@@ -24,9 +24,9 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages import offsets_log as log
 
 if TYPE_CHECKING:
-    from blumfeld.coordinator.decision import LogRecord
     from blumfeld.coordinator.group.modern.group import Assignment
     from blumfeld.coordinator.group.streams.topics import Configured
+    from blumfeld.coordinator.runtime.decision import LogRecord
     from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest
     from blumfeld.protocol.messages.streams_group_heartbeat import StreamsGroupHeartbeatResponse
 

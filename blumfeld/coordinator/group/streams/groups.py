@@ -14,8 +14,6 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, NamedTuple
 
-from blumfeld.coordinator.decision import NOTHING as NOTHING_TO_DO
-from blumfeld.coordinator.decision import Answer, Decision, LogRecord, Ticket
 from blumfeld.coordinator.group.modern.assigning import Assigner
 from blumfeld.coordinator.group.modern.groups import RETRY_MS, ModernGroups
 from blumfeld.coordinator.group.modern.refusing import Refused
@@ -36,6 +34,8 @@ from blumfeld.coordinator.group.streams.statuses import Status, StatusCode, stat
 from blumfeld.coordinator.group.streams.tasks import NOTHING, Target, tasks
 from blumfeld.coordinator.group.streams.topics import Configured, NewTopic, configure
 from blumfeld.coordinator.group.streams.topology import Topology
+from blumfeld.coordinator.runtime.decision import NOTHING as NOTHING_TO_DO
+from blumfeld.coordinator.runtime.decision import Answer, Decision, LogRecord, Ticket
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.streams_group_heartbeat import StreamsGroupHeartbeatResponse, TaskIds
 

@@ -22,10 +22,10 @@ from blumfeld.protocol.messages.offsets_log import (
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from blumfeld.coordinator.decision import LogRecord
     from blumfeld.coordinator.group.streams.member import StreamsMember
     from blumfeld.coordinator.group.streams.tasks import ActiveTasks, Target, Tasks
     from blumfeld.coordinator.group.streams.topology import Topology
+    from blumfeld.coordinator.runtime.decision import LogRecord
 
 _VERSION = 0
 _TargetTasks = StreamsGroupTargetAssignmentMemberValue.TaskIds

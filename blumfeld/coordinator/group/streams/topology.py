@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, TypeAlias
 
-from blumfeld.coordinator.partitioning import java_hash
 from blumfeld.protocol.messages.offsets_log import StreamsGroupTopologyValue
+from blumfeld.protocol.partitioning import java_hash
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

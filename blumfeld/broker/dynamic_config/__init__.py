@@ -1,0 +1,1 @@
+"""Validation and description of dynamic configs and log levels."""

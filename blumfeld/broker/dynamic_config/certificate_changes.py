@@ -1,0 +1,75 @@
+"""Certificates that a change of configs would bring to a listener of this broker: tried before they are accepted.
+
+Owns what is asked of them, which is Apache Kafka's: they can be set up, and clients would know the server again. Files
+are read and keys computed, so it is done in a thread.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import TYPE_CHECKING
+
+from blumfeld.cluster.controller.decision import ApiError
+from blumfeld.cluster.metadata.configs import ConfigResource, ConfigResourceType
+from blumfeld.config.listeners import parse_listeners
+from blumfeld.config.options import LISTENER_PREFIX
+from blumfeld.config.values import ConfigError
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.security.acls import CLUSTER_NAME, Operation, ResourceType
+
+if TYPE_CHECKING:
+    from blumfeld.broker.context import Broker, Context
+    from blumfeld.config.sources import Config
+
+
+def bring_certificates(context: Context, resource: ConfigResource, names: Iterable[str]) -> bool:
+    """Whether somebody changes the certificates of one broker's listener by these configs.
+
+    Of who may not, no file is looked at, and nothing is told of any: the controller refuses the change.
+    """
+    is_about_tls = any(name.startswith(LISTENER_PREFIX) and ".ssl." in name for name in names)
+    return is_about_tls and may_alter_broker(context, resource)
+
+
+def may_alter_broker(context: Context, resource: ConfigResource) -> bool:
+    """Return whether the resource is a single broker and the client is authorized to alter its configs."""
+    if resource.type != ConfigResourceType.BROKER or not resource.name:
+        return False
+    access = context.access
+    return access is None or access.rules.allow(Operation.ALTER_CONFIGS, ResourceType.CLUSTER, CLUSTER_NAME)
+
+
+async def why_not_certificates(broker: Broker, configs: Mapping[str, str]) -> ApiError | None:
+    """Why this broker may not have these dynamic configs."""
+    images = broker.image.configs
+    before = broker.config.with_dynamic(images.cluster_defaults, images.of_broker(broker.node_id))
+    after = broker.config.with_dynamic(images.cluster_defaults, configs)
+    try:
+        reason = await broker.computing.do(lambda: _why_not(before, after))
+    except ConfigError as error:
+        reason = str(error)
+    if reason is None:
+        return None
+    message = f"Validation of dynamic config update of SSLFactory failed: {reason}"
+    return ApiError(ErrorCode.INVALID_REQUEST, message)
+
+
+def _why_not(before: Config, after: Config) -> str | None:
+    """Raises ConfigError where they cannot be set up."""
+    from blumfeld.security.tls.credentials import Credentials
+
+    for endpoint in parse_listeners(after).broker:
+        if not endpoint.security_protocol.endswith("SSL"):
+            continue
+        is_sasl = endpoint.security_protocol == "SASL_SSL"
+        new = Credentials(after, endpoint.name, is_sasl=is_sasl)
+        if not new.differ_in(before):
+            continue
+        try:
+            old = Credentials(before, endpoint.name, is_sasl=is_sasl)
+        except ConfigError:  # its files are gone: nobody knows any more what it was
+            continue
+        reason = new.why_not_instead_of(old)
+        if reason is not None:
+            return reason
+    return None

@@ -1,0 +1,185 @@
+"""What this broker checks of a config change before the controller is asked.
+
+Owns the tests that only the broker concerned can make: its own configs against its own static configuration.
+Everything else, and all storing, is the controller's. Invariant: what passes here is parsed again when it is applied,
+so a value that cannot be never gets into the metadata by this way.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Generic, TypeVar
+
+from blumfeld.broker.metadata.published_image import wait_for_changes
+from blumfeld.broker.network.connection_limits import Admission
+from blumfeld.cluster.controller.config_messages import why_not
+from blumfeld.cluster.controller.decision import ApiError
+from blumfeld.cluster.metadata.configs import ConfigResource, ConfigResourceType
+from blumfeld.config.options import LISTENER_PREFIX, option_behind
+from blumfeld.config.rules import refusals
+from blumfeld.config.sources import Layer, Source
+from blumfeld.config.tables import oauth, sasl, tls
+from blumfeld.config.values import ConfigError, Dynamic
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.messages.alter_configs import AlterConfigsRequest, AlterConfigsResponse
+from blumfeld.protocol.messages.incremental_alter_configs import (
+    IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsResponse,
+)
+
+if TYPE_CHECKING:
+    from blumfeld.broker.context import Broker
+    from blumfeld.cluster.metadata.image import MetadataImage
+    from blumfeld.config.sources import Config
+
+_CHANGEABLE = (
+    ConfigResourceType.TOPIC,
+    ConfigResourceType.BROKER,
+    ConfigResourceType.BROKER_LOGGER,
+    ConfigResourceType.CLIENT_METRICS,
+    ConfigResourceType.GROUP,
+)
+
+
+_OF_LOGINS = frozenset(option.name for option in (*sasl.OPTIONS, *oauth.OPTIONS))
+_OF_ONE_LISTENER = frozenset(option.name for option in tls.OPTIONS)
+
+_TWICE = ApiError(ErrorCode.INVALID_REQUEST, "Each resource must appear at most once.")
+
+_Wanted = TypeVar("_Wanted", AlterConfigsRequest.Resource, IncrementalAlterConfigsRequest.Resource)
+
+
+class Changes(Generic[_Wanted]):
+    """One request's resources, sorted out: `passed_on` for the controller; the others have their answer already."""
+
+    def __init__(
+        self, wanted: Sequence[_Wanted], why_not: Callable[[ConfigResource, _Wanted], ApiError | None]
+    ) -> None:
+        self.resources = [ConfigResource(part.resource_type, part.resource_name) for part in wanted]
+        self.passed_on: list[_Wanted] = []
+        self._answers: dict[ConfigResource, ApiError] = {}
+        counts = Counter(self.resources)
+        for resource, part in zip(self.resources, wanted, strict=True):
+            error = why_not(resource, part) if counts[resource] == 1 else _TWICE
+            if error is None:
+                self.passed_on.append(part)
+            else:
+                self._answers[resource] = error
+
+    async def look_closer(self, why_not: Callable[[ConfigResource, _Wanted], Awaitable[ApiError | None]]) -> None:
+        """Ask of each that would be passed on, where the answer takes a while."""
+        wanted, self.passed_on = self.passed_on, []
+        for part in wanted:
+            resource = ConfigResource(part.resource_type, part.resource_name)
+            error = await why_not(resource, part)
+            if error is None:
+                self.passed_on.append(part)
+            else:
+                self._answers[resource] = error
+
+    def take(self, parts: Iterable[AlterConfigsResponse.Resource | IncrementalAlterConfigsResponse.Resource]) -> None:
+        """What the controller says of those passed on."""
+        for part in parts:
+            resource = ConfigResource(part.resource_type, part.resource_name)
+            self._answers[resource] = ApiError(ErrorCode(part.error_code), part.error_message)
+
+    async def arrive(
+        self, broker: Broker, before: MetadataImage, altered: Callable[[Mapping[str, str], _Wanted], Iterable[str]]
+    ) -> None:
+        """Wait until this broker, which knew of `before`, knows what was changed.
+
+        `altered`: the names of the configs to which a part gives other values than these.
+        """
+        changed = [
+            (resource, name)
+            for part in self.passed_on
+            if not self._answers[resource := ConfigResource(part.resource_type, part.resource_name)].is_failure
+            for name in altered(before.configs.of(resource), part)
+        ]
+        if changed:
+            await wait_for_changes(
+                broker, before, lambda image: [image.configs.of(resource).get(name) for resource, name in changed]
+            )
+
+    def answers(self) -> Iterator[tuple[ConfigResource, ApiError]]:
+        """An answer for each resource, in the order asked."""
+        return ((resource, self._answers[resource]) for resource in self.resources)
+
+
+def why_not_resource(
+    broker: Broker, resource: ConfigResource, names: Sequence[str], nulls: Sequence[str]
+) -> ApiError | None:
+    """Why a change of that resource is refused here, whatever the values: `nulls` have none but should."""
+
+    def refused(message: str) -> ApiError:
+        return ApiError(ErrorCode.INVALID_REQUEST, message)
+
+    if len(set(names)) < len(names):
+        return refused("Error due to duplicate config keys")
+    if nulls:
+        return refused(f"Null value not supported for : {', '.join(nulls)}")
+    if resource.type not in _CHANGEABLE:
+        return refused(f"Unknown resource type {resource.type}")
+    for_all = resource.type == ConfigResourceType.BROKER and not resource.name
+    if for_all or resource.type not in (ConfigResourceType.BROKER, ConfigResourceType.BROKER_LOGGER):
+        return None
+    try:
+        node_id = int(resource.name, 10)
+    except ValueError:
+        return refused(f"Node id must be an integer, but it is: {resource.name}")
+    if node_id != broker.node_id and resource.type == ConfigResourceType.BROKER_LOGGER:
+        return refused(f"Unexpected node id. Expected {broker.node_id}, but received {resource.name}")
+    if node_id != broker.node_id:
+        return refused(f"Unexpected broker id, expected {broker.node_id}, but received {resource.name}")
+    return None
+
+
+def _is_standing(static: Config, name: str, text: str) -> bool:
+    """Whether that would change how clients log in at a listener that there is."""
+    listener = name[len(LISTENER_PREFIX) :].partition(".")[0]
+    present = next((layer.properties[name] for layer in reversed(static.layers) if name in layer.properties), None)
+    names = {part.partition("://")[0].strip().lower() for part in static.list("listeners")}
+    return listener in names and text != present
+
+
+def why_not_broker_configs(static: Config, configs: Mapping[str, str], *, per_broker: bool) -> ApiError | None:
+    """Why a broker with these static configs, or all brokers, may not have these dynamic ones."""
+    fixed, single, unprefixed = [], [], []
+    for name, text in sorted(configs.items()):
+        option = option_behind(name)
+        if option is None:
+            continue  # kept for who may know it, as by Apache Kafka
+        if option.dynamic is Dynamic.READ_ONLY and name == option.name:
+            fixed.append(name)
+            continue
+        reason = why_not(option, text)
+        if reason is not None:
+            return ApiError(ErrorCode.INVALID_REQUEST, reason)
+        if option.name in _OF_LOGINS and name != option.name and _is_standing(static, name, text):
+            listener = name[len(LISTENER_PREFIX) :].partition(".")[0].upper()
+            message = (
+                f"Configs cannot be updated dynamically for existing listener ListenerName({listener}), "
+                "restart broker or create a new listener for update"
+            )
+            return ApiError(ErrorCode.INVALID_REQUEST, message)
+        if option.dynamic is Dynamic.PER_BROKER and not per_broker:
+            single.append(name)
+        if option.dynamic is Dynamic.PER_BROKER and name in _OF_ONE_LISTENER:
+            unprefixed.append(name)
+    for names, message in (
+        (fixed, "Cannot update these configs dynamically"),
+        (unprefixed, "These security configs can be dynamically updated only per-listener using the listener prefix"),
+        (single, "Cannot update these configs at default cluster level, broker id must be specified"),
+    ):
+        if names:
+            return ApiError(ErrorCode.INVALID_REQUEST, f"{message}: [{', '.join(names)}]")
+    together = static.with_layer(Layer("dynamic config", configs, Source.DYNAMIC_BROKER))
+    for error in refusals(together):
+        if error.name in configs:
+            return ApiError(ErrorCode.INVALID_REQUEST, str(error))
+    try:
+        Admission(together)  # parses the connection limits
+    except ConfigError as error:
+        return ApiError(ErrorCode.INVALID_REQUEST, str(error))
+    return None

@@ -1,0 +1,58 @@
+"""Log level changes on a controller listener (KIP-412, KIP-919).
+
+Log levels belong to the process, so every controller handles them itself, whether it is active or not. The other
+resources of an IncrementalAlterConfigs request go to the active controller.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from blumfeld.broker.dynamic_config.loggers import change_levels
+from blumfeld.cluster.controller.decision import ApiError
+from blumfeld.cluster.metadata.configs import ConfigResourceType
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.messages.incremental_alter_configs import (
+    IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsResponse,
+)
+from blumfeld.security.acls import Operation
+
+if TYPE_CHECKING:
+    from blumfeld.broker.context import Context
+    from blumfeld.broker.controller_apis import ControllerNode
+    from blumfeld.broker.dispatch import Handler
+    from blumfeld.security.authorizer import Authorizer
+
+
+def with_log_levels(handler: Handler, authorizer: Authorizer | None) -> Handler:
+    """Return an IncrementalAlterConfigs handler that changes log levels and passes other resources to `handler`."""
+
+    async def handle(node: ControllerNode, context: Context, request: IncrementalAlterConfigsRequest) -> Any:
+        loggers = [each for each in request.resources if each.resource_type == ConfigResourceType.BROKER_LOGGER]
+        others = [each for each in request.resources if each.resource_type != ConfigResourceType.BROKER_LOGGER]
+        response = IncrementalAlterConfigsResponse(responses=[])
+        if others or not loggers:
+            rest = IncrementalAlterConfigsRequest(resources=others, validate_only=request.validate_only)
+            pending: Any = handler(node, context, rest)
+            response = await pending
+        access = None if authorizer is None else authorizer.access_of(context.principal, context.client_host)
+        for resource in loggers:
+            if access is not None and not access.may_cluster(Operation.CLUSTER_ACTION):
+                error = ApiError(ErrorCode.CLUSTER_AUTHORIZATION_FAILED, ErrorCode.CLUSTER_AUTHORIZATION_FAILED.text)
+            elif resource.resource_name != str(node.member.node_id):
+                message = f"Unexpected node id. Expected {node.member.node_id}, but received {resource.resource_name}"
+                error = ApiError(ErrorCode.INVALID_REQUEST, message)
+            else:
+                error = change_levels(resource.configs, dry=request.validate_only)
+            response.responses.append(
+                IncrementalAlterConfigsResponse.Resource(
+                    error_code=error.code,
+                    error_message=error.message,
+                    resource_type=resource.resource_type,
+                    resource_name=resource.resource_name,
+                )
+            )
+        return response
+
+    return handle

@@ -1,0 +1,119 @@
+"""Validation of dynamic changes to a broker's `listeners` and `listener.security.protocol.map`.
+
+A change is accepted only if this broker can apply it: every new listener is set up and bound once as a trial.
+`launch/broker_listeners.py` applies the change.
+
+Invariant: the controller listeners, the name of the inter-broker listener, and the security protocol and SASL settings
+of an existing listener never change dynamically.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable, Mapping
+from typing import TYPE_CHECKING, Final
+
+from blumfeld.broker.dynamic_config.certificate_changes import may_alter_broker
+from blumfeld.cluster.controller.decision import ApiError
+from blumfeld.config.listeners import Endpoint, Listeners, parse_listeners
+from blumfeld.config.options import LISTENER_PREFIX
+from blumfeld.config.unserved import check_served
+from blumfeld.config.values import HIDDEN, ConfigError
+from blumfeld.protocol.errors import ErrorCode
+
+if TYPE_CHECKING:
+    from blumfeld.broker.context import Broker, Context
+    from blumfeld.cluster.metadata.configs import ConfigResource
+    from blumfeld.config.sources import Config
+
+LISTENERS: Final = "listeners"
+PROTOCOL_MAP: Final = "listener.security.protocol.map"
+
+
+def dynamic_listeners(static: Config, config: Config) -> Listeners:
+    """Return the listeners of `config`, which is `static` with dynamic configs.
+
+    Raises:
+        ConfigError: The listeners are invalid, or differ from the static ones in a way that needs a restart.
+    """
+    before, after = parse_listeners(static), parse_listeners(config)
+    if set(after.controller) != set(before.controller):
+        controllers = ",".join(map(str, before.controller)) or "none"
+        raise _error(config, LISTENERS, f"a list with the same controller listeners as at the start: {controllers}")
+    if after.inter_broker != before.inter_broker:
+        raise _error(config, LISTENERS, f"a list that contains the inter-broker listener {before.inter_broker}")
+    _check_protocols(before.broker, after.broker, config)
+    return after
+
+
+async def why_not_listeners(
+    broker: Broker, context: Context, resource: ConfigResource, configs: Mapping[str, str]
+) -> ApiError | None:
+    """Return the error for dynamic `configs` of `resource` that would give this broker unusable listeners."""
+    present = broker.image.configs.of(resource)
+    changed = {name for name in {*present, *configs} if present.get(name) != configs.get(name)}
+    is_relevant = PROTOCOL_MAP in changed or LISTENERS in changed or (LISTENERS in present and changed)
+    if not is_relevant or not may_alter_broker(context, resource):
+        return None
+    defaults = broker.image.configs.cluster_defaults
+    before, after = (broker.config.with_dynamic(defaults, own) for own in (present, configs))
+    try:
+        existing = dynamic_listeners(broker.config, before).broker
+    except ConfigError:  # stored by a release that did not validate it, and not applied
+        existing = parse_listeners(broker.config).broker
+    try:
+        wanted = dynamic_listeners(broker.config, after).broker
+        _check_protocols(existing, wanted, after)
+        _check_sasl_unchanged((end for end in wanted if end in existing), changed)
+        for endpoint in wanted:
+            if endpoint not in existing and not changed.isdisjoint((LISTENERS, PROTOCOL_MAP)):
+                await _try_listener(broker, endpoint, after, is_bound=any(e.port == endpoint.port for e in existing))
+    except ConfigError as error:
+        return ApiError(ErrorCode.INVALID_REQUEST, str(error))
+    return None
+
+
+def _check_protocols(before: Iterable[Endpoint], after: Iterable[Endpoint], config: Config) -> None:
+    protocols = {endpoint.name: endpoint.security_protocol for endpoint in before}
+    for endpoint in after:
+        protocol = protocols.get(endpoint.name, endpoint.security_protocol)
+        if protocol != endpoint.security_protocol:
+            allowed = f"a map that keeps {endpoint.name}:{protocol}; add a new listener to use another protocol"
+            raise _error(config, PROTOCOL_MAP, allowed)
+
+
+def _check_sasl_unchanged(remaining: Iterable[Endpoint], changed: Iterable[str]) -> None:
+    """Reject new SASL settings for a listener that stays open: it would keep using the old ones."""
+    prefixes = tuple(f"{LISTENER_PREFIX}{endpoint.name.lower()}." for endpoint in remaining)
+    for name in sorted(changed):
+        if name.startswith(prefixes) and ".sasl." in name:
+            allowed = "unchanged while its listener is open; remove the listener first, or add a new one"
+            raise ConfigError(name, HIDDEN, "dynamic config of this broker", allowed)
+
+
+async def _try_listener(broker: Broker, endpoint: Endpoint, config: Config, *, is_bound: bool) -> None:
+    """Raise ConfigError if a new listener cannot be opened. `is_bound`: this broker holds the port now."""
+    await broker.computing.do(lambda: _check_security(broker, endpoint, config))
+    if is_bound:
+        return
+    try:
+        socket = await broker.env.network.listen(endpoint.host, endpoint.port, asyncio.Protocol)
+    except (OSError, ValueError) as error:
+        raise _error(config, LISTENERS, f"addresses that this broker can bind ({endpoint}: {error})") from error
+    await socket.close()
+
+
+def _check_security(broker: Broker, endpoint: Endpoint, config: Config) -> None:
+    check_served(config)
+    if endpoint.security_protocol.endswith("SSL"):
+        from blumfeld.security.tls.credentials import Credentials
+
+        Credentials(config, endpoint.name, is_sasl=endpoint.security_protocol == "SASL_SSL")
+    if endpoint.security_protocol.startswith("SASL_"):
+        from blumfeld.security.sasl.mechanisms import serve_mechanisms
+
+        serve_mechanisms(endpoint.name, config, broker.env, lambda: broker.image.security)
+
+
+def _error(config: Config, name: str, allowed: str) -> ConfigError:
+    return ConfigError(name, config.text(name), config.origin(name), allowed)

@@ -1,0 +1,90 @@
+"""This process's loggers, as resources that can be described and changed while it runs (KIP-412).
+
+Owns the names (ours are those of our modules; `root` is above all) and Apache Kafka's names of levels. What is set here
+lasts as long as the process.
+"""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING, Final
+
+from blumfeld.cluster.controller.api.alter_configs import Operation
+from blumfeld.cluster.controller.decision import NO_ERROR, ApiError
+from blumfeld.protocol.errors import ErrorCode
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from blumfeld.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
+
+ROOT: Final = "root"
+_OURS: Final = "blumfeld"
+_RETIRED: Final = ("blumfeld.coordinator.patterns",)
+"""Loggers of earlier releases that no longer log anything. Scripts that set their level must not fail."""
+_LEVELS: Final = {
+    "FATAL": logging.CRITICAL,
+    "ERROR": logging.ERROR,
+    "WARN": logging.WARNING,
+    "INFO": logging.INFO,
+    "DEBUG": logging.DEBUG,
+    "TRACE": logging.DEBUG // 2,
+}
+
+_log = logging.getLogger("blumfeld.broker.loggers")
+
+
+def levels() -> dict[str, str]:
+    """The level of each logger, by name; where it has none of its own, what it inherits."""
+    return {name: _name(_logger(name).getEffectiveLevel()) for name in (ROOT, *sorted(_names()))}
+
+
+def change_levels(changes: Iterable[IncrementalAlterConfigsRequest.Resource.Config], *, dry: bool) -> ApiError:
+    """Set levels, or take them back so that they are inherited: all of them or, where one cannot be, none.
+
+    dry: only say whether they could be.
+    """
+    changes = list(changes)
+    for change in changes:
+        error = _why_not(change.name, change.config_operation, change.value)
+        if error is not None:
+            return error
+    for change in changes if not dry else ():
+        level = _LEVELS[change.value] if change.value and change.config_operation == Operation.SET else logging.NOTSET
+        _logger(change.name).setLevel(level)
+        _log.warning("the log level of %s is %s now", change.name, levels()[change.name])
+    return NO_ERROR
+
+
+def _names() -> set[str]:
+    """Our loggers and the packages above them."""
+    known = (*logging.root.manager.loggerDict, *_RETIRED)
+    return {name for name in known if name == _OURS or name.startswith(_OURS + ".")}
+
+
+def _logger(name: str) -> logging.Logger:
+    return logging.getLogger(None if name == ROOT else name)
+
+
+def _name(level: int) -> str:
+    """Of the levels that let no more through than this one, the most talkative."""
+    return min((name for name, value in _LEVELS.items() if value >= level), key=_LEVELS.__getitem__, default="FATAL")
+
+
+def _why_not(name: str, operation: int, level: str | None) -> ApiError | None:
+    if operation not in (Operation.SET, Operation.DELETE):
+        known = operation in tuple(Operation)
+        what = f"{Operation(operation).name} operation" if known else f"Unknown operation type {operation}"
+        return ApiError(ErrorCode.INVALID_REQUEST, f"{what} is not allowed for the BROKER_LOGGER resource")
+    if name != ROOT and name not in _names():
+        return ApiError(ErrorCode.INVALID_CONFIG, f"Logger {name} does not exist!")
+    if operation == Operation.SET and level not in _LEVELS:
+        valid = ", ".join(sorted(_LEVELS))
+        return ApiError(
+            ErrorCode.INVALID_CONFIG,
+            f"Cannot set the log level of {name} to {level} as it is not a supported log level."
+            f" Valid log levels are {valid}",
+        )
+    if operation == Operation.DELETE and name == ROOT:
+        return ApiError(ErrorCode.INVALID_REQUEST, f"Removing the log level of the {ROOT} logger is not allowed")
+    return None

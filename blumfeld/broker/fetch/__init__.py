@@ -1,0 +1,1 @@
+"""Support for the Fetch handler: fetch sessions, and requests with many partitions."""

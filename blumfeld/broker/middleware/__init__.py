@@ -1,0 +1,1 @@
+"""Code that wraps request handlers: authorization, quotas, metrics and API version limits."""

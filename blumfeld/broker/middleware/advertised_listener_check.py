@@ -1,0 +1,212 @@
+"""Clients that were told where this broker is and never come there get a line in the log.
+
+It names the address, and the setting that says where clients are sent. Which address a client dials is not to be seen
+from here (there may be a forwarded port between us), but what it does is. Who gets on opens a second connection, or
+wants what only the right broker has. Who does not asks once and is never heard of again, or begins anew and anew.
+
+Where other brokers are told of too, clients may well have gone there. Then only who needs this very one is waited for:
+whose coordinator it is, or who asks again and again for topics that nobody else leads.
+
+Owns the clients that are waited for at one listener. Only one that has `advertised.listeners` is looked after.
+
+Invariants: one line at most. While nobody is waited for, no request but Metadata costs anything.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from blumfeld.broker.api_table import SERVED
+from blumfeld.broker.dispatch import Answer, Around, Dispatcher, Handler, Peer, Started
+from blumfeld.broker.metadata.advertised_addresses import Address, Addresses
+from blumfeld.protocol.keys import ApiKey
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from blumfeld.broker.context import Broker, Context, Reply
+    from blumfeld.broker.network.listener import Listener
+    from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
+    from blumfeld.protocol.messages.metadata import MetadataRequest
+    from blumfeld.protocol.primitives import Buffer
+
+_log = logging.getLogger("blumfeld.broker")
+
+PATIENCE_S: Final = 10.0
+MOST_CLIENTS: Final = 1000
+OUR_COMMANDS: Final = b"blumfeld"
+"""They say themselves what they cannot reach."""
+ANYBODY_ANSWERS: Final = frozenset(
+    {ApiKey.API_VERSIONS, ApiKey.METADATA, ApiKey.FIND_COORDINATOR, ApiKey.INIT_PRODUCER_ID}
+)
+"""What a client asks the broker that it knows first, before it goes to the right one."""
+AGAIN_AND_AGAIN: Final = 3
+"""So often nobody asks for the same topics in that time who can go to their leader."""
+MOST_TOPICS: Final = 10
+_CLIENT_ID_AT: Final = 10
+
+
+class _Sent(NamedTuple):
+    """A client that was told to come to an address, and what it did since."""
+
+    client_host: str
+    dialled: tuple[str, int]
+    to: Address
+    connections: set[int]
+    questions: list[ApiKey]
+
+
+class LostClients:
+    """Looks after the clients of one listener; `table` is what it serves."""
+
+    def __init__(self, broker: Broker) -> None:
+        self._broker = broker
+        self._waited_for: dict[bytes, _Sent] = {}
+        self._get_on: set[bytes] = set()
+        self._telling: asyncio.Task[None] | None = None
+        metadata, coordinator = SERVED[ApiKey.METADATA], SERVED[ApiKey.FIND_COORDINATOR]
+        self.table = {
+            **SERVED,
+            ApiKey.METADATA: replace(metadata, load=lambda: self._noting_metadata(metadata.load())),
+            ApiKey.FIND_COORDINATOR: replace(coordinator, load=self._noting_coordinator),
+        }
+
+    def look_after(self, listener: Listener) -> None:
+        """Whoever comes by it from now on."""
+        self._listener = listener
+        self._usual = listener.dispatcher
+        self._watching = _Watching(self._usual, self._see)
+
+    def _noting_metadata(self, handle: Handler) -> Handler:
+        def metadata(
+            broker: Broker, context: Context, request: MetadataRequest
+        ) -> Answer | Awaitable[Answer | None] | None:
+            if request.topics is not None:  # who wants a list of all has what it came for
+                self._note(context, ApiKey.METADATA, request.topics)
+            return handle(broker, context, request)
+
+        return metadata
+
+    def _noting_coordinator(self) -> Handler:
+        from blumfeld.broker.api.find_coordinator import find_coordinator
+        from blumfeld.protocol.messages.find_coordinator import FindCoordinatorResponse
+
+        def noted(context: Context, answer: FindCoordinatorResponse) -> FindCoordinatorResponse:
+            found = [answer.node_id] if answer.host else [each.node_id for each in answer.coordinators]
+            if self._broker.node_id in found:
+                self._note(context, ApiKey.FIND_COORDINATOR)
+            return answer
+
+        async def noted_later(context: Context, answer: Awaitable[FindCoordinatorResponse]) -> FindCoordinatorResponse:
+            return noted(context, await answer)
+
+        def coordinator(
+            broker: Broker, context: Context, request: FindCoordinatorRequest
+        ) -> Reply[FindCoordinatorResponse]:
+            answer = find_coordinator(broker, context, request)
+            if isinstance(answer, FindCoordinatorResponse):
+                return noted(context, answer)
+            return noted_later(context, answer)
+
+        return coordinator
+
+    def _note(self, context: Context, question: ApiKey, topics: list[MetadataRequest.Topic] | None = None) -> None:
+        """Somebody asked where to go; `topics`: for their sake."""
+        client = context.client_id.encode()
+        if self._telling is not None or client in self._get_on or client.startswith(OUR_COMMANDS):
+            return
+        own = Addresses(self._broker, context).of_id(self._broker.node_id)
+        dialled = (context.local_host, context.local_port)
+        if own is None or own[1:3] == dialled or not (self._is_alone or topics is None or self._leads_all(topics)):
+            return
+        if client in self._waited_for:
+            self._waited_for[client].questions.append(question)
+        elif len(self._waited_for) < MOST_CLIENTS:
+            self._waited_for[client] = _Sent(context.client_host, dialled, own, {context.connection_id}, [question])
+            self._listener.dispatcher = self._watching
+            asyncio.get_running_loop().call_later(PATIENCE_S, self._wait_no_longer, client)
+
+    @property
+    def _is_alone(self) -> bool:
+        return len(self._broker.image.cluster.brokers) == 1
+
+    def _leads_all(self, topics: list[MetadataRequest.Topic]) -> bool:
+        """Whether there is nobody else to produce these topics to, or to consume them from."""
+        if len(topics) > MOST_TOPICS:
+            return False
+        found = [self._broker.image.topics.get(topic.name or "") for topic in topics]
+        return {p.leader for topic in found if topic for p in topic.partitions.values()} == {self._broker.node_id}
+
+    def _has_come(self, sent: _Sent) -> bool:
+        """One connection to ask, one where it was sent to; with more, it asks again and again."""
+        if self._is_alone or len(sent.connections) == 2:
+            return len(sent.connections) == 2
+        if ApiKey.FIND_COORDINATOR in sent.questions and len(sent.connections) == 1:
+            return False
+        return len(sent.questions) < AGAIN_AND_AGAIN  # else it may have gone to another broker
+
+    def _see(self, peer: Peer, frame: bytearray) -> None:
+        """A request, while somebody is waited for."""
+        size = int.from_bytes(frame[_CLIENT_ID_AT - 2 : _CLIENT_ID_AT], "big", signed=True)
+        client = bytes(frame[_CLIENT_ID_AT : _CLIENT_ID_AT + size])
+        sent = self._waited_for.get(client)
+        if sent is not None:
+            sent.connections.add(peer.connection_id)
+            key = int.from_bytes(frame[:2], "big")
+            # The id of a transactional producer is its coordinator's to give.
+            is_coordinated = key == ApiKey.INIT_PRODUCER_ID and ApiKey.FIND_COORDINATOR in sent.questions
+            if key not in ANYBODY_ANSWERS or is_coordinated:
+                del self._waited_for[client]
+                self._gets_on(client)
+
+    def _gets_on(self, client: bytes) -> None:
+        if len(self._get_on) >= MOST_CLIENTS:
+            self._get_on.clear()
+        self._get_on.add(client)
+
+    def _wait_no_longer(self, client: bytes) -> None:
+        sent = self._waited_for.pop(client, None)
+        if not self._waited_for:
+            self._listener.dispatcher = self._usual
+        if sent is not None and self._has_come(sent):
+            self._gets_on(client)
+        elif sent is not None and self._telling is None:
+            self._telling = asyncio.ensure_future(self._tell(client, sent))
+
+    async def _tell(self, client: bytes, sent: _Sent) -> None:
+        host, port = sent.to.host, sent.to.port
+        try:
+            addresses = await self._broker.env.network.names.addresses(host)
+        except (OSError, ValueError):
+            addresses = []
+        if sent.dialled in [(address, port) for address in addresses]:
+            self._gets_on(client)  # by another name it had come to that very address
+            self._telling = None
+            return
+        _log.warning(
+            "client %r at %s was told that this broker is at %s:%d, and has not come there yet. If it cannot connect,"
+            " advertised.listeners must name an address that it can reach",
+            client.decode(),
+            sent.client_host,
+            host,
+            port,
+        )
+
+
+class _Watching(Dispatcher):
+    """Shows every request before the usual dispatcher starts it, with all that stands around its handlers."""
+
+    def __init__(self, usual: Dispatcher, see: Callable[[Peer, bytearray], None]) -> None:
+        super().__init__(None, {})
+        self._usual = usual
+        self._see = see
+
+    def start(self, peer: Peer, frame: bytearray, waited_s: float = 0.0) -> list[Buffer] | Started | None:
+        self._see(peer, frame)
+        return self._usual.start(peer, frame, waited_s)
+
+    def stand_around(self, around: Around | None) -> None:
+        self._usual.stand_around(around)

@@ -1,0 +1,115 @@
+"""`blumfeld.as.version`: limits the API versions and features that clients get to those of an older Kafka release.
+
+Only a listener's API table changes. Stored data and the cluster's real feature levels stay as they are. Brokers may
+share a listener with clients, so their requests are recognized by client id and are not limited. This is a testing aid,
+not access control.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+from blumfeld.cluster.metadata.features import (
+    GROUP_VERSION,
+    KRAFT_VERSION,
+    METADATA_VERSION,
+    SHARE_VERSION,
+    first_levels,
+)
+from blumfeld.cluster.metadata.releases import FIRST, level_of
+from blumfeld.protocol.errors import ErrorCode, ProtocolError
+from blumfeld.protocol.frame import EncodedResponse
+from blumfeld.protocol.keys import ApiKey, response_class
+from blumfeld.protocol.messages.api_versions import ApiVersionsResponse
+from blumfeld.protocol.messages.update_features import UpdateFeaturesResponse
+from blumfeld.protocol.releases import ABSENT, version_limits
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from blumfeld.broker.context import Context
+    from blumfeld.broker.dispatch import Api, Handler
+
+_BROKER_CLIENT_ID: Final = re.compile(r"broker-\d+(?:-|$)")
+_REQUIRED_FEATURES: Final = {
+    ApiKey.CONSUMER_GROUP_HEARTBEAT: GROUP_VERSION,
+    ApiKey.SHARE_GROUP_HEARTBEAT: SHARE_VERSION,
+}
+"""APIs that a release advertises during their preview, but rejects by default."""
+
+
+def limited(table: Mapping[int, Api], release: str) -> Mapping[int, Api]:
+    """Return `table` with handlers that treat clients as the given release (such as `3.9`) does."""
+    limits = _Limits(release)
+    return {key: replace(api, load=partial(limits.load, api)) for key, api in table.items()}
+
+
+def _feature_levels(release: str) -> dict[str, int]:
+    """Return the feature levels of a new cluster of that release; none before 3.3."""
+    metadata_version = level_of(release)
+    if metadata_version is None:
+        return {}
+    return first_levels(metadata_version) | ({KRAFT_VERSION: 1} if metadata_version >= FIRST["3.9"] else {})
+
+
+class _Limits:
+    def __init__(self, release: str) -> None:
+        self._release = release
+        self._features = _feature_levels(release)
+        self._versions = version_limits(release)
+
+    def load(self, api: Api) -> Handler:
+        handler = api.load()
+        for_clients = self._api_versions if api.key is ApiKey.API_VERSIONS else partial(self._handle, api.key)
+
+        def handle(broker: Any, context: Context, request: Any) -> Any:
+            if _BROKER_CLIENT_ID.match(context.client_id):
+                return handler(broker, context, request)
+            return for_clients(handler, broker, context, request)
+
+        return handle
+
+    def _handle(self, key: ApiKey, handler: Handler, broker: Any, context: Context, request: Any) -> Any:
+        if context.api_version > self._versions.get(key, context.api_version):
+            raise ProtocolError(
+                f"client {context.client_id[:80]!r} sent {key.title} version {context.api_version}, which Apache Kafka"
+                f" {self._release} does not serve (--as-version): let the client negotiate its API versions"
+            )
+        if key in _REQUIRED_FEATURES and _REQUIRED_FEATURES[key] not in self._features:
+            response: Any = response_class(key)
+            message = f"This group protocol is not enabled in Apache Kafka {self._release} (--as-version)."
+            return response(
+                error_code=ErrorCode.UNSUPPORTED_VERSION, error_message=message, member_epoch=0, heartbeat_interval_ms=0
+            )
+        if key is ApiKey.UPDATE_FEATURES:  # the client sees limited levels, so it cannot tell what it would change
+            message = "Features cannot be changed while --as-version is set. Restart with --unset blumfeld.as.version."
+            return UpdateFeaturesResponse(error_code=ErrorCode.INVALID_REQUEST, error_message=message)
+        return handler(broker, context, request)
+
+    def _api_versions(self, handler: Handler, broker: Any, context: Context, request: Any) -> Any:
+        highest = self._versions[ApiKey.API_VERSIONS]
+        if context.api_version > highest:
+            own = ApiVersionsResponse.ApiVersion(api_key=ApiKey.API_VERSIONS, min_version=0, max_version=highest)
+            return EncodedResponse(ApiVersionsResponse(error_code=ErrorCode.UNSUPPORTED_VERSION, api_keys=[own]), 0)
+        response = handler(broker, context, request)
+        assert isinstance(response, ApiVersionsResponse)
+        for api in response.api_keys:
+            api.max_version = self._versions.get(ApiKey(api.api_key), api.max_version)
+        response.api_keys = [api for api in response.api_keys if api.max_version != ABSENT]
+        self._limit_features(response)
+        return response
+
+    def _limit_features(self, response: ApiVersionsResponse) -> None:
+        levels = self._features
+        response.supported_features = [feature for feature in response.supported_features if feature.name in levels]
+        for supported in response.supported_features:
+            if supported.name == METADATA_VERSION:
+                supported.max_version = levels[METADATA_VERSION]
+                supported.min_version = min(supported.min_version, supported.max_version)
+        response.finalized_features = [feature for feature in response.finalized_features if feature.name in levels]
+        for finalized in response.finalized_features:
+            level = min(finalized.max_version_level, levels[finalized.name])
+            finalized.min_version_level = finalized.max_version_level = level

@@ -1,0 +1,160 @@
+"""What stands between requests and handlers where there is access control: one guard an API.
+
+A guard is the function named as the API, in the module that `_FAMILIES` names. It is given the request as somebody asks
+it (`authorized_request.py`), takes out what they may not do, has the rest handled, and puts the refusals where they
+belong, in the order asked: so handlers know nothing of it. Where all of an answer depends on who asks (a fetch session,
+a list of all topics), the handler itself asks `context.access`, which is set here.
+
+Invariant: an API that no row names is not served: forgetting one opens nothing. Super users meet no guard.
+"""
+
+from __future__ import annotations
+
+import importlib
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypeAlias
+
+from blumfeld.broker.middleware.authorization.authorized_request import Asking
+from blumfeld.protocol.keys import ApiKey
+
+if TYPE_CHECKING:
+    from blumfeld.broker.context import Context
+    from blumfeld.broker.dispatch import Api, Handler
+    from blumfeld.security.authorizer import Authorizer
+
+Guard: TypeAlias = Callable[[Asking], Any]
+
+BEFORE_LOGIN = frozenset({ApiKey.API_VERSIONS, ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE})
+
+FREE = BEFORE_LOGIN | frozenset(
+    {
+        ApiKey.GET_TELEMETRY_SUBSCRIPTIONS,
+        ApiKey.PUSH_TELEMETRY,
+        # Brokers pass these on, and the controller decides who may:
+        ApiKey.CREATE_TOPICS,
+        ApiKey.DELETE_TOPICS,
+        ApiKey.CREATE_ACLS,
+        ApiKey.DELETE_ACLS,
+        ApiKey.CREATE_PARTITIONS,
+        ApiKey.ELECT_LEADERS,
+        ApiKey.ALTER_PARTITION_REASSIGNMENTS,
+        ApiKey.LIST_PARTITION_REASSIGNMENTS,
+        ApiKey.ALTER_CLIENT_QUOTAS,
+        ApiKey.ALTER_USER_SCRAM_CREDENTIALS,
+        ApiKey.UPDATE_FEATURES,
+        ApiKey.UNREGISTER_BROKER,
+        ApiKey.DESCRIBE_QUORUM,
+        ApiKey.ADD_RAFT_VOTER,
+        ApiKey.REMOVE_RAFT_VOTER,
+        ApiKey.CREATE_DELEGATION_TOKEN,
+        ApiKey.RENEW_DELEGATION_TOKEN,
+        ApiKey.EXPIRE_DELEGATION_TOKEN,
+    }
+)
+"""Whoever is connected may ask."""
+
+_FAMILIES: Mapping[str, tuple[ApiKey, ...]] = {
+    "records": (
+        ApiKey.PRODUCE,
+        ApiKey.FETCH,
+        ApiKey.LIST_OFFSETS,
+        ApiKey.OFFSET_FOR_LEADER_EPOCH,
+        ApiKey.DELETE_RECORDS,
+        ApiKey.DESCRIBE_PRODUCERS,
+    ),
+    "groups": (
+        ApiKey.FIND_COORDINATOR,
+        ApiKey.JOIN_GROUP,
+        ApiKey.SYNC_GROUP,
+        ApiKey.HEARTBEAT,
+        ApiKey.LEAVE_GROUP,
+        ApiKey.CONSUMER_GROUP_HEARTBEAT,
+        ApiKey.SHARE_GROUP_HEARTBEAT,
+        ApiKey.STREAMS_GROUP_HEARTBEAT,
+        ApiKey.LIST_GROUPS,
+        ApiKey.DELETE_GROUPS,
+        ApiKey.DESCRIBE_GROUPS,
+        ApiKey.CONSUMER_GROUP_DESCRIBE,
+        ApiKey.SHARE_GROUP_DESCRIBE,
+        ApiKey.STREAMS_GROUP_DESCRIBE,
+    ),
+    "offsets": (
+        ApiKey.OFFSET_COMMIT,
+        ApiKey.TXN_OFFSET_COMMIT,
+        ApiKey.OFFSET_FETCH,
+        ApiKey.OFFSET_DELETE,
+        ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS,
+        ApiKey.ALTER_SHARE_GROUP_OFFSETS,
+        ApiKey.DELETE_SHARE_GROUP_OFFSETS,
+    ),
+    "transactions": (
+        ApiKey.INIT_PRODUCER_ID,
+        ApiKey.ADD_PARTITIONS_TO_TXN,
+        ApiKey.ADD_OFFSETS_TO_TXN,
+        ApiKey.END_TXN,
+        ApiKey.WRITE_TXN_MARKERS,
+        ApiKey.DESCRIBE_TRANSACTIONS,
+        ApiKey.LIST_TRANSACTIONS,
+    ),
+    "shares": (
+        ApiKey.SHARE_FETCH,
+        ApiKey.SHARE_ACKNOWLEDGE,
+        ApiKey.INITIALIZE_SHARE_GROUP_STATE,
+        ApiKey.READ_SHARE_GROUP_STATE,
+        ApiKey.WRITE_SHARE_GROUP_STATE,
+        ApiKey.DELETE_SHARE_GROUP_STATE,
+        ApiKey.READ_SHARE_GROUP_STATE_SUMMARY,
+    ),
+    "cluster": (
+        ApiKey.METADATA,
+        ApiKey.DESCRIBE_TOPIC_PARTITIONS,
+        ApiKey.DESCRIBE_CLUSTER,
+        ApiKey.DESCRIBE_CONFIGS,
+        ApiKey.ALTER_CONFIGS,
+        ApiKey.INCREMENTAL_ALTER_CONFIGS,
+        ApiKey.LIST_CONFIG_RESOURCES,
+        ApiKey.DESCRIBE_ACLS,
+        ApiKey.DESCRIBE_LOG_DIRS,
+        ApiKey.ALTER_REPLICA_LOG_DIRS,
+        ApiKey.DESCRIBE_CLIENT_QUOTAS,
+        ApiKey.DESCRIBE_USER_SCRAM_CREDENTIALS,
+        ApiKey.DESCRIBE_DELEGATION_TOKEN,
+    ),
+}
+"""Which APIs are guarded where."""
+
+_MODULES = {key: module for module, keys in _FAMILIES.items() for key in keys}
+
+
+def guarded(table: Mapping[int, Api], authorizer: Authorizer) -> Mapping[int, Api]:
+    """A broker's table whose handlers have their guards before them; these are imported when first needed."""
+    return {
+        key: api if key in FREE else replace(api, load=partial(_load, api, authorizer)) for key, api in table.items()
+    }
+
+
+def _load(api: Api, authorizer: Authorizer) -> Handler:
+    return stand_before(api.load(), guard_of(api.key), authorizer)
+
+
+def guard_of(key: ApiKey) -> Guard:
+    """The guard of an API."""
+    module = importlib.import_module(f"blumfeld.broker.middleware.authorization.{_MODULES[key]}")
+    guard: Guard = getattr(module, key.name.lower())
+    return guard
+
+
+def stand_before(handler: Handler, guard: Guard, authorizer: Authorizer) -> Handler:
+    """What is to be called instead of `handler`."""
+    access_of = authorizer.access_of
+
+    def handle(subject: Any, context: Context, request: Any) -> Any:
+        peer = context.peer
+        access = context.access = access_of(peer.principal, peer.host)
+        if access is None:
+            return handler(subject, context, request)
+        return guard(Asking(access, subject, context, request, handler))
+
+    return handle

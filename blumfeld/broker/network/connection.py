@@ -1,0 +1,583 @@
+"""One client connection: frames in, replies out, in order.
+
+Owns the receive state of one socket, the queue of requests that arrived and the queue of replies that are due. Knows
+nothing of what a request means: `Dispatcher.start` says that.
+
+Invariants:
+- Replies leave in the order of their requests.
+- A request starts only when those before it have been answered; produce requests alone may start while earlier
+  produce requests still wait for replication. (Apache Kafka handles one request of a connection at a time.)
+- A frame over the limit closes the connection before its body is read; memory for a frame grows with the bytes that
+  have arrived, never with the length that was claimed.
+- While replies are not taken by the peer, or more than a few requests wait for their turn, nothing more is read. (A few
+  may: only by reading do we notice that a peer has gone.)
+- A frame that needs a buffer of its own is read on only when the budget of requests has room for it, if there is one.
+- Requests start when they arrive, unless the loop has more to do than a moment's work: then in our turn
+  (`concurrency/scheduler.py`).
+  Heartbeats that come again are a moment's work.
+- Of a peer that has gone nothing is answered. What it had told us to do before is done.
+
+Small frames are cut from a receive buffer that all connections of a listener share; a frame that did not arrive
+whole is received straight into a buffer of its own, from which its records go to the log.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import deque
+from collections.abc import Callable
+from struct import Struct
+from typing import TYPE_CHECKING, cast
+
+from blumfeld.broker.dispatch import Pause, Started
+from blumfeld.broker.network.heartbeat_cache import LONGEST_REPEATED, Repeated
+from blumfeld.broker.network.large_requests import LONG_BYTES
+from blumfeld.broker.network.request_cost import Habits
+from blumfeld.broker.network.send_buffer import Outbox
+from blumfeld.concurrency.scheduler import BURST_S, LONG, OTHERS, RECORDS
+from blumfeld.env.descriptors import another_descriptor
+from blumfeld.protocol.errors import ProtocolError
+
+if TYPE_CHECKING:
+    from blumfeld.broker.dispatch import Peer
+    from blumfeld.broker.network.listener import Listener
+
+_log = logging.getLogger("blumfeld.broker.connection")
+
+SIZE_BYTES = 4
+_size_at = Struct(">i").unpack_from
+TLS_HANDSHAKE = 0x1603  # how a client with TLS begins
+SMALLEST_FRAME_BYTES = 8  # api key, api version, correlation id
+FIRST_ALLOCATION_BYTES = 1 << 20
+LAST_ANSWERS_S = 0.1
+MAX_QUEUED_REQUESTS = 100
+MANY_REQUESTS = 5
+"""As many as Apache Kafka's clients have in flight."""
+MAX_QUEUED_BYTES = 64 << 10
+
+
+class Connection(asyncio.BufferedProtocol):
+    """The asyncio protocol of one accepted socket."""
+
+    __slots__ = (
+        "_arrived",
+        "_charged",
+        "_expected",
+        "_filled",
+        "_frame",
+        "_funded",
+        "_habits",
+        "_has_ended",
+        "_in_line_since",
+        "_is_in_line",
+        "_last_key",
+        "_listener",
+        "_outbox",
+        "_partial",
+        "_peer",
+        "_reading",
+        "_replies",
+        "_transport",
+        "_waited_s",
+        "closing",
+        "heartbeat",
+        "heartbeats_awaited",
+        "last_activity",
+        "seat",
+    )
+
+    def __init__(self, listener: Listener) -> None:
+        self._listener = listener
+        self._transport: asyncio.Transport | None = None
+        self._peer: Peer
+        self._outbox: Outbox
+        self._frame: bytearray | None = None  # the frame being received into its own buffer
+        self._filled = 0
+        self._expected = 0
+        self._partial = b""  # up to three bytes of a size prefix
+        self._arrived: deque[bytearray] = deque()
+        self._replies: deque[Started] = deque()
+        self._reading = True
+        self._funded = True  # the frame being received, if any, has room in the budget
+        self._charged = 0  # bytes that count against the budget for this connection
+        self._has_ended = False  # the peer sends no more
+        self._is_in_line = False  # for its turn to start requests and to write replies
+        self._in_line_since = self._waited_s = 0.0
+        self._habits = Habits()
+        self._last_key = -1  # of the request that was started last
+        self.last_activity = 0.0
+        self.closing = False
+        self.heartbeat: Repeated | None = None
+        """The last one, where nothing came after it, not even in part: what comes next begins in the shared buffer."""
+        self.heartbeats_awaited = 0
+        """So many have to come in a row until it is read together with others."""
+        self.seat = -1
+        """Where it is read together with others, if it is (`heartbeat_poller.py`): its transport does not read then."""
+
+    # --- the socket's side -------------------------------------------------------------------------------------
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        accepted = cast("asyncio.Transport", transport)  # uvloop's is one in all but name
+        self._transport = accepted
+        self._outbox = Outbox(accepted, self._has_room)
+        peer = self._listener.admit(self, accepted)
+        if peer is None:
+            self.close()
+            return
+        self._peer = peer
+        self.last_activity = self._listener.monotonic()
+
+    def get_buffer(self, sizehint: int) -> memoryview:
+        frame = self._frame
+        if frame is None:
+            return self._listener.receive_view
+        if self._filled == len(frame):
+            frame.extend(bytes(min(len(frame), self._expected - len(frame))))
+        return memoryview(frame)[self._filled :]
+
+    def buffer_updated(self, nbytes: int) -> None:
+        self.last_activity = now = self._listener.monotonic()
+        self.heartbeat = None
+        frame = self._frame
+        if frame is None:
+            received = self._listener.receive_view
+            has_more = nbytes == len(received)
+            self._cut(received[:nbytes])
+        else:
+            self._filled += nbytes
+            if self._filled < self._expected:
+                return
+            has_more = True
+            self._frame = None
+            self._arrived.append(frame)
+        self._advance(now, has_more=has_more)
+
+    def heard(self, nbytes: int, now: float) -> None:
+        """Others have read for us (`heartbeat_poller.py`). The last heartbeat once more, and nothing else, is answered
+        at once: they read few in one turn of the loop."""
+        last = self.heartbeat
+        if last is None or self._replies or not last.comes_again(self._listener.receive_buffer, nbytes):
+            self.buffer_updated(nbytes)
+            return
+        self.last_activity = now
+        try:
+            reply = self._listener.dispatcher.start(self._peer, last)
+        except Exception as error:  # noqa: BLE001  as in `_start`
+            self._failed(error)
+            return
+        if isinstance(reply, list):
+            self._outbox.send(reply)
+        elif reply is not None:
+            self._owe(reply)
+            self._take_due()
+            self._outbox.flush()
+        if self._outbox.is_full:
+            self._read_on()
+
+    def eof_received(self) -> bool:
+        """The peer sends no more. It may still read: what it has asked for is answered, unless that has to wait."""
+        if self.closing:
+            return False
+        self._outbox.flush()
+        if not (self._arrived or self._replies or self._outbox.is_full):
+            return False
+        self._has_ended = True
+        self._later(self._stop_waiting)
+        return True
+
+    def _later(self, call: Callable[[], None]) -> None:
+        asyncio.get_running_loop().call_later(LAST_ANSWERS_S, call)
+
+    def _stop_waiting(self) -> None:
+        """One who sends no more, and whose answer is not there after a moment, is taken to be gone."""
+        if self.closing:
+            return  # it is, or all is answered, and on its way
+        if self._is_in_line or self._outbox.is_full:
+            self._later(self._stop_waiting)
+        else:
+            self.abort()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        was_due = (
+            self._arrived and self._is_in_line and not self._outbox.is_full and not self.closing and self._may_start()
+        )
+        left = self._arrived if was_due else ()
+        self.closing = True
+        self._leave_crowd()
+        self._listener.forget(self)
+        self._release_all()
+        self._arrived = deque(frame for frame in left if not self._listener.dispatcher.only_asks(frame))
+        replies, self._replies = self._replies, deque()
+        for started in replies:
+            started.abandon()
+        self._frame = None
+        if self._transport is not None:
+            self._outbox.clear()
+            self._transport = None
+        if not self._arrived:
+            self._let_go_of_peer()
+
+    def _let_go_of_peer(self) -> None:
+        """It knows us, as we know it: both would stay until the collector of garbage comes, which it seldom does."""
+        self.heartbeat = None
+        if self.peer is not None:
+            del self._peer
+
+    def pause_writing(self) -> None:
+        self._outbox.pause()
+
+    def resume_writing(self) -> None:
+        self._outbox.resume()
+
+    def _has_room(self) -> None:
+        """The peer took something, after it had let replies wait."""
+        self.last_activity = now = self._listener.monotonic()
+        if not self._outbox.is_full:
+            self._advance(now)
+
+    # --- what the listener asks --------------------------------------------------------------------------------
+
+    def close(self) -> None:
+        """Close once the replies that are due are written."""
+        self.closing = True
+        if self._transport is not None:
+            self._outbox.close()
+            if self._reading and not self._transport.is_closing():
+                self._stop_reading()
+
+    def mute(self, seconds: float) -> None:
+        """Start none of the requests that come next for so long. Those before are answered, and we notice its end."""
+        if seconds > 0 and not self.closing:
+            pause = Pause(seconds)
+            self._replies.append(pause)
+            pause.when_done(self._completed)
+
+    def abort(self) -> None:
+        """Close at once, whatever is still unwritten."""
+        self.closing = True
+        if self._transport is not None:
+            self._transport.abort()
+
+    @property
+    def is_waiting(self) -> bool:
+        """A reply is still owed, or we are not reading what the peer wants to send; not where we are closing, or it is
+        muted."""
+        if self._replies and isinstance(self._replies[0], Pause):
+            return False
+        return not self.closing and not self._has_ended and bool(self._replies or self._arrived or not self._funded)
+
+    @property
+    def missing_bytes(self) -> int:
+        """What is still to come of the request that is being received."""
+        return 0 if self._frame is None else self._expected - self._filled
+
+    @property
+    def peer(self) -> Peer | None:
+        return getattr(self, "_peer", None)
+
+    def is_idle_since(self, instant: float) -> bool:
+        """Nothing came since, and we owe nothing; or we do not even read, and could not know whether it is gone.
+
+        One that is closing is idle, too, where the peer does not take what it has to be told before."""
+        return self.last_activity < instant and not (self.is_waiting and self._reading)
+
+    def serve(self) -> None:
+        """The listener holds requests no longer."""
+        self._advance(self._listener.monotonic())
+
+    # --- frames ------------------------------------------------------------------------------------------------
+
+    def _cut(self, received: memoryview) -> None:
+        """Cut whole frames; start a buffer of its own for one that is not complete."""
+        if self._partial:
+            received = memoryview(self._partial + bytes(received))
+            self._partial = b""
+        position, end = 0, len(received)
+        while end - position >= SIZE_BYTES:
+            size = _size_at(received, position)[0]
+            if not SMALLEST_FRAME_BYTES <= size <= self._listener.max_frame_bytes:
+                self._refuse_frame(size)
+                return
+            position += SIZE_BYTES
+            if end - position < size:
+                self._begin_own_buffer(size, received[position:end])
+                return
+            self._arrived.append(bytearray(received[position : position + size]))
+            if self._listener.budget is not None:
+                self._listener.budget.add(size)
+                self._charged += size
+            position += size
+        if position < end:
+            self._partial = bytes(received[position:end])
+
+    def _begin_own_buffer(self, size: int, first: memoryview) -> None:
+        frame = bytearray(min(size, FIRST_ALLOCATION_BYTES))
+        frame[: len(first)] = first
+        self._frame = frame
+        self._filled = len(first)
+        self._expected = size
+        budget = self._listener.budget
+        if budget is not None:
+            self._funded = budget.take(self, size)
+            if self._funded:
+                self._charged += size
+
+    def _refuse_frame(self, size: int) -> None:
+        if size >> 16 == TLS_HANDSHAKE:
+            self._listener.complaints.add(
+                "TLS",
+                "closing connection from %s: it speaks TLS, and listener %s does not: set security.protocol=PLAINTEXT"
+                " there, or dial a listener with SSL",
+                self._peer.host,
+                self._listener.name,
+            )
+            self.close()
+            return
+        self._listener.complaints.add(
+            "frame size",
+            "closing connection from %s: a request of %d bytes is outside %d..%d (socket.request.max.bytes)",
+            self._peer.host,
+            size,
+            SMALLEST_FRAME_BYTES,
+            self._listener.max_frame_bytes,
+        )
+        self.close()
+
+    # --- the budget of requests, where there is one -------------------------------------------------------------
+
+    def funded(self) -> None:
+        """The frame that is to be received has room now."""
+        self._charged += self._expected
+        self._funded = True
+        self._read_on()
+
+    def _release(self, size: int) -> None:
+        budget = self._listener.budget
+        if budget is not None:
+            self._charged -= size
+            budget.give_back(size)
+
+    def _let_go_of(self, size: int) -> None:
+        """The request has started. One that is worked on in turns is held until it is answered."""
+        last = self._replies[-1] if size > LONG_BYTES and self._replies else None
+        if last is None or last.is_done or last.lets_others_start:
+            self._release(size)
+        else:
+            last.when_done(lambda: self._release(min(size, self._charged)))  # nothing where we have ended
+
+    def _release_all(self) -> None:
+        budget = self._listener.budget
+        if budget is not None:
+            budget.leave(self)
+            self._release(self._charged)
+
+    # --- requests and replies ----------------------------------------------------------------------------------
+
+    def _advance(self, now: float, *, has_more: bool = False) -> None:
+        """Work if it is our turn, then read on or not.
+
+        `has_more`: the socket filled the buffer that it was given, so probably there is more to read: then replies wait
+        for those to it, to be written together.
+        """
+        if not self._is_in_line:
+            if self._listener.turns.may_work(self, now):
+                self._work(now)
+            else:
+                self._stand_in_line(now)
+                if len(self._arrived) == 1 and not self._replies and self._reading and self._funded:
+                    return  # there is nothing to write, and no reason to read no more
+        if has_more:
+            self._outbox.flush_soon()
+        else:
+            self._outbox.flush()
+        self._read_on()
+
+    @property
+    def errand(self) -> int:
+        """By the reply that is due, or else the request that is to be started."""
+        if self._replies:
+            return RECORDS if self._replies[0].lets_others_start else OTHERS
+        if not self._arrived:
+            return OTHERS
+        frame, dispatcher = self._arrived[0], self._listener.dispatcher
+        brings_records = dispatcher.may_overtake(frame)  # their length says little, and many may be in flight
+        if len(self._arrived) > MANY_REQUESTS and not brings_records:
+            return LONG
+        if not self._habits.is_quick(frame[1], 0 if brings_records else len(frame)):
+            return LONG
+        return RECORDS if dispatcher.is_about_records(frame) else OTHERS
+
+    def _stand_in_line(self, now: float) -> None:
+        self._is_in_line = True
+        self._in_line_since = now
+        self._listener.turns.stand_in_line(self)
+
+    def take_turn(self) -> None:
+        """Our turn has come."""
+        self._is_in_line = False
+        if self._transport is None:
+            self._do_what_was_left()
+        else:
+            now = self._listener.monotonic()
+            self._waited_s = now - self._in_line_since
+            self._work(now)
+            self._waited_s = 0.0
+            self._outbox.flush()
+            self._read_on()
+
+    def _work(self, now: float) -> None:
+        """Write replies that are due and start requests whose turn has come, for the time of one turn."""
+        monotonic, since, ends = self._listener.monotonic, now, now + BURST_S
+        self._last_key = -1
+        has_more = False
+        if self._replies:
+            self._take_due()
+        while self._arrived and not self._outbox.is_full and not self.closing and self._may_start():
+            if now >= ends:
+                has_more = True
+                break
+            frame = self._arrived.popleft()
+            self._start(frame)
+            if self._charged:
+                self._let_go_of(len(frame))
+            if self._replies:
+                self._take_due()
+            now = monotonic()
+        self._listener.turns.worked(since, now)
+        if self._last_key >= 0:
+            self._habits.took(self._last_key, now - since)
+        if has_more:
+            self._stand_in_line(now)
+
+    def _do_what_was_left(self) -> None:
+        """The peer has gone while we stood in line. Nobody waits for answers, but what it told us to do is done."""
+        while self._arrived:
+            self._start(self._arrived.popleft())
+        while self._replies:
+            self._replies.popleft().let_go()
+        self._let_go_of_peer()
+
+    def _may_start(self) -> bool:
+        waiting = self._replies
+        if not waiting:
+            return not self._listener.is_holding
+        return (
+            len(waiting) < self._listener.max_pipelined
+            and waiting[-1].lets_others_start
+            and self._listener.dispatcher.may_overtake(self._arrived[0])
+        )
+
+    def _start(self, frame: bytearray) -> None:
+        replies = self._replies
+        self._last_key = frame[1]
+        crowd = self._listener.crowd
+        if crowd is not None and frame is not self.heartbeat and crowd.asks(self, frame[0] << 8 | frame[1]):
+            is_last = not self._arrived and not self._partial and self._frame is None
+            if is_last and len(frame) <= LONGEST_REPEATED:
+                frame = self.heartbeat = Repeated(frame)
+        try:
+            reply = self._listener.dispatcher.start(self._peer, frame, self._waited_s)
+            if isinstance(reply, list):
+                if replies:
+                    replies.append(Started.before_its_turn(reply))
+                else:
+                    self._outbox.put(reply)
+                return
+        except Exception as error:  # noqa: BLE001  a defect of ours: this connection ends, the others go on
+            self._failed(error)
+            return
+        if reply is not None:
+            self._owe(reply)
+
+    def _owe(self, reply: Started) -> None:
+        self._replies.append(reply)
+        if not reply.is_done:
+            reply.when_done(self._completed)
+
+    def _completed(self) -> None:
+        if not self.closing:
+            self._advance(self._listener.monotonic())
+
+    def _take_due(self) -> None:
+        replies = self._replies
+        while replies and replies[0].is_done and not self.closing:
+            reply = replies.popleft()
+            try:
+                parts = reply.take()
+                if reply.is_timed:
+                    self._outbox.tell_when_sent(reply.sent)
+                self._outbox.put(parts)
+            except Exception as error:  # noqa: BLE001  as above
+                self._failed(error)
+
+    def _failed(self, error: Exception) -> None:
+        """While it is handled."""
+        if isinstance(error, ProtocolError):
+            self._refuse(error)
+        else:
+            self._fail()
+        error.__traceback__ = None  # it knows the request, and what knows the error: both would stay
+
+    def _refuse(self, error: ProtocolError) -> None:
+        self._listener.complaints.add(
+            "bad request", "closing connection from %s: %s", self._peer.host, str(error)[:300]
+        )
+        self.close()
+
+    def _fail(self) -> None:
+        self._listener.complaints.add(
+            "failed request", "closing connection from %s: request failed", self._peer.host, exc_info=True
+        )
+        self.close()
+
+    def _may_queue_more(self) -> bool:
+        arrived = self._arrived
+        return len(arrived) < MAX_QUEUED_REQUESTS and sum(map(len, arrived)) < MAX_QUEUED_BYTES
+
+    def _read_on(self) -> None:
+        transport = self._transport
+        if transport is None or self.closing:
+            return
+        if self._has_ended:
+            if not self._arrived and not self._replies:
+                self.close()
+            return
+        wanted = not self._outbox.is_full and self._funded and (not self._arrived or self._may_queue_more())
+        if wanted == self._reading:
+            return
+        if wanted:
+            self._reading = True
+            transport.resume_reading()
+        else:
+            self._stop_reading()
+
+    def _stop_reading(self) -> None:
+        self._reading = False
+        if self.seat >= 0:
+            self._leave_crowd()
+        elif self._transport is not None:
+            self._transport.pause_reading()
+
+    # --- among many members of groups ---------------------------------------------------------------------------
+
+    def let_others_read(self) -> int:
+        """Have the transport read no more. A descriptor of the socket, to be closed by who asked; -1 where it can't be
+        read past its transport."""
+        transport = self._transport
+        if transport is None or self.closing or self._has_ended or not self._reading:
+            return -1
+        descriptor = another_descriptor(transport)
+        if descriptor >= 0:
+            transport.pause_reading()
+        return descriptor
+
+    def read_for_itself(self) -> None:
+        """Have the transport read again, if anybody is to."""
+        self._leave_crowd()
+        if self._reading and self._transport is not None and not self._transport.is_closing():
+            self._transport.resume_reading()
+
+    def _leave_crowd(self) -> None:
+        if self.seat >= 0 and self._listener.crowd is not None:
+            self._listener.crowd.leave(self)

@@ -1,0 +1,216 @@
+"""Replies with slices of files on their way to the socket, and those that come behind them.
+
+Owns what is still to be written, in order, and how it gets there: on plain TCP from the file to the socket (sendfile),
+while the transport has nothing to write itself; elsewhere in pieces through the transport, as it takes them. What is
+not in memory a thread reads first. So an answer of any size costs no memory and waits for its reader without harm.
+
+Invariants: bytes leave in the order in which they were put; a turn of the event loop writes no more than a
+share of `TURN_BYTES`; where records were cut meanwhile, the connection is closed, and never other bytes sent.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import deque
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING, ClassVar
+
+from blumfeld.env.direct import DirectSocket, direct_socket
+from blumfeld.storage.errors import SliceLost
+from blumfeld.storage.segment.file_slice import FileSlice
+
+if TYPE_CHECKING:
+    from blumfeld.protocol.primitives import Buffer
+
+_logger = logging.getLogger("blumfeld.broker.stream")
+
+TURN_BYTES = 1 << 20
+"""What all streams write together in a turn of the loop, unless there are so many that a share would be too small."""
+SMALLEST_SHARE_BYTES = 64 << 10
+PIECE_BYTES = 256 << 10
+"""What is read at once where a transport has to be given the bytes."""
+
+
+class Stream:
+    """What is to be written to one transport, as long as that lives. `on_moved` is called when it went on after it had
+    to wait."""
+
+    under_way: ClassVar[int] = 0
+    """How many have something to write: they share the turns of the loop."""
+
+    __slots__ = (
+        "_at",
+        "_in_memory",
+        "_is_loading",
+        "_is_paused",
+        "_loop",
+        "_on_moved",
+        "_parts",
+        "_socket",
+        "_transport",
+    )
+
+    def __init__(self, transport: asyncio.WriteTransport, on_moved: Callable[[], None]) -> None:
+        self._transport = transport
+        self._on_moved = on_moved
+        self._loop = asyncio.get_running_loop()
+        self._socket: DirectSocket | None = None
+        self._parts: deque[Buffer | FileSlice] = deque()
+        self._at = 0  # how much of the first part is written
+        self._in_memory = 0  # how much of it is known to be there
+        self._is_loading = False
+        self._is_paused = False
+
+    @property
+    def is_empty(self) -> bool:
+        """Everything is written."""
+        return not self._parts
+
+    def put(self, parts: Iterable[Buffer | FileSlice]) -> None:
+        """Add what comes next, one part at least."""
+        if not self._parts:
+            Stream.under_way += 1
+            if self._socket is None:
+                self._socket = direct_socket(self._transport, self._loop)
+        self._parts += parts
+
+    def pause(self) -> None:
+        """The transport has enough."""
+        self._is_paused = True
+
+    def resume(self) -> None:
+        """The transport takes more."""
+        self._is_paused = False
+        self._go_on()
+
+    def close(self) -> None:
+        """Write nothing more."""
+        if self._parts:
+            self._parts.clear()
+            Stream.under_way -= 1
+        if self._socket is not None:
+            self._socket.close()
+            self._socket = None
+
+    def write(self) -> None:
+        """Write what is taken now, a turn's share at most, and see to it that the rest follows."""
+        try:
+            is_loaded = self._write_share()
+        except BlockingIOError:
+            is_loaded = True
+        except SliceLost as error:
+            self._break_off(error)
+            return
+        except OSError:  # the peer is gone
+            self.close()
+            self._transport.abort()
+            return
+        if not is_loaded:
+            self._load()
+        elif self._parts:
+            self._wait()
+        elif self._socket is not None:
+            self._socket.rest()
+
+    def _write_share(self) -> bool:
+        """False where the next part has to be read first. BlockingIOError where nothing more is taken."""
+        parts = self._parts
+        share = max(TURN_BYTES // Stream.under_way, SMALLEST_SHARE_BYTES)
+        while parts and share > 0:
+            part = parts[0]
+            if isinstance(part, FileSlice):
+                written = self._write_slice(part, min(len(part) - self._at, share))
+                if not written:
+                    return False
+            else:
+                written = self._write_buffer(part)
+            share -= written
+            self._advance(written)
+        if parts and self._socket is not None:
+            self._socket.expect_much()
+        return True
+
+    def _advance(self, written: int) -> None:
+        """So much more of the first part is written."""
+        self._at += written
+        if self._at == len(self._parts[0]):
+            self._parts.popleft()
+            self._at = self._in_memory = 0
+            if not self._parts:
+                Stream.under_way -= 1
+
+    def _write_buffer(self, part: Buffer) -> int:
+        if self._socket is None:
+            self._check_room()
+            self._transport.write(part)
+            return len(part)
+        if self._transport.get_write_buffer_size():
+            raise BlockingIOError
+        return self._socket.send(memoryview(part)[self._at :], more=len(self._parts) > 1)
+
+    def _write_slice(self, part: FileSlice, size: int) -> int:
+        at = self._at
+        if self._socket is None:
+            self._check_room()
+            data = part.read(at, min(size, PIECE_BYTES))
+            if data is None:
+                return 0
+            self._transport.write(data)
+            return len(data)
+        if self._transport.get_write_buffer_size():
+            raise BlockingIOError
+        if self._in_memory <= at:
+            if not part.is_cached(at, size):
+                return 0
+            self._in_memory = at + size
+        return part.send_to(self._socket.descriptor, at, min(size, self._in_memory - at))
+
+    def _check_room(self) -> None:
+        if self._is_paused:
+            raise BlockingIOError
+
+    def _wait(self) -> None:
+        if self._socket is not None:
+            self._socket.wait(self._go_on)
+        elif not self._is_paused:
+            self._loop.call_soon(self._go_on)
+
+    def _go_on(self) -> None:
+        if self._parts and not self._is_loading:
+            self.write()
+            self._on_moved()
+
+    def _load(self) -> None:
+        """Have a thread read what comes next."""
+        part = self._parts[0]
+        assert isinstance(part, FileSlice)
+        self._is_loading = True
+        if self._socket is not None:
+            self._socket.rest()
+        size = min(len(part) - self._at, PIECE_BYTES if self._socket is None else TURN_BYTES)
+        loading = self._loop.run_in_executor(None, part.load, self._at, size)
+        loading.add_done_callback(lambda done: self._loaded(part, done))
+
+    def _loaded(self, part: FileSlice, done: asyncio.Future[Buffer]) -> None:
+        self._is_loading = False
+        try:
+            data = done.result()
+            part.check()
+        except SliceLost as error:
+            self._break_off(error)
+            return
+        if not self._parts:
+            return
+        if self._socket is None:
+            self._transport.write(data)
+            self._advance(len(data))
+        else:
+            self._in_memory = self._at + len(data)
+        self._go_on()
+
+    def _break_off(self, error: SliceLost) -> None:
+        if self._parts:
+            _logger.info("a connection is closed while it reads: %s", error)
+            self.close()
+            self._transport.abort()

@@ -1,0 +1,288 @@
+"""One login on one connection, as Apache Kafka's SaslServerAuthenticator has it: a state machine over frames.
+
+    FIRST ──ApiVersions──▶ NEGOTIATED ──SaslHandshake──▶ TOKENS ──the last token──▶ IN
+      └────────────────SaslHandshake─────────────────────▶ │
+      any state ──▶ OUT (after an answer that says why), or a ProtocolError (the connection ends without a word)
+
+Tokens travel in SaslAuthenticate requests (KIP-152), or bare after a handshake of version 0. A login in a session that
+has begun already (KIP-368) begins with the handshake, and changes neither user nor mechanism.
+
+Invariants: nothing but ApiVersions, the handshake and tokens is looked at before somebody is known; a refusal is told
+late, so that guessing takes time; what the client is told names neither users nor secrets.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from enum import Enum, auto
+from struct import Struct
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from blumfeld.protocol.errors import ErrorCode, ProtocolError
+from blumfeld.protocol.frame import SIZE, decode_request_header, encode_response
+from blumfeld.protocol.keys import ApiKey, response_class
+from blumfeld.protocol.messages.sasl_authenticate import SaslAuthenticateRequest, SaslAuthenticateResponse
+from blumfeld.protocol.messages.sasl_handshake import WHICH_ONES, SaslHandshakeRequest, SaslHandshakeResponse
+from blumfeld.security.sasl.exchange import LoginRefused, Step
+
+if TYPE_CHECKING:
+    from blumfeld.broker.dispatch import Peer
+    from blumfeld.broker.network.sasl_listener import Logins
+    from blumfeld.protocol.messages.header import RequestHeader
+    from blumfeld.protocol.primitives import Buffer
+    from blumfeld.protocol.schema import Request, Response
+    from blumfeld.security.principal import Principal
+    from blumfeld.security.sasl.exchange import ServerExchange
+
+LARGEST_GREETING: Final = 16 << 10
+"""Of ApiVersions and the handshake: tokens may be longer."""
+_KEY_AND_VERSION = Struct(">hh")
+_ERROR_CODE = slice(8, 10)  # of an ApiVersions response: behind size and correlation id
+_TLS_HANDSHAKE = b"\x16\x03"
+
+
+class Session(NamedTuple):
+    """Who has logged in, how, and until when (monotonic; None: as long as the connection lives)."""
+
+    principal: Principal
+    mechanism: str
+    ends_at: float | None
+
+
+class State(Enum):
+    FIRST = auto()
+    NEGOTIATED = auto()
+    TOKENS = auto()
+    IN = auto()
+    OUT = auto()
+
+
+class Login:
+    """One login.
+
+    Args:
+        logins: what the listener's logins share.
+        peer: who is to log in.
+        answer: gives the encoded answer to an ApiVersions request.
+        before: the session that is to go on, if this is not its first login.
+    """
+
+    def __init__(
+        self,
+        logins: Logins,
+        peer: Peer,
+        answer: Callable[[bytearray], list[Buffer] | Awaitable[list[Buffer]]],
+        before: Session | None = None,
+    ) -> None:
+        self._logins = logins
+        self._peer = peer
+        self._answer = answer
+        self._before = before
+        self._state = State.FIRST if before is None else State.NEGOTIATED
+        self._client = ""
+        self._mechanism = ""
+        self._exchange: ServerExchange | None = None
+        self._is_bare = False
+        self.session: Session | None = None
+        """Who it is, at the end."""
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether the connection ends once its answers are written."""
+        return self._state is State.OUT
+
+    def check_size(self, size: int, first: bytes) -> None:
+        """Whether a frame may have that size; `first`: what the connection sent first. Raises ProtocolError."""
+        most = self._logins.max_bytes if self._state is State.TOKENS else min(LARGEST_GREETING, self._logins.max_bytes)
+        if 0 <= size <= most:
+            return
+        if self._state is State.FIRST and first.startswith(_TLS_HANDSHAKE):
+            raise ProtocolError(
+                f"it speaks TLS, and listener {self._logins.listener} does not:"
+                f" clients need security.protocol={self._logins.security_protocol}"
+            )
+        raise ProtocolError(
+            f"a message of {size} bytes before its login; {most} are allowed"
+            f"{' (sasl.server.max.receive.size)' if most == self._logins.max_bytes else ''}"
+        )
+
+    def broken_off(self, why: str) -> None:
+        """The connection ends without an answer; the log has why."""
+        self._logins.failed(self._peer.host, self._client, self._mechanism, why)
+
+    def take(self, frame: bytearray) -> list[Buffer] | Awaitable[list[Buffer]]:
+        """The encoded answer to the next frame. Raises ProtocolError where there is none, and the connection ends."""
+        if self._state is State.TOKENS:
+            return self._take_bare(bytes(frame)) if self._is_bare else self._take_token(frame)
+        if self._state is State.OUT:
+            raise ProtocolError("it sends on after its login has failed")
+        if len(frame) < _KEY_AND_VERSION.size:
+            raise ProtocolError("its first message is no request")
+        key, version = _KEY_AND_VERSION.unpack_from(frame)
+        with suppress(ProtocolError):
+            self._client = decode_request_header(frame)[0].client_id or ""
+        if key == ApiKey.API_VERSIONS and self._state is State.FIRST:
+            answer = self._answer(frame)
+            return self._negotiated(answer) if isinstance(answer, list) else self._wait_for_versions(answer)
+        if key != ApiKey.SASL_HANDSHAKE or not _is_known(SaslHandshakeRequest, version):
+            raise ProtocolError(self._not_a_handshake(key))
+        header, body = decode_request_header(frame)
+        return self._shake_hands(header, SaslHandshakeRequest.decode(body, version))
+
+    async def _wait_for_versions(self, answer: Awaitable[list[Buffer]]) -> list[Buffer]:
+        return self._negotiated(await answer)
+
+    def _negotiated(self, answer: list[Buffer]) -> list[Buffer]:
+        if b"".join(answer)[_ERROR_CODE] == b"\0\0":
+            self._state = State.NEGOTIATED
+        return answer
+
+    def _not_a_handshake(self, key: int) -> str:
+        try:
+            what = ApiKey(key).title
+        except ValueError:
+            return "its first message is no Kafka request"
+        return (
+            f"it asks for {what} and has not logged in: clients of listener {self._logins.listener} need"
+            f" security.protocol={self._logins.security_protocol} and sasl.mechanism={self._enabled}"
+        )
+
+    @property
+    def _enabled(self) -> str:
+        return " or ".join(self._logins.mechanisms)
+
+    # --- the handshake -----------------------------------------------------------------------------------------
+
+    def _shake_hands(
+        self, header: RequestHeader, request: SaslHandshakeRequest
+    ) -> list[Buffer] | Awaitable[list[Buffer]]:
+        mechanism = request.mechanism
+        begin = self._logins.mechanisms.get(mechanism)
+        response = SaslHandshakeResponse(error_code=ErrorCode.NONE, mechanisms=list(self._logins.mechanisms))
+        if begin is None:
+            response.error_code = ErrorCode.UNSUPPORTED_SASL_MECHANISM
+            if mechanism == WHICH_ONES:
+                return self._late(header, response)
+            why = f"it wants {mechanism[:50]!r}, and enabled are {self._enabled} (sasl.enabled.mechanisms)"
+            return self._refuse(header, response, why)
+        self._mechanism = mechanism
+        self._is_bare = header.request_api_version == 0
+        self._state = State.TOKENS
+        if self._before is None or self._before.mechanism == mechanism:
+            self._exchange = begin()
+        return encode_response(header.correlation_id, header.request_api_version, response)
+
+    # --- tokens ------------------------------------------------------------------------------------------------
+
+    def _take_token(self, frame: bytearray) -> list[Buffer] | Awaitable[list[Buffer]]:
+        header, body = decode_request_header(frame)
+        key, version = header.request_api_key, header.request_api_version
+        if key != ApiKey.SASL_AUTHENTICATE:
+            if not _is_known(response_class(ApiKey(key)), version):
+                raise ProtocolError(f"{ApiKey(key).title} version {version} is not served")
+            response = response_class(ApiKey(key))()
+            if hasattr(response, "error_code"):
+                response.error_code = ErrorCode.ILLEGAL_SASL_STATE
+            return self._refuse(header, response, f"it asks for {ApiKey(key).title} in the middle of its login")
+        if not _is_known(SaslAuthenticateRequest, version):
+            raise ProtocolError(f"SaslAuthenticate version {version} is not served")
+        token = bytes(SaslAuthenticateRequest.decode(body, version).auth_bytes)
+        try:
+            step = self._exchanging().step(token)
+            if isinstance(step, Step):
+                return self._told(header, step)
+        except LoginRefused as refusal:
+            return self._refuse_login(header, refusal)
+        return self._wait_for_told(header, step)
+
+    async def _wait_for_told(self, header: RequestHeader, step: Awaitable[Step]) -> list[Buffer]:
+        try:
+            return self._told(header, await step)
+        except LoginRefused as refusal:
+            return await self._refuse_login(header, refusal)
+
+    def _told(self, header: RequestHeader, step: Step) -> list[Buffer]:
+        response = SaslAuthenticateResponse(
+            error_code=ErrorCode.NONE,
+            error_message=None,
+            auth_bytes=step.reply,
+            session_lifetime_ms=self._finish(step),
+        )
+        return encode_response(header.correlation_id, header.request_api_version, response)
+
+    def _refuse_login(self, header: RequestHeader, refusal: LoginRefused) -> Awaitable[list[Buffer]]:
+        during = "authentication" if self._before is None else "re-authentication"
+        usual = (
+            f"Authentication failed during {during} due to invalid credentials with SASL mechanism {self._mechanism}"
+        )
+        response = SaslAuthenticateResponse(
+            error_code=ErrorCode.SASL_AUTHENTICATION_FAILED,
+            error_message=refusal.told or usual,
+            auth_bytes=b"",
+        )
+        return self._refuse(header, response, refusal.why)
+
+    def _take_bare(self, token: bytes) -> list[Buffer] | Awaitable[list[Buffer]]:
+        """Tokens without requests around them: whoever is refused is told nothing."""
+        try:
+            step = self._exchanging().step(token)
+            if isinstance(step, Step):
+                return self._told_bare(step)
+        except LoginRefused as refusal:
+            return self._refuse(None, None, refusal.why)
+        return self._wait_for_told_bare(step)
+
+    async def _wait_for_told_bare(self, step: Awaitable[Step]) -> list[Buffer]:
+        try:
+            return self._told_bare(await step)
+        except LoginRefused as refusal:
+            return await self._refuse(None, None, refusal.why)
+
+    def _told_bare(self, step: Step) -> list[Buffer]:
+        self._finish(step)
+        return [SIZE.pack(len(step.reply)) + step.reply]
+
+    # --- the end -----------------------------------------------------------------------------------------------
+
+    def _exchanging(self) -> ServerExchange:
+        if self._exchange is None:
+            assert self._before is not None
+            raise ProtocolError(f"it logs in anew by {self._mechanism}, after {self._before.mechanism}")
+        return self._exchange
+
+    def _finish(self, step: Step) -> int:
+        """Note who it is, if that is known now. Returns the session's lifetime as clients are told."""
+        if step.trouble is not None:
+            self._logins.failed(self._peer.host, self._client, self._mechanism, step.trouble)
+        if step.principal is None:
+            return 0
+        before = self._before
+        if before is not None and before.principal != step.principal:
+            told = f"Cannot change principals during re-authentication from {before.principal}: {step.principal}"
+            raise LoginRefused(f"it was {before.principal} and logs in anew as {step.principal}", told)
+        lifetime_ms = self._logins.lifetime_ms(self._mechanism, step.ends_at_ms)
+        ends_at = None if lifetime_ms is None else self._logins.clock.monotonic() + lifetime_ms / 1000
+        self.session = Session(step.principal, self._mechanism, ends_at)
+        self._state = State.IN
+        return lifetime_ms or 0
+
+    def _refuse(self, header: RequestHeader | None, response: Response | None, why: str) -> Awaitable[list[Buffer]]:
+        client = self._peer.introduction
+        if client.software:
+            why += f" (client software: {client.software[:50]} {client.version[:50]})"
+        self._logins.failed(self._peer.host, self._client, self._mechanism, why)
+        self._exchange = None
+        return self._late(header, response)
+
+    async def _late(self, header: RequestHeader | None, response: Response | None) -> list[Buffer]:
+        await asyncio.sleep(self._logins.failure_delay_s)
+        self._state = State.OUT
+        if header is None or response is None:
+            return []
+        return encode_response(header.correlation_id, header.request_api_version, response)
+
+
+def _is_known(message: type[Request | Response], version: int) -> bool:
+    return message.VERSIONS.low <= version <= message.VERSIONS.high

@@ -1,0 +1,134 @@
+"""What the logins of one listener share: mechanisms, limits, and what the log is told.
+
+Owns the connections whose login is not finished, and no state of any login: that is `sasl_authenticator.py`'s. Made
+only for listeners with SASL.
+
+Invariants: a login that is not finished after `LONGEST_LOGIN_S` ends, and so does the oldest where there are more than
+`MOST_UNFINISHED`, or more than `MOST_LARGE` with much to say: strangers fill no memory; the log never has a secret, and
+never more than a few lines of one kind.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING, Final
+
+from blumfeld.broker.network.rate_limited_log import Complaints
+from blumfeld.security.sasl.mechanisms import serve_mechanisms
+
+if TYPE_CHECKING:
+    from blumfeld.broker.network.connection import Connection
+    from blumfeld.config.listeners import Endpoint
+    from blumfeld.config.sources import Config
+    from blumfeld.env.environment import Env
+    from blumfeld.security.sasl.exchange import Known, ServerExchange
+
+LONGEST_LOGIN_S: Final = 30.0
+"""As long as a client waits for a connection by default (socket.connection.setup.timeout.max.ms)."""
+MOST_UNFINISHED: Final = 2_000
+LARGE_BYTES: Final = 16 << 10
+"""Beyond that is hardly a login's message, though it may have sasl.server.max.receive.size."""
+MOST_LARGE: Final = 32
+SILENCE_S: Final = 300.0
+MOST_SAID: Final = 1_000
+
+
+class Logins:
+    """The logins of one listener.
+
+    Raises ConfigError where its mechanisms can't be served as they are set up.
+    """
+
+    def __init__(self, endpoint: Endpoint, config: Config, env: Env, known: Callable[[], Known]) -> None:
+        self.listener = endpoint.name
+        self.security_protocol = endpoint.security_protocol
+        self.clock = env.clock
+        self.mechanisms: Mapping[str, Callable[[], ServerExchange]] = serve_mechanisms(
+            endpoint.name, config, env, known
+        )
+        own = config.for_listener(endpoint.name)
+        self.max_bytes = own.int("sasl.server.max.receive.size")
+        self.failure_delay_s = own.int("connection.failed.authentication.delay.ms") / 1000
+        self._lifetimes_ms = {
+            mechanism: config.for_listener(endpoint.name, mechanism).int("connections.max.reauth.ms")
+            for mechanism in self.mechanisms
+        }
+        self._complaints = Complaints(env.clock)
+        self._said: dict[tuple[str, ...], float] = {}  # what the log was told, and until when it need not be again
+        self._unfinished: dict[Connection, float] = {}  # since when, the oldest first
+        self._large: dict[Connection, None] = {}
+        self._timer: asyncio.TimerHandle | None = None
+
+    def lifetime_ms(self, mechanism: str, ends_at_ms: int | None) -> int | None:
+        """How long a login lasts from now, where what was shown runs out at `ends_at_ms`; None: for ever."""
+        most = self._lifetimes_ms[mechanism]
+        if ends_at_ms is None:
+            return most if most > 0 else None
+        left = max(ends_at_ms - self.clock.time_ms(), 0)
+        return min(left, most) if most > 0 else left
+
+    def failed(self, host: str, client: str, mechanism: str, why: str) -> None:
+        """Say in the log why somebody could not log in; while it tries on and on, each `SILENCE_S`."""
+        by, client = f" by {mechanism}" if mechanism else "", client[:100]  # strangers choose how long it is
+        now = self.clock.monotonic()
+        same = (host, client, by, why)
+        if now < self._said.get(same, now):
+            return
+        if len(self._said) >= MOST_SAID:
+            self._said.clear()
+        self._said[same] = now + SILENCE_S
+        self._complaints.add(
+            f"failed login{by}",
+            "%s (client id %r) could not log in%s at listener %s: %s",
+            host,
+            client,
+            by,
+            self.listener,
+            why,
+        )
+
+    # --- those that are not finished ---------------------------------------------------------------------------
+
+    def begun(self, connection: Connection) -> None:
+        """A connection has to log in."""
+        self._unfinished[connection] = self.clock.monotonic()
+        if len(self._unfinished) > MOST_UNFINISHED:
+            self._give_up(next(iter(self._unfinished)), f"{MOST_UNFINISHED} others have not logged in either")
+        if self._timer is None:
+            self._timer = asyncio.get_running_loop().call_later(LONGEST_LOGIN_S, self._look)
+
+    def says_much(self, connection: Connection) -> None:
+        """More than `LARGE_BYTES` of what it sent are kept."""
+        self._large[connection] = None
+        if len(self._large) > MOST_LARGE:
+            self._give_up(next(iter(self._large)), f"{MOST_LARGE} others send messages as large as its own")
+
+    def ended(self, connection: Connection) -> None:
+        """It has, or is gone."""
+        self._unfinished.pop(connection, None)
+        self._large.pop(connection, None)
+        if not self._unfinished and self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+
+    def _look(self) -> None:
+        self._timer = None
+        now = self.clock.monotonic()
+        for connection, since in list(self._unfinished.items()):
+            if now - since < LONGEST_LOGIN_S:
+                self._timer = asyncio.get_running_loop().call_later(since + LONGEST_LOGIN_S - now, self._look)
+                break
+            self._give_up(connection, f"it did not within {LONGEST_LOGIN_S:g} s")
+
+    def _give_up(self, connection: Connection, why: str) -> None:
+        peer = connection.peer
+        self.ended(connection)
+        self._complaints.add(
+            "unfinished login",
+            "closing connection from %s to listener %s, which has not logged in: %s",
+            "" if peer is None else peer.host,
+            self.listener,
+            why,
+        )
+        connection.abort()

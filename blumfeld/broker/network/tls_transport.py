@@ -1,0 +1,282 @@
+"""One encrypted connection: TLS between a socket's transport and the protocol that is served above it.
+
+Owns the two ends of OpenSSL's state for one connection. Towards the event loop it is a protocol, towards the
+`Connection` above a transport, which exists from the end of the handshake on. What the connections of a listener share
+is `tls_listener.py`'s.
+
+Invariants: nothing leaves unencrypted but what TLS itself says; the state of OpenSSL is touched by one thread at a time
+(reading pauses while a thread works on the handshake); what is held for a connection beyond OpenSSL's own buffers is at
+most what one read brought.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, cast
+
+from blumfeld.env.low_water import LowWater
+from blumfeld.security.principal import ANONYMOUS
+from blumfeld.security.tls.failures import BROKEN_OFF
+
+if TYPE_CHECKING:
+    from blumfeld.broker.network.connection import Connection
+    from blumfeld.broker.network.tls_listener import Encryption
+    from blumfeld.protocol.primitives import Buffer
+
+PIECE_BYTES: Final = 64 << 10
+"""What is given to OpenSSL at once of what arrives: its buffers never shrink."""
+MOST_UNSENT_BYTES: Final = 256 << 10
+"""What may wait for a peer that does not read: unlike on plain TCP it is in our memory."""
+RECORD_BYTES: Final = 16 << 10
+"""The most that TLS encrypts in one piece."""
+MOST_HELD_BYTES: Final = 19 << 10
+"""What OpenSSL may have of a record whose end is still to come: 16 KiB, and up to 2 KiB around them."""
+MOST_NOTICES_BYTES: Final = 16 << 10
+"""What TLS itself may have to say before an answer takes it along: 600 changes of keys that the peer has asked for."""
+NOTHING: Final = memoryview(b"")
+
+
+class Encrypted(asyncio.BufferedProtocol, asyncio.Transport):
+    """The protocol of one accepted socket, and the transport of what `make` makes above it."""
+
+    def __init__(self, encryption: Encryption, make: Callable[[], Connection]) -> None:
+        super().__init__()
+        self._encryption = encryption
+        self._make = make
+        self._socket: asyncio.Transport
+        self._arrivals: LowWater
+        self._above: Connection | None = None
+        self._tls: ssl.SSLObject | None = None
+        self._read: Callable[[], bytes]  # the next record; empty once the peer has said that it sends no more
+        self._incoming = ssl.MemoryBIO()
+        self._outgoing = ssl.MemoryBIO()
+        self._decrypted = NOTHING  # that has not been taken yet
+        self._is_paused = False
+        self._is_closing = False
+        self._has_ended = False
+        self._has_shown = False  # our certificate
+        self.principal = ANONYMOUS
+        self.last_activity = encryption.monotonic()
+
+    # --- the socket's side, as its protocol ------------------------------------------------------------------------
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._socket = cast("asyncio.Transport", transport)  # uvloop's is one in all but name
+        self._arrivals = LowWater(transport)
+        if not self._encryption.begin(self, self._socket):
+            self.abort()
+
+    def get_buffer(self, sizehint: int) -> memoryview:
+        return self._encryption.receive_view
+
+    def buffer_updated(self, nbytes: int) -> None:
+        received = self._encryption.receive_view[:nbytes]
+        if self._above is None:
+            self._shake_hands(received)
+            return
+        if self._has_ended:
+            return  # OpenSSL would keep it, and never look at it
+        for at in range(0, nbytes, PIECE_BYTES):
+            self._incoming.write(received[at : at + PIECE_BYTES])
+            self._deliver()
+        if self._outgoing.pending > MOST_NOTICES_BYTES:
+            self.abort()
+        if not self._is_closing:
+            self._arrivals.expect(0 if self._is_paused else self._above.missing_bytes - MOST_HELD_BYTES)
+
+    def eof_received(self) -> bool:
+        if self._above is None:
+            if self._has_shown and not self._is_closing:
+                self._encryption.complain(self, BROKEN_OFF)
+            return False
+        return self._above.eof_received()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._is_closing = True
+        self._arrivals.close()
+        above, self._above = self._above, None
+        if above is None:
+            self._encryption.finish(self)
+        else:
+            above.connection_lost(exc)
+
+    def pause_writing(self) -> None:
+        if self._above is not None:
+            self._above.pause_writing()
+
+    def resume_writing(self) -> None:
+        if self._above is not None:
+            self._above.resume_writing()
+
+    # --- the handshake ---------------------------------------------------------------------------------------------
+
+    def _shake_hands(self, received: memoryview) -> None:
+        """Take what came, and have a thread go on with it: a signature takes up to some milliseconds."""
+        if self._is_closing:
+            return
+        if self._tls is None and not self._encryption.is_tls(self, received):
+            self.abort()
+            return
+        self._incoming.write(received)
+        self._socket.pause_reading()
+        self._encryption.work(self._step, self._stepped)
+
+    def _step(self) -> bool:
+        """Whether the handshake is done. In a thread. Raises SSLError."""
+        if self._tls is None:
+            self._tls = self._encryption.credentials.context.wrap_bio(self._incoming, self._outgoing, server_side=True)
+        try:
+            self._tls.do_handshake()
+        except ssl.SSLWantReadError:
+            return False
+        return True
+
+    def _stepped(self, done: asyncio.Future[bool]) -> None:
+        error = done.exception()
+        if error is not None:
+            self._encryption.refuse(self, error)
+        if self._is_closing:
+            return
+        self._flush()
+        if error is not None:
+            self._close_socket()
+            return
+        self._socket.resume_reading()
+        is_secured = done.result()
+        if is_secured:
+            self._serve()
+
+    def _serve(self) -> None:
+        """The handshake is done: what is above begins."""
+        assert self._tls is not None
+        # What SSLObject wraps has the same method, without a Python function around it for each record.
+        self._read = partial(getattr(self._tls, "_sslobj", self._tls).read, RECORD_BYTES)
+        principal = self._encryption.principal_of(self, self._tls)
+        if principal is None:
+            self.close()
+            return
+        self.principal = principal
+        self._encryption.finish(self)
+        self._above = above = self._make()
+        above.connection_made(self)
+        self._deliver()
+
+    # --- what arrives ----------------------------------------------------------------------------------------------
+
+    def _deliver(self) -> None:
+        """Decrypt for what is above, as long as it takes more."""
+        while (above := self._above) and not (self._is_paused or self._is_closing):
+            if not self._decrypted:
+                if not self._incoming.pending:
+                    return
+                try:
+                    self._decrypt()
+                except ssl.SSLError:
+                    self.abort()
+                    return
+            if self._decrypted:
+                above.buffer_updated(self._fill(above.get_buffer(-1)))
+            if self._has_ended and not self._decrypted:
+                if not above.eof_received():
+                    self.close()
+                return
+
+    def _decrypt(self) -> None:
+        """All that has arrived. A client may put each value into a record of its own: no line of ours runs for each."""
+        records: list[bytes] = []
+        try:
+            records.append(self._read())
+            if self._incoming.pending:  # to ask in vain costs as much as a record
+                records.extend(iter(self._read, b""))
+                self._has_ended = True
+            else:
+                self._has_ended = not records[0]
+        except ssl.SSLWantReadError:  # the rest is still to come
+            pass
+        self._decrypted = memoryview(b"".join(records))
+
+    def _fill(self, buffer: memoryview) -> int:
+        """Hand over what is decrypted, as far as there is room; how many bytes. Keeps no view of the buffer."""
+        decrypted, size = self._decrypted, len(buffer)
+        if len(decrypted) > size:
+            buffer[:] = decrypted[:size]
+            self._decrypted = decrypted[size:]
+            return size
+        buffer[: len(decrypted)] = decrypted
+        self._decrypted = NOTHING
+        return len(decrypted)
+
+    # --- the side of what is above, as its transport ---------------------------------------------------------------
+
+    def get_extra_info(self, name: str, default: Any = None) -> Any:
+        if name == "sslcontext":
+            return None if self._tls is None else self._tls.context
+        if name == "principal":
+            return self.principal
+        return self._socket.get_extra_info(name, default)
+
+    def write(self, data: Buffer) -> None:
+        if self._is_closing or self._tls is None:
+            return
+        encrypt, outgoing = self._tls.write, self._outgoing
+        if len(data) <= RECORD_BYTES:
+            encrypt(data)
+            self._socket.write(outgoing.read())
+            return
+        view, records = memoryview(data), []
+        for at in range(0, len(view), RECORD_BYTES):
+            encrypt(view[at : at + RECORD_BYTES])
+            records.append(outgoing.read())
+        self._socket.writelines(records)
+
+    def writelines(self, list_of_data: Iterable[Buffer]) -> None:
+        self.write(b"".join(list_of_data))
+
+    def pause_reading(self) -> None:
+        self._is_paused = True
+        self._socket.pause_reading()
+
+    def resume_reading(self) -> None:
+        self._is_paused = False
+        self._socket.resume_reading()
+        if self._decrypted or self._incoming.pending:
+            asyncio.get_running_loop().call_soon(self._deliver)
+
+    def is_reading(self) -> bool:
+        return not self._is_paused
+
+    def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
+        self._socket.set_write_buffer_limits(MOST_UNSENT_BYTES if high is None else min(high, MOST_UNSENT_BYTES), low)
+
+    def get_write_buffer_size(self) -> int:
+        return self._socket.get_write_buffer_size()
+
+    def is_closing(self) -> bool:
+        return self._is_closing
+
+    def close(self) -> None:
+        """Say so to the peer, and close once all is written."""
+        if self._is_closing:
+            return
+        if self._tls is not None:
+            with suppress(ssl.SSLError):  # it waits for the peer's farewell; we don't
+                self._tls.unwrap()
+            self._flush()
+        self._close_socket()
+
+    def abort(self) -> None:
+        self._is_closing = True
+        self._socket.abort()
+
+    def _flush(self) -> None:
+        if self._outgoing.pending:
+            self._has_shown = True
+            self._socket.write(self._outgoing.read())
+
+    def _close_socket(self) -> None:
+        self._is_closing = True
+        self._socket.close()

@@ -1,0 +1,1 @@
+"""Support for the Produce handler: transaction verification, and requests with many partitions."""

@@ -1,0 +1,130 @@
+"""The parts of a broker that serve share groups, each made, and its modules imported, when there is work for it.
+
+coordinator   where groups stand in partitions, as far as it is kept here
+states        the same, wherever it is kept
+sharing       the partitions that this broker leads, given out record by record
+groups        members of the groups coordinated here
+ends          where partitions end, for a group's lag
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from blumfeld.broker.share.share_partition_manager import Sharing
+    from blumfeld.cluster.membership.controller_channel import ControllerChannel
+    from blumfeld.cluster.metadata.delta import MetadataDelta
+    from blumfeld.cluster.metadata.image import MetadataImage
+    from blumfeld.cluster.replica.replica_manager import ReplicaManager
+    from blumfeld.config.sources import Config
+    from blumfeld.coordinator.end_offsets import PartitionEnds
+    from blumfeld.coordinator.group.group_coordinator import GroupCoordinator
+    from blumfeld.coordinator.group.share_group_service import ShareGroupCoordinator
+    from blumfeld.coordinator.share.persister import ShareStates
+    from blumfeld.coordinator.share.share_coordinator import ShareCoordinator
+    from blumfeld.coordinator.share.state import ShareKey
+    from blumfeld.env.environment import Env
+
+SHARES_TOPIC: Final = "__share_group_state"
+
+
+class Shares:
+    """See above. `listener` is the name of the inter-broker listener."""
+
+    def __init__(
+        self,
+        env: Env,
+        config: Config,
+        replicas: ReplicaManager,
+        controller: ControllerChannel,
+        groups: GroupCoordinator,
+        listener: str,
+    ) -> None:
+        self._env = env
+        self._config = config
+        self._replicas = replicas
+        self._controller = controller
+        self._group_coordinator = groups
+        self._listener = listener
+        self._coordinator: ShareCoordinator | None = None
+        self._states: ShareStates | None = None
+        self._sharing: Sharing | None = None
+        self._groups: ShareGroupCoordinator | None = None
+        self._ends: PartitionEnds | None = None
+
+    @property
+    def coordinator(self) -> ShareCoordinator:
+        if self._coordinator is None:
+            from blumfeld.coordinator.share.share_coordinator import ShareCoordinator
+
+            self._coordinator = ShareCoordinator(self._env, self._config, self._replicas, self._controller)
+        return self._coordinator
+
+    @property
+    def states(self) -> ShareStates:
+        if self._states is None:
+            from blumfeld.coordinator.share.persister import ShareStates
+
+            self._states = ShareStates(self._env, self._config, self._replicas, self.coordinator, self._listener)
+        return self._states
+
+    @property
+    def sharing(self) -> Sharing:
+        if self._sharing is None:
+            from blumfeld.broker.share.share_partition_manager import Sharing
+
+            self._sharing = Sharing(self._env.clock, self._config, self._replicas, self.states)
+        return self._sharing
+
+    @property
+    def groups(self) -> ShareGroupCoordinator:
+        if self._groups is None:
+            from blumfeld.coordinator.group.share_group_service import ShareGroupCoordinator
+
+            self._groups = ShareGroupCoordinator(self._group_coordinator, self.states, self._replicas)
+        return self._groups
+
+    @property
+    def ends(self) -> PartitionEnds:
+        if self._ends is None:
+            from blumfeld.coordinator.end_offsets import PartitionEnds
+
+            self._ends = PartitionEnds(self._env, self._config, self._replicas, self._listener)
+        return self._ends
+
+    def delivering(self, key: ShareKey) -> int | None:
+        """How many records of a partition are members' now; None where they are not given out here."""
+        return None if self._sharing is None else self._sharing.delivering(key)
+
+    @property
+    def is_loading(self) -> bool:
+        """Whether a share coordinator of a partition led here has not loaded yet."""
+        return self._coordinator is not None and self._coordinator.runtime.is_loading
+
+    def apply(self, delta: MetadataDelta, image: MetadataImage) -> None:
+        """Metadata was applied to the replicas."""
+        if self._coordinator is not None:
+            self._coordinator.apply(delta, image)
+        elif self._replicas.partitions_of(SHARES_TOPIC):
+            _ = self.coordinator
+        if self._states is not None:
+            self._states.apply(delta)
+
+    def clock_moved(self) -> None:
+        """A test moved the clock."""
+        if self._coordinator is not None:
+            self._coordinator.runtime.clock_moved()
+        if self._sharing is not None:
+            self._sharing.expire()
+
+    def connection_closed(self, listener: str, connection_id: int) -> None:
+        """A client is gone."""
+        if self._sharing is not None:
+            self._sharing.connection_closed((listener, connection_id))
+
+    async def stop(self) -> None:
+        """Refuse all who wait; end what is under way."""
+        for part in (self._ends, self._sharing, self._groups, self._states, self._coordinator):
+            if part is not None:
+                await part.stop()

@@ -1,0 +1,64 @@
+"""What the log has for a share group: which batches, which of them were aborted, and their bytes.
+
+Owns the walk over the headers of batches. Records are not opened.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple
+
+from blumfeld.broker.share.acquisition import Found
+from blumfeld.protocol.batch import CONTROL_FLAG, HEADER, PREFIX_SIZE, TRANSACTIONAL_FLAG
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from blumfeld.protocol.primitives import Buffer
+    from blumfeld.storage.log.results import AbortedTransaction
+
+_header_at = HEADER.unpack_from
+
+
+class Batches(NamedTuple):
+    """Batches that were read, and where each begins in `records`."""
+
+    records: Buffer
+    found: Found
+    positions: list[int]
+
+    def with_records(self, first: int, last: int) -> Buffer:
+        """The batches that have any of these records."""
+        begin, end = 0, len(self.positions)
+        while self.found.batches[begin][1] < first:
+            begin += 1
+        while self.found.batches[end - 1][0] > last:
+            end -= 1
+        return memoryview(self.records)[self.positions[begin] : self._end_of(end - 1)]
+
+    def _end_of(self, index: int) -> int:
+        position = self.positions[index]
+        length: int = _header_at(self.records, position)[1]
+        return position + PREFIX_SIZE + length
+
+
+def batches_in(records: Buffer, offset: int, last_wanted: int, aborted: Sequence[AbortedTransaction]) -> Batches | None:
+    """The batches of a read from `offset` on, none that begins behind `last_wanted`; None where there are none.
+
+    Args:
+        aborted: the transactions of that range that were aborted, where nobody is to see them.
+    """
+    batches: list[tuple[int, int]] = []
+    hidden: list[tuple[int, int]] = []
+    positions: list[int] = []
+    position = 0
+    while position < len(records):
+        base, length, _, _, _, attributes, delta, _, _, producer_id, _, _, _ = _header_at(records, position)
+        if base > last_wanted and batches:
+            break
+        batches.append((base, base + delta))
+        positions.append(position)
+        is_data = attributes & (TRANSACTIONAL_FLAG | CONTROL_FLAG) == TRANSACTIONAL_FLAG
+        if is_data and any(a.producer_id == producer_id and a.first_offset <= base <= a.last_offset for a in aborted):
+            hidden.append((base, base + delta))
+        position += PREFIX_SIZE + length
+    return Batches(records, Found(offset, batches, hidden), positions) if batches else None

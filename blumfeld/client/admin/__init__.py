@@ -1,0 +1,1 @@
+"""Administrative operations, for the command line, the console and the test kit."""

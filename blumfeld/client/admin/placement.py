@@ -1,0 +1,257 @@
+"""Compute replica assignments for a reassignment. This module does no I/O.
+
+The goals, in order: every partition has the requested number of replicas on allowed brokers; its replicas are spread
+evenly across racks; brokers hold equally many replicas; as few replicas as possible move; brokers are the preferred
+leader of equally many partitions. Brokers without a rack count as one rack, as in Apache Kafka.
+
+Invariants: the same input gives the same plan, and planning again after a plan was applied changes nothing.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Collection, Mapping
+from itertools import product
+from typing import TYPE_CHECKING, TypeAlias
+
+if TYPE_CHECKING:
+    from blumfeld.client.admin.topology import PartitionState, TopicPartition
+
+Assignment: TypeAlias = "dict[TopicPartition, tuple[int, ...]]"
+
+
+class NotEnoughBrokers(ValueError):
+    """A partition needs more replicas than there are brokers to hold them."""
+
+    def __init__(self, partition: TopicPartition, needed: int, brokers: Collection[int]) -> None:
+        self.available = len(brokers)
+        listed = f" ({', '.join(map(str, sorted(brokers)))})" if brokers else ""
+        super().__init__(
+            f"{partition} needs {needed} replica(s), but only {len(brokers)} broker(s) can hold one{listed}"
+        )
+
+
+def rebalance(
+    partitions: Mapping[TopicPartition, PartitionState],
+    racks: Mapping[int, str | None],
+    destinations: Collection[int],
+    replication_factor: int | None = None,
+) -> Assignment:
+    """Spread partitions evenly and return the new replicas of those that change.
+
+    Args:
+        partitions: The partitions to spread. Replicas of other partitions are not counted.
+        racks: The rack of each broker that may keep replicas. Replicas on other brokers move.
+        destinations: The brokers in `racks` that may receive replicas. The others, such as a broker that is down,
+            keep their replicas unless the replication factor is lowered.
+        replication_factor: The new number of replicas. None keeps the number of each partition.
+
+    Raises:
+        NotEnoughBrokers: A partition cannot get its number of replicas.
+    """
+    planner = _Planner(partitions, racks, destinations)
+    for partition, state in partitions.items():
+        planner.resize(partition, replication_factor or len(state.replicas))
+        planner.spread_across_racks(partition)
+    planner.balance_replicas(move_existing=True)
+    planner.balance_leaders(partitions)
+    return planner.changes()
+
+
+def drain(
+    partitions: Mapping[TopicPartition, PartitionState],
+    racks: Mapping[int, str | None],
+    destinations: Collection[int],
+    broker: int,
+    max_replication_factor: int | None = None,
+) -> Assignment:
+    """Move all replicas off `broker` and return the new replicas of the partitions that change.
+
+    The arguments are those of `rebalance`, with all partitions of the cluster. Partitions of `broker` that have more
+    than `max_replication_factor` replicas are reduced to that number.
+
+    Raises:
+        NotEnoughBrokers: A partition cannot get its number of replicas.
+    """
+    remaining = {each: rack for each, rack in racks.items() if each != broker}
+    planner = _Planner(partitions, remaining, [each for each in destinations if each != broker])
+    affected = [partition for partition, state in partitions.items() if broker in state.replicas]
+    for partition in affected:
+        count = len(partitions[partition].replicas)
+        planner.resize(partition, min(count, max_replication_factor or count))
+    planner.balance_replicas(move_existing=False)
+    planner.balance_leaders([partition for partition in affected if partitions[partition].replicas[0] == broker])
+    return planner.changes()
+
+
+class _Planner:
+    """An assignment under construction, with replica counts per broker and per topic and broker."""
+
+    def __init__(
+        self,
+        partitions: Mapping[TopicPartition, PartitionState],
+        racks: Mapping[int, str | None],
+        destinations: Collection[int],
+    ) -> None:
+        self._before = partitions
+        self._racks = racks
+        self._destinations = sorted(destinations)
+        self._replicas = {partition: list(state.replicas) for partition, state in partitions.items()}
+        self._load = Counter[int]()
+        self._topic_load: defaultdict[str, Counter[int]] = defaultdict(Counter)
+        for partition, replicas in self._replicas.items():
+            self._load.update(replicas)
+            self._topic_load[partition.topic].update(replicas)
+
+    def changes(self) -> Assignment:
+        return {
+            partition: tuple(replicas)
+            for partition, replicas in self._replicas.items()
+            if tuple(replicas) != self._before[partition].replicas
+        }
+
+    def resize(self, partition: TopicPartition, count: int) -> None:
+        """Give a partition `count` replicas on allowed brokers."""
+        replicas, state = self._replicas[partition], self._before[partition]
+        for broker in [each for each in replicas if each not in self._racks]:
+            self._remove(partition, broker)
+        while len(replicas) > count:
+            in_rack = self._rack_counts(replicas)
+            ranks = (
+                (
+                    each not in self._destinations,
+                    in_rack[self._racks[each]],
+                    each not in state.isr,
+                    self._load[each],
+                    each != state.leader,
+                    each,
+                )
+                for each in replicas
+            )
+            self._remove(partition, max(ranks)[-1])
+        while len(replicas) < count:
+            broker_to_add = self._best_destination(partition)
+            if broker_to_add is None:
+                raise NotEnoughBrokers(partition, count, replicas)
+            replicas.append(broker_to_add)
+            self._count(partition, broker_to_add, 1)
+
+    def spread_across_racks(self, partition: TopicPartition) -> None:
+        """Move replicas while one rack has at least two more than a rack that can take another."""
+        replicas = self._replicas[partition]
+        while len(in_rack := self._rack_counts(replicas)) < len(replicas):
+            movable = [each for each in replicas if each in self._destinations]
+            source = max(movable, key=lambda each: (in_rack[self._racks[each]], self._load[each]), default=None)
+            target = self._best_destination(partition)
+            if source is None or target is None or in_rack[self._racks[source]] < in_rack[self._racks[target]] + 2:
+                return
+            self._move(partition, source, target)
+
+    def balance_replicas(self, *, move_existing: bool) -> None:
+        """Even out the replica counts.
+
+        Changing the destination of a planned replica copies nothing extra, so those moves come first. Within each
+        kind, moves that also even out their own topic come first.
+        """
+        passes = list(product((False, True) if move_existing else (False,), (True, False)))
+        quotas = self._quotas()
+        for existing, within_topic in passes:
+            self._sweep(quotas, existing=existing, within_topic=within_topic)
+        # Racks can make the quotas unreachable. Each further move lowers the sum of squared counts, so this ends.
+        while any(self._sweep(None, existing=existing, within_topic=within) for existing, within in passes):
+            pass
+
+    def balance_leaders(self, partitions: Collection[TopicPartition]) -> None:
+        """Even out the preferred leaders by reordering the replicas of `partitions`, which copies no data."""
+        leads = Counter(replicas[0] for replicas in self._replicas.values())
+        topic_leads = Counter((partition.topic, replicas[0]) for partition, replicas in self._replicas.items())
+
+        def sweep(within_topic: bool) -> bool:
+            has_changed = False
+            for partition in partitions:
+                replicas, topic = self._replicas[partition], partition.topic
+                old = replicas[0]
+                candidates = [
+                    (topic_leads[topic, each], leads[each], each)
+                    for each in replicas[1:]
+                    if each in self._destinations
+                    and leads[old] >= leads[each] + 2
+                    and (not within_topic or topic_leads[topic, old] >= topic_leads[topic, each] + 2)
+                ]
+                if candidates:
+                    new = min(candidates)[-1]
+                    replicas.remove(new)
+                    replicas.insert(0, new)
+                    for broker, change in ((old, -1), (new, 1)):
+                        leads[broker] += change
+                        topic_leads[topic, broker] += change
+                    has_changed = True
+            return has_changed
+
+        while sweep(within_topic=True) or sweep(within_topic=False):
+            pass
+
+    def _quotas(self) -> dict[int, int]:
+        """Return the even share of each destination. The fullest brokers keep the remainder, which saves moves."""
+        if not self._destinations:
+            return {}
+        share, remainder = divmod(sum(self._load[each] for each in self._destinations), len(self._destinations))
+        fullest_first = sorted(self._destinations, key=lambda each: -self._load[each])
+        return {broker: share + (rank < remainder) for rank, broker in enumerate(fullest_first)}
+
+    def _sweep(self, quotas: Mapping[int, int] | None, *, existing: bool, within_topic: bool) -> bool:
+        """Visit each replica once and move it if that evens out the counts. Return whether any replica moved."""
+        load, racks, destinations = self._load, self._racks, set(self._destinations)
+        has_moved = False
+        lowest = min((load[each] for each in destinations), default=0)
+        for partition, replicas in self._replicas.items():
+            before, topic_load = self._before[partition].replicas, self._topic_load[partition.topic]
+            for source in reversed(replicas):
+                if source not in destinations or load[source] < lowest + 2:
+                    continue
+                if quotas is not None and load[source] <= quotas[source]:
+                    continue
+                if not existing and source in before and set(before) <= set(replicas):
+                    continue
+                in_rack = self._rack_counts(replicas)
+                candidates = [
+                    (target not in before, topic_load[target], load[target], target)
+                    for target in self._destinations
+                    if load[source] >= load[target] + 2
+                    and (quotas is None or load[target] < quotas[target])
+                    and target not in replicas
+                    and (existing or source not in before or target in before)
+                    and (not within_topic or topic_load[source] >= topic_load[target] + 2)
+                    and (racks[target] == racks[source] or in_rack[racks[target]] < in_rack[racks[source]])
+                ]
+                if candidates:
+                    self._move(partition, source, min(candidates)[-1])
+                    lowest = min(load[each] for each in destinations)
+                    has_moved = True
+        return has_moved
+
+    def _best_destination(self, partition: TopicPartition) -> int | None:
+        replicas, topic_load = self._replicas[partition], self._topic_load[partition.topic]
+        in_rack = self._rack_counts(replicas)
+        return min(
+            (each for each in self._destinations if each not in replicas),
+            key=lambda each: (in_rack[self._racks[each]], self._load[each], topic_load[each]),
+            default=None,
+        )
+
+    def _rack_counts(self, replicas: list[int]) -> Counter[str | None]:
+        return Counter(self._racks.get(each) for each in replicas)
+
+    def _move(self, partition: TopicPartition, source: int, target: int) -> None:
+        replicas = self._replicas[partition]
+        replicas[replicas.index(source)] = target
+        self._count(partition, source, -1)
+        self._count(partition, target, 1)
+
+    def _remove(self, partition: TopicPartition, broker: int) -> None:
+        self._replicas[partition].remove(broker)
+        self._count(partition, broker, -1)
+
+    def _count(self, partition: TopicPartition, broker: int, change: int) -> None:
+        self._load[broker] += change
+        self._topic_load[partition.topic][broker] += change

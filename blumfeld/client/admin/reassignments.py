@@ -1,0 +1,139 @@
+"""Start, list, cancel and throttle partition reassignments (KIP-455, KIP-73)."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from functools import partial
+from itertools import islice
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from blumfeld.client.admin.configs import Configs, Owner
+from blumfeld.client.admin.topology import TopicPartition, by_topic, describe_brokers
+from blumfeld.client.errors import RequestFailed, check
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest
+from blumfeld.protocol.messages.list_partition_reassignments import ListPartitionReassignmentsRequest
+
+if TYPE_CHECKING:
+    from blumfeld.client.cluster import ClusterClient
+
+PARTITIONS_PER_REQUEST: Final = 1000
+"""A controller rejects a request that would write more than 10,000 records."""
+_RATES: Final = ("leader.replication.throttled.rate", "follower.replication.throttled.rate")
+_SENDERS: Final = "leader.replication.throttled.replicas"
+_RECEIVERS: Final = "follower.replication.throttled.replicas"
+
+
+class Move(NamedTuple):
+    """The replicas of a partition before and after a reassignment."""
+
+    source: tuple[int, ...]
+    target: tuple[int, ...]
+
+    @property
+    def adding(self) -> tuple[int, ...]:
+        return tuple(each for each in self.target if each not in self.source)
+
+    @property
+    def removing(self) -> tuple[int, ...]:
+        return tuple(each for each in self.source if each not in self.target)
+
+
+async def list_reassignments(cluster: ClusterClient) -> dict[TopicPartition, Move]:
+    """Return the reassignments in progress."""
+
+    async def attempt() -> dict[TopicPartition, Move]:
+        response = await cluster.any_broker(ListPartitionReassignmentsRequest())
+        check(response.error_code, "listing reassignments", response.error_message)
+        moves = {
+            TopicPartition(topic.name, each.partition_index): Move(
+                tuple(broker for broker in each.replicas if broker not in each.adding_replicas),
+                tuple(broker for broker in each.replicas if broker not in each.removing_replicas),
+            )
+            for topic in response.topics
+            for each in topic.partitions
+        }
+        return dict(sorted(moves.items()))
+
+    return await cluster.retry(attempt)
+
+
+async def alter_reassignments(
+    cluster: ClusterClient, targets: Mapping[TopicPartition, Sequence[int] | None]
+) -> dict[TopicPartition, RequestFailed]:
+    """Start moving each partition to its target replicas, or cancel its reassignment if the target is None.
+
+    Returns:
+        The error of each partition that the controller rejected. The other partitions are changed.
+
+    Raises:
+        RequestFailed: The cluster rejected a whole request.
+    """
+    errors: dict[TopicPartition, RequestFailed] = {}
+
+    async def attempt(request: AlterPartitionReassignmentsRequest) -> None:
+        response = await cluster.any_broker(request)
+        check(response.error_code, "reassigning partitions", response.error_message)
+        for topic in response.responses:
+            for each in topic.partitions:
+                if each.error_code not in (ErrorCode.NONE, ErrorCode.NO_REASSIGNMENT_IN_PROGRESS):
+                    partition = TopicPartition(topic.name, each.partition_index)
+                    errors[partition] = RequestFailed(each.error_code, str(partition), each.error_message)
+
+    kind = AlterPartitionReassignmentsRequest.Topic
+
+    def entry(topic: str, index: int) -> AlterPartitionReassignmentsRequest.Topic.Partition:
+        target = targets[TopicPartition(topic, index)]
+        return kind.Partition(partition_index=index, replicas=None if target is None else list(target))
+
+    remaining = iter(targets)
+    while batch := by_topic(islice(remaining, PARTITIONS_PER_REQUEST)):
+        topics = [kind(name=name, partitions=[entry(name, index) for index in batch[name]]) for name in batch]
+        await cluster.retry(partial(attempt, AlterPartitionReassignmentsRequest(topics=topics)))
+    return errors
+
+
+async def set_throttle(cluster: ClusterClient, moves: Mapping[TopicPartition, Move], bytes_per_s: int) -> None:
+    """Limit the rate at which each broker sends and receives the new replicas of `moves`.
+
+    This replaces the throttled replicas of the topics, so `moves` must include their reassignments in progress.
+    """
+    configs = Configs(cluster)
+    copying = {partition: move for partition, move in moves.items() if move.adding}
+    involved = {broker for move in copying.values() for broker in (*move.source, *move.target)}
+    for broker in await _running(cluster, involved):
+        await configs.change(Owner.BROKER, str(broker), dict.fromkeys(_RATES, str(bytes_per_s)))
+    for topic, indexes in by_topic(copying).items():
+        of_topic = [(index, copying[TopicPartition(topic, index)]) for index in indexes]
+        replicas = {
+            _SENDERS: ",".join(f"{index}:{broker}" for index, move in of_topic for broker in move.source),
+            _RECEIVERS: ",".join(f"{index}:{broker}" for index, move in of_topic for broker in move.adding),
+        }
+        await configs.change(Owner.TOPIC, topic, replicas)
+
+
+async def remove_throttle(cluster: ClusterClient, topics: Iterable[str]) -> None:
+    """Remove the throttle from `topics` and from the brokers, except where a reassignment is still in progress."""
+    configs = Configs(cluster)
+    moving = by_topic(await list_reassignments(cluster))
+    for topic in topics:
+        if topic in moving:
+            continue
+        try:
+            await configs.change(Owner.TOPIC, topic, dict.fromkeys((_SENDERS, _RECEIVERS)))
+        except RequestFailed as error:
+            if error.code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+                raise
+    for broker in () if moving else await _running(cluster):
+        await configs.change(Owner.BROKER, str(broker), dict.fromkeys(_RATES))
+
+
+async def throttled_topics(cluster: ClusterClient, topics: Iterable[str]) -> list[str]:
+    """Return those of `topics` that have throttled replicas."""
+    values = await Configs(cluster).of_topics(topics, (_SENDERS, _RECEIVERS))
+    return [topic for topic, configs in values.items() if any(configs.values())]
+
+
+async def _running(cluster: ClusterClient, among: Collection[int] | None = None) -> list[int]:
+    brokers = (await describe_brokers(cluster)).values()
+    return [each.id for each in brokers if not each.is_fenced and (among is None or each.id in among)]

@@ -1,0 +1,191 @@
+"""Read the state that a reassignment is planned from, and follow reassignments until they complete."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+from blumfeld.client.admin import bulk_queries
+from blumfeld.client.admin.nodes import volumes
+from blumfeld.client.admin.reassignments import Move, list_reassignments
+from blumfeld.client.admin.topology import (
+    Broker,
+    PartitionState,
+    TopicPartition,
+    by_topic,
+    describe_brokers,
+    describe_partitions,
+    partition_states,
+)
+from blumfeld.client.errors import ClientError, LinkError, RequestFailed
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.messages.metadata import MetadataRequest
+
+if TYPE_CHECKING:
+    from blumfeld.client.cluster import ClusterClient
+
+FIRST_POLL_S: Final = 0.05
+MAX_POLL_S: Final = 1.0
+BLOCKED_S: Final = 60.0
+"""How long to wait while no remaining reassignment can progress. A broker restart takes less."""
+
+
+class ReassignmentIncomplete(ClientError):
+    """Reassignments did not reach their target. `is_running` is true if they continue in the cluster."""
+
+    def __init__(self, message: str, *, is_running: bool) -> None:
+        super().__init__(message)
+        self.is_running = is_running
+
+
+@dataclass(frozen=True, slots=True)
+class Layout:
+    """The brokers and partitions of a cluster. A partition that is being reassigned has its target replicas."""
+
+    brokers: dict[int, Broker]
+    cordoned: frozenset[int]
+    """Brokers whose log directories are all cordoned (KIP-1066), so that they accept no new replicas."""
+    partitions: dict[TopicPartition, PartitionState]
+    in_progress: dict[TopicPartition, Move]
+    """All reassignments in the cluster, including those of other partitions."""
+
+    @property
+    def racks(self) -> dict[int, str | None]:
+        return {each.id: each.rack for each in self.brokers.values()}
+
+    @property
+    def destinations(self) -> list[int]:
+        """The brokers that can receive replicas."""
+        return [each.id for each in self.brokers.values() if not each.is_fenced and each.id not in self.cordoned]
+
+    def moves(self, targets: Mapping[TopicPartition, tuple[int, ...]]) -> dict[TopicPartition, Move]:
+        """Pair each target with the replicas that hold the partition now."""
+        return {
+            key: Move(self.in_progress[key].source if key in self.in_progress else self.partitions[key].replicas, to)
+            for key, to in sorted(targets.items())
+        }
+
+
+async def read_layout(
+    cluster: ClusterClient, topics: Iterable[str] | None = None, partition: int | None = None
+) -> Layout:
+    """Read the layout of the partitions that `describe_partitions` selects with these arguments."""
+    brokers = await describe_brokers(cluster)
+    in_progress = await list_reassignments(cluster)
+    partitions = await describe_partitions(cluster, topics, partition)
+    for key in in_progress.keys() & partitions.keys():
+        partitions[key] = partitions[key]._replace(replicas=in_progress[key].target)
+    cordoned = set()
+    for broker in brokers.values():
+        with suppress(ClientError, LinkError):  # listing directories needs a permission that planning does not
+            directories = [] if broker.is_fenced else await volumes(cluster, broker.id)
+            if directories and all(each.is_cordoned for each in directories):
+                cordoned.add(broker.id)
+    return Layout(brokers, frozenset(cordoned), partitions, in_progress)
+
+
+async def replica_sizes(
+    cluster: ClusterClient, replicas: Iterable[tuple[TopicPartition, int]]
+) -> dict[tuple[TopicPartition, int], int]:
+    """Return the size in bytes of each (partition, broker). Replicas whose broker reports no size are left out."""
+    by_broker: dict[int, list[TopicPartition]] = {}
+    for partition, broker in replicas:
+        by_broker.setdefault(broker, []).append(partition)
+    sizes = {}
+    for broker, partitions in by_broker.items():
+        with suppress(ClientError, LinkError):
+            async for topic, index, size in bulk_queries.sizes(cluster, broker, list(by_topic(partitions).items())):
+                sizes[TopicPartition(topic, index), broker] = size
+    return sizes
+
+
+async def wait_for_reassignments(
+    cluster: ClusterClient,
+    moves: Mapping[TopicPartition, Move],
+    *,
+    timeout_s: float | None = None,
+    on_poll: Callable[[Collection[TopicPartition]], Awaitable[None]] | None = None,
+) -> None:
+    """Wait until `moves` have completed and every running broker knows the result.
+
+    Args:
+        on_poll: Called after each poll with the partitions that are still moving.
+
+    Raises:
+        ReassignmentIncomplete: The timeout expired, the remaining moves are blocked by brokers that are down, or
+            another client cancelled or replaced a move.
+    """
+    clock = cluster.env.clock
+    started = last_unblocked = clock.monotonic()
+    interval_s = FIRST_POLL_S
+    while True:
+        pending = {key: move for key, move in (await list_reassignments(cluster)).items() if key in moves}
+        if on_poll is not None:
+            await on_poll(pending)
+        if not pending:
+            break
+        now = clock.monotonic()
+        reason = await _why_blocked(cluster, pending)
+        if reason is None:
+            last_unblocked = now
+        if now - last_unblocked > BLOCKED_S or (timeout_s is not None and now - started > timeout_s):
+            raise ReassignmentIncomplete(
+                f"{len(pending)} partition(s) are still moving after {now - started:.0f} s"
+                + (f": {reason}" if reason else ""),
+                is_running=True,
+            )
+        await asyncio.sleep(interval_s)
+        interval_s = min(interval_s * 1.5, MAX_POLL_S)
+    await wait_for_metadata(cluster, {key: [move.target] for key, move in moves.items()})
+
+
+async def _why_blocked(cluster: ClusterClient, pending: Mapping[TopicPartition, Move]) -> str | None:
+    """Return why one of the moves cannot progress, if none of them can."""
+    metadata = await cluster.retry(lambda: cluster.metadata(by_topic(pending)))
+    running, states = {each.node_id for each in metadata.brokers}, partition_states(metadata)
+    reason = None
+    for partition, move in pending.items():
+        needed = move.target if len(move.target) < len(move.source) else move.adding
+        down = [each for each in needed if each not in running]
+        if partition in states and states[partition].is_offline:
+            reason = f"{partition} has no leader to copy from"
+        elif down:
+            reason = f"{partition} needs broker {down[0]}, which is down"
+        else:
+            return None
+    return reason
+
+
+async def wait_for_metadata(
+    cluster: ClusterClient, expected: Mapping[TopicPartition, Collection[tuple[int, ...]]]
+) -> None:
+    """Wait until each running broker reports one of the expected replica lists for each partition.
+
+    The next command would otherwise plan from old metadata. Raises ReassignmentIncomplete.
+    """
+    topics = [MetadataRequest.Topic(name=name) for name in by_topic(expected)]
+    request = MetadataRequest(topics=topics, allow_auto_topic_creation=False)
+    different: list[TopicPartition] = []
+
+    async def attempt() -> None:
+        responses = [await cluster.any_broker(request)]
+        for broker in responses[0].brokers:
+            with suppress(ClientError, LinkError):
+                responses.append(await cluster.broker(broker.node_id, request))
+        for response in responses:
+            states = partition_states(response)
+            different[:] = [key for key in expected if key in states and states[key].replicas not in expected[key]]
+            if different:
+                raise RequestFailed(ErrorCode.REQUEST_TIMED_OUT, "waiting for metadata")
+
+    try:
+        await cluster.retry(attempt)
+    except RequestFailed:
+        raise ReassignmentIncomplete(
+            f"{len(different)} partition(s), such as {different[0]}, do not have the planned replicas:"
+            " another client cancelled or replaced the reassignment",
+            is_running=False,
+        ) from None

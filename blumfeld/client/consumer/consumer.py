@@ -1,0 +1,307 @@
+"""Consume: records of a topic's partitions from a position on, without a group."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import AsyncGenerator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from blumfeld.client.errors import ClientError, CorruptRecords, check, no_such_partition
+from blumfeld.protocol.batch import CorruptBatch, RecordBatch, iterate_batches
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.messages.fetch import FetchRequest
+from blumfeld.protocol.messages.list_offsets import ListOffsetsRequest
+from blumfeld.protocol.records import read_records
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable, Iterator, Sequence
+
+    from blumfeld.client.cluster import ClusterClient
+    from blumfeld.protocol.primitives import Buffer
+    from blumfeld.rpc.node_client import Link
+
+EARLIEST: Final = -2
+LATEST: Final = -1
+MAX_WAIT_MS: Final = 500
+MAX_BYTES: Final = 8 << 20
+PARTITION_MAX_BYTES: Final = 1 << 20
+RETRY_S: Final = 0.05
+
+
+@dataclass(frozen=True, slots=True)
+class Consumed:
+    """One record as it was read."""
+
+    topic: str
+    partition: int
+    offset: int
+    timestamp: int
+    key: bytes | None
+    value: bytes | None
+    headers: Sequence[tuple[str, bytes | None]]
+
+
+class Fetched(NamedTuple):
+    """What a partition's leader has answered."""
+
+    topic: str
+    partition: int
+    code: ErrorCode
+    records: list[Consumed]
+    following: int
+    """Where to go on."""
+
+
+class Answer(NamedTuple):
+    """What a partition's leader has answered, unopened."""
+
+    topic: str
+    partition: int
+    code: ErrorCode
+    batches: Buffer
+    aborted: set[tuple[int, int]]
+    """Producers of transactions that were aborted, and their first offsets."""
+    log_start: int
+
+
+class Consumer:
+    """Reads partitions by offset."""
+
+    def __init__(self, cluster: ClusterClient, *, read_committed: bool = False) -> None:
+        self._cluster = cluster
+        self._isolation = int(read_committed)
+
+    async def offsets(self, topic: str, partitions: Iterable[int] | None, timestamp: int) -> dict[int, int]:
+        """Offset of each partition at `timestamp` (ms, EARLIEST or LATEST); -1 where there is none.
+
+        Raises ValueError where the topic has no such partition.
+        """
+        asked = None if partitions is None else list(partitions)
+
+        async def attempt() -> dict[int, int]:
+            found = await self._cluster.topic(topic, leading=asked)
+            wanted = {p.partition_index: p for p in found.partitions}
+            chosen = sorted(wanted) if asked is None else asked
+            _check_partitions(topic, chosen, wanted)
+            result: dict[int, int] = {}
+            for leader in {wanted[p].leader_id for p in chosen}:
+                request = ListOffsetsRequest(
+                    replica_id=-1,
+                    isolation_level=self._isolation,
+                    topics=[
+                        ListOffsetsRequest.Topic(
+                            name=topic,
+                            partitions=[
+                                ListOffsetsRequest.Topic.Partition(partition_index=p, timestamp=timestamp)
+                                for p in chosen
+                                if wanted[p].leader_id == leader
+                            ],
+                        )
+                    ],
+                )
+                response = await self._cluster.broker(leader, request)
+                for answer in response.topics[0].partitions:
+                    check(answer.error_code, f"offsets of {topic}-{answer.partition_index}")
+                    result[answer.partition_index] = answer.offset
+            return result
+
+        return await self._cluster.retry(attempt)
+
+    async def records(
+        self, topic: str, positions: dict[int, int], *, stop_at: dict[int, int] | None = None
+    ) -> AsyncGenerator[Consumed, None]:
+        """Records from `positions` (partition → offset) on; for ever, or up to `stop_at` (exclusive).
+
+        `positions` moves along with what was read.
+        """
+        while not _reached(positions, stop_at):
+            wanted = [p for p in positions if stop_at is None or positions[p] < stop_at.get(p, 0)]
+            answers = await self._cluster.retry(partial(self._fetch_from_leaders, topic, wanted, positions))
+            progressed = False
+            for consumed, next_positions in answers:
+                for record in consumed:
+                    if stop_at is None or record.offset < stop_at[record.partition]:
+                        yield record
+                progressed = progressed or bool(next_positions)
+                for partition, offset in next_positions.items():
+                    positions[partition] = offset if stop_at is None else min(offset, stop_at[partition])
+            if not progressed and stop_at is None:
+                await asyncio.sleep(0)
+
+    async def _fetch_from_leaders(
+        self, topic: str, wanted: Sequence[int], positions: Mapping[int, int]
+    ) -> list[tuple[list[Consumed], dict[int, int]]]:
+        """One fetch from each leader of the wanted partitions; records, and the positions after them.
+
+        Raises ValueError where the topic has no such partition."""
+        found = await self._cluster.topic(topic, leading=positions)
+        leaders = {p.partition_index: p.leader_id for p in found.partitions}
+        _check_partitions(topic, wanted, leaders)
+        fetches = [
+            self._fetch(topic, found.topic_id, leader, {p: positions[p] for p in wanted if leaders.get(p) == leader})
+            for leader in {leaders[p] for p in wanted}
+        ]
+        return await asyncio.gather(*fetches)
+
+    async def _fetch(
+        self, topic: str, topic_id: bytes, leader: int, positions: dict[int, int]
+    ) -> tuple[list[Consumed], dict[int, int]]:
+        consumed: list[Consumed] = []
+        reached: dict[int, int] = {}
+        for found in await self.fetch(leader, {topic: topic_id}, {(topic, p): at for p, at in positions.items()}):
+            if found.code.retriable and found.code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+                await asyncio.sleep(RETRY_S)
+                continue
+            check(found.code, f"fetching {topic}-{found.partition} at {positions[found.partition]}")
+            consumed += found.records
+            if found.following > positions[found.partition]:
+                reached[found.partition] = found.following
+        return consumed, reached
+
+    async def fetch(
+        self,
+        leader: int,
+        topic_ids: Mapping[str, bytes],
+        positions: Mapping[tuple[str, int], int],
+        connection: Link | None = None,
+        epochs: Mapping[tuple[str, int], int] | None = None,
+    ) -> list[Fetched]:
+        """One fetch from the leader of partitions, each from its position on; waits a little where nothing is new.
+
+        `connection`: one to that broker, for who does not want others to wait behind this.
+        `epochs`: in which the broker is known to lead; in another one it refuses (KIP-320), as its log may be another.
+        Raises ClientError where the broker sends less than a batch.
+        """
+        fetched: list[Fetched] = []
+        cut_off: str | None = None
+        for answer in await self.ask(leader, topic_ids, positions, connection, epochs):
+            topic, index = answer[:2]
+            position = positions[topic, index]
+            if answer.code != ErrorCode.NONE:
+                fetched.append(Fetched(topic, index, answer.code, [], position))
+                continue
+            records, following = _open(topic, index, answer.batches, position, answer.aborted)
+            fetched.append(Fetched(topic, index, answer.code, records, following))
+            if answer.batches and following <= position:
+                cut_off = f"{topic}-{index} at {position}"
+        if cut_off is not None and all(found.following <= positions[found[:2]] for found in fetched):
+            raise ClientError(f"broker {leader} sends no whole batch of {cut_off}")
+        return fetched
+
+    async def ask(
+        self,
+        leader: int,
+        topic_ids: Mapping[str, bytes],
+        positions: Mapping[tuple[str, int], int],
+        connection: Link | None = None,
+        epochs: Mapping[tuple[str, int], int] | None = None,
+        *,
+        max_wait_ms: int = MAX_WAIT_MS,
+        partition_max_bytes: int = PARTITION_MAX_BYTES,
+    ) -> list[Answer]:
+        """The same for who opens the batches; the last one may be cut off, and a first one is larger than asked for."""
+        asked: dict[str, list[FetchRequest.Topic.Partition]] = {}
+        for (topic, partition), position in positions.items():
+            asked.setdefault(topic, []).append(
+                FetchRequest.Topic.Partition(
+                    partition=partition,
+                    current_leader_epoch=(epochs or {}).get((topic, partition), -1),
+                    fetch_offset=position,
+                    partition_max_bytes=partition_max_bytes,
+                )
+            )
+        request = FetchRequest(
+            max_wait_ms=max_wait_ms,
+            min_bytes=1,
+            max_bytes=MAX_BYTES,
+            isolation_level=self._isolation,
+            session_id=0,
+            session_epoch=-1,
+            topics=[
+                FetchRequest.Topic(topic=topic, topic_id=topic_ids[topic], partitions=partitions)
+                for topic, partitions in asked.items()
+            ],
+            forgotten_topics_data=[],
+        )
+        response = await (self._cluster.broker(leader, request) if connection is None else connection.send(request))
+        check(response.error_code, f"fetching from broker {leader}")
+        names = {topic_id: topic for topic, topic_id in topic_ids.items()}
+        return [
+            Answer(
+                answer.topic or names[answer.topic_id],
+                partition.partition_index,
+                ErrorCode(partition.error_code),
+                partition.records or b"",
+                {(a.producer_id, a.first_offset) for a in partition.aborted_transactions or () if self._isolation},
+                partition.log_start_offset,
+            )
+            for answer in response.responses
+            for partition in answer.partitions
+        ]
+
+
+def _check_partitions(topic: str, asked: Iterable[int], known: Collection[int]) -> None:
+    for partition in asked:
+        if partition not in known:
+            raise no_such_partition(topic, partition, known)
+
+
+def _reached(positions: dict[int, int], stop_at: dict[int, int] | None) -> bool:
+    return stop_at is not None and all(offset >= stop_at.get(p, 0) for p, offset in positions.items())
+
+
+def _open(
+    topic: str, partition: int, data: Buffer, position: int, aborted: set[tuple[int, int]]
+) -> tuple[list[Consumed], int]:
+    """Records of whole batches from `position` on, without control batches and aborted ones; and what comes next.
+
+    The last batch may be cut off, as Apache Kafka does at the limit of a fetch: it comes whole with the next one.
+    Raises CorruptRecords if the first batch is damaged.
+    """
+    consumed: list[Consumed] = []
+    following = position
+    beginnings = deque(sorted(aborted, key=lambda transaction: transaction[1]))
+    ongoing: set[int] = set()
+    """Producers whose records are aborted from here on to their next marker."""
+    for batch in _intact_batches(topic, partition, data, position):
+        following = max(following, batch.next_offset)
+        while beginnings and beginnings[0][1] < batch.next_offset:
+            ongoing.add(beginnings.popleft()[0])
+        if batch.is_control:
+            ongoing.discard(batch.producer_id)
+        elif not (batch.is_transactional and batch.producer_id in ongoing):
+            consumed += [
+                Consumed(topic, partition, r.offset, r.timestamp, r.key, r.value, r.headers)
+                for r in read_records(batch)
+                if r.offset >= position
+            ]
+    return consumed, following
+
+
+def _intact_batches(topic: str, partition: int, data: Buffer, position: int) -> Iterator[RecordBatch]:
+    """Yield the batches before the first damaged one, which the next fetch then starts with.
+
+    Raises CorruptRecords if no intact batch precedes the damaged one.
+    """
+    batches = iterate_batches(data, torn_tail=True)
+    has_progressed = False
+    next_offset = position + 1
+    try:
+        for batch in batches:
+            if not batch.is_valid_crc():
+                cause, next_offset = "its CRC does not match its contents", batch.next_offset
+                with suppress(CorruptBatch, StopIteration):
+                    next_offset = next(batches).base_offset  # the offsets of the damaged header may be wrong
+                break
+            has_progressed = has_progressed or batch.next_offset > position
+            yield batch
+        else:
+            return
+    except CorruptBatch as error:
+        cause = str(error)
+    if not has_progressed:
+        raise CorruptRecords(topic, partition, position, max(next_offset, position + 1), cause)

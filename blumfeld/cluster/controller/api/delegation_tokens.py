@@ -1,0 +1,187 @@
+"""CreateDelegationToken (38), RenewDelegationToken (39), ExpireDelegationToken (40), and the sweep (KIP-48, KIP-373).
+
+Owns the lives of tokens. Records and answers to others than the creator hold no HMAC: it is computed from the id.
+
+Invariants: a token is renewed and ended by its owner and its renewers alone, never by who logged in with one; it is
+never valid beyond its greatest age.
+"""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING, Final
+
+from blumfeld.cluster.controller.decision import Decision, Turn
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.messages.create_delegation_token import (
+    CreateDelegationTokenRequest,
+    CreateDelegationTokenResponse,
+)
+from blumfeld.protocol.messages.expire_delegation_token import (
+    ExpireDelegationTokenRequest,
+    ExpireDelegationTokenResponse,
+)
+from blumfeld.protocol.messages.metadata_log import DelegationTokenRecord, RemoveDelegationTokenRecord
+from blumfeld.protocol.messages.renew_delegation_token import (
+    RenewDelegationTokenRequest,
+    RenewDelegationTokenResponse,
+)
+from blumfeld.protocol.primitives import uuid_to_text
+from blumfeld.security.principal import ANONYMOUS, Principal
+
+if TYPE_CHECKING:
+    from blumfeld.cluster.controller.context import ControllerContext
+    from blumfeld.protocol.schema import Record
+    from blumfeld.security.delegation_tokens import DelegationTokens
+
+_log = logging.getLogger("blumfeld.cluster.controller.delegation_tokens")
+
+NAMES_REQUESTER: Final = 3
+"""The first version of an answer that tells a token's requester from its owner."""
+NO_TIME: Final = -1
+SWEPT_AT_ONCE: Final = 1_000
+_LAST_TIME_MS: Final = 2**63 - 1
+
+
+def create_delegation_token(
+    turn: Turn, request: CreateDelegationTokenRequest
+) -> Decision[CreateDelegationTokenResponse]:
+    """A token for who asks, or for the owner that they name."""
+    requester = turn.context.principal
+    owner = requester
+    if request.owner_principal_name:
+        owner = Principal(request.owner_principal_type or "", request.owner_principal_name)
+    response = CreateDelegationTokenResponse(
+        error_code=ErrorCode.NONE,
+        principal_type=owner.kind,
+        principal_name=owner.name,
+        issue_timestamp_ms=0,
+        expiry_timestamp_ms=0,
+        max_timestamp_ms=0,
+        token_id="",
+        hmac=b"",
+    )
+    if turn.context.api_version >= NAMES_REQUESTER:
+        response.token_requester_principal_type, response.token_requester_principal_name = (
+            requester.kind,
+            requester.name,
+        )
+    tokens = turn.settings.tokens
+    error = _why_not(turn.context, tokens)
+    if not error and any(renewer.principal_type != "User" for renewer in request.renewers):
+        error = ErrorCode.INVALID_PRINCIPAL_TYPE
+    if error or tokens is None:
+        response.error_code = error
+        if error != ErrorCode.DELEGATION_TOKEN_AUTH_DISABLED:
+            response.issue_timestamp_ms = response.expiry_timestamp_ms = response.max_timestamp_ms = NO_TIME
+        return Decision([], response)
+    rules, now = tokens.rules, turn.time_ms
+    lifetime = min(request.max_lifetime_ms, rules.max_lifetime_ms)
+    response.issue_timestamp_ms = now
+    response.max_timestamp_ms = _later(now, lifetime if lifetime > 0 else rules.max_lifetime_ms)
+    response.expiry_timestamp_ms = min(response.max_timestamp_ms, _later(now, rules.expiry_ms))
+    response.token_id = uuid_to_text(turn.entropy.uuid())
+    response.hmac = tokens.hmac_of(response.token_id)
+    record = DelegationTokenRecord(
+        owner=str(owner),
+        requester=str(requester),
+        renewers=[f"{renewer.principal_type}:{renewer.principal_name}" for renewer in request.renewers],
+        issue_timestamp=now,
+        max_timestamp=response.max_timestamp_ms,
+        expiration_timestamp=response.expiry_timestamp_ms,
+        token_id=response.token_id,
+    )
+    return Decision([record], response)
+
+
+def renew_delegation_token(turn: Turn, request: RenewDelegationTokenRequest) -> Decision[RenewDelegationTokenResponse]:
+    """Valid for another while, up to the token's greatest age."""
+    token = _token(turn, request.hmac)
+    if isinstance(token, DelegationTokenRecord) and _has_expired(token, turn.time_ms):
+        token = ErrorCode.DELEGATION_TOKEN_EXPIRED
+    if isinstance(token, DelegationTokenRecord) and not _may_change(token, turn.context.principal):
+        token = ErrorCode.DELEGATION_TOKEN_OWNER_MISMATCH
+    if not isinstance(token, DelegationTokenRecord):
+        return Decision([], RenewDelegationTokenResponse(error_code=token, expiry_timestamp_ms=_no_time(token)))
+    assert turn.settings.tokens is not None
+    longest = turn.settings.tokens.rules.expiry_ms
+    period = min(request.renew_period_ms, longest)
+    renewed = _expiring(token, _later(turn.time_ms, period if period > 0 else longest))
+    response = RenewDelegationTokenResponse(error_code=ErrorCode.NONE, expiry_timestamp_ms=renewed.expiration_timestamp)
+    return Decision([renewed], response)
+
+
+def expire_delegation_token(
+    turn: Turn, request: ExpireDelegationTokenRequest
+) -> Decision[ExpireDelegationTokenResponse]:
+    """Ended after a period, or at once where it is negative."""
+    token = _token(turn, request.hmac)
+    if isinstance(token, DelegationTokenRecord) and not _may_change(token, turn.context.principal):
+        token = ErrorCode.DELEGATION_TOKEN_OWNER_MISMATCH
+    ends_now = request.expiry_time_period_ms < 0
+    if isinstance(token, DelegationTokenRecord) and not ends_now and _has_expired(token, turn.time_ms):
+        token = ErrorCode.DELEGATION_TOKEN_EXPIRED
+    if not isinstance(token, DelegationTokenRecord):
+        return Decision([], ExpireDelegationTokenResponse(error_code=token, expiry_timestamp_ms=_no_time(token)))
+    record: Record
+    if ends_now:
+        expires_at, record = turn.time_ms, RemoveDelegationTokenRecord(token_id=token.token_id)
+    else:
+        record = _expiring(token, _later(turn.time_ms, request.expiry_time_period_ms))
+        expires_at = record.expiration_timestamp
+    return Decision([record], ExpireDelegationTokenResponse(error_code=ErrorCode.NONE, expiry_timestamp_ms=expires_at))
+
+
+def sweep_expired_tokens(turn: Turn) -> Decision[bool]:
+    """Expired tokens go; whether there are more."""
+    expired = [token for token in turn.image.security.tokens.values() if _has_expired(token, turn.time_ms)]
+    records: list[Record] = []
+    for token in expired[:SWEPT_AT_ONCE]:
+        _log.info("delegation token %s of %s has expired", token.token_id, token.owner)
+        records.append(RemoveDelegationTokenRecord(token_id=token.token_id))
+    return Decision(records, len(expired) > SWEPT_AT_ONCE, atomic=False)
+
+
+def _why_not(context: ControllerContext, tokens: DelegationTokens | None) -> ErrorCode:
+    """Whether somebody may ask for tokens at all: who is known, and did not log in with one."""
+    if context.principal.by_token or context.principal == ANONYMOUS:
+        return ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED
+    return ErrorCode.DELEGATION_TOKEN_AUTH_DISABLED if tokens is None else ErrorCode.NONE
+
+
+def _no_time(error: ErrorCode) -> int:
+    """What a refusal has for a time, as by Apache Kafka."""
+    return NO_TIME if error == ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED else 0
+
+
+def _token(turn: Turn, proof: bytes) -> DelegationTokenRecord | ErrorCode:
+    tokens, known = turn.settings.tokens, turn.image.security.tokens
+    error = _why_not(turn.context, tokens)
+    if error or tokens is None:
+        return error
+    token_id = tokens.find(bytes(proof), known.keys())
+    return ErrorCode.DELEGATION_TOKEN_NOT_FOUND if token_id is None else known[token_id]
+
+
+def _may_change(token: DelegationTokenRecord, principal: Principal) -> bool:
+    return str(principal) in (token.owner, *token.renewers)
+
+
+def _has_expired(token: DelegationTokenRecord, now_ms: int) -> bool:
+    return min(token.max_timestamp, token.expiration_timestamp) < now_ms
+
+
+def _expiring(token: DelegationTokenRecord, at_ms: int) -> DelegationTokenRecord:
+    return DelegationTokenRecord(
+        owner=token.owner,
+        requester=token.requester,
+        renewers=token.renewers,
+        issue_timestamp=token.issue_timestamp,
+        max_timestamp=token.max_timestamp,
+        expiration_timestamp=min(token.max_timestamp, at_ms),
+        token_id=token.token_id,
+    )
+
+
+def _later(now_ms: int, period_ms: int) -> int:
+    return min(now_ms + period_ms, _LAST_TIME_MS)

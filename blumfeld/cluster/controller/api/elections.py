@@ -1,0 +1,423 @@
+"""Who leads: after a broker is lost or comes back, on request, and in the periodic turns.
+
+Owns every election that is not part of an ISR change or a reassignment. The rules for one partition are
+`cluster/controller/partition_change.py`'s.
+
+Invariants: a broker that is being removed is no leader even where an election is unclean; one that is being unfenced
+counts as active although the image does not say so yet.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from itertools import islice
+from typing import TYPE_CHECKING, NamedTuple, cast
+
+from blumfeld.cluster.controller.decision import MAX_RECORDS_PER_OPERATION, NO_ERROR, ApiError, Decision, Turn
+from blumfeld.cluster.controller.error_responses import refusal
+from blumfeld.cluster.controller.partition_change import Election, Target, change_partition
+from blumfeld.cluster.controller.unclean_recovery import Replica, Status, choose_automatically, choose_uncleanly, survey
+from blumfeld.cluster.metadata.directories import MIGRATING_DIRECTORY, UNASSIGNED_DIRECTORY
+from blumfeld.cluster.metadata.topics import NO_LEADER, RECOVERING, PartitionRegistration, TopicImage
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.messages.elect_leaders import ElectLeadersRequest, ElectLeadersResponse
+from blumfeld.protocol.messages.metadata_log import PartitionChangeRecord
+
+if TYPE_CHECKING:
+    from blumfeld.cluster.metadata.cluster import ClusterImage
+    from blumfeld.cluster.metadata.image import MetadataImage
+    from blumfeld.protocol.schema import Record
+
+PREFERRED, UNCLEAN = 0, 1
+
+
+class Placed(NamedTuple):
+    """A partition and where it belongs."""
+
+    topic: TopicImage
+    partition_id: int
+    partition: PartitionRegistration
+
+
+def partitions_where(image: MetadataImage, condition: Callable[[PartitionRegistration], bool]) -> Iterator[Placed]:
+    """All partitions that meet a condition. A scan: 10,000 partitions take milliseconds, and it is rare."""
+    for topic in image.topics.by_id.values():
+        for index, partition in topic.partitions.items():
+            if condition(partition):
+                yield Placed(topic, index, partition)
+
+
+class Places:
+    """Partitions that meet a condition: a few at a time, in as many turns as it takes to look at all that there were.
+
+    Those that came to meet the condition behind our back are found when one begins anew.
+    """
+
+    def __init__(self) -> None:
+        self._purpose: object = None
+        self._topics: Mapping[bytes, TopicImage] = {}
+        self._left: Iterator[Placed] = iter(())
+        self.is_more_left = False
+        """Whether some were not looked at yet."""
+        self.has_changed_some = False
+        """Said by who takes them, since one began anew: some that were changed may meet the condition again."""
+
+    def take(
+        self, image: MetadataImage, purpose: object, condition: Callable[[PartitionRegistration], bool], at_most: int
+    ) -> list[Placed]:
+        """The next ones. Another `purpose` than the last one begins anew, and so does who has looked at all.
+
+        `condition`: the same as long as the purpose is."""
+        self._topics = image.topics.by_id
+        if purpose != self._purpose or not self.is_more_left:
+            self._purpose, self._left = purpose, self._look(condition)
+            self.has_changed_some = False
+        taken = list(islice(self._left, at_most))
+        self.is_more_left = len(taken) == at_most
+        if not self.is_more_left:
+            self._topics = {}
+        return taken
+
+    def _look(self, condition: Callable[[PartitionRegistration], bool]) -> Iterator[Placed]:
+        for topic_id in self._topics:
+            topic = self._topics.get(topic_id)
+            if topic is None:
+                continue
+            for index in topic.partitions:
+                partition = topic.partitions[index]
+                if condition(partition):
+                    yield Placed(topic, index, partition)
+                    topic = self._topics.get(topic_id)  # this may be a later turn
+                    if topic is None:
+                        break
+
+
+def leads_anything(image: MetadataImage, broker_id: int) -> bool:
+    return any(
+        partition.leader == broker_id
+        for topic in image.topics.by_id.values()
+        for partition in topic.partitions.values()
+    )
+
+
+def default_directory(cluster: ClusterImage) -> Callable[[int], bytes]:
+    """Where a broker puts a new replica, as far as is known: its only directory, or it says so later (KIP-858)."""
+
+    def directory(broker_id: int) -> bytes:
+        broker = cluster.brokers.get(broker_id)
+        if broker is None:
+            return UNASSIGNED_DIRECTORY
+        if not broker.directories:
+            return MIGRATING_DIRECTORY
+        return broker.directories[0] if len(broker.directories) == 1 else UNASSIGNED_DIRECTORY
+
+    return directory
+
+
+class Changes:
+    """The changes of partitions in one decision, by the rules of the cluster and of each topic.
+
+    Args:
+        gone: a broker that may lead no more.
+        back: one that may, though the image does not say so yet.
+    """
+
+    __slots__ = (
+        "_back",
+        "_brokers",
+        "_configs",
+        "_default_directory",
+        "_gone",
+        "_has_eligible",
+        "_image",
+        "_now",
+        "_sessions",
+    )
+
+    def __init__(self, turn: Turn, *, gone: int = NO_LEADER, back: int = NO_LEADER) -> None:
+        self._image = turn.image
+        self._configs = turn.settings.configs
+        self._brokers = turn.image.cluster.brokers
+        self._default_directory = default_directory(turn.image.cluster)
+        self._has_eligible = turn.image.features.has_eligible_replicas
+        self._sessions = turn.sessions
+        self._now = turn.now
+        self._gone = gone
+        self._back = back
+
+    def change(
+        self,
+        placed: Placed,
+        target: Target,
+        *,
+        acceptable: Callable[[int, bytes], bool] | None = None,
+        election: Election | None = None,
+    ) -> PartitionChangeRecord | None:
+        """The record that takes a partition to `target`; None if nothing changes.
+
+        `acceptable`: see `may_lead`. `election`: as the topic's configs have it, if nobody asks for more.
+        """
+        topic, index, partition = placed
+        rules = self._configs.for_elections(self._image, topic.name)
+        may_lead = acceptable or self.may_lead
+        election = election or (Election.UNCLEAN if rules.unclean else Election.ONLINE)
+
+        def recover(replica_ids: Sequence[int], trusted: Sequence[int], last_known: Sequence[int]) -> int:
+            replicas, candidates = self.survey(placed, replica_ids, may_lead), (*trusted, *last_known)
+            if election is Election.UNCLEAN:
+                return choose_uncleanly(replicas, candidates)
+            return choose_automatically(replicas, candidates, self._sessions.is_new)
+
+        return change_partition(
+            partition,
+            topic.id,
+            index,
+            target,
+            acceptable=may_lead,
+            default_directory=self._default_directory,
+            recover=recover,
+            is_alive=self.is_alive,
+            has_log=self._has_log,
+            min_in_sync=rules.min_in_sync if self._has_eligible else None,
+            election=election,
+        )
+
+    def survey(
+        self, placed: Placed, replica_ids: Sequence[int], acceptable: Callable[[int, bytes], bool] | None = None
+    ) -> list[Replica]:
+        """Return what is known about the logs of these replicas."""
+        key, may_lead = (placed.topic.id, placed.partition_id), acceptable or self.may_lead
+        return survey(self._image.cluster, self._sessions, key, placed.partition, replica_ids, may_lead)
+
+    def is_alive(self, broker_id: int) -> bool:
+        """Return whether the broker's heartbeats are arriving."""
+        return self._sessions.is_alive(broker_id, self._now)
+
+    def _has_log(self, replica: int, directory: bytes) -> bool:
+        broker = self._brokers.get(replica)
+        return broker is not None and broker.has_online_directory(directory)
+
+    def may_lead(self, replica: int, directory: bytes) -> bool:
+        """Whether a replica that lies in that directory may lead: its broker is active, and the directory online."""
+        broker = self._brokers.get(replica)
+        return (
+            broker is not None
+            and replica != self._gone
+            and (broker.active or replica == self._back)
+            and broker.has_online_directory(directory)
+        )
+
+
+def allows_unclean_election(turn: Turn, topic: TopicImage) -> bool:
+    """Whether a replica out of sync may lead when no other is left."""
+    return turn.settings.configs.for_elections(turn.image, topic.name).unclean
+
+
+def leader_and_isr_updates(
+    turn: Turn,
+    partitions: Iterable[Placed],
+    *,
+    gone: int = NO_LEADER,
+    back: int = NO_LEADER,
+    lost: bool = False,
+    at_most: int | None = None,
+) -> list[Record]:
+    """Take broker `gone` out of ISRs and leadership; let broker `back` lead what has no leader.
+
+    `lost`: the one that is gone may have lost records, so it is no eligible leader either. `at_most`: so many records.
+    """
+    changes = Changes(turn, gone=gone, back=back)
+    records: list[Record] = []
+    for placed in partitions:
+        if len(records) == at_most:
+            break
+        isr = [replica for replica in placed.partition.isr if replica != gone]
+        record = changes.change(placed, Target(isr=isr, lost=gone if lost else NO_LEADER))
+        if record is not None:
+            records.append(record)
+    return records
+
+
+def updates_without(turn: Turn, broker_id: int, *, lost: bool = False, at_most: int | None = None) -> list[Record]:
+    """Take a broker out of every ISR and leadership; one that may have `lost` records, also as an eligible leader."""
+    affected = partitions_where(
+        turn.image, lambda partition: broker_id in partition.isr or (lost and broker_id in partition.elr)
+    )
+    return leader_and_isr_updates(turn, affected, gone=broker_id, lost=lost, at_most=at_most)
+
+
+def updates_with(turn: Turn, broker_id: int, failed: Collection[bytes]) -> list[Record]:
+    """Let a broker that comes back lead what nobody leads, but nothing in directories that have `failed`.
+
+    Some of it: `follow_brokers` goes on where that is much.
+    """
+    leaderless = partitions_where(
+        turn.image, lambda partition: not partition.has_leader and partition.directory(broker_id) not in failed
+    )
+    return leader_and_isr_updates(turn, leaderless, back=broker_id, at_most=turn.settings.max_changes_per_turn)
+
+
+# ElectLeaders (43)
+
+
+def elect_leaders(turn: Turn, request: ElectLeadersRequest) -> Decision[ElectLeadersResponse]:
+    """Preferred or unclean election of the named partitions, of all if none is named (KIP-183, KIP-460)."""
+    if request.election_type not in {PREFERRED, UNCLEAN}:
+        message = f"Unknown election type {request.election_type}"
+        return Decision([], cast("ElectLeadersResponse", refusal(request, ErrorCode.INVALID_REQUEST, message)))
+    records: list[Record] = []
+    results = []
+    everything = request.topic_partitions is None
+    wanted = (
+        [(topic.name, list(topic.partitions)) for topic in turn.image.topics.by_id.values()]
+        if request.topic_partitions is None
+        else [(topic.topic, topic.partitions) for topic in request.topic_partitions]
+    )
+    for name, indexes in wanted:
+        result = ElectLeadersResponse.ReplicaElectionResult(topic=name, partition_result=[])
+        for index in indexes:
+            error = _elect_leader(turn, name, index, request.election_type, records)
+            if everything and error.code == ErrorCode.ELECTION_NOT_NEEDED:
+                continue
+            result.partition_result.append(
+                ElectLeadersResponse.ReplicaElectionResult.PartitionResult(
+                    partition_id=index, error_code=error.code, error_message=error.message
+                )
+            )
+        results.append(result)
+    if len(records) > MAX_RECORDS_PER_OPERATION:
+        return Decision([], ElectLeadersResponse(error_code=ErrorCode.POLICY_VIOLATION, replica_election_results=[]))
+    return Decision(
+        records,
+        ElectLeadersResponse(error_code=ErrorCode.NONE, replica_election_results=results),
+        atomic=False,
+    )
+
+
+def _elect_leader(turn: Turn, name: str, index: int, election_type: int, records: list[Record]) -> ApiError:
+    topic = turn.image.topics.get(name)
+    if topic is None:
+        return ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"No such topic as {name}")
+    partition = topic.partitions.get(index)
+    if partition is None:
+        return ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"No such partition as {name}-{index}")
+    preferred = election_type == PREFERRED
+    if partition.has_preferred_leader if preferred else partition.has_leader:
+        return ApiError.of(ErrorCode.ELECTION_NOT_NEEDED)
+    election = Election.PREFERRED if preferred else Election.UNCLEAN
+    changes, placed = Changes(turn), Placed(topic, index, partition)
+    record = changes.change(placed, Target(), election=election)
+    if record is not None and record.leader >= 0:
+        records.append(record)
+        return NO_ERROR
+    if preferred:
+        return ApiError.of(ErrorCode.PREFERRED_LEADER_NOT_AVAILABLE)
+    awaited = [replica.id for replica in changes.survey(placed, partition.replicas) if replica.status is Status.AWAITED]
+    if awaited:
+        message = f"Broker {awaited[0]} has not reported the end of its log yet. Try again in a few seconds."
+        return ApiError(ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE, message)
+    record = _recreate(turn.image.cluster, placed)
+    if record is None:
+        return ApiError.of(ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE)
+    records.append(record)
+    return NO_ERROR
+
+
+def _recreate(cluster: ClusterImage, placed: Placed) -> PartitionChangeRecord | None:
+    """Accept the loss of a partition's logs: elect an active broker and assign the replica to a working directory.
+
+    The broker then creates the log. Only an explicit unclean election does this, since a disk may just be unmounted.
+    Return None if no replica is on an active broker.
+    """
+    partition = placed.partition
+    broker = next((cluster.brokers[replica] for replica in partition.replicas if cluster.is_active(replica)), None)
+    if broker is None or not broker.directories:
+        return None
+    usable = [each for each in broker.directories if each not in (broker.cordoned_directories or ())]
+    usable = usable or list(broker.directories)
+    directories = list(partition.directories)
+    directories[partition.replicas.index(broker.id)] = usable[placed.partition_id % len(usable)]
+    return PartitionChangeRecord(
+        topic_id=placed.topic.id,
+        partition_id=placed.partition_id,
+        leader=broker.id,
+        isr=[broker.id],
+        leader_recovery_state=RECOVERING,
+        directories=directories,
+        eligible_leader_replicas=[] if partition.elr else None,
+        last_known_elr=[] if partition.last_known_elr else None,
+    )
+
+
+# Periodic turns
+
+
+def follow_brokers(turn: Turn, places: Places) -> Decision[bool]:
+    """Brokers have changed: who is fenced or leaves, leads nothing and is in no ISR of others; what nobody leads, a
+    broker that is back may. A bounded number at a time; True: there may be more.
+
+    `places`: kept from one turn to the next.
+
+    Few partitions have been changed with the brokers already. Of the rest nobody else would take care: to its leader an
+    idle partition has no replica that lags.
+    """
+    active = {broker.id for broker in turn.image.cluster.brokers.values() if broker.active}
+    inactive = turn.image.cluster.brokers.keys() - active
+
+    def is_behind(partition: PartitionRegistration) -> bool:
+        if partition.leader != NO_LEADER:
+            return bool(partition.last_known_elr) or (bool(inactive) and not inactive.isdisjoint(partition.isr))
+        return not active.isdisjoint(partition.replicas)
+
+    changes = Changes(turn)
+    records: list[Record] = []
+    purpose = (active, inactive, turn.sessions.revision)
+    for placed in places.take(turn.image, purpose, is_behind, turn.settings.max_changes_per_turn):
+        isr = None
+        if placed.partition.has_leader:
+            isr = [replica for replica in placed.partition.isr if replica not in inactive]
+        record = changes.change(placed, Target(isr=isr))
+        if record is not None:
+            records.append(record)
+    for broker_id in inactive if records else ():
+        session = turn.sessions.get(broker_id)
+        if session is not None and turn.image.cluster.brokers[broker_id].in_controlled_shutdown:
+            # All others have to know of this, too.
+            session.controlled_shutdown_offset = turn.next_offset + len(records) - 1
+    places.has_changed_some |= bool(records)
+    return Decision(records, places.has_changed_some or places.is_more_left, atomic=False)
+
+
+def balance_leaders(turn: Turn) -> Decision[bool]:
+    """Elect the preferred leader of partitions led by another, a bounded number at a time; True: there may be more."""
+    return _elect_some(turn, lambda partition: not partition.has_preferred_leader, Election.PREFERRED)
+
+
+def elect_unclean_leaders(turn: Turn) -> Decision[bool]:
+    """Elect leaders of leaderless partitions whose topic allows unclean elections; True: there may be more."""
+    return _elect_some(turn, lambda partition: not partition.has_leader, Election.UNCLEAN)
+
+
+def _elect_some(turn: Turn, condition: Callable[[PartitionRegistration], bool], election: Election) -> Decision[bool]:
+    limit = turn.settings.max_changes_per_turn
+    changes = Changes(turn)
+    records: list[Record] = []
+    for placed in partitions_where(turn.image, condition):
+        if len(records) >= limit:
+            return Decision(records, True, atomic=False)
+        if election is Election.UNCLEAN and not allows_unclean_election(turn, placed.topic):
+            continue
+        record = changes.change(placed, Target(), election=election)
+        if record is not None:
+            records.append(record)
+    return Decision(records, False, atomic=False)
+
+
+def needs_balancing(image: MetadataImage) -> bool:
+    """Whether any partition is led by another than its preferred replica."""
+    return next(partitions_where(image, lambda partition: not partition.has_preferred_leader), None) is not None
+
+
+def needs_unclean_election(image: MetadataImage) -> bool:
+    """Whether any partition has no leader."""
+    return next(partitions_where(image, lambda partition: not partition.has_leader), None) is not None

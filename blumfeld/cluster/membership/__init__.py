@@ -1,0 +1,1 @@
+"""A node's requests to the active controller: registration, heartbeats, forwarding and producer id blocks."""

@@ -1,0 +1,1 @@
+"""The Raft state machine. It does no I/O: it turns events into effects."""

@@ -1,0 +1,303 @@
+"""Changes of the voter set: who joins, who goes, who listens elsewhere than before (KIP-853).
+
+Owns AddRaftVoter, RemoveRaftVoter and UpdateRaftVoter on both sides. A leader whose own endpoints have changed writes
+them when its epoch begins (`state_machine.py`).
+
+Invariants
+- A set counts from when it is written, for its own commit, too.
+- One change at a time: the next is begun when the last one is committed, and with it something of the leader's own
+  epoch. A change adds or removes one replica. So a majority of one set and one of the next always share a voter.
+- Whoever joins has been caught up with this leader: the others need not wait for it long.
+- A leader that is no voter any more leads until that is committed, then resigns.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, TypeAlias
+
+from blumfeld.cluster.raft.core import replication
+from blumfeld.cluster.raft.core.events import AppendVoters, Failure
+from blumfeld.cluster.raft.core.messages import (
+    AddVoterRequest,
+    BatchInfo,
+    ChangeVotersResponse,
+    RemoveVoterRequest,
+    UpdateVoterRequest,
+    UpdateVoterResponse,
+    VersionsRequest,
+)
+from blumfeld.cluster.raft.core.roles import Follower, Leader, VoterChange
+from blumfeld.cluster.raft.core.voters import Voter, VoterSet
+from blumfeld.cluster.raft.history import is_rebuilt_since
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.primitives import ZERO_UUID, uuid_to_text
+
+if TYPE_CHECKING:
+    from blumfeld.cluster.raft.core.events import Upgrade
+    from blumfeld.cluster.raft.core.messages import VersionsResponse
+    from blumfeld.cluster.raft.core.peers import InFlight
+    from blumfeld.cluster.raft.core.state_machine import RaftCore
+    from blumfeld.cluster.raft.core.voters import ReplicaKey
+
+LATEST_KRAFT_VERSION = 1
+
+_Refusal: TypeAlias = tuple[ErrorCode, str]
+
+
+# ---------------------------------------------------------------- a leader is asked
+
+
+def on_add_voter_request(core: RaftCore, request: AddVoterRequest, token: Any) -> None:
+    """Answers as `_unless_leader`, `_if_unclear`, `_if_early`, and DUPLICATE_VOTER; else asks the new voter which
+    kraft.version it knows."""
+    voter = request.voter
+    refusal = _unless_leader(core) or _if_unclear(core, voter.key, voter) or _if_early(core)
+    known = core.log.voters.get(voter.id)
+    if refusal is None and known is not None:
+        refusal = ErrorCode.DUPLICATE_VOTER, f"node {voter.id} is a voter already: {_named(known.key)}"
+    if refusal is None and not core.peers.is_ready(voter.id, core.now):
+        refusal = ErrorCode.REQUEST_TIMED_OUT, f"node {voter.id} has not answered just now: ask again"
+    if refusal is not None:
+        return _answer(core, token, *refusal)
+    assert isinstance(core.role, Leader)
+    core.role.change = VoterChange(token, core.now + core.options.request_timeout_ms, joining=request)
+    return core.send_to_voter(voter, VersionsRequest())
+
+
+def on_versions_response(core: RaftCore, response: VersionsResponse, in_flight: InFlight) -> bool:
+    """The new voter has answered: if it knows this quorum's kraft.version and is caught up, it is one."""
+    role = core.role
+    change = role.change if isinstance(role, Leader) else None
+    if not isinstance(role, Leader) or change is None or change.joining is None:
+        return True
+    voter, log = change.joining.voter, core.log
+    if response.error:
+        text = f"node {voter.id} answers ApiVersions with {response.error.name}"
+        conclude(core, role, ErrorCode.REQUEST_TIMED_OUT, text)
+    elif not response.min_version <= log.kraft_version <= response.max_version:
+        text = (
+            f"node {voter.id} knows kraft.version {response.min_version} to {response.max_version},"
+            f" and this quorum has {log.kraft_version}"
+        )
+        conclude(core, role, ErrorCode.INVALID_REQUEST, text)
+    elif not _is_caught_up(core, role, voter.key):
+        text = (
+            f"{_named(voter.key)} is not caught up with the metadata log: see that it runs, that it finds this quorum"
+            " (controller.quorum.bootstrap.servers), and that the directory is its own (meta.properties)"
+        )
+        conclude(core, role, ErrorCode.REQUEST_TIMED_OUT, text)
+    else:
+        voter = voter._replace(min_version=response.min_version, max_version=response.max_version)
+        is_patient = change.joining.ack_when_committed
+        change.joining, change.offset = None, write(core, role, log.voters.with_voter(voter))
+        change.deadline = core.now + core.options.request_timeout_ms
+        if not is_patient:
+            _answer(core, change.token, ErrorCode.NONE)
+            change.is_answered = True
+    return True
+
+
+def on_versions_failed(core: RaftCore, failure: Failure) -> None:
+    role = core.role
+    if isinstance(role, Leader) and role.change is not None and role.change.joining is not None:
+        voter = role.change.joining.voter
+        end = core.pick_endpoint(voter.endpoints)
+        text = f"node {voter.id} does not answer at {end.host}:{end.port}: {failure.value}"
+        conclude(core, role, ErrorCode.REQUEST_TIMED_OUT, text)
+
+
+def on_remove_voter_request(core: RaftCore, request: RemoveVoterRequest, token: Any) -> None:
+    """Answers as `_unless_leader`, `_if_unclear`, `_if_early`, and VOTER_NOT_FOUND."""
+    voters = core.log.voters
+    refusal = _unless_leader(core) or _if_unclear(core, request.voter) or _if_early(core)
+    if refusal is None and request.voter not in voters:
+        names = ", ".join(_named(voter.key) for voter in voters)
+        refusal = ErrorCode.VOTER_NOT_FOUND, f"{_named(request.voter)} is no voter: those are {names}"
+    if refusal is None and len(voters) == 1:
+        refusal = ErrorCode.VOTER_NOT_FOUND, "the last voter cannot go: add another one first"
+    if refusal is not None:
+        return _answer(core, token, *refusal)
+    role = core.role
+    assert isinstance(role, Leader)
+    role.change = VoterChange(token, core.now + core.options.request_timeout_ms)
+    role.change.offset = write(core, role, voters.without(request.voter.id))
+    return None
+
+
+def on_update_voter_request(core: RaftCore, request: UpdateVoterRequest, token: Any) -> None:
+    """Answers as `replication.refusal_unless_leader`, `_if_unclear`, `_if_early`, and VOTER_NOT_FOUND."""
+    error = replication.refusal_unless_leader(core, request.epoch, request.voter.key) or _update(core, request.voter)
+    core.reply(token, UpdateVoterResponse(error or ErrorCode.NONE, core.epoch, *core.known_leader))
+
+
+def _update(core: RaftCore, voter: Voter) -> ErrorCode | None:
+    role, voters = core.role, core.log.voters
+    assert isinstance(role, Leader)
+    refusal = _if_unclear(core, voter.key, voter) or _if_early(core)
+    is_static = refusal is not None and refusal[0] == ErrorCode.UNSUPPORTED_VERSION
+    if refusal is not None and not is_static:
+        return refusal[0]
+    if voter.key not in voters:
+        return ErrorCode.VOTER_NOT_FOUND
+    if is_static:
+        role.told[voter.id] = voter  # for when the set may change
+    elif voters.get(voter.id) != voter:
+        write(core, role, voters.with_voter(voter))
+    return None
+
+
+def on_upgrade(core: RaftCore, event: Upgrade) -> None:
+    """kraft.version 0 becomes 1: the voters, which stood in configurations, are written into the log, and may change.
+
+    The driver has checked that this replica leads that epoch, and has been told what it takes. There is no way back.
+    """
+    role = core.role
+    assert isinstance(role, Leader)
+    assert role.epoch == event.epoch
+    voters = voters_told(core, role)
+    assert isinstance(voters, VoterSet)
+    write(core, role, voters, kraft_version=LATEST_KRAFT_VERSION)
+
+
+def voters_told(core: RaftCore, role: Leader) -> VoterSet | str:
+    """A static set with what its members have said of themselves, once an epoch; or who has not, and what helps."""
+    told = {**role.told, core.key.id: Voter(core.key, core.own_endpoints)}
+    for voter_id in sorted(core.log.voters.ids):
+        if voter_id not in told:
+            return f"controller {voter_id} has not told yet which directory it has: see that it runs, and ask again"
+        if not told[voter_id].min_version <= LATEST_KRAFT_VERSION <= told[voter_id].max_version:
+            return f"controller {voter_id} does not know kraft.version {LATEST_KRAFT_VERSION}"
+    return VoterSet(told[voter_id] for voter_id in core.log.voters.ids)
+
+
+def _unless_leader(core: RaftCore) -> _Refusal | None:
+    error = replication.refusal_unless_leader(core, core.epoch)
+    return None if error is None else (error, error.text)
+
+
+def _if_unclear(core: RaftCore, key: ReplicaKey, voter: Voter | None = None) -> _Refusal | None:
+    """INVALID_REQUEST where it is not said who is meant, or where the others are to find it."""
+    if key.id < 0 or key.directory_id == ZERO_UUID:
+        return ErrorCode.INVALID_REQUEST, "a voter is a node's id and its directory's, which meta.properties has"
+    if voter is None:
+        return None
+    if not voter.endpoints or (core.listener and all(end.name != core.listener for end in voter.endpoints)):
+        return ErrorCode.INVALID_REQUEST, f"a voter needs an address at the listener {core.listener}"
+    if not 0 <= voter.min_version <= core.log.kraft_version <= voter.max_version:
+        return ErrorCode.INVALID_REQUEST, f"this quorum has kraft.version {core.log.kraft_version}"
+    return None
+
+
+def _if_early(core: RaftCore) -> _Refusal | None:
+    """REQUEST_TIMED_OUT where another change is under way, or may be; UNSUPPORTED_VERSION where the set stands in
+    configurations."""
+    role, log = core.role, core.log
+    assert isinstance(role, Leader)
+    if role.change is not None:
+        return ErrorCode.REQUEST_TIMED_OUT, "another change of the voters is under way: ask again"
+    if role.high_watermark is None:
+        return ErrorCode.REQUEST_TIMED_OUT, "this controller has just been elected: ask again"
+    if log.kraft_version == 0:
+        return ErrorCode.UNSUPPORTED_VERSION, "the voters of this cluster stand in controller.quorum.voters"
+    if log.voters_offset >= role.high_watermark:
+        return ErrorCode.REQUEST_TIMED_OUT, "the last change of the voters is not committed yet: ask again"
+    return None
+
+
+def _is_caught_up(core: RaftCore, role: Leader, key: ReplicaKey) -> bool:
+    """Whether it has everything, or had just now, and goes on fetching."""
+    progress = role.observers.get(key)
+    silence_ms = core.options.check_quorum_timeout_ms
+    return progress is not None and progress.last_caught_up >= 0 and core.now - progress.last_fetch < silence_ms
+
+
+def write(core: RaftCore, role: Leader, voters: VoterSet, *, kraft_version: int | None = None) -> int:
+    """Have that set from now on, and that version, where it changes; returns the offset."""
+    offset = core.log.end_offset
+    last_offset = offset if kraft_version is None else offset + 1
+    batch = BatchInfo(offset, last_offset, role.epoch, voters=voters, kraft_version=kraft_version)
+    core.log.append(batch)
+    core.emit(AppendVoters(batch))
+    role.regroup(voters)
+    role.check_quorum_deadline = core.now + core.options.check_quorum_timeout_ms  # others are to fetch than before
+    replication.appended(core, role)
+    return offset
+
+
+def poll_leader(core: RaftCore, role: Leader) -> bool:
+    """See what came of the change under way; whether this leader is still to lead."""
+    committed = role.high_watermark or 0
+    change = role.change
+    if change is not None and change.offset is not None and change.offset < committed:
+        conclude(core, role, ErrorCode.NONE)
+    elif change is not None and core.now >= change.deadline:
+        is_written = change.offset is not None
+        text = "the change is written, but a majority of the new voters does not have it yet" if is_written else None
+        conclude(core, role, ErrorCode.REQUEST_TIMED_OUT, text or "the new voter has not answered in time")
+    return core.is_voter or core.log.voters_offset >= committed
+
+
+def conclude(core: RaftCore, role: Leader, error: ErrorCode, text: str | None = None) -> None:
+    """The change under way, if there is one, is done with: tell who asked for it."""
+    change, role.change = role.change, None
+    if change is not None and not change.is_answered:
+        _answer(core, change.token, error, text)
+
+
+def _answer(core: RaftCore, token: Any, error: ErrorCode, text: str | None = None) -> None:
+    core.reply(token, ChangeVotersResponse(error, message=text))
+
+
+def _named(key: ReplicaKey) -> str:
+    return f"node {key.id} with directory {uuid_to_text(key.directory_id)}"
+
+
+# ---------------------------------------------------------------- a follower asks
+
+
+def request_due(core: RaftCore, role: Follower) -> UpdateVoterRequest | AddVoterRequest | RemoveVoterRequest | None:
+    """What a follower has to tell its leader now, if the voter set has it elsewhere, or not at all where it is to join
+    by itself: after some fetches, then as often as a fetch may take.
+
+    Where the set has this node with another directory, that one is to go first: it is lost.
+    """
+    log = core.log
+    if core.is_voter and log.end_offset > 0:  # from now on, a removal is meant to last
+        core.joins, core.joins_rebuilt_quorum = core.options.auto_join, False
+    if core.now < role.update_deadline or not core.endpoints:
+        return None
+    role.update_deadline = core.now + core.options.fetch_timeout_ms
+    own, known = Voter(core.key, core.endpoints), log.voters.get(core.key.id)
+    if core.is_voter:
+        is_known = known == own if log.kraft_version > 0 else role.has_told
+        return None if is_known else UpdateVoterRequest(core.epoch, own)
+    if log.kraft_version == 0:
+        return None
+    core.joins = core.joins or (core.options.replaces_itself and known is not None)
+    if not core.joins and not (core.joins_rebuilt_quorum and is_rebuilt_since(0, core.epoch)):
+        return None
+    if known is not None:
+        return RemoveVoterRequest(known.key)
+    return AddVoterRequest(own, ack_when_committed=False)  # to be committed it may need this one's fetches
+
+
+def on_update_voter_response(core: RaftCore, response: UpdateVoterResponse, in_flight: InFlight) -> bool:
+    handled = core.absorb(response)
+    if handled is not None:
+        return handled
+    if response.error in (ErrorCode.NONE, ErrorCode.UNSUPPORTED_VERSION) and isinstance(core.role, Follower):
+        core.role.has_told = True
+        return True
+    return response.error == ErrorCode.REQUEST_TIMED_OUT or core.unexpected(response, in_flight)
+
+
+def on_change_voters_response(core: RaftCore, response: ChangeVotersResponse, in_flight: InFlight) -> bool:
+    """Where nothing came of it, it is asked again in a while."""
+    expected = (
+        ErrorCode.NONE,
+        ErrorCode.REQUEST_TIMED_OUT,
+        ErrorCode.DUPLICATE_VOTER,
+        ErrorCode.VOTER_NOT_FOUND,
+        ErrorCode.NOT_LEADER_OR_FOLLOWER,
+    )
+    return response.error in expected or core.unexpected(response, in_flight)

@@ -1,0 +1,1 @@
+"""The files, threads and connections that carry out the Raft state machine's effects."""

@@ -1,0 +1,94 @@
+"""Backups of a metadata directory, made before its contents are replaced.
+
+A backup is the directory `__cluster_metadata-0/backups/<UTC time>-<reason>`. It is inside the metadata directory
+because Apache Kafka rejects unknown directories in a log directory. Only backups of damaged logs are
+removed automatically (`healing.py`), because only that accident can repeat without an operator.
+
+Invariant: no file is removed before its copy is durable.
+"""
+
+from __future__ import annotations
+
+from itertools import count
+from typing import TYPE_CHECKING
+
+from blumfeld.cluster.raft.io import marks
+from blumfeld.env import paths
+from blumfeld.env.disk import make_durable_directories
+from blumfeld.env.times import compact_utc
+from blumfeld.storage.segment.log_segment import LOG_SUFFIX
+
+if TYPE_CHECKING:
+    from collections.abc import Collection
+
+    from blumfeld.env.disk import Disk
+    from blumfeld.env.environment import Env
+
+BACKUPS = "backups"
+DAMAGED = "damaged"
+_UNFINISHED = ".unfinished"
+_COPY_BYTES = 4 << 20
+
+
+def back_up(env: Env, directory: str, reason: str, also: Collection[str] = ()) -> str:
+    """Copy the files of a metadata directory, and the files in `also`, and return the path of the backup."""
+    disk = env.disk
+    time = compact_utc(env.clock.time_ms())
+    names = (f"{time}{f'.{number}' if number else ''}-{reason}" for number in count())
+    root = paths.join(directory, BACKUPS)
+    target = next(path for name in names if not disk.exists(path := paths.join(root, name)))
+    unfinished = paths.join(root, _UNFINISHED)
+    disk.remove_tree(unfinished)
+    make_durable_directories(disk, unfinished)
+    for path in (*(paths.join(directory, name) for name in _files(disk, directory)), *also):
+        _copy(disk, path, paths.join(unfinished, path.rpartition("/")[2]))
+    disk.sync_directory(unfinished)
+    disk.rename(unfinished, target)
+    disk.sync_directory(root)
+    return target
+
+
+def list_backups(disk: Disk, directory: str) -> list[str]:
+    """Return the paths of the complete backups of a metadata directory, oldest first."""
+    root = paths.join(directory, BACKUPS)
+    names = disk.list(root) if disk.exists(root) else []
+    return [paths.join(root, name) for name in names if name != _UNFINISHED]
+
+
+def clear(disk: Disk, directory: str, keep: Collection[str] = ()) -> None:
+    """Remove the log and the snapshots, leaving an empty segment so that the node does not format a new quorum.
+
+    `flushed-offset` and `superseded` are removed last. If this is interrupted, the next start therefore does not take
+    the remaining files for a complete log.
+    """
+    first = f"{0:020d}{LOG_SUFFIX}"
+    last = (marks.FLUSHED, marks.SUPERSEDED)
+    segment = disk.open(paths.join(directory, first), create=True)
+    try:
+        segment.truncate(0)
+        segment.sync()
+    finally:
+        segment.close()
+    names = [name for name in _files(disk, directory) if name != first and name not in keep]
+    for group in ([name for name in names if name not in last], [name for name in names if name in last]):
+        for name in group:
+            disk.remove(paths.join(directory, name))
+        disk.sync_directory(directory)
+
+
+def _files(disk: Disk, directory: str) -> list[str]:
+    return [name for name in disk.list(directory) if not disk.is_directory(paths.join(directory, name))]
+
+
+def _copy(disk: Disk, source: str, target: str) -> None:
+    original = disk.open(source, read_only=True)
+    try:
+        copy = disk.open(target, create=True)
+        try:
+            for position in range(0, original.size, _COPY_BYTES):
+                copy.append(original.read_at(position, _COPY_BYTES))
+            copy.sync()
+        finally:
+            copy.close()
+    finally:
+        original.close()

@@ -1,0 +1,63 @@
+"""Prepares a replica with a damaged metadata log to fetch the log again from the other voters.
+
+The damaged log may have been part of the majority that committed its records. The replica therefore records where that
+log ended (the vote floor) and votes as if it still had it, until it has caught up (`cluster/raft/eligibility.py`).
+"""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING
+
+from blumfeld.cluster.raft import quorum_state
+from blumfeld.cluster.raft.io import backups, marks
+from blumfeld.cluster.raft.io.salvage import salvage
+from blumfeld.env import paths
+
+if TYPE_CHECKING:
+    from blumfeld.cluster.raft.core.voters import VoterSet
+    from blumfeld.env.disk import Disk
+    from blumfeld.env.environment import Env
+
+_log = logging.getLogger("blumfeld.cluster.raft.healing")
+
+MAX_DAMAGED_BACKUPS = 5
+
+
+def discard_damaged_log(
+    env: Env, directory: str, error: Exception, *, node_id: int, static_voters: VoterSet, has_other_servers: bool
+) -> bool:
+    """Back up and clear a damaged log. Returns False, changing nothing, if no other voter can supply the log.
+
+    Args:
+        error: the damage that was found.
+        has_other_servers: whether the configuration names other controllers. It counts if no voter set is readable.
+    """
+    disk = env.disk
+    found = salvage(disk, directory)
+    earlier_floor = marks.read(disk, directory, marks.VOTE_FLOOR)
+    voters = found.voters.ids or static_voters.ids
+    if earlier_floor is None and not (voters - {node_id} if voters else has_other_servers):
+        return False
+    backup = backups.back_up(env, directory, backups.DAMAGED)
+    floor = max(found.end, earlier_floor or marks.START, key=marks.in_log_order)
+    disk.write_file_atomically(paths.join(directory, marks.VOTE_FLOOR), marks.encode(floor))
+    is_state_damaged = isinstance(error, quorum_state.CorruptQuorumStateError)
+    backups.clear(disk, directory, keep=[marks.VOTE_FLOOR, *(() if is_state_damaged else (quorum_state.FILE_NAME,))])
+    _remove_outdated_backups(disk, directory, backup)
+    _log.warning(
+        "The metadata log is damaged: %s. It was moved to %s and is fetched again from the other controllers."
+        " If none of them has it, stop all nodes and run `blumfeld recover quorum` on this one",
+        error,
+        backup,
+    )
+    return True
+
+
+def _remove_outdated_backups(disk: Disk, directory: str, latest: str) -> None:
+    """Keep a failing disk from filling up with backups. Those with the newest metadata stay, and so does `latest`."""
+    earlier = [p for p in backups.list_backups(disk, directory) if p.endswith(backups.DAMAGED) and p != latest]
+    if len(earlier) >= MAX_DAMAGED_BACKUPS:
+        earlier.sort(key=lambda path: marks.in_log_order(salvage(disk, path).end), reverse=True)
+        for path in earlier[MAX_DAMAGED_BACKUPS - 1 :]:
+            disk.remove_tree(path)

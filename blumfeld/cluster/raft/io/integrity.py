@@ -1,0 +1,117 @@
+"""Checks the files of a metadata log before they are opened, without changing them.
+
+Opening a log truncates it at the first invalid batch. That is correct only for a write that a crash interrupted. This
+module tells the two cases apart by the `flushed-offset` file: an invalid batch below that offset is damage.
+
+A batch's CRC does not cover its base offset, length, leader epoch and magic byte. They are checked against the
+neighbouring batches: offsets have no gaps, and only a control batch starts a new epoch.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from blumfeld.cluster.raft.core.log_outline import BOOTSTRAP_SNAPSHOT
+from blumfeld.cluster.raft.io import checkpoint, marks
+from blumfeld.cluster.raft.io.recovery import InconsistentLogError
+from blumfeld.cluster.raft.listener import OffsetAndEpoch
+from blumfeld.env import paths
+from blumfeld.protocol.checksum import crc32c
+from blumfeld.storage.segment.log_segment import LOG_SUFFIX
+from blumfeld.storage.segment.scan import BadBatch, scan
+
+if TYPE_CHECKING:
+    from blumfeld.env.disk import Disk
+
+CRC_COVERS_FROM = 21
+_CONTROL = 0x20
+
+
+class DamagedLogError(InconsistentLogError):
+    """Metadata that had been flushed is damaged or missing."""
+
+
+def segment_files(disk: Disk, directory: str) -> list[tuple[int, str]]:
+    """Return the base offset and path of each segment, in ascending order."""
+    names = (name for name in disk.list(directory) if name[20:] == LOG_SUFFIX and name[:20].isdigit())
+    return [(int(name[:20]), paths.join(directory, name)) for name in names]
+
+
+def snapshot_files(disk: Disk, directory: str) -> dict[OffsetAndEpoch, str]:
+    """Return the path of each complete snapshot, including one that was fetched and is not installed yet."""
+    found = {}
+    for name in disk.list(directory):
+        parsed = checkpoint.parse_name(name.removesuffix(checkpoint.FETCHED))
+        if parsed is not None and parsed[1]:
+            found[parsed[0]] = paths.join(directory, name)
+    return found
+
+
+def verify(disk: Disk, directory: str) -> int:
+    """Verify the newest snapshot and all segments, and return the offset from which the log has no gaps.
+
+    A gap below the newest snapshot is not damage: a power cut can bring back a segment that retention had removed.
+    Raises DamagedLogError, CorruptBatch or OSError.
+    """
+    snapshots = snapshot_files(disk, directory)
+    latest = max(snapshots, default=BOOTSTRAP_SNAPSHOT)
+    if snapshots:
+        checkpoint.Checkpoint(disk, snapshots[latest], latest).verify()
+    if checkpoint.fetched_in(disk, directory) is not None:
+        return 0  # the snapshot replaces the log
+    flushed = marks.read(disk, directory, marks.FLUSHED)
+    walk = _Walk(disk, flushed or marks.START)
+    durable = max(walk.flushed.offset, latest.offset)
+    start_offset = 0
+    for base_offset, path in segment_files(disk, directory):
+        if walk.offset < base_offset <= latest.offset:  # retention removed the segments before it
+            start_offset, walk.offset, walk.epoch = base_offset, base_offset, None
+        try:
+            walk.read(path)
+        except BadBatch as error:
+            if walk.offset < durable or (flushed is None and _looks_flushed(disk, path, error.position, walk.offset)):
+                raise DamagedLogError(
+                    f"{path} is damaged {error}; the metadata at offset {walk.offset} had been flushed"
+                ) from error
+            return start_offset
+    if max(walk.offset, latest.offset) < durable:
+        raise DamagedLogError(
+            f"the log is damaged: it ends at offset {walk.offset}, but had been flushed up to offset {durable}"
+        )
+    return start_offset
+
+
+class _Walk:
+    """The offset and epoch that the next batch must continue."""
+
+    def __init__(self, disk: Disk, flushed: OffsetAndEpoch) -> None:
+        self._disk = disk
+        self.flushed = flushed
+        self.offset = 0
+        self.epoch: int | None = None
+
+    def read(self, path: str) -> None:
+        """Advance over one segment. Raises BadBatch."""
+        file = self._disk.open(path, read_only=True)
+        try:
+            for position, header, data in scan(file, 0, file.size):
+                first, _, epoch, _, crc, attributes, last_delta = header[:7]
+                if crc32c(data[CRC_COVERS_FROM:]) != crc:
+                    raise BadBatch(position, "CRC mismatch")
+                if first != self.offset:
+                    raise BadBatch(position, f"found offset {first}, expected {self.offset}")
+                end = first + last_delta + 1
+                previous = epoch if self.epoch is None else self.epoch
+                is_in_order = epoch == previous or (epoch > previous and bool(attributes & _CONTROL))
+                if epoch < 0 or not is_in_order or (end == self.flushed.offset and epoch != self.flushed.epoch):
+                    raise BadBatch(position, f"unexpected leader epoch {epoch}")
+                self.offset, self.epoch = end, epoch
+        finally:
+            file.close()
+
+
+def _looks_flushed(disk: Disk, path: str, position: int, offset: int) -> bool:
+    """Judge an invalid batch by its bytes, for a log from an earlier release or from Apache Kafka."""
+    from blumfeld.cluster.raft.io.salvage import is_interrupted_write
+
+    return not is_interrupted_write(disk.read_file(path), position, offset)

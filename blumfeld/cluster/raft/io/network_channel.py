@@ -1,0 +1,118 @@
+"""Requests to other replicas: sent over links, answered by events.
+
+Owns the tasks of requests under way, and what a failure of a link proves: a refused connection is evidence that the
+process is gone; a broken or silent one is none.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, Any, Protocol
+
+from blumfeld.cluster.raft.core.events import Answered, Event, Failed, Failure, PeerUnreachable, Send
+from blumfeld.cluster.raft.rpc import apis
+from blumfeld.cluster.raft.rpc.fetches import read_fetch_response
+from blumfeld.protocol.errors import ErrorCode, ProtocolError
+from blumfeld.protocol.schema import UnsupportedFieldError
+from blumfeld.rpc.node_client import LinkError, Refused, UnsupportedByPeer
+
+if TYPE_CHECKING:
+    from blumfeld.cluster.raft.core import messages
+    from blumfeld.cluster.raft.core.voters import Endpoint
+    from blumfeld.protocol.schema import Request
+
+_log = logging.getLogger("blumfeld.cluster.raft.calls")
+
+_FETCH_TIMEOUT_MS = 2_000
+
+
+class PeerLinks(Protocol):
+    """The links to other nodes' controller listeners; `cluster.link.Link` behind a cache by address."""
+
+    async def send(self, host: str, port: int, request: Request, *, timeout_ms: float) -> Any:
+        """Send `request`, return the decoded response.
+
+        Raises `LinkError` (of which `Refused` is evidence that the process is gone, and `UnsupportedByPeer` that the
+        other side is older), or ProtocolError.
+        """
+        ...
+
+
+class Calls:
+    """The outgoing requests of one replica.
+
+    Args:
+        post: takes the event that a request ends in.
+    """
+
+    def __init__(self, links: PeerLinks, cluster_id: str, listener: str, post: Callable[[Event], None]) -> None:
+        self._links = links
+        self._cluster_id = cluster_id
+        self._listener = listener
+        self._post = post
+        self._tasks: dict[asyncio.Task[None], None] = {}
+        self.refusing: set[int] = set()
+        """Nodes whose listener refused the last connection, and that have not been heard of since."""
+        self.troubles: dict[tuple[str, int], str | None] = {}
+        """Why the last request to an address had no answer; None where it had one."""
+        self.accepts: Callable[[Endpoint, messages.Response], Awaitable[bool]] | None = None
+        """Decides whether the core may see a response. A rejected response counts as lost."""
+
+    def send(self, effect: Send) -> None:
+        task = asyncio.get_running_loop().create_task(self._call(effect))
+        self._tasks[task] = None
+        task.add_done_callback(self._tasks.pop)
+
+    async def close(self) -> None:
+        """Give up on all that is under way."""
+        tasks = list(self._tasks)
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+    async def fetch(self, endpoint: Endpoint, request: messages.FetchRequest) -> messages.FetchResponse:
+        """Send a Fetch that the core does not know about. Raises LinkError or ProtocolError."""
+        wire = apis.write_request(request, self._cluster_id)
+        answer = await self._links.send(endpoint.host, endpoint.port, wire, timeout_ms=_FETCH_TIMEOUT_MS)
+        return read_fetch_response(answer, self._listener)
+
+    async def _call(self, effect: Send) -> None:
+        endpoint = effect.endpoint
+        request = apis.write_request(effect.request, self._cluster_id)
+        failure = Failure.LOST
+        try:
+            answer = await self._links.send(endpoint.host, endpoint.port, request, timeout_ms=effect.timeout_ms)
+            if getattr(answer, "error_code", None) == ErrorCode.INCONSISTENT_CLUSTER_ID:
+                raise OtherCluster(f"{endpoint.host}:{endpoint.port}: belongs to another cluster")
+            response = apis.read_response(answer, self._listener)
+        except Refused as error:
+            failure = Failure.REFUSED
+            self._note(endpoint, error)
+            if effect.node_id is not None:
+                self.refusing.add(effect.node_id)
+                self._post(PeerUnreachable(effect.node_id, str(error)))
+        except (UnsupportedByPeer, UnsupportedFieldError) as error:
+            _log.info("node %s does not know %s: %s", effect.node_id, type(request).__name__, error)
+            failure = Failure.UNSUPPORTED
+        except LinkError as error:
+            self._note(endpoint, error)
+            _log.debug("no answer to %s: %s", type(request).__name__, error)
+        except (ProtocolError, ValueError) as error:
+            _log.warning("answer of %s:%d to %s: %s", endpoint.host, endpoint.port, type(request).__name__, error)
+        else:
+            self.troubles[endpoint.host, endpoint.port] = None
+            if effect.node_id is not None:
+                self.refusing.discard(effect.node_id)
+            if self.accepts is None or await self.accepts(endpoint, response):
+                self._post(Answered(effect.correlation_id, response))
+                return
+        self._post(Failed(effect.correlation_id, failure))
+
+    def _note(self, endpoint: Endpoint, error: LinkError) -> None:
+        self.troubles[endpoint.host, endpoint.port] = str(error)
+
+
+class OtherCluster(LinkError):
+    """Somebody answered who has nothing to do with us."""

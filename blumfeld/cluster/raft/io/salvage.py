@@ -1,0 +1,199 @@
+"""Reads as much as possible from damaged metadata files, without changing them.
+
+A single flipped bit in a batch is corrected exactly, because CRC-32C identifies its position. After any other damage,
+reading continues at the next valid batch and the gap is reported.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+from blumfeld.cluster.raft.core.voters import NO_VOTERS
+from blumfeld.cluster.raft.io import marks
+from blumfeld.cluster.raft.io.batches import voters_in
+from blumfeld.cluster.raft.io.integrity import CRC_COVERS_FROM, segment_files, snapshot_files
+from blumfeld.cluster.raft.listener import OffsetAndEpoch
+from blumfeld.protocol.batch import HEADER_SIZE, MAGIC, PREFIX_SIZE, RecordBatch
+from blumfeld.protocol.checksum import crc32c
+from blumfeld.protocol.records import ControlType, read_control_records
+
+if TYPE_CHECKING:
+    from blumfeld.cluster.raft.core.voters import VoterSet
+    from blumfeld.env.disk import Disk
+
+_LENGTH_AT, _EPOCH_AT, _MAGIC_AT, _CRC_AT = 8, 12, 16, 17
+_POLYNOMIAL = 0x82F63B78
+_MAX_BATCH_BYTES = 16 << 20
+_SECTOR_BYTES = 512
+_MAX_UNFLUSHED_MS = 5_000
+
+
+@dataclass(slots=True)
+class Salvaged:
+    """The readable contents of a metadata directory."""
+
+    batches: list[RecordBatch] = field(default_factory=list)
+    """The batches of a snapshot, followed by those of the log after it."""
+    voters: VoterSet = NO_VOTERS
+    end: OffsetAndEpoch = marks.START
+    """Where the log ended before it was damaged, as far as is known."""
+    repairs: list[str] = field(default_factory=list)
+    """Damage that was corrected without loss."""
+    losses: list[str] = field(default_factory=list)
+    """Damage that could not be corrected."""
+
+
+def salvage(disk: Disk, directory: str) -> Salvaged:
+    """Read a metadata directory, starting from the newest snapshot that leaves nothing out. Raises OSError."""
+    if not disk.exists(directory):
+        return Salvaged()
+    snapshots = snapshot_files(disk, directory)
+    attempts = []
+    for start in sorted({*snapshots, marks.START}, reverse=True):
+        attempts.append(_salvage_from(disk, directory, start, snapshots.get(start)))
+        if not attempts[-1].losses and attempts[-1].end.offset >= attempts[0].end.offset:
+            return attempts[-1]
+    return attempts[0]
+
+
+def _salvage_from(disk: Disk, directory: str, start: OffsetAndEpoch, snapshot: str | None) -> Salvaged:
+    found = Salvaged()
+    if snapshot is not None:
+        _read_file(disk, snapshot, 0, 0, found)
+        last = found.batches[-1] if found.batches else None
+        kinds = [kind for _, kind in read_control_records(last)] if last is not None and last.is_control else []
+        if ControlType.SNAPSHOT_FOOTER not in kinds:
+            found.losses.append(f"{snapshot}: the end of the snapshot is missing")
+    from_snapshot, offset = len(found.batches), start.offset
+    segments = segment_files(disk, directory)
+    for index, (base_offset, path) in enumerate(segments):
+        if index + 1 < len(segments) and segments[index + 1][0] <= start.offset:
+            continue
+        if base_offset > offset:
+            found.losses.append(f"{directory}: offsets {offset} to {base_offset - 1} are missing")
+        offset = max(offset, _read_file(disk, path, base_offset, start.offset, found))
+    # The epoch is outside the CRC, so the epoch that was recorded at the last flush is preferred.
+    epoch = found.batches[-1].leader_epoch if len(found.batches) > from_snapshot else start.epoch
+    flushed = marks.read(disk, directory, marks.FLUSHED) or marks.START
+    found.end = flushed if flushed.offset >= offset else OffsetAndEpoch(offset, max(epoch, flushed.epoch))
+    if flushed.offset > offset:
+        found.losses.append(f"{directory}: offsets {offset} to {flushed.offset - 1} are missing")
+    for batch in found.batches:
+        voters = voters_in(batch)[0] if batch.is_control else None
+        found.voters = found.voters if voters is None else voters
+    return found
+
+
+def _read_file(disk: Disk, path: str, offset: int, keep_from: int, found: Salvaged) -> int:
+    """Add the batches at or above offset `keep_from` to `found`, and return the offset after the last one."""
+    data = memoryview(disk.read_file(path))
+    position = 0
+    while position < len(data):
+        batch = _valid_batch(data, position)
+        if batch is None:
+            batch = _corrected_batch(data, position)
+            if batch is not None:
+                found.repairs.append(f"{path}: corrected a flipped bit in the batch at byte {position}")
+        if batch is None:
+            following = _next_valid_batch(data, position)
+            if following is None:
+                break  # the caller knows whether this part had been flushed
+            position, resumed = following[0], max(offset, following[1].base_offset)
+            if resumed > keep_from:
+                found.losses.append(f"{path}: offsets {offset} to {resumed - 1} cannot be read")
+            offset = resumed
+            continue
+        if offset >= keep_from:
+            found.batches.append(batch)
+        offset += batch.last_offset - batch.base_offset + 1
+        position += batch.length
+    return offset
+
+
+def is_interrupted_write(contents: bytes, position: int, offset: int) -> bool:
+    """Return whether the invalid bytes at `position` look like an unfinished write of the batch at `offset`."""
+    data = memoryview(contents)
+    if _valid_batch(data, position) or _corrected_batch(data, position):
+        return False
+    following = _next_valid_batch(data, position)
+    if _has_unwritten_sector(data, position, offset):
+        # A power cut can keep later sectors and lose earlier ones, but only among the writes of its last moments.
+        later = []
+        while following is not None:
+            later.append(following[1])
+            following = _next_valid_batch(data, following[0] + following[1].length - 1)
+        return not any(b.is_control or b.max_timestamp - later[0].max_timestamp > _MAX_UNFLUSHED_MS for b in later)
+    is_complete = _integer(data, position, 8) == offset > 0 and _fits(data, position, _length(data, position))
+    return following is None and not (is_complete and any(data[-HEADER_SIZE // 4 :]))
+
+
+def _has_unwritten_sector(data: memoryview, position: int, offset: int) -> bool:
+    """Return whether a sector of the batch at `position` is all zeros, apart from any earlier batch in it."""
+    length = _length(data, position)
+    end = position + PREFIX_SIZE + (length if _fits(data, position, length) else 0)
+    for sector in range(position - position % _SECTOR_BYTES, min(end, len(data)), _SECTOR_BYTES):
+        part = data[max(sector, position) : sector + _SECTOR_BYTES]
+        is_offset_prefix = sector <= position and offset.to_bytes(8, "big").startswith(part)
+        if not any(part) and not is_offset_prefix:
+            return True
+    return False
+
+
+def _integer(data: memoryview, position: int, size: int) -> int:
+    return int.from_bytes(data[position : position + size], "big")
+
+
+def _length(data: memoryview, position: int) -> int:
+    return _integer(data, position + _LENGTH_AT, 4)
+
+
+def _fits(data: memoryview, position: int, length: int) -> bool:
+    return HEADER_SIZE <= length + PREFIX_SIZE <= min(len(data) - position, _MAX_BATCH_BYTES)
+
+
+def _syndrome(data: memoryview, position: int, length: int) -> int:
+    """Return the difference between the stored and the computed CRC; 0 if they match."""
+    computed = crc32c(data[position + CRC_COVERS_FROM : position + PREFIX_SIZE + length])
+    return computed ^ _integer(data, position + _CRC_AT, 4)
+
+
+def _valid_batch(data: memoryview, position: int) -> RecordBatch | None:
+    length = _length(data, position)
+    if not _fits(data, position, length) or data[position + _MAGIC_AT] != MAGIC or _syndrome(data, position, length):
+        return None
+    return RecordBatch(data[position : position + PREFIX_SIZE + length])
+
+
+def _next_valid_batch(data: memoryview, position: int) -> tuple[int, RecordBatch] | None:
+    for candidate in range(position + 1, len(data) - HEADER_SIZE + 1):
+        batch = _valid_batch(data, candidate) if data[candidate + _MAGIC_AT] == MAGIC else None
+        if batch is not None:
+            return candidate, batch
+    return None
+
+
+def _corrected_batch(data: memoryview, position: int) -> RecordBatch | None:
+    """Return the batch at `position` if changing a single bit makes it valid."""
+    stored = _length(data, position)
+    for length in (stored, *(stored ^ 1 << bit for bit in range(32))):
+        if _fits(data, position, length) and not _syndrome(data, position, length):
+            batch = bytearray(data[position : position + PREFIX_SIZE + length])
+            batch[_LENGTH_AT:_EPOCH_AT] = length.to_bytes(4, "big")
+            batch[_MAGIC_AT] = MAGIC
+            return RecordBatch(bytes(batch))
+    if not _fits(data, position, stored) or data[position + _MAGIC_AT] != MAGIC:
+        return None
+    syndrome = _syndrome(data, position, stored)
+    batch = bytearray(data[position : position + PREFIX_SIZE + stored])
+    if syndrome.bit_count() == 1:  # the bit is in the stored CRC
+        batch[_CRC_AT:CRC_COVERS_FROM] = (_integer(data, position + _CRC_AT, 4) ^ syndrome).to_bytes(4, "big")
+        return RecordBatch(bytes(batch))
+    # A CRC is linear: flipping a bit changes it by a value that depends only on the bit's distance from the end.
+    effect = 1
+    for distance in range((len(batch) - CRC_COVERS_FROM) * 8):
+        effect = effect >> 1 ^ _POLYNOMIAL if effect & 1 else effect >> 1
+        if effect == syndrome:
+            batch[-1 - distance // 8] ^= 0x80 >> distance % 8
+            return RecordBatch(bytes(batch))
+    return None

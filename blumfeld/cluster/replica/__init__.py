@@ -1,0 +1,1 @@
+"""The replicas of one broker: partitions, leader and follower state, replica fetchers and the purgatory."""

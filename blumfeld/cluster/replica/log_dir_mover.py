@@ -1,0 +1,224 @@
+"""All replicas of one broker that are on their way to another of its log directories.
+
+Owns the tasks that take their steps (`log_dir_move.py`), one for each; they copy one after the other, so that each is
+soon done. Imported when the first replica moves.
+
+Invariants
+- A replica has at most one move. One to another directory than asked for before replaces it; one that can't be taken
+  back any more is finished first.
+- What a thread does for a move is done before `stop` returns: the logs are closed next.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from typing import TYPE_CHECKING, Any, Final
+
+from blumfeld.cluster.replica.log_dir_move import Move, Stage, Throttle
+from blumfeld.security.quotas.rates import MS, SimpleRate, Window
+from blumfeld.storage.errors import StorageError
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from blumfeld.cluster.replica.partition import Partition
+    from blumfeld.cluster.replica.replica_manager import ReplicaManager
+    from blumfeld.env.clock import Clock
+    from blumfeld.storage.directories.data_directory import DataDirectory
+    from blumfeld.storage.log.unified_log import Log
+
+_log = logging.getLogger("blumfeld.cluster.moves")
+
+RATE: Final = "replica.alter.log.dirs.io.max.bytes.per.second"
+LONGEST_SLEEP_S: Final = 1.0
+"""A throttle may be lifted, and a move cancelled, before its time is up."""
+
+
+class CopyingRate(Throttle):
+    """`replica.alter.log.dirs.io.max.bytes.per.second`, as it is now."""
+
+    def __init__(self, replicas: ReplicaManager) -> None:
+        self._replicas = replicas
+        seconds = replicas.config.int("alter.log.dirs.replication.quota.window.size.seconds")
+        samples = replicas.config.int("alter.log.dirs.replication.quota.window.num")
+        self._used = SimpleRate(Window(samples, seconds * MS))
+
+    def wait_s(self, now: float) -> float:
+        return self._used.throttle_ms(max(self._replicas.config.long(RATE), 1), int(now * MS)) / MS
+
+    def record(self, size: int, now: float) -> None:
+        self._used.record(size, int(now * MS))
+
+
+class _Carried:
+    """A move, and what wakes its task; watches the partition for new records."""
+
+    __slots__ = ("following", "move", "woken")
+
+    def __init__(self, move: Move) -> None:
+        self.move = move
+        self.woken = asyncio.Event()
+        self.following: DataDirectory | None = None
+        """Where it is to go after that."""
+
+    def on_append(self, partition: Partition) -> None:
+        """There is more to copy."""
+        self.woken.set()
+
+    def on_commit(self, partition: Partition) -> None:
+        """That does not matter here."""
+
+    def on_leadership(self, partition: Partition) -> None:
+        """Nor does that: leaders move as followers do."""
+
+
+class Moves:
+    """What moves on one broker.
+
+    Args:
+        replicas: the broker's.
+        clock: monotonic seconds.
+        note_directory: tells the controller where a replica lies (`DirectoryAssignments.note`).
+        moved: called with each partition that is in its new directory.
+    """
+
+    def __init__(
+        self,
+        replicas: ReplicaManager,
+        clock: Clock,
+        note_directory: Callable[[bytes, int, bytes], None],
+        moved: Callable[[Partition], None],
+    ) -> None:
+        self._replicas = replicas
+        self._clock = clock
+        self._note_directory = note_directory
+        self._moved = moved
+        self._throttle = CopyingRate(replicas)
+        self._carried: dict[Partition, _Carried] = {}
+        self._one_at_a_time = asyncio.Lock()
+        self._tasks: dict[asyncio.Task[None], None] = {}
+        self._work: dict[asyncio.Future[object], None] = {}
+        self._stopped = False
+
+    def __len__(self) -> int:
+        return len(self._carried)
+
+    def begin(self, partition: Partition, directory: DataDirectory) -> None:
+        """Move a replica there; to where it is already: end its move. Raises OSError."""
+        carried = self._carried.get(partition)
+        if carried is not None:
+            if carried.move.future.home is directory:
+                carried.following = None
+                return
+            if carried.move.stage is Stage.EXCHANGED:
+                carried.following = directory
+                return
+            carried.move.cancel()
+            self._forget(carried)
+        if partition.log.home is not directory:
+            self._carry(partition, self._replicas.logs.make_future(partition.log, directory))
+
+    def resume(self, partition: Partition) -> None:
+        """Go on where the broker stopped."""
+        log = partition.log
+        future = self._replicas.logs.futures.get(log.topic, log.partition)
+        if future is not None and partition not in self._carried:
+            self._carry(partition, future)
+
+    def wake(self, partition: Partition) -> None:
+        """Metadata say something new of the partition."""
+        carried = self._carried.get(partition)
+        if carried is not None:
+            carried.woken.set()
+
+    def directory_failed(self) -> None:
+        """Moves from or to it end."""
+        for carried in self._carried.values():
+            carried.woken.set()
+
+    def forget(self, partition: Partition) -> None:
+        """The replica is gone, and its logs are about to go."""
+        carried = self._carried.get(partition)
+        if carried is not None:
+            carried.move.stage, carried.following = Stage.OVER, None
+            self._forget(carried)
+
+    async def stop(self) -> None:
+        """Take no further step."""
+        self._stopped = True
+        for task in self._tasks:
+            task.cancel()
+        waiting: list[asyncio.Future[Any]] = [*self._tasks, *self._work]
+        if waiting:
+            await asyncio.wait(waiting)
+
+    def _carry(self, partition: Partition, future: Log) -> None:
+        if self._stopped:
+            return
+        move = Move(
+            partition,
+            future,
+            self._replicas.logs,
+            self._clock,
+            lambda: self._replicas.assigned_directory(partition),
+            self._note_directory,
+            self._throttle,
+        )
+        _log.info("%r begins at offset %d", move, future.log_end_offset)
+        carried = self._carried[partition] = _Carried(move)
+        self._replicas.watch(partition, carried)
+        task = asyncio.get_running_loop().create_task(self._take_steps(carried))
+        self._tasks[task] = None
+        task.add_done_callback(self._tasks.pop)
+
+    def _forget(self, carried: _Carried) -> None:
+        """Its task ends by itself, with the step that it is taking."""
+        partition = carried.move.partition
+        self._replicas.unwatch(partition, carried)
+        if self._carried.get(partition) is carried:
+            del self._carried[partition]
+        carried.woken.set()
+
+    async def _take_steps(self, carried: _Carried) -> None:
+        move = carried.move
+        try:
+            async with self._one_at_a_time:
+                while move.stage is Stage.COPYING and await self._take_step(carried):
+                    pass
+            while not move.is_over:
+                if not await self._take_step(carried) and not move.is_over:
+                    await carried.woken.wait()
+        except (OSError, StorageError) as error:
+            _log.warning("%r ends: %s", move, error)
+            move.cancel()
+        except Exception:  # noqa: BLE001  a defect of ours must not leave it half moved
+            _log.exception("%r ends", move)
+            move.cancel()
+        is_there = move.partition.log is move.future
+        self._forget(carried)
+        if is_there:
+            self._moved(move.partition)
+            if carried.following is not None:
+                self.begin(move.partition, carried.following)
+
+    async def _take_step(self, carried: _Carried) -> bool:
+        """Whether the next step may follow at once."""
+        carried.woken.clear()
+        following = carried.move.step()
+        if following is None:
+            return False
+        if not callable(following):
+            await asyncio.sleep(min(following, LONGEST_SLEEP_S))
+            return True
+        work = asyncio.get_running_loop().run_in_executor(None, following)
+        self._work[work] = None
+        work.add_done_callback(self._work.pop)
+        try:
+            await asyncio.shield(work)
+        except OSError as error:
+            future = carried.move.future
+            if not future.deleted:
+                future.home.fail(error, f"moving {future.topic_partition}")
+            raise
+        return True

@@ -1,0 +1,71 @@
+"""The removals of local replicas that the metadata log has recorded.
+
+A log is deleted only when a replayed record says that its topic was deleted or its replica reassigned. A topic that is
+merely absent from an image proves nothing: the metadata may have been damaged or replaced. A snapshot hides the records
+that it covers, so a broker that learns of a removal only from a snapshot keeps the log as a stray.
+
+Invariant: only removals of logs that are stored on this broker are remembered, which bounds the memory used.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from blumfeld.cluster.metadata.topics import RECOVERING
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from blumfeld.cluster.metadata.topics import TopicsDelta
+    from blumfeld.storage.directories.stored_logs import StoredLog
+
+
+class RecordedRemovals:
+    """Collects the evidence from metadata deltas for the broker `node_id`."""
+
+    def __init__(self, node_id: int) -> None:
+        self._node_id = node_id
+        self._deleted_topics: set[bytes] = set()
+        self._reassigned: dict[tuple[bytes, int], int] = {}
+        """The last leader epoch in which this broker had the replica."""
+        self._recreated: dict[tuple[bytes, int, bytes], int] = {}
+        """The leader epoch of the unclean election that gave up the replica in a log directory."""
+
+    def note(self, delta: TopicsDelta, is_stored: Callable[[bytes], bool]) -> None:
+        """Remember the removals in `delta` that concern the topic ids for which `is_stored` is true."""
+        me = self._node_id
+        self._deleted_topics.update(filter(is_stored, delta.removed_ids))
+        self._deleted_topics.difference_update(delta.changed)  # restoring a test snapshot reuses topic ids
+        for topic_id, index, before, after in delta.placement_changes:
+            if not is_stored(topic_id):
+                continue
+            if me not in after.replicas:
+                if me in before.replicas:
+                    self._reassigned[topic_id, index] = before.leader_epoch
+                continue
+            self._reassigned.pop((topic_id, index), None)
+            is_elected = before.leader != me == after.leader and after.leader_recovery_state == RECOVERING
+            if is_elected and before.directory(me) != after.directory(me):
+                self._recreated[topic_id, index, before.directory(me)] = after.leader_epoch
+
+    def clear(self) -> None:
+        """Drop the evidence once it has been acted on."""
+        self._deleted_topics.clear()
+        self._reassigned.clear()
+        self._recreated.clear()
+
+    def allows_deletion(self, stored: StoredLog) -> bool:
+        """Return whether a record removed this log. A log with records from after a reassignment is not covered."""
+        if stored.topic_id is None:
+            return False
+        if stored.topic_id in self._deleted_topics:
+            return True
+        last_epoch = self._reassigned.get((stored.topic_id, stored.partition))
+        return last_epoch is not None and stored.latest_epoch <= last_epoch
+
+    def was_given_up(self, stored: StoredLog) -> bool:
+        """Return whether an unclean election recreated the partition while this log's directory was missing."""
+        if stored.topic_id is None:
+            return False
+        epoch = self._recreated.get((stored.topic_id, stored.partition, stored.directory_id))
+        return epoch is not None and stored.latest_epoch < epoch

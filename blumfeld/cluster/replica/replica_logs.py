@@ -1,0 +1,175 @@
+"""Matches the logs on disk with the replicas that the metadata assigns to this broker.
+
+Decides which log a replica uses, which logs are deleted or kept as strays, and what happens to a replica that has lost
+records. `docs/data-removal.md` lists the rules for operators.
+
+Invariants
+- A log is deleted only if the metadata log has recorded its removal. Every other unwanted log becomes a stray.
+- A replica that has lost records is not opened, so it cannot lead or acknowledge anything. That ends when another
+  replica leads, when an unclean election accepts the loss, or when the files are restored.
+"""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING, Final
+
+from blumfeld.cluster.metadata.directories import LOST_DIRECTORY, RESERVED_DIRECTORIES, UNASSIGNED_DIRECTORY
+from blumfeld.cluster.metadata.topics import RECOVERING
+from blumfeld.cluster.replica.removals import RecordedRemovals
+from blumfeld.storage.errors import IncompleteLog, StorageError
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from blumfeld.cluster.metadata.topics import PartitionRegistration, TopicsDelta, TopicsImage
+    from blumfeld.storage.directories.stored_logs import StoredLog
+    from blumfeld.storage.log.unified_log import Log
+    from blumfeld.storage.log_manager import LogManager
+
+_log = logging.getLogger("blumfeld.cluster.replica_logs")
+
+UNCLEAN_ELECTION: Final = "blumfeld elect-leaders --unclean --topic {topic} --partition {index}"
+
+
+def advice(topic: str, index: int, registration: PartitionRegistration) -> str:
+    """Return the ways to bring an unusable replica back, for an error message."""
+    command = UNCLEAN_ELECTION.format(topic=topic, index=index)
+    accept = f"restore the files and restart this broker, or accept the loss with an unclean election: `{command}`"
+    if len(registration.replicas) == 1:
+        return f"It is the only replica: {accept}"
+    return f"It is copied again once another replica leads. If none can, {accept}"
+
+
+class ReplicaLogs:
+    """The logs of the broker `node_id`, as the replica manager needs them."""
+
+    def __init__(self, logs: LogManager, node_id: int) -> None:
+        self._logs = logs
+        self._node_id = node_id
+        self._removals = RecordedRemovals(node_id)
+        self._is_starting = True
+        """Whether the logs found at startup have yet to be matched with the metadata."""
+        self._found_topic_ids: set[bytes | None] | None = None
+
+    def note(self, delta: TopicsDelta, has_replica: Callable[[bytes], bool]) -> None:
+        """Remember the removals that `delta` records. Call this for every delta, before acting on it."""
+        if not self._is_starting:
+            self._removals.clear()
+            self._removals.note(delta, has_replica)
+            return
+        if self._found_topic_ids is None:
+            self._found_topic_ids = {stored.topic_id for stored in self._logs.stored_logs()}
+        found = self._found_topic_ids
+        self._removals.note(delta, lambda topic_id: topic_id in found or has_replica(topic_id))
+
+    def open(
+        self, topic: str, topic_id: bytes, index: int, registration: PartitionRegistration, overrides: Mapping[str, str]
+    ) -> Log:
+        """Return the log of a replica, creating an empty one if no records are expected in it.
+
+        Raises:
+            StorageError: The replica has lost records, or its log directory is offline or missing.
+            OSError: The disk failed.
+        """
+        logs, directory = self._logs, registration.directory(self._node_id)
+        self._remove_other_logs(topic, topic_id, index, registration)
+        if len(registration.replicas) > 1:
+            logs.verify(
+                topic, index, overrides, leader_epoch=registration.leader_epoch, was_lost=directory == LOST_DIRECTORY
+            )
+        if self.is_loss_accepted(registration):
+            logs.accept_loss(topic, index)
+            log = logs.create(topic, index, topic_id, overrides, directory_id=directory)
+            if not log.is_made:
+                logs.mark_recreated(log, registration.leader_epoch)
+            return log
+        self._handle_loss(topic, index, registration)
+        holds_data = self._holds_data(registration)
+        return logs.create(topic, index, topic_id, overrides, directory_id=directory, holds_data=holds_data)
+
+    def is_loss_accepted(self, registration: PartitionRegistration) -> bool:
+        """Return whether an unclean election has made this replica the leader, whatever its log contains."""
+        return (
+            registration.leader == self._node_id
+            and registration.leader_recovery_state == RECOVERING
+            and registration.directory(self._node_id) in self._logs.directory_ids()
+        )
+
+    def _handle_loss(self, topic: str, index: int, registration: PartitionRegistration) -> None:
+        """Clear away a damaged log where that is safe. Otherwise it stays, and creating the replica fails."""
+        logs, me = self._logs, self._node_id
+        is_replicated = len(registration.replicas) > 1
+        damage = logs.damage_of(topic, index)
+        if damage is None:
+            was_lost = registration.directory(me) == LOST_DIRECTORY and logs.get(topic, index) is None
+            if was_lost and is_replicated and not registration.has_leader:
+                raise StorageError(f"the log of {topic}-{index} was lost before this start")
+        elif registration.has_leader and me not in (*registration.isr, *registration.elr):
+            _log.warning("Copying %s-%d from broker %d again: %s", topic, index, registration.leader, damage)
+            for stored in logs.stored_logs((topic, index)):
+                if stored.log is None:
+                    logs.set_aside(stored, "it has lost records")
+        elif not is_replicated and isinstance(damage, IncompleteLog):
+            _log.error("%s-%d has no other replica and continues without the lost records: %s", topic, index, damage)
+            logs.accept_loss(topic, index)
+
+    def _holds_data(self, registration: PartitionRegistration) -> bool:
+        """Return whether an empty log must not replace a log that is in an offline or missing directory."""
+        directory = registration.directory(self._node_id)
+        if directory == UNASSIGNED_DIRECTORY and registration.partition_epoch == 0:
+            return False  # the partition is just being created
+        is_assigned = int.from_bytes(directory, "big") >= RESERVED_DIRECTORIES
+        return self._may_lead(registration) or (is_assigned and not registration.has_leader)
+
+    def _may_lead(self, registration: PartitionRegistration) -> bool:
+        return self._node_id in (*registration.isr, *registration.elr, *registration.last_known_elr)
+
+    def _remove_other_logs(self, topic: str, topic_id: bytes, index: int, registration: PartitionRegistration) -> None:
+        """Remove the logs that have this replica's name but are not its log."""
+        logs, directory = self._logs, registration.directory(self._node_id)
+        for stored in logs.stored_logs((topic, index)):
+            if stored.topic_id not in (None, topic_id):
+                self._remove(stored, "its topic id differs from the one in the cluster metadata")
+                # The id itself may be corrupt. An empty log must not lead in place of the records that were set aside.
+                is_in_doubt = not self._removals.allows_deletion(stored) and stored.directory_id == directory
+                if is_in_doubt and len(registration.replicas) > 1 and self._may_lead(registration):
+                    logs.mark_lost(stored, f"the log of {topic}-{index} had another topic id and is a stray log now")
+            elif stored.directory_id != directory and self._removals.was_given_up(stored):
+                logs.set_aside(stored, "an unclean election recreated the partition while this directory was missing")
+        if logs.has_futures:
+            logs.futures.choose(topic, index, topic_id, directory)
+        # A power cut can lose partition.metadata and leave the records. A replica that may lead keeps serving them.
+        current = logs.get(topic, index)
+        if current is not None and current.topic_id is None and not self._may_lead(registration):
+            for stored in logs.stored_logs((topic, index)):
+                if stored.log is current:
+                    logs.set_aside(stored, "it has no topic id")
+
+    def remove(self, topic: str, index: int) -> None:
+        """Remove the logs of a replica that the metadata no longer assigns to this broker."""
+        for stored in self._logs.stored_logs((topic, index)):
+            self._remove(stored, "the cluster metadata no longer has this replica, but no record of its removal")
+
+    def remove_unassigned(self, topics: TopicsImage) -> int:
+        """Remove the logs found at startup that belong to no replica of this broker, and return their number."""
+        count = 0
+        for stored in self._logs.stored_logs():
+            registration = topics.partition_by_name(stored.topic, stored.partition)
+            if registration is None:
+                self._remove(stored, "the cluster metadata has no such partition and no record of its deletion")
+            elif self._node_id not in registration.replicas:
+                self._remove(stored, "the cluster metadata assigns the partition to other brokers")
+            else:
+                continue
+            count += 1
+        self._is_starting, self._found_topic_ids = False, None
+        return count
+
+    def _remove(self, stored: StoredLog, reason_to_keep: str) -> None:
+        if not self._removals.allows_deletion(stored):
+            self._logs.set_aside(stored, reason_to_keep)
+            return
+        if self._is_starting:
+            _log.info("Deleting the log of %s-%d: the metadata log records its removal", stored.topic, stored.partition)
+        self._logs.discard(stored)

@@ -1,0 +1,534 @@
+"""All replicas of this broker: the table, and what metadata does to it.
+
+Owns the table (topic id or name, partition) → `Partition`, the ISR turn, and the telling of those who wait. Applies
+metadata deltas: creates, leads, follows and deletes. (The high-watermark checkpoint is the log manager's: it owns the
+file, each log knows its high watermark.)
+
+Must never know the wire, nor sockets: what is to be followed, proposed or woken is told to three collaborators.
+
+Invariants
+- A partition is in both tables or in none, under one topic id. Only those of a deleted topic leave the table of names
+  first, all at once: what is meant for a new topic of that name must not be taken by one that is going.
+- Before `begin` nothing is acted on: what is replayed at the start is history, in which this broker may have led in
+  epochs long gone, or have had replicas that were taken from it and given back.
+- After any change of a partition `settle` was called: nobody waits for what has happened already. (Who is in sync with
+  another broker is nothing that anybody waits for.)
+- A partition is fetched exactly while this broker follows it, it has a leader, and its log directory is online.
+- No task and no timer belongs to a partition.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
+from typing import TYPE_CHECKING, Final, Protocol
+
+from blumfeld.cluster.metadata.configs import ConfigResource, ConfigResourceType
+from blumfeld.cluster.metadata.delta import difference
+from blumfeld.cluster.metadata.directories import LOST_DIRECTORY, MIGRATING_DIRECTORY, UNASSIGNED_DIRECTORY
+from blumfeld.cluster.metadata.image import EMPTY_IMAGE
+from blumfeld.cluster.replica.follower_state import Membership
+from blumfeld.cluster.replica.partition import NO_LEADER, Partition, Role
+from blumfeld.cluster.replica.partition_listeners import PartitionWatcher, Signal
+from blumfeld.cluster.replica.replica_logs import ReplicaLogs, advice
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.storage.errors import StorageError
+
+if TYPE_CHECKING:
+    from blumfeld.cluster.metadata.cluster import ClusterDelta
+    from blumfeld.cluster.metadata.delta import MetadataDelta
+    from blumfeld.cluster.metadata.image import MetadataImage
+    from blumfeld.cluster.metadata.topics import PartitionRegistration
+    from blumfeld.cluster.replica.isr import IsrProposal
+    from blumfeld.cluster.replica.log_dir_mover import Moves
+    from blumfeld.cluster.replica.replication_throttle import ReplicationThrottle
+    from blumfeld.config.sources import Config
+    from blumfeld.env.clock import Clock
+    from blumfeld.storage.log_manager import LogManager
+
+__all__ = ["Followed", "LeadershipListener", "PartitionWatcher", "ReplicaManager"]
+
+_log = logging.getLogger("blumfeld.cluster.replicas")
+_LOOKED_AT_TOGETHER: Final = 100
+_NO_PARTITIONS: Final[Mapping[int, Partition]] = {}
+MIN_INSYNC_REPLICAS: Final = "min.insync.replicas"
+METADATA_TOPIC: Final = "__cluster_metadata"
+
+
+class LeadershipListener(Protocol):
+    """Somebody who wants to know which partitions this broker leads: the coordinators."""
+
+    def on_elected(self, partition: Partition) -> None:
+        """This broker leads the partition in a new leader epoch."""
+        ...
+
+    def on_resigned(self, topic: str, index: int, leader_epoch: int | None) -> None:
+        """This broker leads it no more; the epoch is that of the new leader, None when the replica is deleted."""
+        ...
+
+
+class Followed(Protocol):
+    """Whoever fetches what is followed: `fetcher.Fetchers`."""
+
+    def follow(self, partition: Partition) -> None:
+        """Fetch it from its leader from now on; anew where it was fetched already."""
+        ...
+
+    def unfollow(self, partition: Partition) -> None:
+        """Fetch it no more; fine where it was not."""
+        ...
+
+    def brokers_changed(self, broker_ids: Iterable[int]) -> None:
+        """These brokers registered, went, or moved."""
+        ...
+
+    def drop_idle(self) -> None:
+        """A run of metadata is through: give up what nothing is fetched over any more."""
+        ...
+
+
+class ReplicaManager:
+    """The replicas of one broker.
+
+    Args:
+        logs: the logs here.
+        membership: this broker and its view of the others; `cluster` in it is kept current.
+        clock: monotonic seconds.
+        config: replica.lag.time.max.ms and the defaults of topics.
+        wake: tells the purgatory that a signal moved (`Purgatory.check`).
+        followed: the fetchers.
+        propose: sends ISR proposals to the controller (`IsrChanges.submit`).
+        note_directory: tells the controller where a replica lies (`DirectoryAssignments.note`).
+    """
+
+    def __init__(
+        self,
+        logs: LogManager,
+        membership: Membership,
+        clock: Clock,
+        config: Config,
+        *,
+        wake: Callable[[Signal], None],
+        followed: Followed,
+        propose: Callable[[IsrProposal], None],
+        note_directory: Callable[[bytes, int, bytes], None],
+    ) -> None:
+        self.logs = logs
+        self.membership = membership
+        self.image: MetadataImage = EMPTY_IMAGE
+        self._clock = clock
+        self._static = self._config = config
+        self.max_lag_s = config.int("replica.lag.time.max.ms") / 1000
+        """So long a follower may be silent, or behind, and be in the ISR."""
+        self.wake = wake
+        self._followed = followed
+        self._propose = propose
+        self._note_directory = note_directory
+        self._by_id: dict[bytes, dict[int, Partition]] = {}
+        self._by_name: dict[str, dict[int, Partition]] = {}
+        self._replica_logs = ReplicaLogs(logs, membership.node_id)
+        self._unusable: dict[bytes, dict[int, str]] = {}
+        """The replicas that could not be opened, by topic id and partition, with the error that was logged."""
+        self._listeners: list[LeadershipListener] = []
+        self._begun = False
+        self._moves: Moves | None = None
+        self.throttle: ReplicationThrottle | None = None
+        """How fast replicas that are far behind may be sent to."""
+
+    # --- looking up --------------------------------------------------------------------------------------------
+
+    def find(self, topic_id: bytes, index: int) -> Partition | None:
+        """The replica here of that partition, by topic id."""
+        partitions = self._by_id.get(topic_id)
+        return None if partitions is None else partitions.get(index)
+
+    def find_by_name(self, topic: str, index: int) -> Partition | None:
+        """The replica here of that partition, by topic name."""
+        partitions = self._by_name.get(topic)
+        return None if partitions is None else partitions.get(index)
+
+    def partitions_of(self, topic: str) -> Mapping[int, Partition]:
+        """The replicas here of a topic; empty when there are none."""
+        return self._by_name.get(topic, _NO_PARTITIONS)
+
+    def partitions_of_id(self, topic_id: bytes) -> Mapping[int, Partition]:
+        """The same, by topic id."""
+        return self._by_id.get(topic_id, _NO_PARTITIONS)
+
+    def all(self) -> Iterator[Partition]:
+        """Every replica here."""
+        for partitions in self._by_id.values():
+            yield from partitions.values()
+
+    def why_missing(self, topic: str, index: int) -> ErrorCode:
+        """Why a partition is not here: elsewhere (NOT_LEADER_OR_FOLLOWER), nowhere, or on a disk that failed."""
+        known = self.image.topics.get(topic)
+        if known is None or index not in known.partitions:
+            return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+        if index in self._unusable.get(known.id, ()):
+            return ErrorCode.KAFKA_STORAGE_ERROR
+        return ErrorCode.NOT_LEADER_OR_FOLLOWER
+
+    def lost_end_offset(self, topic: str, index: int) -> int:
+        """Return the end offset at the last clean shutdown of a replica that has lost records since; -1 if unknown."""
+        return self.logs.lost_end_offset(topic, index)
+
+    # --- telling -----------------------------------------------------------------------------------------------
+
+    def settle(self, partition: Partition) -> None:
+        """Tell those who wait for `partition` what has moved since the last time. Cheap when nothing has."""
+        told, log, leadership = partition.settled, partition.log, partition.leadership
+        isr, stable = leadership.isr, log.last_stable_offset
+        if isr.proposal is not told.proposal:
+            told.proposal = isr.proposal
+            if isr.proposal is not None:
+                self._propose(isr.proposal)
+        appended = log.log_end_offset != told.end
+        committed = (
+            log.high_watermark != told.high_watermark
+            or stable != told.stable
+            or log.log_start_offset != told.start
+            or leadership.follower_starts != told.follower_starts
+            or isr.committed is not told.isr
+        )
+        led = partition.leader_epoch != told.leader_epoch or partition.role is not told.role
+        if not (appended or committed or led):
+            return
+        told.end = log.log_end_offset
+        told.high_watermark = log.high_watermark
+        told.stable = stable
+        told.start = log.log_start_offset
+        told.follower_starts = leadership.follower_starts
+        told.isr = isr.committed
+        told.role = partition.role
+        told.leader_epoch = partition.leader_epoch
+        if told.appended is not None and (appended or led):
+            self.wake(told.appended)
+        if told.committed is not None and (committed or led):
+            self.wake(told.committed)
+        for watcher in partition.watchers:
+            if appended:
+                watcher.on_append(partition)
+            if committed:
+                watcher.on_commit(partition)
+            if led:
+                watcher.on_leadership(partition)
+
+    def watch(self, partition: Partition, watcher: PartitionWatcher) -> None:
+        """Tell `watcher` whenever the partition moves."""
+        partition.watchers = (*partition.watchers, watcher)
+
+    def unwatch(self, partition: Partition, watcher: PartitionWatcher) -> None:
+        """Undo `watch`; fine where it was not watched."""
+        partition.watchers = tuple([other for other in partition.watchers if other is not watcher])
+
+    def subscribe(self, listener: LeadershipListener) -> None:
+        """Tell `listener` of every election and resignation from now on."""
+        self._listeners.append(listener)
+
+    def stand_before_fetchers(self, make: Callable[[Followed], Followed]) -> None:
+        """Have something between this and whoever fetches: what `make` makes of that."""
+        self._followed = make(self._followed)
+
+    # --- log directories ---------------------------------------------------------------------------------------
+
+    @property
+    def config(self) -> Config:
+        """The broker's, as it is now."""
+        return self._config
+
+    @property
+    def moves(self) -> Moves:
+        """Replicas on their way to another log directory; made when it is first asked for."""
+        if self._moves is None:
+            from blumfeld.cluster.replica.log_dir_mover import Moves
+
+            self._moves = Moves(self, self._clock, self._note_directory, self._fetch_anew)
+        return self._moves
+
+    def assigned_directory(self, partition: Partition) -> bytes:
+        """Where metadata place the replica here."""
+        topic = self.image.topics.get_by_id(partition.topic_id)
+        registration = None if topic is None else topic.partitions.get(partition.index)
+        me = self.membership.node_id
+        if registration is None or me not in registration.replicas:
+            return UNASSIGNED_DIRECTORY
+        return registration.directory(me)
+
+    def _fetch_anew(self, partition: Partition) -> None:
+        """It has another log: a fetch that waits for a flush of the old one would wait for ever."""
+        if partition.role is Role.FOLLOWER and partition.leader_id != NO_LEADER and partition.log.home.error is None:
+            self._followed.follow(partition)
+
+    async def stop(self) -> None:
+        """Move nothing any more."""
+        if self._moves is not None:
+            await self._moves.stop()
+
+    # --- turns -------------------------------------------------------------------------------------------------
+
+    def shrink_isrs(self) -> None:
+        """Propose to drop replicas that lag; each half of replica.lag.time.max.ms.
+
+        None lags behind a leader that can't be read: it must not be left as the only one who has everything.
+        """
+        for _ in self.shrinking_isrs():
+            pass
+
+    def shrinking_isrs(self) -> Iterator[None]:
+        """The same step by step, for who has others to serve meanwhile."""
+        for number, partition in enumerate(list(self.all())):
+            is_led = partition.is_leader and partition.log.home.error is None and not partition.log.deleted
+            if is_led and partition.leadership.shrink(self._clock.monotonic()):
+                self.settle(partition)
+            if number % _LOOKED_AT_TOGETHER == 0:
+                yield
+
+    @property
+    def isr_turn_s(self) -> float:
+        """How often `shrink_isrs` is due."""
+        return self.max_lag_s / 2
+
+    # --- metadata ----------------------------------------------------------------------------------------------
+
+    def apply(self, delta: MetadataDelta, image: MetadataImage) -> None:
+        """Act on committed metadata: create, lead, follow, delete, reconfigure what the delta names."""
+        for _ in self.applying(delta, image):
+            pass
+
+    def applying(self, delta: MetadataDelta, image: MetadataImage) -> Iterator[None]:
+        """The same step by step, for who has others to serve meanwhile; deltas one after the other."""
+        self.image = image
+        self.membership.cluster = image.cluster
+        if delta.topics is not None:
+            self._replica_logs.note(
+                delta.topics, lambda topic_id: topic_id in self._by_id or topic_id in self._unusable
+            )
+        if self._begun:
+            yield from self._act_on(delta)
+
+    def begin(self) -> None:
+        """The metadata has caught up with this broker's registration: act on what it says now, and on what comes."""
+        for _ in self.beginning():
+            pass
+
+    def beginning(self) -> Generator[None, None, None]:
+        """The same step by step; no metadata may be applied before it is through."""
+        assert not self._begun
+        self._begun = True
+        yield from self._act_on(difference(EMPTY_IMAGE, self.image))
+
+    def _act_on(self, delta: MetadataDelta) -> Iterator[None]:
+        now = self._clock.monotonic()
+        if delta.cluster is not None:
+            self._followed.brokers_changed(delta.cluster.changed_brokers)
+        if delta.topics is not None:
+            for topic in delta.topics.deleted.values():
+                self._by_name.pop(topic.name, None)
+            for topic in delta.topics.deleted.values():
+                for index in topic.partitions:
+                    self._remove(topic.name, topic.id, index)
+                    yield
+        if delta.configs is not None:  # before partitions: an ISR counts by the min.insync.replicas that it came with
+            mine = (ConfigResource.broker(None), ConfigResource.broker(self.membership.node_id))
+            if any(resource in delta.configs.changed for resource in mine):
+                self._reconfigure_all()
+            for resource in delta.configs.changed:
+                if resource.type == ConfigResourceType.TOPIC:
+                    self._reconfigure(resource.name)
+        if delta.topics is not None:
+            for changed, index, registration in delta.topics.changed_partitions():
+                self._apply_partition(changed.name, changed.id, index, registration, now)
+                yield
+        if delta.cluster is not None:
+            yield from self._heard_of(delta.cluster)
+        self._followed.drop_idle()
+
+    def directory_failed(self) -> None:
+        """A log directory went offline: what lies in it is fetched no more, or leaders would take it for in sync."""
+        for partition in self.all():
+            if partition.log.home.error is not None:
+                self._followed.unfollow(partition)
+        self._followed.drop_idle()
+        if self._moves is not None:
+            self._moves.directory_failed()
+
+    def remove_strays(self) -> int:
+        """Remove the logs that the metadata does not assign to this broker. Call it once the metadata is caught up.
+
+        A log is deleted if its removal was recorded, and renamed to a stray log otherwise. Returns their number.
+        """
+        return self._replica_logs.remove_unassigned(self.image.topics)
+
+    def _reconfigure_all(self) -> None:
+        """Dynamic configs of brokers changed: topics may have other defaults."""
+        configs = self.image.configs
+        self._config = self._static.with_dynamic(configs.cluster_defaults, configs.of_broker(self.membership.node_id))
+        for warning in self._config.warnings[len(self._static.warnings) :]:
+            _log.warning("%s", warning)
+        overrides = configs.of_topic
+        self.logs.update_config(self._config, overrides)
+        for topic in self._by_name:
+            self._set_min_in_sync(topic, overrides(topic))
+
+    def _heard_of(self, delta: ClusterDelta) -> Iterator[None]:
+        """Brokers that are fit again may join ISRs of partitions that they have fetched already; those that are not any
+        more keep nothing from being committed, and nobody from joining. Who is fenced as before changes nothing."""
+        others = {
+            broker_id
+            for broker_id, after in delta.changed_brokers.items()
+            if broker_id != self.membership.node_id
+            and not all(broker is None or broker.fenced for broker in (delta.image.brokers.get(broker_id), after))
+        }
+        if not others:
+            return
+        now = self._clock.monotonic()
+        for number, partition in enumerate(list(self.all())):
+            leadership = partition.leadership
+            if partition.role is Role.LEADER and not (leadership.is_whole or others.isdisjoint(leadership.followers)):
+                leadership.heard_of(others, now)
+                self.settle(partition)
+                yield
+            elif number % _LOOKED_AT_TOGETHER == 0:
+                yield
+
+    def _apply_partition(
+        self, topic: str, topic_id: bytes, index: int, registration: PartitionRegistration, now: float
+    ) -> None:
+        me = self.membership.node_id
+        if me not in registration.replicas:
+            self._remove(topic, topic_id, index, registration.leader_epoch)
+            return
+        partition = self.find(topic_id, index)
+        if partition is not None and partition.log.offline and self._replica_logs.is_loss_accepted(registration):
+            self._retire(partition, registration.leader_epoch)  # it is recreated in a directory that works
+            partition = None
+        if partition is None:
+            partition = self._create(topic, topic_id, index, registration)
+            if partition is None:
+                return
+        else:
+            if registration.leader_epoch > partition.leader_epoch:
+                partition.log.expect_records()  # whoever wrote to the leader before is looking for the next one
+            if LOST_DIRECTORY in registration.directories and registration.directory(me) == LOST_DIRECTORY:
+                self._report_found(partition)
+        if registration.leader == me:
+            self._lead(partition, registration, now)
+        else:
+            self._follow(partition, registration)
+        if self._moves is not None:
+            self._moves.wake(partition)
+
+    def _report_found(self, partition: Partition) -> None:
+        """Correct a report of a lost replica that reached the metadata after the replica was opened again."""
+        if not partition.log.offline:
+            self._note_directory(partition.topic_id, partition.index, self.logs.directory_of(partition.log))
+
+    def _lead(self, partition: Partition, registration: PartitionRegistration, now: float) -> None:
+        if partition.become_leader(registration, now):
+            _log.debug("leading %r", partition)
+            self._followed.unfollow(partition)
+            for listener in self._listeners:
+                listener.on_elected(partition)
+        self.settle(partition)
+
+    def _follow(self, partition: Partition, registration: PartitionRegistration) -> None:
+        led = partition.is_leader
+        if not partition.become_follower(registration):
+            return  # nobody waits here for who is in sync
+        _log.debug("following %r", partition)
+        if registration.leader == NO_LEADER or partition.log.home.error is not None:
+            self._followed.unfollow(partition)
+        else:
+            self._followed.follow(partition)
+        if led:
+            self._resigned(partition, registration.leader_epoch)
+        self.settle(partition)
+
+    def _resigned(self, partition: Partition, leader_epoch: int | None) -> None:
+        for listener in self._listeners:
+            listener.on_resigned(partition.topic, partition.index, leader_epoch)
+
+    def _create(self, topic: str, topic_id: bytes, index: int, registration: PartitionRegistration) -> Partition | None:
+        overrides = self.image.configs.of_topic(topic)
+        directory = registration.directory(self.membership.node_id)
+        try:
+            log = self._replica_logs.open(topic, topic_id, index, registration, overrides)
+        except (StorageError, OSError) as error:
+            unusable = self._unusable.setdefault(topic_id, {})
+            if unusable.get(index) != str(error):
+                _log.error("no replica of %s-%d here: %s. %s", topic, index, error, advice(topic, index, registration))
+            unusable[index] = str(error)
+            if directory in (UNASSIGNED_DIRECTORY, MIGRATING_DIRECTORY, *self.logs.directory_ids()):
+                self._note_directory(topic_id, index, LOST_DIRECTORY)
+            return None
+        self._clear_unusable(topic_id, index)
+        if self.logs.directory_of(log) != directory:
+            self._note_directory(topic_id, index, self.logs.directory_of(log))
+        partition = Partition(
+            topic,
+            topic_id,
+            index,
+            log,
+            self.membership,
+            max_lag_s=self.max_lag_s,
+            min_in_sync=self._min_in_sync(overrides),
+        )
+        self._by_id.setdefault(topic_id, {})[index] = partition
+        self._by_name.setdefault(topic, {})[index] = partition
+        if self.logs.has_futures:
+            self.moves.resume(partition)
+        return partition
+
+    def _clear_unusable(self, topic_id: bytes, index: int) -> bool:
+        """Stop listing a replica as unusable, and return whether it was listed."""
+        unusable = self._unusable.get(topic_id)
+        if unusable is None or unusable.pop(index, None) is None:
+            return False
+        if not unusable:
+            del self._unusable[topic_id]
+        return True
+
+    def _remove(self, topic: str, topic_id: bytes, index: int, leader_epoch: int | None = None) -> None:
+        partition = self.find(topic_id, index)
+        if partition is not None:
+            self._retire(partition, leader_epoch)
+        if partition is not None or self._clear_unusable(topic_id, index):
+            self._replica_logs.remove(topic, index)
+
+    def _retire(self, partition: Partition, leader_epoch: int | None) -> None:
+        topic, topic_id, index = partition.topic, partition.topic_id, partition.index
+        self._followed.unfollow(partition)
+        if self._moves is not None:
+            self._moves.forget(partition)
+        led = partition.is_leader
+        partition.retire()
+        if led:
+            self._resigned(partition, leader_epoch)
+        del self._by_id[topic_id][index]
+        if not self._by_id[topic_id]:
+            del self._by_id[topic_id]
+        named = self._by_name.get(topic)
+        if named is not None:  # else all of the topic is going
+            del named[index]
+            if not named:
+                del self._by_name[topic]
+        self.settle(partition)
+
+    def _reconfigure(self, topic: str) -> None:
+        if topic not in self._by_name:
+            return
+        overrides = self.image.configs.of_topic(topic)
+        self.logs.update_topic_config(topic, overrides)
+        self._set_min_in_sync(topic, overrides)
+
+    def _set_min_in_sync(self, topic: str, overrides: Mapping[str, str]) -> None:
+        min_in_sync = self._min_in_sync(overrides)
+        now = self._clock.monotonic()
+        for partition in self.partitions_of(topic).values():
+            partition.set_min_in_sync(min_in_sync, now)
+            self.settle(partition)
+
+    def _min_in_sync(self, overrides: Mapping[str, str]) -> int:
+        value = overrides.get(MIN_INSYNC_REPLICAS)
+        return self._config.int(MIN_INSYNC_REPLICAS) if value is None else int(value)

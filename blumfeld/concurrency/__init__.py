@@ -1,0 +1,1 @@
+"""Sharing one event loop: the connection scheduler, time slicing and a background executor."""

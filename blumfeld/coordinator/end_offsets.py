@@ -1,0 +1,106 @@
+"""Where partitions end for consumers, and where they begin, wherever they are led: for the lag of groups.
+
+Owns nothing but the way to their leaders: here, or by ListOffsets.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING, Final, TypeAlias
+
+from blumfeld.concurrency.time_slicing import unhurried
+from blumfeld.coordinator.broker_pool import OtherBrokers
+from blumfeld.protocol.errors import ProtocolError
+from blumfeld.protocol.messages.list_offsets import ListOffsetsRequest
+from blumfeld.rpc.errors import LinkError
+
+if TYPE_CHECKING:
+    from blumfeld.cluster.replica.partition import Partition
+    from blumfeld.cluster.replica.replica_manager import ReplicaManager
+    from blumfeld.config.sources import Config
+    from blumfeld.env.environment import Env
+
+_Place: TypeAlias = tuple[bytes, int]
+"""A topic's id and the partition's index."""
+LATEST: Final = -1
+EARLIEST: Final = -2
+CONSUMER: Final = -1
+AT_ONCE: Final = 200
+"""Partitions that are looked up without a pause, and asked for together."""
+
+
+class PartitionEnds:
+    """See above. `listener`: the name of the inter-broker listener."""
+
+    def __init__(self, env: Env, config: Config, replicas: ReplicaManager, listener: str) -> None:
+        self._replicas = replicas
+        self._timeout_ms = config.int("request.timeout.ms")
+        self._brokers = OtherBrokers(env, replicas.membership, listener, "partition-ends")
+
+    async def of(self, places: Iterable[_Place], *, timeout_ms: float | None = None) -> dict[_Place, int]:
+        """The high watermark of each; none where its leader does not answer."""
+        return await self._look_up(places, LATEST, lambda partition: partition.high_watermark, timeout_ms)
+
+    async def starts(self, places: Iterable[_Place], *, timeout_ms: float | None = None) -> dict[_Place, int]:
+        """The first offset of each, in the same way."""
+        return await self._look_up(places, EARLIEST, lambda partition: partition.log_start_offset, timeout_ms)
+
+    async def _look_up(
+        self, places: Iterable[_Place], what: int, own: Callable[[Partition], int], timeout_ms: float | None
+    ) -> dict[_Place, int]:
+        found: dict[_Place, int] = {}
+        elsewhere: dict[int, list[_Place]] = {}
+        async for place in unhurried(places, AT_ONCE):
+            partition = self._replicas.find(*place)
+            registration = self._replicas.image.topics.partition(*place)
+            if partition is not None and partition.is_leader:
+                found[place] = own(partition)
+            elif registration is not None and registration.leader >= 0:
+                elsewhere.setdefault(registration.leader, []).append(place)
+        timeout_ms = self._timeout_ms if timeout_ms is None else timeout_ms
+        await asyncio.gather(*(self._ask(broker, some, what, timeout_ms, found) for broker, some in elsewhere.items()))
+        return found
+
+    async def stop(self) -> None:
+        """Ask nobody any more."""
+        self._brokers.close()
+
+    async def _ask(
+        self, broker: int, places: Sequence[_Place], what: int, timeout_ms: float, found: dict[_Place, int]
+    ) -> None:
+        """Add to `found` what a broker leads, some partitions after the other, until it does not answer."""
+        try:
+            async with asyncio.timeout(timeout_ms / 1000):
+                for first in range(0, len(places), AT_ONCE):
+                    await self._ask_some(broker, places[first : first + AT_ONCE], what, timeout_ms, found)
+        except (LinkError, ProtocolError, TimeoutError):
+            return
+
+    async def _ask_some(
+        self, broker: int, places: Sequence[_Place], what: int, timeout_ms: float, found: dict[_Place, int]
+    ) -> None:
+        by_name: dict[str, tuple[bytes, list[int]]] = {}
+        for topic_id, index in places:
+            topic = self._replicas.image.topics.get_by_id(topic_id)
+            if topic is not None:
+                by_name.setdefault(topic.name, (topic_id, []))[1].append(index)
+        response = await self._brokers.ask(broker, _question(by_name, what), timeout_ms)
+        for answered in response.topics:
+            topic_id = by_name[answered.name][0]
+            for answer in answered.partitions:
+                if not answer.error_code:
+                    found[topic_id, answer.partition_index] = answer.offset
+
+
+def _question(by_name: Mapping[str, tuple[bytes, list[int]]], what: int) -> ListOffsetsRequest:
+    asked = ListOffsetsRequest.Topic.Partition
+    return ListOffsetsRequest(
+        replica_id=CONSUMER,
+        topics=[
+            ListOffsetsRequest.Topic(
+                name=name, partitions=[asked(partition_index=index, timestamp=what) for index in indexes]
+            )
+            for name, (_, indexes) in by_name.items()
+        ],
+    )

@@ -1,0 +1,69 @@
+"""The cluster's metadata as groups ask for it (`group/modern/metadata.py`), over the broker's image."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING
+
+from blumfeld.cluster.metadata.configs import ConfigResource, ConfigResourceType
+from blumfeld.coordinator.group.modern.metadata import Topic
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterator, Sequence
+
+    from blumfeld.cluster.metadata.delta import MetadataDelta
+    from blumfeld.cluster.metadata.topics import TopicImage
+    from blumfeld.cluster.replica.replica_manager import ReplicaManager
+
+
+_NO_CONFIGS: Mapping[str, str] = {}
+
+
+class ImageMetadata:
+    """Answers from the image that the replicas have."""
+
+    def __init__(self, replicas: ReplicaManager) -> None:
+        self._replicas = replicas
+
+    @property
+    def version(self) -> int:
+        return self._replicas.image.offset
+
+    def topic(self, name: str) -> Topic | None:
+        return _topic(self._replicas.image.topics.get(name))
+
+    def topic_by_id(self, topic_id: bytes) -> Topic | None:
+        return _topic(self._replicas.image.topics.get_by_id(topic_id))
+
+    def names(self) -> Collection[str]:
+        return self._replicas.image.topics.ids.keys()
+
+    def racks(self, topic_id: bytes) -> Iterator[Sequence[str]]:
+        image = self._replicas.image
+        topic = image.topics.get_by_id(topic_id)
+        if topic is None:
+            return
+        racks = {broker.id: broker.rack for broker in image.cluster.brokers.values() if broker.rack is not None}
+        for index in range(len(topic.partitions)):
+            partition = topic.partitions.get(index)
+            yield [racks[replica] for replica in partition.replicas if replica in racks] if partition else ()
+
+    def configs(self, group_id: str) -> Mapping[str, str]:
+        configs = self._replicas.image.configs
+        return configs.of(ConfigResource(ConfigResourceType.GROUP, group_id)) if configs.resources else _NO_CONFIGS
+
+
+def changed_topics(delta: MetadataDelta) -> set[str]:
+    """Topics that groups have to look at again: new ones, those that are gone, those with more or other replicas."""
+    if delta.topics is None:
+        return set()
+    names = {topic.name for topic in delta.topics.deleted.values()}
+    for topic, index, partition in delta.topics.changed_partitions():
+        before = topic.previous_partition(index)
+        if before is None or before.replicas != partition.replicas:
+            names.add(topic.name)
+    return names
+
+
+def _topic(image: TopicImage | None) -> Topic | None:
+    return None if image is None else Topic(image.name, image.id, len(image.partitions))

@@ -1,0 +1,332 @@
+"""The group coordinator of one broker: what handlers ask, and what leadership and metadata tell it.
+
+Owns the runtime over `__consumer_offsets`, that topic's creation, and the checks that need no group. Requests are
+answered with the response, or a future of it; refusals are error codes in the response. Must never know connections
+or versions' shapes: handlers do.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection, Mapping
+from typing import TYPE_CHECKING, TypeAlias, TypeVar
+
+from blumfeld.cluster.metadata.features import GROUP_VERSION, STREAMS_VERSION
+from blumfeld.config.topics import internal_segment_bytes
+from blumfeld.coordinator.group.causes import Causes
+from blumfeld.coordinator.group.cluster_metadata import ImageMetadata, changed_topics
+from blumfeld.coordinator.group.config import GroupConfig, Upheaval, settings_of
+from blumfeld.coordinator.group.machine import GroupMachine
+from blumfeld.coordinator.group.offsets import refused_commit
+from blumfeld.coordinator.group.overview import undescribed
+from blumfeld.coordinator.group.rebalance import refused_join, refused_sync
+from blumfeld.coordinator.runtime.coordinator_runtime import CoordinatorRuntime
+from blumfeld.coordinator.runtime.internal_topic import InternalTopic, replication_of
+from blumfeld.coordinator.runtime.replica_log import ReplicaLog
+from blumfeld.protocol.compression import Codec
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.messages.delete_groups import DeleteGroupsResponse
+from blumfeld.protocol.messages.leave_group import LeaveGroupResponse
+from blumfeld.protocol.messages.list_groups import ListGroupsResponse
+from blumfeld.protocol.messages.offset_delete import OffsetDeleteResponse
+from blumfeld.protocol.messages.offset_fetch import OffsetFetchResponse
+
+if TYPE_CHECKING:
+    from blumfeld.cluster.membership.controller_channel import ControllerChannel
+    from blumfeld.cluster.metadata.delta import MetadataDelta
+    from blumfeld.cluster.metadata.image import MetadataImage
+    from blumfeld.cluster.replica.partition import Partition
+    from blumfeld.cluster.replica.replica_manager import ReplicaManager
+    from blumfeld.config.sources import Config
+    from blumfeld.coordinator.group.member import Client
+    from blumfeld.coordinator.runtime.decision import Decision, Timers
+    from blumfeld.coordinator.runtime.shard import RequestTicket
+    from blumfeld.coordinator.runtime.shard_log import ShardLog, Transaction
+    from blumfeld.coordinator.txn.markers import Markers
+    from blumfeld.env.environment import Env
+    from blumfeld.protocol.messages.describe_groups import DescribeGroupsResponse
+    from blumfeld.protocol.messages.heartbeat import HeartbeatRequest
+    from blumfeld.protocol.messages.join_group import JoinGroupRequest, JoinGroupResponse
+    from blumfeld.protocol.messages.leave_group import LeaveGroupRequest
+    from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
+    from blumfeld.protocol.messages.offset_delete import OffsetDeleteRequest
+    from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest
+    from blumfeld.protocol.messages.sync_group import SyncGroupRequest, SyncGroupResponse
+
+R = TypeVar("R")
+T = TypeVar("T")
+Reply: TypeAlias = R | Awaitable[R]
+
+OFFSETS_TOPIC = "__consumer_offsets"
+FEATURES = {"consumer": (GROUP_VERSION, 1), "streams": (STREAMS_VERSION, 1)}
+"""By kind of groups, the feature and the level from which on they are served."""
+
+
+class GroupCoordinator:
+    """Groups of the partitions of `__consumer_offsets` that this broker leads.
+
+    Args: env: clock and entropy. config: the broker's. replicas: the replicas here; the coordinator subscribes to
+    their leadership. controller: who creates the topic. disconnect_grace_ms: how long a member lives whose
+    connection has closed; None: its whole session, as in Kafka.
+    """
+
+    def __init__(
+        self,
+        env: Env,
+        config: Config,
+        replicas: ReplicaManager,
+        controller: ControllerChannel,
+        *,
+        disconnect_grace_ms: int | None = None,
+    ) -> None:
+        self._clock = env.clock
+        self._replicas = replicas
+        self._disconnect_grace_ms = disconnect_grace_ms
+        self._settings = settings_of(config)
+        self.config = group_config = GroupConfig.of(config)._replace(
+            settings=self._settings, upheaval=Upheaval(), causes=Causes(env.clock.time_ms)
+        )
+        metadata = ImageMetadata(replicas)
+
+        def make_machine(log: ShardLog, timers: Timers) -> GroupMachine:
+            return GroupMachine(timers, group_config, env.entropy, lambda: log.max_batch_bytes, metadata)
+
+        self.runtime: CoordinatorRuntime[GroupMachine] = CoordinatorRuntime(
+            OFFSETS_TOPIC,
+            env.clock,
+            make_machine,
+            write_timeout_ms=config.int("offsets.commit.timeout.ms"),
+            load_buffer_bytes=config.int("offsets.load.buffer.size"),
+            codec=Codec(config.int("offsets.topic.compression.codec")),
+        )
+        self.topic = InternalTopic(
+            OFFSETS_TOPIC,
+            partitions=config.int("offsets.topic.num.partitions"),
+            replication=lambda: replication_of(config, replicas.image.cluster, "offsets.topic"),
+            configs={
+                "cleanup.policy": "compact",
+                "compression.type": "producer",
+                "segment.bytes": internal_segment_bytes(config, "offsets.topic.segment.bytes"),
+            },
+            controller=controller,
+        )
+        self._protocols = frozenset(config.list("group.coordinator.rebalance.protocols"))
+        replicas.subscribe(self)
+
+    def serves(self, kind: str) -> bool:
+        """Whether groups of a newer protocol are served: the cluster's feature is on, and this broker may."""
+        feature, level = FEATURES[kind]
+        return kind in self._protocols and self._replicas.image.features.level(feature) >= level
+
+    def reconfigure(self, config: Config) -> None:
+        """Dynamic configs changed: groups go by the new intervals from their next heartbeat on."""
+        self._settings.update(settings_of(config))
+
+    async def stop(self) -> None:
+        """Refuse all who wait; end what is under way."""
+        await self.topic.stop()
+        await self.runtime.stop()
+
+    # --- what the broker tells -------------------------------------------------------------------------------------
+
+    def apply(self, delta: MetadataDelta, image: MetadataImage) -> None:
+        """Metadata was applied to the replicas: groups look at their topics, the offsets of deleted topics go."""
+        if delta.topics is not None:
+            self.topic.apply(image.topics)
+            changed = changed_topics(delta)
+            if changed:
+                for machine, _ in self.runtime.machines():
+                    machine.topics_changed(changed)
+            deleted = [(topic.name, topic.id) for topic in delta.topics.deleted.values()]
+            if deleted:
+                self.runtime.tell_all(lambda machine, _: machine.forget_topics(deleted))
+                self.runtime.tell_all(lambda machine, _: machine.forget_shared_topics({i for _, i in deleted}))
+
+    def on_elected(self, partition: Partition) -> None:
+        """This broker leads a partition."""
+        if partition.topic == OFFSETS_TOPIC:
+            self.runtime.elected(partition.index, ReplicaLog(self._replicas, partition, self._clock))
+
+    def on_resigned(self, topic: str, index: int, leader_epoch: int | None) -> None:
+        """This broker leads it no more."""
+        if topic == OFFSETS_TOPIC:
+            self.runtime.resigned(index)
+
+    def connection_closed(self, connection_id: int) -> None:
+        """A client is gone. Its members need not wait for their session, where that is configured."""
+        if self._disconnect_grace_ms is None:
+            return
+        for machine, _ in self.runtime.machines():
+            for group in machine.groups.values():
+                for member in group.members.values():
+                    if member.connection_id == connection_id:
+                        machine.hurry(group.group_id, member.member_id, self._disconnect_grace_ms)
+
+    def clock_moved(self) -> None:
+        """A test moved the clock: who still sends heartbeats has the time to send the next one."""
+        self.runtime.clock_moved(lambda machine, key: machine.patience_ms(key))
+
+    # --- where groups live -----------------------------------------------------------------------------------------
+
+    def partition_for(self, group_id: str) -> int:
+        """The partition of `__consumer_offsets` that the group belongs to."""
+        return self.topic.partition_for(group_id)
+
+    # --- membership ------------------------------------------------------------------------------------------------
+
+    def join_group(self, request: JoinGroupRequest, version: int, client: Client) -> Reply[JoinGroupResponse]:
+        """JoinGroup: waits until the generation is taken."""
+        config = self.config
+        if not request.group_id:
+            return refused_join(ErrorCode.INVALID_GROUP_ID, request.member_id)
+        if not config.min_session_timeout_ms <= request.session_timeout_ms <= config.max_session_timeout_ms:
+            return refused_join(ErrorCode.INVALID_SESSION_TIMEOUT, request.member_id)
+        return self.ask(
+            request.group_id,
+            lambda machine, ticket, now_ms: machine.join(request, version, client, ticket, now_ms),
+            lambda error: refused_join(error, ""),
+        )
+
+    def sync_group(self, request: SyncGroupRequest) -> Reply[SyncGroupResponse]:
+        """SyncGroup: waits for the leader's assignment."""
+        if not request.group_id:
+            return refused_sync(ErrorCode.INVALID_GROUP_ID)
+        return self.ask(
+            request.group_id,
+            lambda machine, ticket, now_ms: machine.sync(request, ticket, now_ms),
+            refused_sync,
+        )
+
+    def heartbeat(self, request: HeartbeatRequest) -> ErrorCode:
+        """Heartbeat: what the member is told. While the group is being loaded every member is alive."""
+        if not request.group_id:
+            return ErrorCode.INVALID_GROUP_ID
+        index = self.topic.partition_for(request.group_id)
+        machine = self.runtime.machine(index)
+        if machine is not None:
+            return machine.heartbeat(request)
+        error = self.runtime.why_not_active(index)
+        return ErrorCode.NONE if error is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS else error
+
+    def leave_group(self, request: LeaveGroupRequest) -> Reply[LeaveGroupResponse]:
+        """LeaveGroup, of one or several members."""
+        if not request.group_id:
+            return LeaveGroupResponse(error_code=ErrorCode.INVALID_GROUP_ID)
+        return self.ask(
+            request.group_id,
+            lambda machine, ticket, now_ms: machine.leave(request, ticket, now_ms),
+            lambda error: LeaveGroupResponse(error_code=error),
+        )
+
+    # --- offsets ---------------------------------------------------------------------------------------------------
+
+    def commit_offsets(self, request: OffsetCommitRequest, version: int) -> Reply[OffsetCommitResponse]:
+        """OffsetCommit of partitions that exist, with topic names and ids."""
+        return self.ask(
+            request.group_id,
+            lambda machine, ticket, now_ms: machine.commit(request, version, ticket, now_ms),
+            lambda error: refused_commit(request, error),
+        )
+
+    def fetch_offsets(self, request: OffsetFetchRequest.Group, *, require_stable: bool) -> Reply[OffsetFetchResponse]:
+        """OffsetFetch of one group, with topic names; the response has that group alone."""
+        return self.ask(
+            request.group_id,
+            lambda machine, ticket, _: machine.fetch(request, ticket, require_stable=require_stable),
+            lambda error: refused_fetch(request.group_id, error),
+        )
+
+    def committed(self, group_id: str) -> Mapping[str, Collection[int]]:
+        """The partitions by topic for which the group has offsets; none where it is not coordinated here."""
+        return self.look(group_id, lambda machine: machine.offsets.of_group(group_id), lambda error: {})
+
+    def delete_offsets(self, request: OffsetDeleteRequest) -> Reply[OffsetDeleteResponse]:
+        """OffsetDelete of partitions that exist."""
+        if not request.group_id:
+            return OffsetDeleteResponse(error_code=ErrorCode.INVALID_GROUP_ID, topics=[])
+        return self.ask(
+            request.group_id,
+            lambda machine, ticket, _: machine.delete_offsets(request, ticket),
+            lambda error: OffsetDeleteResponse(error_code=error, topics=[]),
+        )
+
+    def commit_transactional_offsets(
+        self, request: OffsetCommitRequest, transaction: Transaction
+    ) -> Reply[OffsetCommitResponse]:
+        """TxnOffsetCommit of partitions that exist, in a transaction that its coordinator has confirmed."""
+        return self.runtime.request(
+            self.partition_for(request.group_id),
+            lambda machine, ticket, now_ms: machine.commit_in_transaction(request, ticket, now_ms),
+            lambda error: refused_commit(request, error),
+            transaction,
+        )
+
+    def end_transaction(self, partition: int, markers: Markers) -> Reply[ErrorCode]:
+        """A marker for a partition of `__consumer_offsets` led here: the producer's offsets count now, or never."""
+        return self.runtime.end_transaction(partition, markers)
+
+    # --- overview --------------------------------------------------------------------------------------------------
+
+    def describe_group(self, group_id: str, version: int) -> DescribeGroupsResponse.Group:
+        """DescribeGroups, of one."""
+        return self.look(
+            group_id,
+            lambda machine: machine.describe(group_id, version),
+            lambda error: undescribed(group_id, error),
+        )
+
+    def list_groups(self, states: Collection[str], types: Collection[str]) -> ListGroupsResponse:
+        """ListGroups of the partitions led here; refused while one of them is being loaded."""
+        if self.runtime.is_loading:
+            return ListGroupsResponse(error_code=ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, groups=[])
+        groups = [group for machine, _ in self.runtime.machines() for group in machine.list(states, types)]
+        return ListGroupsResponse(error_code=ErrorCode.NONE, groups=groups)
+
+    def delete_groups(self, group_ids: Collection[str]) -> list[Reply[DeleteGroupsResponse]]:
+        """DeleteGroups, partition by partition; each response has the groups of one."""
+        by_partition: dict[int, list[str]] = {}
+        for group_id in dict.fromkeys(group_ids):
+            by_partition.setdefault(self.partition_for(group_id), []).append(group_id)
+        return [self._delete(partition, ids) for partition, ids in by_partition.items()]
+
+    def share_groups_of(self, group_ids: Collection[str]) -> list[str]:
+        """Those that are share groups, coordinated here."""
+
+        def is_one(group_id: str) -> bool:
+            return self.look(group_id, lambda machine: machine.is_share_group(group_id), lambda _: False)
+
+        return [group_id for group_id in group_ids if is_one(group_id)]
+
+    def _delete(self, partition: int, group_ids: list[str]) -> Reply[DeleteGroupsResponse]:
+        def refuse(error: ErrorCode) -> DeleteGroupsResponse:
+            return DeleteGroupsResponse(
+                results=[DeleteGroupsResponse.Result(group_id=g, error_code=error) for g in group_ids]
+            )
+
+        return self.runtime.request(partition, lambda machine, ticket, _: machine.delete(group_ids, ticket), refuse)
+
+    # --- the way into the runtime ----------------------------------------------------------------------------------
+
+    def ask(
+        self,
+        group_id: str,
+        decide: Callable[[GroupMachine, RequestTicket[R], int], Decision],
+        refuse: Callable[[ErrorCode], R],
+    ) -> R | asyncio.Future[R]:
+        """Have the group's machine decide about a request."""
+        return self.runtime.request(self.partition_for(group_id), decide, refuse)
+
+    def look(self, group_id: str, look: Callable[[GroupMachine], T], refuse: Callable[[ErrorCode], T]) -> T:
+        """Ask the group's machine something that changes nothing."""
+        return self.runtime.look(self.partition_for(group_id), look, refuse)
+
+    def glance(self, group_id: str, look: Callable[[GroupMachine], T | None]) -> T | None:
+        """What the group's machine can say without a decision; None where it has to be asked for one."""
+        return self.runtime.glance(self.partition_for(group_id), look)
+
+
+def refused_fetch(group_id: str, error: ErrorCode) -> OffsetFetchResponse:
+    """OffsetFetch's answer for a group that is refused. Consumers know no COORDINATOR_NOT_AVAILABLE here."""
+    if error is ErrorCode.COORDINATOR_NOT_AVAILABLE:
+        error = ErrorCode.NOT_COORDINATOR
+    return OffsetFetchResponse(groups=[OffsetFetchResponse.Group(group_id=group_id, topics=[], error_code=error)])

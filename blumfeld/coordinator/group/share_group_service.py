@@ -1,0 +1,356 @@
+"""Share groups as a whole: members of a group here, states of its partitions wherever they are kept.
+
+Owns the order in which both change. The group writes what it means to do with a state; the share coordinator does it;
+the group writes that it is done. Who coordinates the group next goes on with what is written.
+
+    beginning ──share coordinators──▶ begun: the partitions are assigned       to be forgotten ──▶ forgotten
+
+Difference to Apache Kafka: a member that joins waits until the states of its topics are begun, for a moment, and so has
+partitions with its first heartbeat, not with the second.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from copy import copy
+from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
+
+from blumfeld.concurrency.time_slicing import unhurried
+from blumfeld.coordinator.group.modern.refusing import Refused
+from blumfeld.coordinator.group.share import states as state_changes
+from blumfeld.coordinator.group.share.group import NO_STATES, ShareGroup, States, StateTopic
+from blumfeld.coordinator.group.share.groups import JOINING_EPOCH, LEAVING_EPOCH, refused_heartbeat, undescribed
+from blumfeld.coordinator.runtime.decision import Answer, Decision
+from blumfeld.coordinator.share.state import ShareKey
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.messages.alter_share_group_offsets import AlterShareGroupOffsetsResponse
+from blumfeld.protocol.messages.delete_share_group_offsets import DeleteShareGroupOffsetsResponse
+
+if TYPE_CHECKING:
+    from blumfeld.cluster.replica.replica_manager import ReplicaManager
+    from blumfeld.coordinator.group.group_coordinator import GroupCoordinator
+    from blumfeld.coordinator.group.machine import GroupMachine
+    from blumfeld.coordinator.group.member import Client
+    from blumfeld.coordinator.runtime.shard import RequestTicket
+    from blumfeld.coordinator.share.machine import Summary
+    from blumfeld.coordinator.share.persister import ShareStates
+    from blumfeld.protocol.messages.alter_share_group_offsets import AlterShareGroupOffsetsRequest
+    from blumfeld.protocol.messages.delete_share_group_offsets import DeleteShareGroupOffsetsRequest
+    from blumfeld.protocol.messages.share_group_describe import ShareGroupDescribeResponse
+    from blumfeld.protocol.messages.share_group_heartbeat import (
+        ShareGroupHeartbeatRequest,
+        ShareGroupHeartbeatResponse,
+    )
+
+_log = logging.getLogger("blumfeld.coordinator.share_groups")
+
+R = TypeVar("R")
+Reply: TypeAlias = R | Awaitable[R]
+_Altered: TypeAlias = AlterShareGroupOffsetsResponse.Topic.Partition
+
+AT_ONCE: Final = 500
+"""Partitions that are looked at without a pause."""
+JOIN_PATIENCE_S: Final = 1.0
+
+
+class ShareGroupCoordinator:
+    """Share groups of the partitions of `__consumer_offsets` that this broker leads.
+
+    Args: groups: where they are members of. states: where their partitions' states are kept. replicas: topics.
+    """
+
+    def __init__(self, groups: GroupCoordinator, states: ShareStates, replicas: ReplicaManager) -> None:
+        self._groups = groups
+        self._states = states
+        self._replicas = replicas
+        self._beginning: dict[str, asyncio.Task[None]] = {}
+        """Groups some of whose partitions are getting their states."""
+
+    async def stop(self) -> None:
+        """End what is under way; whoever coordinates the groups next begins anew."""
+        tasks = list(self._beginning.values())
+        for task in tasks:
+            task.cancel()
+        if tasks:
+            await asyncio.wait(tasks)
+
+    # --- members ---------------------------------------------------------------------------------------------------
+
+    def heartbeat(self, request: ShareGroupHeartbeatRequest, client: Client) -> Reply[ShareGroupHeartbeatResponse]:
+        """ShareGroupHeartbeat."""
+        invalid = _why_invalid(request)
+        if invalid is not None:
+            return refused_heartbeat(ErrorCode.INVALID_REQUEST, invalid)
+        reply = self._beat(request, client)
+        if isinstance(reply, asyncio.Future):
+            reply.add_done_callback(lambda _: self._begin_states(request.group_id))
+        else:
+            self._begin_states(request.group_id)
+        may_begin = isinstance(reply, asyncio.Future) or request.group_id in self._beginning
+        return self._join(request, client, reply) if request.member_epoch == JOINING_EPOCH and may_begin else reply
+
+    def _beat(
+        self, request: ShareGroupHeartbeatRequest, client: Client
+    ) -> ShareGroupHeartbeatResponse | asyncio.Future[ShareGroupHeartbeatResponse]:
+        return self._ask(
+            request.group_id,
+            lambda machine, ticket, now_ms: machine.share.heartbeat(request, client, ticket, now_ms),
+            refused_heartbeat,
+        )
+
+    async def _join(
+        self, request: ShareGroupHeartbeatRequest, client: Client, reply: Reply[ShareGroupHeartbeatResponse]
+    ) -> ShareGroupHeartbeatResponse:
+        """A member's first heartbeat, and its second at once where there is something to be had by then."""
+        response = await reply if isinstance(reply, Awaitable) else reply
+        beginning = self._beginning.get(request.group_id)
+        if response.error_code or beginning is None:
+            return response
+        await asyncio.wait([beginning], timeout=JOIN_PATIENCE_S)
+        second = copy(request)
+        second.member_epoch = response.member_epoch
+        again = self._beat(second, client)
+        return await again if isinstance(again, asyncio.Future) else again
+
+    def _begin_states(self, group_id: str) -> None:
+        """Have the share coordinators begin what the group wants begun, unless that is under way."""
+        group = self._look(group_id, lambda machine: machine.share.group(group_id))
+        if group is None or not group.states.beginning or group_id in self._beginning:
+            return
+        task = asyncio.get_running_loop().create_task(self._begin(group_id, group.epoch, group.states))
+        self._beginning[group_id] = task
+        task.add_done_callback(lambda _: self._beginning.pop(group_id))
+
+    async def _begin(self, group_id: str, epoch: int, states: States) -> None:
+        starts = dict.fromkeys(_keys(group_id, state_changes.never_begun(states).items()), -1)
+        failed: dict[bytes, set[int]] = {}
+        async for key, answer in unhurried((await self._states.initialize(starts, epoch)).items(), AT_ONCE):
+            if answer.error_code:
+                _log.warning("group %s has no state of %s yet: %s", group_id, key.text, answer.error_message)
+                failed.setdefault(key.topic_id, set()).add(key.partition)
+        topics = {
+            topic_id: topic._replace(partitions=begun)
+            for topic_id, topic in states.beginning.items()
+            if (begun := topic.partitions - failed.get(topic_id, frozenset()))
+        }
+        await self._write(group_id, lambda machine: machine.share.begun(group_id, topics))
+
+    # --- what administrators ask -----------------------------------------------------------------------------------
+
+    def describe(self, group_ids: Iterable[str]) -> list[ShareGroupDescribeResponse.Group]:
+        """ShareGroupDescribe."""
+
+        def one(group_id: str) -> ShareGroupDescribeResponse.Group:
+            return self._groups.runtime.look(
+                self._groups.partition_for(group_id),
+                lambda machine: machine.share.describe(group_id),
+                lambda error: undescribed(group_id, error),
+            )
+
+        return [one(group_id) for group_id in group_ids]
+
+    def partitions(self, group_id: str) -> dict[bytes, StateTopic] | ErrorCode:
+        """The partitions whose state the group has."""
+        error = ErrorCode.NONE
+
+        def refuse(why: ErrorCode) -> ShareGroup | None:
+            nonlocal error
+            error = why
+            return None
+
+        index = self._groups.partition_for(group_id)
+        group = self._groups.runtime.look(index, lambda machine: machine.share.group(group_id), refuse)
+        return error or ({} if group is None else dict(group.states.begun))
+
+    async def summarize(self, keys: Sequence[ShareKey]) -> dict[ShareKey, Summary]:
+        """Where a group stands."""
+        return await self._states.summarize(list(keys))
+
+    async def alter_offsets(self, request: AlterShareGroupOffsetsRequest) -> AlterShareGroupOffsetsResponse:
+        """AlterShareGroupOffsets: the group, which must be empty, begins elsewhere."""
+        group_id = request.group_id
+        response = AlterShareGroupOffsetsResponse(error_code=ErrorCode.NONE, responses=[])
+        starts: dict[ShareKey, int] = {}
+        answers: dict[ShareKey, _Altered] = {}
+        topics: dict[bytes, StateTopic] = {}
+        for asked in request.topics:
+            topic = self._replicas.image.topics.get(asked.topic_name)
+            result = AlterShareGroupOffsetsResponse.Topic(
+                topic_name=asked.topic_name, topic_id=bytes(16) if topic is None else topic.id, partitions=[]
+            )
+            response.responses.append(result)
+            for partition in asked.partitions:
+                index = partition.partition_index
+                answer = _Altered(partition_index=index, error_code=ErrorCode.NONE)
+                result.partitions.append(answer)
+                if topic is None or index not in topic.partitions:
+                    _refuse(answer, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+                    continue
+                key = ShareKey(group_id, topic.id, index)
+                starts[key], answers[key] = partition.start_offset, answer
+                known = topics.get(topic.id, StateTopic(topic.name, frozenset()))
+                topics[topic.id] = known._replace(partitions=known.partitions | {index})
+
+        def intend(machine: GroupMachine, ticket: RequestTicket[int | Refused], _: int) -> Decision:
+            group = machine.share.group(group_id)
+            if group is None and (group_id in machine.groups or group_id in machine.modern):
+                return _refusal(ticket, ErrorCode.GROUP_ID_NOT_FOUND, f"Group {group_id} is not a share group.")
+            if group is not None and group.members:
+                return _refusal(ticket, ErrorCode.NON_EMPTY_GROUP)
+            changed = state_changes.to_begin(NO_STATES if group is None else group.states, topics)
+            return machine.share.change_states(group_id, changed, Answer(ticket, 1 if group is None else group.epoch))
+
+        epoch = await self._ask_later(group_id, intend)
+        if isinstance(epoch, Refused):
+            return _not_altered(epoch)
+        begun: dict[bytes, set[int]] = {}
+        for key, done in (await self._states.initialize(starts, epoch)).items():
+            if done.error_code:
+                _refuse(answers[key], ErrorCode(done.error_code))
+            else:
+                begun.setdefault(key.topic_id, set()).add(key.partition)
+        moved = {i: topics[i]._replace(partitions=frozenset(parts)) for i, parts in begun.items()}
+        noted = await self._write(group_id, lambda machine: machine.share.begun(group_id, moved))
+        return _not_altered(noted) if isinstance(noted, Refused) else response
+
+    async def delete_offsets(self, request: DeleteShareGroupOffsetsRequest) -> DeleteShareGroupOffsetsResponse:
+        """DeleteShareGroupOffsets: the group, which must be empty, forgets topics."""
+        group_id = request.group_id
+        response = DeleteShareGroupOffsetsResponse(error_code=ErrorCode.NONE, responses=[])
+        wanted: dict[bytes, str] = {}
+        keys: list[ShareKey] = []
+
+        def intend(machine: GroupMachine, ticket: RequestTicket[int | Refused], _: int) -> Decision:
+            try:
+                group = machine.share.known(group_id)
+            except Refused as refused:
+                return _refusal(ticket, refused.error, refused.message)
+            if group.members:
+                return _refusal(ticket, ErrorCode.NON_EMPTY_GROUP)
+            for asked in request.topics:
+                topic = self._replicas.image.topics.get(asked.topic_name)
+                if topic is None:
+                    response.responses.append(_deleted(asked.topic_name, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION))
+                elif topic.id not in group.states.begun and topic.id not in group.states.ending:
+                    text = "There is no offset information to delete."
+                    response.responses.append(_deleted(topic.name, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, text))
+                else:
+                    wanted[topic.id] = topic.name
+                    keys.extend(ShareKey(group_id, topic.id, index) for index in topic.partitions)
+            changed = state_changes.to_end(group.states, wanted)
+            return machine.share.change_states(group_id, changed, Answer(ticket, group.epoch))
+
+        intended = await self._ask_later(group_id, intend)
+        if isinstance(intended, Refused):
+            return DeleteShareGroupOffsetsResponse(
+                error_code=intended.error, error_message=intended.message, responses=[]
+            )
+        failed = await self._end(group_id, keys)
+        response.responses += [
+            _deleted(name, failed.get(topic_id, ErrorCode.NONE), topic_id=topic_id) for topic_id, name in wanted.items()
+        ]
+        return response
+
+    async def forget(self, group_id: str) -> ErrorCode:
+        """Before the group is deleted: its states go first."""
+        keys: list[ShareKey] = []
+
+        def intend(machine: GroupMachine, ticket: RequestTicket[int | Refused], _: int) -> Decision:
+            group = machine.share.group(group_id)
+            if group is None:
+                return Decision(answers=[Answer(ticket, 0)])
+            if group.members:
+                return _refusal(ticket, ErrorCode.NON_EMPTY_GROUP)
+            known = (*group.states.begun.items(), *group.states.beginning.items())
+            wanted = {topic_id: topic.name for topic_id, topic in known} | dict(group.states.ending)
+            for topic_id in wanted:
+                topic = self._replicas.image.topics.get_by_id(topic_id)
+                keys.extend(ShareKey(group_id, topic_id, index) for index in (topic.partitions if topic else ()))
+            changed = state_changes.to_end(group.states, wanted)
+            return machine.share.change_states(group_id, changed, Answer(ticket, group.epoch))
+
+        intended = await self._ask_later(group_id, intend)
+        if isinstance(intended, Refused):
+            return intended.error
+        return next(iter((await self._end(group_id, keys)).values()), ErrorCode.NONE)
+
+    async def _end(self, group_id: str, keys: list[ShareKey]) -> dict[bytes, ErrorCode]:
+        """Have states forgotten. Returns the topics where that failed."""
+        failed: dict[bytes, ErrorCode] = {}
+        for key, answer in (await self._states.delete(keys)).items():
+            if answer.error_code:
+                failed[key.topic_id] = ErrorCode(answer.error_code)
+        ended = {key.topic_id for key in keys} - failed.keys()
+
+        def write(machine: GroupMachine) -> Decision:
+            group = machine.share.group(group_id)
+            states = NO_STATES if group is None else group.states
+            return machine.share.change_states(group_id, state_changes.ended(states, ended)) if group else Decision()
+
+        await self._write(group_id, write)
+        return failed
+
+    # --- the way into the runtime ----------------------------------------------------------------------------------
+
+    def _look(self, group_id: str, look: Callable[[GroupMachine], R | None]) -> R | None:
+        return self._groups.runtime.look(self._groups.partition_for(group_id), look, lambda _: None)
+
+    def _ask(
+        self,
+        group_id: str,
+        decide: Callable[[GroupMachine, RequestTicket[R], int], Decision],
+        refuse: Callable[[ErrorCode], R],
+    ) -> R | asyncio.Future[R]:
+        return self._groups.runtime.request(self._groups.partition_for(group_id), decide, refuse)
+
+    async def _ask_later(
+        self, group_id: str, decide: Callable[[GroupMachine, RequestTicket[int | Refused], int], Decision]
+    ) -> int | Refused:
+        reply = self._ask(group_id, decide, lambda error: Refused(error, error.text))
+        return await reply if isinstance(reply, asyncio.Future) else reply
+
+    async def _write(self, group_id: str, decide: Callable[[GroupMachine], Decision]) -> int | Refused:
+        """Write what has been done, and wait until it is committed."""
+
+        def and_answer(machine: GroupMachine, ticket: RequestTicket[int | Refused], _: int) -> Decision:
+            return decide(machine)._replace(answers=[Answer(ticket, 0)], settled=True)
+
+        return await self._ask_later(group_id, and_answer)
+
+
+def _why_invalid(request: ShareGroupHeartbeatRequest) -> str | None:
+    if not request.member_id.strip():
+        return "MemberId can't be empty."
+    if not request.group_id.strip():
+        return "GroupId can't be empty."
+    if request.rack_id is not None and not request.rack_id.strip():
+        return "RackId can't be empty."
+    if request.member_epoch == JOINING_EPOCH and not request.subscribed_topic_names:
+        return "SubscribedTopicNames must be set in first request."
+    return "MemberEpoch is invalid." if request.member_epoch < LEAVING_EPOCH else None
+
+
+def _keys(group_id: str, topics: Iterable[tuple[bytes, StateTopic]]) -> Iterable[ShareKey]:
+    return (ShareKey(group_id, topic_id, index) for topic_id, topic in topics for index in topic.partitions)
+
+
+def _refusal(ticket: RequestTicket[int | Refused], error: ErrorCode, message: str | None = None) -> Decision:
+    return Decision(answers=[Answer(ticket, Refused(error, message or error.text))])
+
+
+def _not_altered(why: Refused) -> AlterShareGroupOffsetsResponse:
+    return AlterShareGroupOffsetsResponse(error_code=why.error, error_message=why.message, responses=[])
+
+
+def _refuse(answer: _Altered, error: ErrorCode) -> None:
+    answer.error_code, answer.error_message = error, error.text
+
+
+def _deleted(
+    name: str, error: ErrorCode, message: str | None = None, topic_id: bytes = bytes(16)
+) -> DeleteShareGroupOffsetsResponse.Topic:
+    return DeleteShareGroupOffsetsResponse.Topic(
+        topic_name=name, topic_id=topic_id, error_code=error, error_message=message or error.text or None
+    )

@@ -1,0 +1,195 @@
+"""An internal topic that a coordinator keeps its state in: created when it is first needed.
+
+Owns the question to the controller and the waiting for the answer to arrive as metadata. Invariants: at most one
+creation is under way; whoever waits is woken when the topic is known here, when its creation is refused, or when
+its own time is up. Clients ask again and again: what keeps the topic from being is said once.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING, NamedTuple
+
+from blumfeld.cluster.controller.default_replication import (
+    CLUSTER_DEFAULT,
+    FULL_FACTOR,
+    FULL_MIN_ISR,
+    MIN_ISR,
+    TARGET_FACTOR,
+    TARGET_MIN_ISR,
+    TARGETS,
+    factor_for,
+    is_defaulted,
+)
+from blumfeld.cluster.membership.controller_channel import ControllerUnavailable
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
+from blumfeld.protocol.partitioning import partition_for
+
+if TYPE_CHECKING:
+    from blumfeld.cluster.membership.controller_channel import ControllerChannel
+    from blumfeld.cluster.metadata.cluster import ClusterImage
+    from blumfeld.cluster.metadata.topics import TopicsImage
+    from blumfeld.config.sources import Config
+    from blumfeld.protocol.messages.create_topics import CreateTopicsResponse
+
+_log = logging.getLogger("blumfeld.coordinator.internal_topic")
+
+CREATE_TIMEOUT_MS = 30_000
+_ACCEPTED = (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS)
+
+
+class Replication(NamedTuple):
+    """The replication factor of a new internal topic, and the topic configs that depend on it."""
+
+    factor: int
+    configs: Mapping[str, str]
+
+
+def replication_of(config: Config, cluster: ClusterImage, prefix: str) -> Replication:
+    """Return how an internal topic is replicated if it is created now.
+
+    A factor that the user set is used as it is. A defaulted one follows the registered brokers, and the controller
+    adds replicas as more brokers join.
+
+    Args:
+        config: The broker's configuration.
+        cluster: The registered brokers.
+        prefix: The start of the topic's broker properties, such as `transaction.state.log`.
+    """
+    factor_name, min_isr_name = f"{prefix}.replication.factor", f"{prefix}.min.isr"
+    factor, expands, is_size_known = config.int(factor_name), False, True
+    if is_defaulted(config, factor_name):
+        minimum = factor if config.is_given(factor_name) else 1
+        factor = factor_for(cluster, minimum)
+        expands, is_size_known = factor < FULL_FACTOR, minimum > 1
+    configs = {TARGET_FACTOR: str(FULL_FACTOR)} if expands else {}
+    if min_isr_name not in config:
+        if expands and not is_size_known:
+            configs[TARGET_MIN_ISR] = CLUSTER_DEFAULT
+    elif not is_defaulted(config, min_isr_name):
+        configs[MIN_ISR] = str(min(config.int(min_isr_name), FULL_FACTOR if expands else factor))
+    else:
+        min_isr = FULL_MIN_ISR if factor >= FULL_FACTOR else config.int(min_isr_name) if is_size_known else 1
+        configs[MIN_ISR] = str(min(min_isr, factor))
+        if expands and min_isr < FULL_MIN_ISR:
+            configs[TARGET_MIN_ISR] = str(FULL_MIN_ISR)
+    return Replication(factor, configs)
+
+
+class InternalTopic:
+    """One internal topic.
+
+    Args:
+        name: its name.
+        partitions, configs: what it is created with.
+        replication: Returns how the topic is replicated; called when the topic is created.
+        controller: who creates it.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        *,
+        partitions: int,
+        replication: Callable[[], Replication],
+        configs: Mapping[str, str],
+        controller: ControllerChannel,
+    ) -> None:
+        self.name = name
+        self._partitions = partitions
+        self._replication = replication
+        self._configs = configs
+        self._controller = controller
+        self._exists = False
+        self._creation: asyncio.Task[bool] | None = None
+        self._known: asyncio.Event = asyncio.Event()
+        self._obstacle: str | None = None
+        """Why it could not be created the last time."""
+
+    @property
+    def exists(self) -> bool:
+        """Whether metadata that has been applied here knows the topic."""
+        return self._exists
+
+    @property
+    def partitions(self) -> int:
+        """How many partitions it has, or will have."""
+        return self._partitions
+
+    def partition_for(self, key: str) -> int:
+        """The partition that a group or transactional id belongs to."""
+        return partition_for(key, self._partitions)
+
+    def apply(self, topics: TopicsImage) -> None:
+        """Metadata was applied."""
+        topic = topics.get(self.name)
+        self._exists = topic is not None
+        if topic is not None:
+            self._partitions = len(topic.partitions)
+            self._known.set()
+        else:
+            self._known.clear()
+
+    async def ensure(self, timeout_ms: int) -> bool:
+        """Create the topic unless there is one; whether it is known here within `timeout_ms`."""
+        if self._exists:
+            return True
+        if self._creation is None or self._creation.done():
+            self._creation = asyncio.get_running_loop().create_task(self._create())
+        creation = self._creation
+        arrival = asyncio.ensure_future(self._arrival(creation))
+        try:
+            await asyncio.wait({arrival}, timeout=timeout_ms / 1000)
+            if arrival.done():
+                arrival.result()
+        finally:
+            arrival.cancel()
+        return self._exists
+
+    async def stop(self) -> None:
+        """Give a creation under way up."""
+        creation, self._creation = self._creation, None
+        if creation is not None:
+            creation.cancel()
+            await asyncio.gather(creation, return_exceptions=True)
+
+    async def _arrival(self, creation: asyncio.Task[bool]) -> None:
+        if await asyncio.shield(creation):
+            await self._known.wait()
+
+    async def _create(self) -> bool:
+        factor, configs = self._replication()
+        try:
+            result = await self._send(factor, configs)
+            if result.error_code == ErrorCode.INVALID_CONFIG and not TARGETS.isdisjoint(configs):
+                # Controllers of Apache Kafka and of earlier releases do not expand topics, and reject the targets.
+                result = await self._send(factor, {name: configs[name] for name in configs if name not in TARGETS})
+        except ControllerUnavailable as error:
+            return self._failed(str(error))
+        if result.error_code in _ACCEPTED:
+            return True
+        return self._failed(result.error_message or ErrorCode(result.error_code).text)
+
+    async def _send(self, factor: int, configs: Mapping[str, str]) -> CreateTopicsResponse.Topic:
+        topic = CreateTopicsRequest.Topic(
+            name=self.name,
+            num_partitions=self._partitions,
+            replication_factor=factor,
+            assignments=[],
+            configs=[
+                CreateTopicsRequest.Topic.Config(name=name, value=value)
+                for name, value in {**self._configs, **configs}.items()
+            ],
+        )
+        request = CreateTopicsRequest(topics=[topic], timeout_ms=CREATE_TIMEOUT_MS)
+        response: CreateTopicsResponse = await self._controller.send(request, timeout_ms=CREATE_TIMEOUT_MS)
+        return response.topics[0]
+
+    def _failed(self, obstacle: str) -> bool:
+        if obstacle != self._obstacle:
+            _log.warning("%s cannot be created: %s", self.name, obstacle)
+        self._obstacle = obstacle
+        return False

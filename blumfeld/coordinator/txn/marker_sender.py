@@ -1,0 +1,330 @@
+"""Gets the markers of decided transactions to every partition's leader, whoever leads by then.
+
+Owns what is still to be told to whom. Must never know what a transaction is to its coordinator: it is told of decided
+ones, and tells when their last partition has its marker.
+
+Partitions led here are written without a wire; the others are told in WriteTxnMarkers, one request at a time to each
+broker with all that has come together meanwhile. What fails is tried again, at the leader that the metadata name then:
+after a pause that grows to a second, or as soon as the metadata move.
+
+Differences to Apache Kafka: a partition that refuses the marker's epoch as an old one has had it already, and the
+transaction goes on; there it would stay prepared until its coordinator moves.
+
+Invariants
+- `done` is called once, in a later turn of the loop than `send`; never after `forget`, nor where another `send` has
+  taken the transaction's place.
+- A partition counts as told when its leader says that all in-sync replicas have the marker, or when the metadata have
+  it no more.
+- Nothing is held but what the coordinator holds, too: its prepared transactions.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from typing import TYPE_CHECKING, Final
+
+from blumfeld.coordinator.broker_pool import OtherBrokers
+from blumfeld.protocol.errors import ErrorCode, ProtocolError
+from blumfeld.protocol.messages.write_txn_markers import WriteTxnMarkersRequest, WriteTxnMarkersResponse
+from blumfeld.rpc.errors import LinkError
+
+if TYPE_CHECKING:
+    from blumfeld.cluster.metadata.delta import MetadataDelta
+    from blumfeld.cluster.replica.replica_manager import ReplicaManager
+    from blumfeld.config.sources import Config
+    from blumfeld.coordinator.txn.marker_writer import Errors, MarkerWriter
+    from blumfeld.coordinator.txn.markers import Markers, TopicPartition
+    from blumfeld.env.environment import Env
+
+_log = logging.getLogger("blumfeld.coordinator.marking")
+
+FIRST_PAUSE_S: Final = 0.02
+LONGEST_PAUSE_S: Final = 1.0
+MOST_PARTITIONS: Final = 10_000
+"""In one request, unless a single transaction has more."""
+
+SETTLED: Final = frozenset(
+    {
+        ErrorCode.NONE,
+        ErrorCode.INVALID_PRODUCER_EPOCH,  # a later marker was here
+        ErrorCode.UNSUPPORTED_FOR_MESSAGE_FORMAT,  # nor has it taken any data of a transaction
+        ErrorCode.UNSUPPORTED_VERSION,
+    }
+)
+"""Answers after which a partition needs no marker any more."""
+
+
+class _Ending:
+    """A decided transaction: the partitions that have no marker yet, and those of them that wait for another try."""
+
+    __slots__ = ("done", "left", "markers", "over", "pause_s", "resting", "timer")
+
+    def __init__(self, markers: Markers, done: Callable[[], None]) -> None:
+        self.markers = markers
+        self.done = done
+        self.left = set(markers.partitions)
+        self.resting: set[TopicPartition] = set()
+        self.timer: asyncio.TimerHandle | None = None
+        self.pause_s = 0.0
+        self.over = False
+
+    def end(self) -> None:
+        """Nothing more is sent, and nobody is told."""
+        self.over = True
+        if self.timer is not None:
+            self.timer.cancel()
+            self.timer = None
+
+
+_Batch = dict[_Ending, set["TopicPartition"]]
+
+
+class MarkerSender:
+    """The markers of all transactions that are coordinated here.
+
+    Args:
+        env: the network.
+        config: request.timeout.ms is how long a leader may take.
+        replicas: who leads what, and who we are.
+        writer: writes into partitions led here.
+        listener: the name of the inter-broker listener.
+        partition_for: the partition of `__transaction_state` that a transactional id belongs to.
+    """
+
+    def __init__(
+        self,
+        env: Env,
+        config: Config,
+        replicas: ReplicaManager,
+        writer: MarkerWriter,
+        listener: str,
+        partition_for: Callable[[str], int],
+    ) -> None:
+        self._timeout_ms = config.int("request.timeout.ms")
+        self._replicas = replicas
+        self._writer = writer
+        self._partition_for = partition_for
+        self._brokers = OtherBrokers(env, replicas.membership, listener, "txn-markers")
+        self._endings: dict[str, _Ending] = {}
+        self._queues: dict[int, _Batch] = {}
+        """Broker → what it is to be told next. There is one exactly while a task tells it."""
+        self._tasks: dict[asyncio.Task[None], None] = {}
+
+    def __len__(self) -> int:
+        """How many transactions wait for their markers."""
+        return len(self._endings)
+
+    def send(self, markers: Markers, done: Callable[[], None]) -> None:
+        """Write the markers everywhere, then call `done`. What the transactional id had under way is void.
+
+        Not now but in the next turn of the loop: the producer is answered first. Whoever knows of that answer, and then
+        asks for something here, finds the markers that are written here.
+        """
+        before = self._endings.pop(markers.transactional_id, None)
+        if before is not None:
+            before.end()
+        ending = self._endings[markers.transactional_id] = _Ending(markers, done)
+        asyncio.get_running_loop().call_soon(self._route, ending, markers.partitions)
+
+    def forget(self, partition: int) -> None:
+        """That partition of `__transaction_state` is led here no more: its transactions are another's to end."""
+        for transactional_id in [known for known in self._endings if self._partition_for(known) == partition]:
+            self._endings.pop(transactional_id).end()
+
+    def apply(self, delta: MetadataDelta) -> None:
+        """Metadata was applied: what waits for a leader may have one."""
+        if delta.cluster is not None:
+            self._brokers.brokers_changed()
+        if delta.topics is not None or delta.cluster is not None:
+            for ending in list(self._endings.values()):
+                if ending.resting:
+                    self._try_again(ending)
+
+    async def stop(self) -> None:
+        """Send nothing any more. The coordinator that comes next does it all again."""
+        endings, self._endings = self._endings, {}
+        for ending in endings.values():
+            ending.end()
+        tasks = list(self._tasks)
+        for task in tasks:
+            task.cancel()
+        if tasks:
+            await asyncio.wait(tasks)
+        self._brokers.close()
+
+    # --- where to ----------------------------------------------------------------------------------------------
+
+    def _route(self, ending: _Ending, partitions: Iterable[TopicPartition]) -> None:
+        """Hand each partition to whom the metadata name as its leader now."""
+        if ending.over:
+            return
+        topics, own_id = self._replicas.image.topics, self._replicas.membership.node_id
+        here, nowhere = set(), set()
+        for place in partitions:
+            registration = topics.partition_by_name(*place)
+            if registration is None:
+                ending.left.discard(place)  # deleted
+            elif registration.leader == own_id:
+                here.add(place)
+            elif registration.leader < 0 or not self._brokers.is_there(registration.leader):
+                nowhere.add(place)
+            else:
+                self._queue(registration.leader).setdefault(ending, set()).add(place)
+        if nowhere:
+            self._rest(ending, nowhere)
+        if here:
+            self._write(ending, here)
+        else:
+            self._finish_if_told(ending)
+
+    def _queue(self, broker_id: int) -> _Batch:
+        queue = self._queues.get(broker_id)
+        if queue is None:
+            queue = self._queues[broker_id] = {}
+            self._start(self._tell(broker_id, queue))
+        return queue
+
+    def _start(self, work: Awaitable[None]) -> None:
+        task = asyncio.ensure_future(work)
+        self._tasks[task] = None
+        task.add_done_callback(self._tasks.pop)
+
+    # --- telling -----------------------------------------------------------------------------------------------
+
+    def _write(self, ending: _Ending, partitions: set[TopicPartition]) -> None:
+        reply = self._writer.write(ending.markers._replace(partitions=frozenset(partitions)))
+        if isinstance(reply, Mapping):
+            self._told(ending, reply)
+        else:
+            self._start(self._written(ending, partitions, reply))
+
+    async def _written(self, ending: _Ending, partitions: set[TopicPartition], reply: Awaitable[Errors]) -> None:
+        try:
+            self._told(ending, await reply)
+        except Exception:  # noqa: BLE001  a defect of ours must not leave a transaction open for ever
+            _log.exception("the markers of %r cannot be written", _id(ending))
+            self._rest(ending, partitions & ending.left)
+
+    async def _tell(self, broker_id: int, queue: _Batch) -> None:
+        """Tell a broker all that is queued for it, and what comes meanwhile."""
+        try:
+            while queue:
+                batch = _take(queue)
+                if batch:
+                    await self._tell_once(broker_id, batch)
+        finally:
+            del self._queues[broker_id]
+
+    async def _tell_once(self, broker_id: int, batch: _Batch) -> None:
+        try:
+            self._answered(batch, await self._brokers.ask(broker_id, _request(batch), self._timeout_ms))
+        except Exception as error:  # noqa: BLE001  of a defect of ours, too: see above
+            is_defect = not isinstance(error, LinkError | ProtocolError)
+            level = logging.ERROR if is_defect else logging.DEBUG
+            text = "broker %d cannot be told how %d transactions ended: %s"
+            _log.log(level, text, broker_id, len(batch), error, exc_info=is_defect)
+            for ending, partitions in batch.items():
+                self._rest(ending, partitions & ending.left)
+
+    def _answered(self, batch: _Batch, response: WriteTxnMarkersResponse) -> None:
+        errors = {
+            (marker.producer_id, topic.name, partition.partition_index): partition.error_code
+            for marker in response.markers
+            for topic in marker.topics
+            for partition in topic.partitions
+        }
+        for ending, partitions in batch.items():
+            producer_id = ending.markers.producer_id
+            unsaid = int(ErrorCode.UNKNOWN_SERVER_ERROR)
+            answers = {place: ErrorCode(errors.get((producer_id, *place), unsaid)) for place in partitions}
+            self._told(ending, answers)
+
+    def _told(self, ending: _Ending, errors: Errors) -> None:
+        """Leaders have answered."""
+        if ending.over:
+            return
+        failed = set()
+        for place, error in errors.items():
+            if error in SETTLED:
+                ending.left.discard(place)
+            elif error is ErrorCode.TRANSACTION_COORDINATOR_FENCED:
+                _log.info("%s-%d has heard of the end of %r from a later coordinator", *place, _id(ending))
+                del self._endings[_id(ending)]
+                ending.end()
+                return
+            else:
+                _log.debug("%s-%d did not take the marker of %r: %s", *place, _id(ending), error.name)
+                failed.add(place)
+        if failed:
+            self._rest(ending, failed)
+        self._finish_if_told(ending)
+
+    def _finish_if_told(self, ending: _Ending) -> None:
+        if not ending.left and not ending.over:
+            del self._endings[_id(ending)]
+            ending.end()
+            ending.done()
+
+    # --- trying again ------------------------------------------------------------------------------------------
+
+    def _rest(self, ending: _Ending, partitions: set[TopicPartition]) -> None:
+        """Try these again in a while."""
+        if ending.over:
+            return
+        ending.resting |= partitions
+        if ending.timer is None:
+            ending.pause_s = min(max(ending.pause_s * 2, FIRST_PAUSE_S), LONGEST_PAUSE_S)
+            ending.timer = asyncio.get_running_loop().call_later(ending.pause_s, self._try_again, ending)
+
+    def _try_again(self, ending: _Ending) -> None:
+        if ending.timer is not None:
+            ending.timer.cancel()
+            ending.timer = None
+        partitions, ending.resting = ending.resting, set()
+        self._route(ending, partitions)
+
+
+def _id(ending: _Ending) -> str:
+    return ending.markers.transactional_id
+
+
+def _take(queue: _Batch) -> _Batch:
+    """The next request's share of a queue: what is over is left out, and no producer is in it twice."""
+    batch: _Batch = {}
+    producers: set[int] = set()
+    size = 0
+    for ending in list(queue):
+        if ending.over:
+            del queue[ending]
+            continue
+        if ending.markers.producer_id in producers or (batch and size + len(queue[ending]) > MOST_PARTITIONS):
+            continue
+        producers.add(ending.markers.producer_id)
+        batch[ending] = queue.pop(ending)
+        size += len(batch[ending])
+    return batch
+
+
+def _request(batch: _Batch) -> WriteTxnMarkersRequest:
+    markers = []
+    for ending, partitions in batch.items():
+        topics: dict[str, list[int]] = {}
+        for topic, index in partitions:
+            topics.setdefault(topic, []).append(index)
+        told = ending.markers
+        markers.append(
+            WriteTxnMarkersRequest.Marker(
+                producer_id=told.producer_id,
+                producer_epoch=told.producer_epoch,
+                transaction_result=told.committed,
+                topics=[
+                    WriteTxnMarkersRequest.Marker.Topic(name=name, partition_indexes=indexes)
+                    for name, indexes in topics.items()
+                ],
+                coordinator_epoch=told.coordinator_epoch,
+                transaction_version=told.transaction_version,
+            )
+        )
+    return WriteTxnMarkersRequest(markers=markers)

@@ -1,0 +1,164 @@
+"""Transaction markers, written into partitions that this broker leads.
+
+Owns the way from a decided transaction to control batches that all in-sync replicas have. Used by the coordinator here,
+and by WriteTxnMarkers for those elsewhere and for administrators. Partitions of `__consumer_offsets` are their group
+coordinator's to write: offsets become visible with the marker.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Hashable, Mapping
+from typing import TYPE_CHECKING, Final, Protocol, TypeAlias
+
+from blumfeld.cluster.replica.partition import ALL_IN_SYNC
+from blumfeld.cluster.replica.purgatory import EXPIRED
+from blumfeld.protocol.errors import ErrorCode
+
+if TYPE_CHECKING:
+    from concurrent.futures import Future
+
+    from blumfeld.cluster.replica.partition import Partition
+    from blumfeld.cluster.replica.purgatory import Purgatory
+    from blumfeld.cluster.replica.replica_manager import ReplicaManager
+    from blumfeld.config.sources import Config
+    from blumfeld.coordinator.txn.markers import Markers, TopicPartition
+    from blumfeld.env.clock import Clock
+
+OFFSETS_TOPIC: Final = "__consumer_offsets"
+NOT_READY: Final = frozenset(
+    {ErrorCode.COORDINATOR_NOT_AVAILABLE, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, ErrorCode.NOT_COORDINATOR}
+)
+"""What a group coordinator says that does not lead the partition yet; to a transaction coordinator it is no leader."""
+
+
+class OffsetTransactions(Protocol):
+    """Whoever keeps offsets that are committed in transactions: the group coordinator."""
+
+    def end_transaction(self, partition: int, markers: Markers) -> ErrorCode | Awaitable[ErrorCode]:
+        """Write the marker into a partition of `__consumer_offsets`, and let its offsets count or not."""
+        ...
+
+
+class MarkerWriter:
+    """Writes markers here.
+
+    Args:
+        replicas: the partitions here.
+        groups: the group coordinator.
+        purgatory: where replication is waited for.
+        clock: for the markers' time.
+        config: request.timeout.ms is how long replication may take.
+    """
+
+    def __init__(
+        self,
+        replicas: ReplicaManager,
+        groups: OffsetTransactions,
+        purgatory: Purgatory,
+        clock: Clock,
+        config: Config,
+    ) -> None:
+        self._replicas = replicas
+        self._groups = groups
+        self._purgatory = purgatory
+        self._clock = clock
+        self._timeout_ms = config.int("request.timeout.ms")
+
+    def write(self, markers: Markers) -> Errors | Awaitable[Errors]:
+        """Write the marker into each of the partitions; what became of it once all in-sync replicas have it, or not."""
+        work = _Writing()
+        batch = markers.batch(self._clock.time_ms())
+        for place in markers.partitions:
+            partition = self._replicas.find_by_name(*place)
+            if partition is None:
+                work.errors[place] = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+            elif partition.topic == OFFSETS_TOPIC:
+                self._end_offsets(place, markers, work)
+            else:
+                self._append(place, partition, batch, markers.transaction_version, work)
+        if not work.uncommitted and not work.flushes and not work.offsets:
+            return work.errors
+        keys = [partition.committed for partition, _ in work.uncommitted.values()]
+        # Now, not when the coroutine begins: what moves in between would be missed.
+        replicated = self._purgatory.wait(keys, self._timeout_ms, work.try_commit) if keys else None
+        return asyncio.ensure_future(_finish(work, replicated))
+
+    def _append(self, place: TopicPartition, partition: Partition, batch: bytes, version: int, work: _Writing) -> None:
+        clock = self._clock
+        result = partition.append_as_leader(
+            batch,
+            acks=ALL_IN_SYNC,
+            now=clock.monotonic(),
+            now_ms=clock.time_ms(),
+            origin="coordinator",
+            transaction_version=version,
+        )
+        work.errors[place] = result.error
+        if result.error is not ErrorCode.NONE:
+            return
+        self._replicas.settle(partition)
+        end = result.last_offset + 1
+        if result.must_flush:
+            work.flushes[place] = self._replicas.logs.flushed(partition.log, end)
+        state = partition.commit_state(end)
+        if state is None:
+            work.uncommitted[place] = (partition, end)
+        else:
+            work.errors[place] = state
+
+    def _end_offsets(self, place: TopicPartition, markers: Markers, work: _Writing) -> None:
+        reply = self._groups.end_transaction(place[1], markers)
+        if isinstance(reply, ErrorCode):
+            work.errors[place] = _as_leader(reply)
+        else:
+            work.offsets[place] = reply
+
+
+Errors: TypeAlias = "Mapping[TopicPartition, ErrorCode]"
+"""What became of the marker in each partition."""
+
+
+class _Writing:
+    """One transaction's markers on their way."""
+
+    __slots__ = ("errors", "flushes", "offsets", "uncommitted")
+
+    def __init__(self) -> None:
+        self.errors: dict[TopicPartition, ErrorCode] = {}
+        self.uncommitted: dict[TopicPartition, tuple[Partition, int]] = {}
+        self.flushes: dict[TopicPartition, Future[int]] = {}
+        self.offsets: dict[TopicPartition, Awaitable[ErrorCode]] = {}
+
+    def try_commit(self, key: Hashable) -> bool | None:
+        """The purgatory's attempt: True once every append is committed, refused, or out of time."""
+        for place, (partition, end) in list(self.uncommitted.items()):
+            state = partition.commit_state(end)
+            if state is None and key is EXPIRED:
+                state = ErrorCode.REQUEST_TIMED_OUT
+            if state is not None:
+                if self.errors[place] is ErrorCode.NONE:
+                    self.errors[place] = state
+                del self.uncommitted[place]
+        return None if self.uncommitted else True
+
+
+async def _finish(work: _Writing, replicated: asyncio.Future[bool] | None) -> Errors:
+    try:
+        for place, reply in work.offsets.items():
+            work.errors[place] = _as_leader(await reply)
+        for place, flush in work.flushes.items():
+            try:
+                await asyncio.wrap_future(flush)
+            except OSError:  # the directory is offline now
+                work.errors[place] = ErrorCode.KAFKA_STORAGE_ERROR
+        if replicated is not None:
+            await replicated
+    finally:
+        if replicated is not None:
+            replicated.cancel()
+    return work.errors
+
+
+def _as_leader(error: ErrorCode) -> ErrorCode:
+    return ErrorCode.NOT_LEADER_OR_FOLLOWER if error in NOT_READY else error

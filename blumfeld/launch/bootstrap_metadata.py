@@ -1,0 +1,133 @@
+"""What a new cluster's metadata begin with: `bootstrap.checkpoint` in the metadata directory.
+
+Apache Kafka's `kafka-storage format` writes that file, too: features by `--release-version` and `--feature`, users by
+`--add-scram`. It is read by the controller that becomes the first one active, and never again. Owns the file and what
+these options say.
+
+Invariant: a password never gets there, only what proves it.
+"""
+
+from __future__ import annotations
+
+import re
+from base64 import b64decode
+from typing import TYPE_CHECKING, Final
+
+from blumfeld.cluster.controller.activation import feature_records
+from blumfeld.cluster.metadata.features import (
+    LATEST_METADATA_VERSION,
+    LEVELS,
+    METADATA_VERSION,
+    MINIMUM_METADATA_VERSION,
+    NEEDS,
+    first_levels,
+)
+from blumfeld.cluster.metadata.releases import level_of
+from blumfeld.cluster.metadata.versions import encode_record
+from blumfeld.cluster.raft.core.log_outline import BOOTSTRAP_SNAPSHOT
+from blumfeld.cluster.raft.core.voters import NO_VOTERS
+from blumfeld.cluster.raft.io import checkpoint
+from blumfeld.env.disk import make_durable_directories
+from blumfeld.env.paths import join
+from blumfeld.launch.errors import StartError
+from blumfeld.launch.formatting import FIRST_RECORDS
+from blumfeld.protocol.messages.metadata_log import AccessControlEntryRecord, decode_metadata_record
+from blumfeld.security.acls import Rule
+from blumfeld.security.sasl.scram import FEWEST_ITERATIONS, KINDS, MOST_ITERATIONS, credential, new_credential
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from blumfeld.env.disk import Disk
+    from blumfeld.env.entropy import Entropy
+    from blumfeld.env.environment import Env
+    from blumfeld.protocol.messages.metadata_log import UserScramCredentialRecord
+    from blumfeld.protocol.schema import Record
+
+_FORM: Final = "written as SCRAM-SHA-512=[name=alice,password=…] (also iterations=, salt= and saltedpassword=)"
+_USER = re.compile(r"(?P<mechanism>[^=]+)=\[(?P<parts>.*)\]", re.DOTALL)
+_PARTS: Final = {"name", "password", "iterations", "salt", "saltedpassword"}
+
+
+def read_first_records(disk: Disk, directory: str) -> list[Record]:
+    """The records of the file there. Raises CorruptBatch, ProtocolError, OSError."""
+    batches = checkpoint.Checkpoint(disk, join(directory, FIRST_RECORDS), BOOTSTRAP_SNAPSHOT).batches()
+    return [decode_metadata_record(value) for batch in batches for value in batch]
+
+
+def write_first_records(
+    env: Env, directory: str, records: Sequence[Record], levels: Mapping[str, int] | None = None
+) -> None:
+    """Write the file, complete or not at all, so that Apache Kafka reads it, too. `levels`: of features, if not the
+    latest."""
+    levels = levels or first_levels()
+    version = levels[METADATA_VERSION]
+    values = [encode_record(record, version) for record in (*feature_records(levels), *records)]
+    contents = checkpoint.Contents(NO_VOTERS, 0, 0, values)
+    make_durable_directories(env.disk, directory)
+    checkpoint.write(env.disk, directory, BOOTSTRAP_SNAPSHOT, contents, now_ms=env.clock.time_ms(), name=FIRST_RECORDS)
+
+
+def parse_levels(release: str | None, features: Sequence[str]) -> dict[str, int] | None:
+    """The features of `--release-version 4.0` and `--feature name=level`, others as that release has them; None where
+    neither is given. Raises StartError."""
+    if release is None and not features:
+        return None
+    metadata_version = LATEST_METADATA_VERSION if release is None else level_of(release)
+    if metadata_version is None or metadata_version < MINIMUM_METADATA_VERSION:
+        raise StartError(f"--release-version {release}: known are 3.7-IV2 to 4.3")
+    levels = first_levels(metadata_version)
+    for text in features:
+        name, _, level = text.partition("=")
+        if name == METADATA_VERSION:
+            raise StartError(f"--feature {text}: {METADATA_VERSION} is said by --release-version")
+        highest = len(LEVELS.get(name, ()))
+        if not highest:
+            raise StartError(f"--feature {text}: there are {', '.join(LEVELS)}")
+        if level not in map(str, range(highest + 1)):
+            raise StartError(f"--feature {text}: {name} is 0 to {highest}")
+        if metadata_version < NEEDS.get((name, int(level)), 0):
+            raise StartError(f"--feature {text}: it depends on {METADATA_VERSION} {NEEDS[name, int(level)]}")
+        levels[name] = int(level)
+    return {name: level for name, level in levels.items() if level}
+
+
+def parse_acl(line: str, entropy: Entropy) -> AccessControlEntryRecord:
+    """The ACL of one line of `blumfeld.create.acls`. Raises StartError."""
+    try:
+        rule = Rule.of_words(line.split("\t"))
+    except (KeyError, ValueError):
+        raise StartError(
+            f"blumfeld.create.acls: {line!r} must have a principal, allow or deny, an operation, a resource type, a"
+            " name, literal or prefixed, and a host, with tabs between them"
+        ) from None
+    return AccessControlEntryRecord(id=entropy.uuid(), **rule._asdict())
+
+
+def parse_user(text: str, entropy: Entropy) -> UserScramCredentialRecord:
+    """The user of one `--add-scram`, in Apache Kafka's form. Raises StartError."""
+    found = _USER.fullmatch(text.strip())
+    kind = KINDS.get(found["mechanism"]) if found else None
+    if found is None or kind is None:
+        raise StartError(f"--add-scram must be {_FORM}, with one of {', '.join(KINDS)}")
+    given = {}
+    for part in found["parts"].split(","):
+        name, equals, value = part.partition("=")
+        if not equals or name.strip() not in _PARTS:
+            raise StartError(f"--add-scram must be {_FORM}: a password with a comma needs kafka-configs instead")
+        given[name.strip()] = value[1:-1] if len(value) > 1 and value[0] == value[-1] == '"' else value
+    try:
+        iterations = int(given.get("iterations", FEWEST_ITERATIONS))
+        salt, salted = (b64decode(given.get(name, ""), validate=True) for name in ("salt", "saltedpassword"))
+    except ValueError:
+        raise StartError("--add-scram: iterations is a whole number, salt and saltedpassword are in base64") from None
+    if not FEWEST_ITERATIONS <= iterations <= MOST_ITERATIONS:
+        raise StartError(f"--add-scram: iterations must be {FEWEST_ITERATIONS} to {MOST_ITERATIONS}")
+    user, password = given.get("name"), given.get("password")
+    if not user or (password is None and not (salt and salted)):
+        raise StartError("--add-scram needs name, and password (or salt and saltedpassword)")
+    if password is None:
+        return credential(kind, user, salted, salt, iterations)
+    if salt:
+        return credential(kind, user, kind.salted(password, salt, iterations), salt, iterations)
+    return new_credential(kind, user, password, entropy, iterations)

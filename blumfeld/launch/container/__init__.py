@@ -1,0 +1,1 @@
+"""The environment variables and mounted files of other Kafka images."""

@@ -1,0 +1,115 @@
+"""Java system properties in `KAFKA_OPTS` and similar variables, and the JAAS file that one of them names.
+
+`KAFKA_OPTS=-Djava.security.auth.login.config=/etc/kafka/jaas.conf`: the file's section `KafkaServer` is every
+listener's sasl.jaas.config, and `<listener>.KafkaServer` is that listener's. Properties for a listener's mechanism win.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from typing import TYPE_CHECKING, Final
+
+from blumfeld.config.sources import Layer
+from blumfeld.config.values import HIDDEN, ConfigError
+from blumfeld.config.variables import JAVA_OPTIONS
+from blumfeld.launch.container.mounted import bitnami_file, copied_path
+from blumfeld.launch.text_files import read_text_file
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+SECTION: Final = "KafkaServer"
+JAAS_FILE: Final = "java.security.auth.login.config"
+_REFERENCE: Final = r"\$\{([^{}]+)\}"
+_PROPERTY_NAME: Final = r"[A-Za-z][A-Za-z0-9]*(?:[._-][A-Za-z0-9]+)+"
+"""Words with separators, such as `sam.password` or `SAM_PASSWORD`."""
+_DEFINITION: Final = r"""(["'])-D([^\s=]+)=(.*?)\1|(?<!\S)-D([^\s=]+)=(?:(=?)(["'])(.*?)\6(?!\S)|(\S*))"""
+
+
+def system_properties(environment: Mapping[str, str]) -> dict[str, str]:
+    """Return the `-Dname=value` options that a Java broker would get. The last definition of a name wins."""
+    properties = {}
+    for variable in JAVA_OPTIONS:
+        for match in re.finditer(_DEFINITION, environment.get(variable, "")):
+            if match[1]:
+                properties[match[2]] = match[3]
+            else:
+                properties[match[4]] = match[5] + match[7] if match[6] else match[8]
+    return properties
+
+
+def jaas_file(environment: Mapping[str, str]) -> str | None:
+    """Return the path of the JAAS file that the Java options name, if any."""
+    named = system_properties(environment).get(JAAS_FILE, "").removeprefix("=")
+    return copied_path(named.removeprefix("file://").removeprefix("file:"), environment) or None
+
+
+def jaas_sections(path: str, section: str, environment: Mapping[str, str]) -> dict[str, str]:
+    """Read the sections called `section` or `<prefix>.<section>` from a JAAS file.
+
+    As in Java, `${name}` in an option stands for a system property.
+
+    Returns:
+        The login modules of each section as a `sasl.jaas.config`, by the full name of the section.
+
+    Raises:
+        OSError: The file cannot be read.
+        JaasError: The file has a syntax error.
+        ConfigError: A system property is not defined, or is empty.
+    """
+    from blumfeld.security.sasl.jaas import parse_jaas_file, written
+
+    defined = {"/": os.sep, "user.home": os.path.expanduser("~"), **system_properties(environment)}
+    return {
+        name: " ".join(
+            written(module.name, [(key, _expand(key, text, defined, path)) for key, text in module.options.items()])
+            for module in modules
+        )
+        for name, modules in parse_jaas_file(read_text_file(path)).items()
+        if name.rpartition(".")[2] == section
+    }
+
+
+def _expand(option: str, value: str, defined: Mapping[str, str], path: str) -> str:
+    """Replace `${name}` with the system property. A generated password such as `a${b}c` stays as it is."""
+    has_own_text = bool(re.sub(_REFERENCE, "", value))
+
+    def replace(match: re.Match[str]) -> str:
+        name = match[1]
+        if defined.get(name):
+            return defined[name]
+        if has_own_text and name not in defined and not re.fullmatch(_PROPERTY_NAME, name):
+            return match[0]
+        allowed = f"resolvable, but the system property {name} is not set: add -D{name}=… to KAFKA_OPTS"
+        raise ConfigError(option, HIDDEN, path, allowed)
+
+    return re.sub(_REFERENCE, replace, value)
+
+
+def login_file(environment: Mapping[str, str], *, uses_sasl: bool = True) -> Layer | None:
+    """Return the broker properties that the JAAS file stands for, or None if no file is named or mounted.
+
+    A file that cannot be read matters only to SASL listeners that need it. Their error names the file and the cause.
+
+    Raises:
+        ConfigError: A listener uses SASL, and the file refers to a system property that is not defined.
+    """
+    if path := jaas_file(environment):
+        origin = f"{path}, which KAFKA_OPTS names"
+    elif uses_sasl and (path := bitnami_file("kafka_jaas.conf", environment)):
+        origin = path
+    else:
+        return None
+    try:
+        sections = jaas_sections(path, SECTION, environment)
+    except (OSError, ValueError) as error:
+        if uses_sasl and isinstance(error, ConfigError):
+            raise
+        why = error.strerror if isinstance(error, OSError) else error
+        return Layer(f"{origin}: {why}", {"sasl.jaas.config": ""})
+    properties: dict[str, str | list[str]] = {}
+    for name, text in sections.items():
+        listener = name.rpartition(".")[0]
+        properties[f"listener.name.{listener.lower()}.sasl.jaas.config" if listener else "sasl.jaas.config"] = text
+    return Layer(origin, properties)

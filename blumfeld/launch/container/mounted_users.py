@@ -1,0 +1,122 @@
+"""SASL as Bitnami's image configures it: users of clients, brokers and controllers in variables, and its defaults.
+
+The variables become the login modules of each SASL listener, and the SCRAM users of a new cluster. Explicit properties
+win.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from blumfeld.config.sources import Layer
+from blumfeld.config.values import HIDDEN, ConfigError, split_list
+from blumfeld.config.variables import OLD_USERS, USERS
+from blumfeld.launch.container.mounted import bitnami_file
+from blumfeld.security.sasl.jaas import written
+from blumfeld.security.sasl.plain import MODULE, MODULE_CLASS, USER_PREFIX
+from blumfeld.security.sasl.scram import MODULE_CLASS as SCRAM_CLASS
+
+ENABLED: Final = "sasl.enabled.mechanisms"
+_SCRAM: Final = "SCRAM-SHA-256,SCRAM-SHA-512"
+_ORIGIN: Final = "users in KAFKA_CLIENT_USERS, KAFKA_INTER_BROKER_USER, KAFKA_CONTROLLER_USER"
+_DEFAULTS: Final = "default for KAFKA_CFG_ variables"
+
+_Properties = Mapping[str, str | list[str]]
+
+
+def users_of_bitnami(
+    environment: Mapping[str, str], given: _Properties, listeners: Sequence[str], jaas: Layer | None
+) -> Layer:
+    """Return the properties that the variables stand for.
+
+    Args:
+        environment: The variables, with those ending in `_FILE` already read.
+        given: The explicit properties of all sources.
+        listeners: The names of the listeners that use SASL.
+        jaas: The properties of the JAAS file, if there is one.
+
+    Raises:
+        ConfigError: There are more client passwords than users.
+    """
+    has_plain_file = jaas is not None and MODULE in str(jaas.properties)
+    users, passwords = _clients(environment, has_plain_file=has_plain_file)
+    warnings = _check_passwords(users, passwords) if listeners else ()
+    clients = dict(zip(users, passwords, strict=False))
+    broker = _account(environment, "KAFKA_INTER_BROKER", "user")
+    controller = _account(environment, "KAFKA_CONTROLLER", "controller_user")
+    has_users = any(environment.get(name) for name in (*USERS, *OLD_USERS))
+    # A JAAS file at Bitnami's path replaces the login modules that the variables would give.
+    mounted = bitnami_file("kafka_jaas.conf", environment)
+    is_replaced = bool(jaas and jaas.properties and mounted and jaas.origin.startswith(mounted))
+    has_plain = jaas is None or (has_users and not is_replaced) or has_plain_file
+    mechanisms = split_list(str(given.get(ENABLED, f"PLAIN,{_SCRAM}" if has_plain else _SCRAM)))
+    of_controllers = split_list(str(given.get("sasl.mechanism.controller.protocol", "")))
+    properties: dict[str, str | list[str]] = {ENABLED: ",".join(mechanisms)}
+    between = str(given.get("inter.broker.listener.name", "")).upper()
+    controllers = split_list(str(given.get("controller.listener.names", "CONTROLLER")).upper())
+    for listener in listeners:
+        prefix = f"listener.name.{listener.lower()}."
+        enabled, own, known = mechanisms, broker if listener == between or not between else {}, clients
+        if listener in controllers:
+            enabled, own, known = of_controllers or mechanisms, controller, {}
+            if of_controllers:
+                properties[prefix + ENABLED] = ",".join(of_controllers)
+        for mechanism in () if is_replaced else split_list(str(given.get(prefix + ENABLED, ""))) or enabled:
+            if module := _login_module(mechanism, own, known):
+                properties[f"{prefix}{mechanism.lower()}.sasl.jaas.config"] = module
+    lines = [
+        f"{mechanism}=[name={name},password={password}]"
+        for mechanism in dict.fromkeys((*mechanisms, *of_controllers))
+        if mechanism.startswith("SCRAM-")
+        for name, password in {**(controller if mechanism in of_controllers else {}), **clients, **broker}.items()
+    ]
+    if lines:
+        properties["blumfeld.create.users"] = "\n".join(lines)
+    return Layer(_ORIGIN if has_users else _DEFAULTS, properties, warnings=warnings)
+
+
+def _clients(environment: Mapping[str, str], *, has_plain_file: bool) -> tuple[list[str], list[str]]:
+    """Return the client users and their passwords.
+
+    Bitnami's former variables and its default user name never replace the PLAIN users of a JAAS file.
+    """
+    users, passwords = environment.get("KAFKA_CLIENT_USERS", ""), environment.get("KAFKA_CLIENT_PASSWORDS", "")
+    if has_plain_file and not users:
+        return [], []
+    passwords = passwords or environment.get("KAFKA_BROKER_PASSWORD", "")
+    users = users or environment.get("KAFKA_BROKER_USER") or ("user" if passwords else "")
+    return _listed(users), _listed(passwords)
+
+
+def _check_passwords(users: Sequence[str], passwords: Sequence[str]) -> tuple[str, ...]:
+    """Return a warning for each user without a password. Raises ConfigError if a password may have been cut short."""
+    if len(passwords) > len(users):
+        allowed = (
+            f"one password for each of the {len(users)} users in KAFKA_CLIENT_USERS, not {len(passwords)};"
+            " commas, semicolons and spaces separate them"
+        )
+        raise ConfigError("KAFKA_CLIENT_PASSWORDS", HIDDEN, "environment", allowed)
+    return tuple(
+        f"The user {user} is not created: KAFKA_CLIENT_PASSWORDS has no password for it, and there is no default"
+        for user in users[len(passwords) :]
+    )
+
+
+def _account(environment: Mapping[str, str], prefix: str, default_user: str) -> dict[str, str]:
+    """Return the user and password of a node, or nothing if it has no password."""
+    password = environment.get(f"{prefix}_PASSWORD")
+    return {environment.get(f"{prefix}_USER") or default_user: password} if password else {}
+
+
+def _login_module(mechanism: str, own: Mapping[str, str], others: Mapping[str, str]) -> str | None:
+    options = [option for user, password in own.items() for option in (("username", user), ("password", password))]
+    if mechanism == "PLAIN":
+        options += [(USER_PREFIX + user, password) for user, password in {**others, **own}.items()]
+    elif not mechanism.startswith("SCRAM-"):
+        return None
+    return written(MODULE_CLASS if mechanism == "PLAIN" else SCRAM_CLASS, options) if options else None
+
+
+def _listed(text: str) -> list[str]:
+    return text.replace(",", " ").replace(";", " ").split()

@@ -1,0 +1,122 @@
+"""Stop the start if an environment variable or Java option would leave the broker more open than in other images."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Final
+
+from blumfeld.config.listeners import parse_listeners
+from blumfeld.config.options import OF_AUTHORIZERS, shown
+from blumfeld.config.properties import parse_properties
+from blumfeld.config.restrictions import POLICIES
+from blumfeld.config.values import ConfigError, split_list
+from blumfeld.config.variables import ALLOW_PLAINTEXT, environment_properties
+from blumfeld.launch.container.java_options import system_properties
+from blumfeld.launch.container.mounted import bitnami_mount
+from blumfeld.launch.text_files import read_text_file
+
+if TYPE_CHECKING:
+    from blumfeld.config.sources import Config
+
+_SECURITY: Final = ("ssl.", "sasl.", "listener.", "security.", "authorizer.", "principal.", *OF_AUTHORIZERS)
+_SECURED: Final = ("SSL", "SASL_SSL", "SASL_PLAINTEXT")
+_NEED_SECURED_LISTENER: Final = ("sasl.enabled.mechanisms", "ssl.keystore.location")
+UNREAD_FILES: Final = (
+    "/etc/kafka/docker/server.properties",
+    "/etc/kafka/server.properties",
+    "/etc/kafka/kraft/server.properties",
+    "/opt/kafka/config/server.properties",
+    "/opt/kafka/config/kraft/server.properties",
+    "/bitnami/kafka/conf/server.properties",
+)
+"""Other places where Kafka distributions keep their properties."""
+_TLS_LIMITS: Final = {
+    "jdk.tls.server.cipherSuites": "set ssl.cipher.suites instead",
+    "jdk.tls.server.protocols": "set ssl.enabled.protocols instead",
+    "jdk.tls.disabledAlgorithms": "set ssl.enabled.protocols and ssl.cipher.suites instead",
+}
+"""Java system and security properties that make a TLS listener reject clients, each with the alternative."""
+_CERTIFICATE_LIMITS: Final = {
+    "jdk.certpath.disabledAlgorithms": "OpenSSL's security level decides which certificates are too weak",
+    "com.sun.net.ssl.checkRevocation": "certificate revocation is not checked",
+    "ocsp.enable": "certificate revocation is not checked",
+}
+"""The same for listeners that ask for client certificates."""
+
+
+def check_variables(config: Config, environment: Mapping[str, str]) -> None:
+    """Raise ConfigError for a restriction in the environment that the listeners of this node would not enforce."""
+    listeners = parse_listeners(config)
+    endpoints = (*listeners.broker, *listeners.controller)
+    allowed = environment.get(ALLOW_PLAINTEXT, "")
+    if allowed.lower() in ("no", "false", "0") and all(end.security_protocol == "PLAINTEXT" for end in endpoints):
+        fix = "yes, because every listener is PLAINTEXT; or configure a listener with SASL or TLS"
+        raise ConfigError(ALLOW_PLAINTEXT, allowed, "environment", fix)
+    with_tls = [config.for_listener(end.name) for end in endpoints if end.security_protocol.endswith("SSL")]
+    if not with_tls:
+        return
+    verifying = [own for own in with_tls if own.str("ssl.client.auth") != "none"]
+    limits = _TLS_LIMITS | (_CERTIFICATE_LIMITS if verifying else {})
+    defined = system_properties(environment)
+    _check_limits(limits, defined, "Java options")
+    path = defined.get("java.security.properties", "").removeprefix("=").removeprefix("file:")
+    if os.path.exists(path):
+        _check_limits(limits, parse_properties(read_text_file(path).encode(), path), path)
+    store = defined.get("javax.net.ssl.trustStore")
+    if store and not all(own["ssl.truststore.location"] or own["ssl.truststore.certificates"] for own in verifying):
+        fix = "given as ssl.truststore.location: otherwise every certificate authority of this system is trusted"
+        raise ConfigError("javax.net.ssl.trustStore", store, "Java options", fix)
+
+
+def _check_limits(limits: Mapping[str, str], defined: Mapping[str, str], origin: str) -> None:
+    for name, alternative in limits.items():
+        if defined.get(name, "").lower() not in ("", "false"):
+            fix = f"removed, because this Java setting cannot be enforced; {alternative}"
+            raise ConfigError(name, defined[name], origin, fix)
+
+
+def check_mounted_file(path: str, from_file: Mapping[str, str], environment: Mapping[str, str]) -> None:
+    """Raise ConfigError if a variable overrides a security setting of the file mounted for Bitnami's image.
+
+    That image ignores all variables when the file is mounted, so a compose file may still have old, open ones.
+    """
+    if os.path.dirname(path) != os.path.normpath(bitnami_mount(environment)) or not _restricts_access(from_file):
+        return
+    for name, value in environment_properties(environment).items():
+        if name in from_file and _security_part(name, from_file[name]) != _security_part(name, str(value)):
+            fix = f"removed, or equal to the value in {path}: Bitnami's image ignores variables if that file exists"
+            raise ConfigError(name, shown(name, str(value)), "environment", fix)
+
+
+def check_unread_files() -> None:
+    """Raise ConfigError if a properties file with security settings is mounted where this image does not read it."""
+    for path in filter(os.path.isfile, UNREAD_FILES):
+        if _restricts_access(parse_properties(read_text_file(path).encode(), path)):
+            fix = "named with --config, or mounted at /mnt/shared/config/server.properties: it has security settings"
+            raise ConfigError("server.properties", path, "mounted file", f"{fix}, and it is not read at this path")
+
+
+def _restricts_access(properties: Mapping[str, str]) -> bool:
+    """Return whether a properties file has an authorizer, a policy, or a listener with SASL or TLS.
+
+    The protocol map alone says nothing: Apache Kafka's sample files list every protocol in it.
+    """
+    if any(properties.get(name) for name in ("authorizer.class.name", *POLICIES)):
+        return True
+    pairs = (pair.partition(":") for pair in split_list(properties.get("listener.security.protocol.map", "").upper()))
+    protocols = {name.strip(): protocol.strip() for name, _, protocol in pairs}
+    addresses = ",".join(properties.get(name, "") for name in ("listeners", "advertised.listeners"))
+    names = {address.partition(":")[0].strip() for address in split_list(addresses.upper())}
+    if "listeners" not in properties:  # variables may bind the listeners that the map defines
+        names |= protocols.keys() - _SECURED
+    return any(protocols.get(name, name) in _SECURED for name in names) or any(
+        properties.get(name) for name in _NEED_SECURED_LISTENER
+    )
+
+
+def _security_part(name: str, text: str) -> set[str]:
+    """Reduce a value to the part that decides which clients are accepted."""
+    if name == "listeners":
+        return {listener.partition(":")[0].upper() for listener in split_list(text)}
+    return set(split_list(text)) if name.startswith(_SECURITY) else set()

@@ -1,0 +1,55 @@
+"""A directory that is named for a cluster's data and is another one: what it is, and which was likely meant.
+
+Taken as a new one it would get a cluster of its own, and records that are looked for would seem to be gone.
+"""
+
+from __future__ import annotations
+
+import os
+
+from blumfeld.launch.plan import PLAN_FILE, Plan, PlanError, is_home, is_log_directory, kept_cluster_id
+from blumfeld.storage.directories.checkpoint import PARTITION_METADATA
+
+
+def check_place(data: str) -> None:
+    """Raise PlanError where `data` is a part of what a broker or a cluster keeps."""
+    path = os.path.abspath(data)
+    above = os.path.dirname(path)
+    if is_home(path):
+        return
+    if is_log_directory(path):
+        if is_home(above) and len(Plan.load(os.path.join(above, PLAN_FILE)).nodes) > 1:
+            node = os.path.basename(path)
+            raise PlanError(
+                f"{data} holds one broker of the cluster in {above}: --data {above} starts them all,"
+                f" and with --node {node} this one"
+            )
+    elif is_log_directory(above):
+        home = os.path.dirname(above)
+        raise PlanError(f"{data} is within the logs of a broker: name {home if is_home(home) else above}")
+    elif _is_partition(path):
+        raise PlanError(f"{data} holds the log of one partition, not what a broker keeps: choose another --data")
+
+
+def check_new(plan: Plan, data: str) -> None:
+    """Raise PlanError where a new plan's brokers have logs already, which belong to another cluster."""
+    for node in plan.nodes:
+        found = None if node.directory is None else kept_cluster_id(node.directory)
+        if found not in (None, plan.cluster_id):
+            is_alone = not is_log_directory(os.path.join(data, str(node.id + 1)))
+            alone = f", or name {node.directory}" if is_alone else ""
+            raise PlanError(
+                f"{data} has the logs of broker {node.id} of the cluster {found}, but no {PLAN_FILE}:"
+                f" put that back from a backup{alone}"
+            )
+
+
+def _is_partition(path: str) -> bool:
+    try:
+        with os.scandir(path) as entries:
+            return any(
+                entry.name == PARTITION_METADATA or (entry.name[:20].isdigit() and entry.name[20:] == ".log")
+                for entry in entries
+            )
+    except FileNotFoundError:
+        return False

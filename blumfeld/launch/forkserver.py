@@ -1,0 +1,396 @@
+"""A process that has imported what a broker needs, and forks one whenever it is asked to.
+
+Both ends are here: `Nursery` and `Child`, as the process that wants brokers has them, and `main`, the process itself
+(`python -m blumfeld.launch.forkserver`). It has no threads. Its standard input is a socket; each request comes with
+three descriptors: the child's standard input, its output, and a leash. By the leash the child's id comes back, and its
+exit code when it has ended; only the nursery holds its other end.
+
+When whoever asked has gone, however it ended, children have a moment to stop by themselves; then they are killed, and
+the directories that were only for them are removed. So they are when whoever asked is a worker of pytest-xdist, and the
+pytest that it works for has gone. The worker would go on for some seconds: it is interrupted, as by Ctrl-C, and has the
+same moment to end.
+"""
+
+from __future__ import annotations
+
+import atexit
+import gc
+import importlib
+import json
+import os
+import resource
+import runpy
+import select
+import shutil
+import signal
+import socket
+import struct
+import subprocess
+import sys
+import threading
+import time
+import weakref
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from typing import Any, Final
+
+NUMBER: Final = struct.Struct("<i")
+GRACE_S: Final = 1.0
+POLL_S: Final = 0.01
+FORK_TIMEOUT_S: Final = 60.0
+EXIT_TIMEOUT_S: Final = 30.0
+FIXED: Final = ("PYTHON", "LD_", "DYLD_", "MALLOC_", "GLIBC_", "LANG", "LC_")
+"""Variables that an interpreter looks at when it begins, by how they start."""
+WORKER: Final = "PYTEST_XDIST_WORKER"
+"""A variable that only such workers have."""
+LIMITS: Final = tuple(getattr(resource, name) for name in dir(resource) if name.startswith("RLIMIT_"))
+WARM: Final = (
+    "encodings.idna",
+    "uvloop",
+    "blumfeld.cli.main",
+    "blumfeld.cli.up",
+    "blumfeld.launch.main",
+    "blumfeld.launch.node",
+    "blumfeld.launch.resolution",
+    "blumfeld.protocol.compile",
+    "blumfeld.broker.metadata.auto_topic_creation",
+    "blumfeld.broker.metadata.leader_hints",
+    "blumfeld.control.port",
+    "blumfeld.control.requests",
+)
+
+
+# --- as those see it that want brokers ---------------------------------------------------------------------------
+
+
+class Child:
+    """A process that was forked; what `subprocess.Popen` has, as far as it is needed."""
+
+    stdout = None
+
+    def __init__(self, leash: int, stdin: int) -> None:
+        self.stdin = os.fdopen(stdin, "wb", buffering=0)
+        self._leash = leash
+        self._lock = threading.Lock()
+        self._pid: int | None = None
+        self._code: int | None = None
+        self._close = weakref.finalize(self, os.close, leash)
+
+    @property
+    def pid(self) -> int:
+        """Its id; waits until it has one."""
+        self._receive_pid(FORK_TIMEOUT_S)
+        if not self._pid:
+            raise ProcessLookupError("the process that should have forked it has ended, or does not respond")
+        return self._pid
+
+    def poll(self) -> int | None:
+        """Its exit code, or None while it runs."""
+        return self._end(0)
+
+    def wait(self, timeout: float) -> int:
+        """Its exit code, once it has ended. Raises `subprocess.TimeoutExpired`."""
+        code = self._end(timeout)
+        if code is None:
+            raise subprocess.TimeoutExpired("blumfeld", timeout)
+        return code
+
+    def send_signal(self, number: int) -> None:
+        if self.poll() is None:
+            with suppress(ProcessLookupError):
+                os.kill(self.pid, number)
+
+    def kill(self) -> None:
+        self.send_signal(signal.SIGKILL)
+
+    def _end(self, timeout_s: float) -> int | None:
+        if self._code is None and self._receive_pid(timeout_s) and self._is_readable(timeout_s):
+            with socket.socket(fileno=os.dup(self._leash)) as leash:
+                found = leash.recv(NUMBER.size, socket.MSG_PEEK)  # it stays there, because several threads may wait
+            if not found and self._pid:  # the nursery was killed, so nothing supervises its child any more
+                with suppress(ProcessLookupError):
+                    os.kill(self._pid, signal.SIGKILL)
+            self._code = NUMBER.unpack(found)[0] if found else -int(signal.SIGKILL)
+        return self._code
+
+    def _receive_pid(self, timeout_s: float) -> bool:
+        """Read the child's id, which is 0 if the nursery ended first. Return False on a timeout."""
+        if self._lock.acquire(timeout=timeout_s):
+            try:
+                if self._pid is None and self._is_readable(timeout_s):
+                    found = os.read(self._leash, NUMBER.size)
+                    self._pid = NUMBER.unpack(found)[0] if found else 0
+            finally:
+                self._lock.release()
+        return self._pid is not None
+
+    def _is_readable(self, timeout_s: float) -> bool:
+        poll = select.poll()
+        poll.register(self._leash, select.POLLIN)  # gevent and gVisor report no hang-up for an empty event mask
+        return bool(poll.poll(timeout_s * 1000))
+
+
+class Nursery:
+    """The process, started at once; it takes requests while it still imports."""
+
+    def __init__(self, environment: Mapping[str, str]) -> None:
+        self._owner = os.getpid()
+        self._master = os.getppid() if WORKER in os.environ else None
+        self._fixed = _fixed(environment)
+        self._lock = threading.Lock()
+        self._children: weakref.WeakSet[Child] = weakref.WeakSet()
+        self._socket, theirs = socket.socketpair()
+        self._socket.settimeout(FORK_TIMEOUT_S)
+        with theirs:
+            self._process = subprocess.Popen(  # noqa: S603  our own module
+                [sys.executable, "-P", "-m", "blumfeld.launch.forkserver", *self._whom_to_watch()],
+                stdin=theirs.fileno(),
+                stdout=subprocess.DEVNULL,
+                stderr=subprocess.DEVNULL,
+                start_new_session=True,
+                env=environment,
+            )
+        atexit.register(self.close)
+        os.register_at_fork(after_in_child=self._let_go)
+
+    def _whom_to_watch(self) -> list[str]:
+        return [] if self._master is None else [str(self._master), str(self._owner)]
+
+    @property
+    def pid(self) -> int:
+        return self._process.pid
+
+    @property
+    def is_there(self) -> bool:
+        """Whether it runs, and is this process's own."""
+        return self._owner == os.getpid() and self._process.poll() is None
+
+    @property
+    def is_orphaned(self) -> bool:
+        """Whether nobody wants to know any more what this process does."""
+        return self._owner == os.getpid() and self._master not in (None, os.getppid())
+
+    def can(self, environment: Mapping[str, str]) -> bool:
+        """Whether its children may have this environment."""
+        return _fixed(environment) == self._fixed
+
+    def fork(self, arguments: Sequence[str], environment: Mapping[str, str], log: int, scratch: str) -> Child:
+        """Have a child run `blumfeld ARGUMENTS` here, its output appended to `log`. Raises OSError.
+
+        `scratch`: a directory that nobody wants any more when this process has gone.
+        """
+        request = {
+            "arguments": list(arguments),
+            "environment": dict(environment),
+            "directory": os.getcwd(),
+            "scratch": scratch,
+            "limits": [resource.getrlimit(limit) for limit in LIMITS],
+        }
+        text = json.dumps(request).encode()
+        stdin, ours = os.pipe()
+        leash, theirs = socket.socketpair()
+        try:
+            with theirs, self._lock:
+                socket.send_fds(self._socket, [NUMBER.pack(len(text))], [stdin, log, theirs.fileno()])
+                self._socket.sendall(text)
+        except OSError:
+            os.close(ours)
+            leash.close()
+            raise
+        finally:
+            os.close(stdin)
+        child = Child(leash.detach(), ours)
+        self._children.add(child)
+        return child
+
+    def close(self) -> None:
+        """End it, and what it has forked."""
+        if self._owner == os.getpid():
+            self._socket.close()
+            try:
+                self._process.wait(EXIT_TIMEOUT_S)
+            except subprocess.TimeoutExpired:
+                self._process.kill()
+
+    def _let_go(self) -> None:
+        """This process was forked from the one that owns all this, and must not keep it alive."""
+        self._socket.close()
+        for child in self._children:
+            with suppress(OSError):
+                child.stdin.close()
+
+
+_nursery: Nursery | None = None
+
+
+def nursery(environment: Mapping[str, str]) -> Nursery | None:
+    """The one that this process has, begun now if need be; None where its children could not have this environment."""
+    global _nursery
+    if _nursery is not None and _nursery.is_orphaned:
+        raise RuntimeError("pytest has gone, for which this worker would start a broker")
+    if _nursery is None or not _nursery.is_there:
+        _nursery = Nursery(environment)
+    return _nursery if _nursery.can(environment) else None
+
+
+def _fixed(environment: Mapping[str, str]) -> dict[str, str]:
+    return {name: value for name, value in environment.items() if name.startswith(FIXED)}
+
+
+# --- the process itself ------------------------------------------------------------------------------------------
+
+
+def nurse(master: int | None = None, worker: int | None = None) -> list[str] | None:
+    """Fork until nobody asks any more, or `master` ends, for which `worker` asked. Returns in each child, too: its
+    command's arguments."""
+    control = socket.socket(fileno=os.dup(0))
+    control.setblocking(True)  # gevent creates socket pairs in non-blocking mode
+    waking, wake = os.pipe()
+    os.set_blocking(wake, False)
+    signal.set_wakeup_fd(wake)
+    signal.signal(signal.SIGCHLD, lambda number, frame: None)
+    leashes: dict[int, socket.socket] = {}
+    scratch: set[str] = set()
+    masters = _watched(master)
+    orphan: int | None = None
+    while True:
+        readable = select.select([control.fileno(), waking, *masters], [], [])[0]
+        if not set(masters).isdisjoint(readable):
+            orphan = worker
+            break
+        if waking in readable:
+            os.read(waking, 4096)
+            _reap(leashes)
+        if control.fileno() not in readable:
+            continue
+        request, descriptors = _receive(control)
+        if request is None:
+            break
+        scratch.add(request["scratch"])
+        leash = socket.socket(fileno=descriptors.pop())
+        pid = os.fork()
+        if pid == 0:
+            signal.set_wakeup_fd(-1)
+            signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+            for each in (control, leash, *leashes.values()):
+                each.close()
+            return _become(request, [*descriptors, waking, wake, *masters])
+        for descriptor in descriptors:
+            os.close(descriptor)
+        with suppress(OSError):  # who asked may be gone already
+            leash.sendall(NUMBER.pack(pid))
+        leashes[pid] = leash
+    _end(leashes, control, orphan)
+    for directory in scratch:
+        shutil.rmtree(directory, ignore_errors=True)
+    return None
+
+
+def _watched(pid: int | None) -> list[int]:
+    """A descriptor that can be read when that process has ended, where the system has such."""
+    if pid is None or not hasattr(os, "pidfd_open"):
+        return []
+    try:
+        return [os.pidfd_open(pid)]
+    except OSError:  # it has ended, or the system has none
+        return []
+
+
+def _receive(control: socket.socket) -> tuple[dict[str, Any] | None, list[int]]:
+    """The next request and its descriptors; None at the end."""
+    with suppress(ConnectionError):
+        size, descriptors, _, _ = socket.recv_fds(control, NUMBER.size, 3)
+        if size:
+            with control.makefile("rb", buffering=0) as file:
+                text = b""
+                while len(text) < NUMBER.unpack(size)[0]:
+                    text += file.read(NUMBER.unpack(size)[0] - len(text)) or _gone()
+            found: dict[str, Any] = json.loads(text)
+            return found, descriptors
+    return None, []
+
+
+def _gone() -> bytes:
+    raise ConnectionError
+
+
+def _become(request: Mapping[str, Any], descriptors: list[int]) -> list[str]:
+    """Be the process that was asked for, as if it had been started by its command."""
+    stdin, log, *_ = descriptors
+    os.setsid()
+    for descriptor, place in ((stdin, 0), (log, 1), (log, 2)):
+        os.dup2(descriptor, place)
+    for descriptor in descriptors:
+        os.close(descriptor)
+    os.chdir(request["directory"])
+    os.environ.clear()
+    os.environ.update(request["environment"])
+    time.tzset()
+    for limit, wanted in zip(LIMITS, request["limits"], strict=True):
+        if resource.getrlimit(limit) != tuple(wanted):
+            resource.setrlimit(limit, wanted)
+    arguments: list[str] = request["arguments"]
+    return arguments
+
+
+def _reap(leashes: dict[int, socket.socket]) -> None:
+    """Say of each child that has ended with which code."""
+    while leashes:
+        pid, status = os.waitpid(-1, os.WNOHANG)
+        if pid == 0:
+            return
+        with leashes.pop(pid) as leash, suppress(OSError):
+            leash.sendall(NUMBER.pack(os.waitstatus_to_exitcode(status)))
+
+
+def _end(leashes: dict[int, socket.socket], control: socket.socket, orphan: int | None) -> None:
+    """Their standard input has ended with the one who asked for them, and tells them to stop; or `orphan` does, when it
+    is interrupted."""
+    deadline = time.monotonic() + GRACE_S
+    _signal(orphan, signal.SIGINT)
+    while (leashes or _is_busy(orphan, control)) and time.monotonic() < deadline:
+        _reap(leashes)
+        time.sleep(POLL_S)
+    for pid in leashes:
+        os.kill(pid, signal.SIGKILL)
+    for pid in leashes:
+        os.waitpid(pid, 0)
+    if _is_busy(orphan, control):
+        _signal(orphan, signal.SIGKILL)
+
+
+def _signal(parent: int | None, number: signal.Signals) -> None:
+    """As long as that is this process's parent, its id is nobody else's."""
+    if parent == os.getppid():
+        with suppress(ProcessLookupError):
+            os.kill(parent, number)
+
+
+def _is_busy(parent: int | None, control: socket.socket) -> bool:
+    """Whether it is there, and has not come to its end: then it asks for nothing more, and waits for this process."""
+    if parent != os.getppid():
+        return False
+    try:
+        return control.recv(1, socket.MSG_PEEK | socket.MSG_DONTWAIT) != b""
+    except BlockingIOError:
+        return True
+    except ConnectionError:
+        return False
+
+
+def main() -> None:
+    """Import, then fork. What can't be imported is said by the child that needs it."""
+    gc.disable()
+    for name in WARM:
+        with suppress(ImportError):
+            importlib.import_module(name)
+    gc.freeze()
+    arguments = nurse(*map(int, sys.argv[1:]))
+    if arguments is None:
+        os._exit(0)  # whoever ends waits for this, and nothing here is worth tidying up
+    sys.argv[1:] = arguments
+    runpy.run_module("blumfeld", run_name="__main__", alter_sys=True)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,103 @@
+"""Topics that a node makes when it starts (`KAFKA_CREATE_TOPICS`), as container images of old did.
+
+Owns the making of what is missing; topics that exist stay as they are. Every node of a cluster may be told the same
+list: whoever comes first makes them.
+
+Invariant: no topic keeps the broker from serving, nor the others from being made; what cannot be had is warned of.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from typing import TYPE_CHECKING
+
+from blumfeld.broker.metadata.published_image import wait_for_metadata
+from blumfeld.config.listeners import parse_bootstrap, parse_voters
+from blumfeld.config.topics import NewTopic, parse_create_topics
+from blumfeld.config.values import ConfigError
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
+
+if TYPE_CHECKING:
+    from blumfeld.broker.context import Broker
+
+_log = logging.getLogger("blumfeld")
+
+TIMEOUT_S = 30.0
+ALONE_S = 1.0
+"""How long a broker of which no other is known waits for more of them."""
+RETRY_S = 0.1
+WAITS = frozenset({ErrorCode.INVALID_REPLICATION_FACTOR, ErrorCode.REQUEST_TIMED_OUT, ErrorCode.NOT_CONTROLLER})
+"""Too few brokers have registered yet, or no controller is active: it is tried again."""
+_THERE = (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS)
+
+
+async def make_first_topics(broker: Broker, *, nodes: int = 1) -> None:
+    """Make the configured topics that are missing, and return when this broker knows those that could be made.
+
+    Args:
+        broker: this one, which serves.
+        nodes: how many the plan of its cluster has.
+    """
+    clock = broker.env.clock
+    deadline = clock.monotonic() + TIMEOUT_S
+    known = max(nodes, len(parse_voters(broker.config)), len(parse_bootstrap(broker.config)))
+    patience = deadline if known > 1 else clock.monotonic() + ALONE_S
+    wanted, made = _wanted(broker), set()
+    while wanted:
+        request = CreateTopicsRequest(topics=[_topic(t) for t in wanted.values()], timeout_ms=int(TIMEOUT_S * 1000))
+        response = await broker.controller.send(request, timeout_ms=TIMEOUT_S * 1000)
+        for answer in response.topics:
+            code, topic = ErrorCode(answer.error_code), wanted[answer.name]
+            fewer = _with_fewer_replicas(broker, topic)
+            if code in _THERE:
+                made.add(answer.name)
+                del wanted[answer.name]
+            elif code is ErrorCode.INVALID_REPLICATION_FACTOR and clock.monotonic() > patience and fewer != topic:
+                _log.warning(
+                    "KAFKA_CREATE_TOPICS: %s gets %d replica(s): there are no more brokers", topic.name, fewer.replicas
+                )
+                wanted[answer.name] = fewer
+            elif code not in WAITS or clock.monotonic() > deadline:
+                _log.warning(
+                    "KAFKA_CREATE_TOPICS: %s is not made: %s: %s",
+                    answer.name,
+                    code.name,
+                    answer.error_message or code.text,
+                )
+                del wanted[answer.name]
+        if wanted:
+            await asyncio.sleep(RETRY_S)
+    await wait_for_metadata(
+        broker, lambda image: made <= image.topics.ids.keys(), (deadline - clock.monotonic()) * 1000
+    )
+
+
+def _wanted(broker: Broker) -> dict[str, NewTopic]:
+    """The topics by name: the first of each."""
+    wrong: list[ConfigError] = []
+    wanted: dict[str, NewTopic] = {}
+    for topic in parse_create_topics(broker.config, wrong):
+        if wanted.setdefault(topic.name, topic) is not topic:
+            _log.warning("KAFKA_CREATE_TOPICS names %s twice: the first counts", topic.name)
+    for error in wrong:
+        _log.warning("KAFKA_CREATE_TOPICS: %s; it is not made", error)
+    return wanted
+
+
+def _with_fewer_replicas(broker: Broker, topic: NewTopic) -> NewTopic:
+    """The topic with as many replicas as there are brokers."""
+    brokers = max(1, len(broker.image.cluster.brokers))
+    return topic if 0 < topic.replicas <= brokers else topic._replace(replicas=brokers)
+
+
+def _topic(topic: NewTopic) -> CreateTopicsRequest.Topic:
+    configs = [CreateTopicsRequest.Topic.Config(name=name, value=value) for name, value in topic.configs.items()]
+    return CreateTopicsRequest.Topic(
+        name=topic.name,
+        num_partitions=topic.partitions,
+        replication_factor=topic.replicas,
+        assignments=[],
+        configs=configs,
+    )

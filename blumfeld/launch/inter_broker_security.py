@@ -1,0 +1,149 @@
+"""How nodes are let in by each other: they use the security protocol of the listener that they dial.
+
+Brokers dial the others' inter-broker listener, all nodes the first of controller.listener.names. What they show there
+stands where a listener's own properties stand, as by Apache Kafka: `listener.name.<listener>.ssl.*`, and the user and
+password of `listener.name.<listener>.<mechanism>.sasl.jaas.config`.
+
+Owns what is shown, renewed when its files or the broker's configs change, and what the log is told of refusals. Where
+everything is plain, nothing is here. A node that has nobody to dial need not know how: it is worked out when first
+asked for.
+"""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING, Final
+
+from blumfeld.concurrency.serial_executor import OneThread
+from blumfeld.config.listeners import controllers_listener
+from blumfeld.config.values import ConfigError
+from blumfeld.security.access import OPEN, Access, access_to
+
+if TYPE_CHECKING:
+    from blumfeld.config.listeners import Listeners
+    from blumfeld.config.sources import Config
+    from blumfeld.env.environment import Env
+    from blumfeld.security.access import GivesAccess
+
+_log = logging.getLogger("blumfeld")
+
+BROKERS: Final = "sasl.mechanism.inter.broker.protocol"
+CONTROLLERS: Final = "sasl.mechanism.controller.protocol"
+_ENABLED: Final = "sasl.enabled.mechanisms"
+PATIENCE_S: Final = 1.0
+"""A refusal may pass, as when a cluster begins and its users are not known everywhere."""
+SILENCE_S: Final = 300.0
+MOST_REFUSALS: Final = 100
+
+
+def access_to_brokers(config: Config, listeners: Listeners, env: Env, *, is_alone: bool) -> GivesAccess:
+    """How a broker is let in by others. Raises ConfigError, unless it is alone."""
+    own = next((end for end in listeners.broker if end.name == listeners.inter_broker), None)
+    if own is None or own.security_protocol == "PLAINTEXT":
+        return OPEN
+    access = NodeAccess(config, own.name, own.security_protocol, BROKERS, env)
+    if not is_alone:
+        if own.security_protocol.startswith("SASL_"):
+            _check_is_enabled(config, own.name)
+        access.now()
+    return access
+
+
+def access_to_controllers(config: Config, listeners: Listeners, env: Env, *, is_alone: bool) -> GivesAccess:
+    """How a node is let in by controllers. Raises ConfigError, unless it is the only one."""
+    name, protocol = controllers_listener(config)
+    if protocol == "PLAINTEXT":
+        return OPEN
+    access = NodeAccess(config, name, protocol, CONTROLLERS, env)
+    if not is_alone:
+        mechanism = config.str(CONTROLLERS)
+        if protocol.startswith("SASL_") and listeners.controller and mechanism.startswith("SCRAM-"):
+            allowed = (
+                "another mechanism, such as PLAIN, where there are several controllers: SCRAM users are known only"
+                " when the quorum has a leader, and these logins come before"
+            )
+            raise ConfigError(CONTROLLERS, mechanism, config.origin(CONTROLLERS), allowed)
+        access.now()
+    return access
+
+
+def _check_is_enabled(config: Config, listener: str) -> None:
+    """The others are configured as this one: what it does not take, they do not."""
+    mechanism, enabled = config.str(BROKERS), config.for_listener(listener).list(_ENABLED)
+    if mechanism not in enabled:
+        allowed = f"one of {_ENABLED} of listener {listener}, by which brokers reach each other: {', '.join(enabled)}"
+        raise ConfigError(BROKERS, mechanism, config.origin(BROKERS), allowed)
+
+
+class NodeAccess:
+    """Access to one listener of other nodes. Serves `GivesAccess`."""
+
+    def __init__(self, config: Config, listener: str, protocol: str, mechanism_property: str, env: Env) -> None:
+        self._config = config
+        self._listener = listener
+        self._protocol = protocol
+        self._mechanism_property = mechanism_property
+        self._env = env
+        self._access: Access | None = None
+        self._thread = OneThread()
+        self._files: object = None
+        self._refusals: dict[str, float] = {}  # and when they are to be said
+
+    def now(self) -> Access:
+        if self._access is None:
+            self._files = self._files_now()
+            self._access = self._make()
+        elif self._files_now() != self._files:
+            self._files = self._files_now()
+            self._thread.do(self._renew)
+        return self._access
+
+    def configure(self, config: Config) -> None:
+        before, self._config = self._own, config
+        if self._access is not None and _shown(self._own) != _shown(before):
+            self._thread.do(self._renew)
+
+    def refused(self, why: str) -> None:
+        now = self._env.clock.monotonic()
+        if why not in self._refusals and len(self._refusals) >= MOST_REFUSALS:
+            self._refusals.clear()
+        if now >= self._refusals.setdefault(why, now + PATIENCE_S):
+            self._refusals[why] = now + SILENCE_S
+            _log.warning("this node is not let in by another one: %s", why)
+
+    @property
+    def _own(self) -> Config:
+        """The configuration as that listener has it."""
+        return self._config.for_listener(self._listener, self._mechanism)
+
+    @property
+    def _mechanism(self) -> str:
+        return self._config.str(self._mechanism_property)
+
+    def _make(self) -> Access:
+        return access_to(
+            self._protocol,
+            self._mechanism,
+            self._own,
+            self._env,
+            mechanism_property=self._mechanism_property,
+            jaas_property=f"listener.name.{self._listener.lower()}.{self._mechanism.lower()}.sasl.jaas.config",
+        )
+
+    def _renew(self) -> None:
+        """In the thread."""
+        try:
+            self._access = self._make()
+        except ConfigError as error:
+            _log.warning("connections to other nodes go on as before: %s", error)
+
+    def _files_now(self) -> object:
+        if not self._protocol.endswith("SSL"):
+            return None
+        from blumfeld.security.tls.stores import stamps
+
+        return stamps(self._own)
+
+
+def _shown(config: Config) -> list[object]:
+    return [value for name, value in config.items() if name.startswith(("ssl.", "sasl."))]

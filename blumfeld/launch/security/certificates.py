@@ -1,0 +1,57 @@
+"""Certificates that `up --tls` makes: their part of what guards a cluster.
+
+A certificate authority of the cluster's own signs a new certificate for this host at every start. The authority itself
+is kept beside the data, for its owner alone, so that clients that trust it go on doing so.
+"""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterable
+from datetime import timedelta
+from typing import TYPE_CHECKING, Final, Literal, TypeAlias
+
+from blumfeld.config.listeners import split_address
+from blumfeld.launch.errors import StartError
+from blumfeld.security.tls.stores import INSTALL
+
+if TYPE_CHECKING:
+    from blumfeld.launch.security.cluster_security import Guard
+
+Fault: TypeAlias = Literal["expired", "wrong host"]
+"""What is wrong with a certificate on purpose, for tests of what clients do then."""
+
+CA: Final = "ca.pem"
+CA_KEY: Final = "ca-key.pem"
+SERVER: Final = "server.pem"
+_HERE: Final = ("localhost", "127.0.0.1", "::1")
+_ELSEWHERE: Final = ("wrong.host.invalid",)
+
+
+def encrypt(guard: Guard, advertised: Iterable[str] = (), fault: Fault | None = None) -> None:
+    """Have clients speak TLS. `advertised`: listeners with other names of this host. Raises StartError."""
+    try:
+        from blumfeld.launch.security.certificate_authority import VALID, Authority
+    except ImportError as error:
+        raise StartError(f"--tls needs the package cryptography: {INSTALL}") from error
+    key, certificate = guard.kept(CA_KEY), guard.kept(CA)
+    authority = Authority.kept(key, certificate) if key and certificate else Authority()
+    hosts = [host for host in dict.fromkeys((*_HERE, *_names(), *map(_host, advertised))) if host and host.isascii()]
+    valid = -timedelta(days=1) if fault == "expired" else VALID
+    issued = authority.issue("localhost", _ELSEWHERE if fault == "wrong host" else hosts, valid=valid)
+    guard.is_encrypted = True
+    guard.files |= {CA: authority.certificate, CA_KEY: authority.key, SERVER: issued.key + issued.chain}
+    guard.nodes |= {"ssl.keystore.type": "PEM", "ssl.keystore.location": guard.path(SERVER)}
+    guard.java |= {"ssl.truststore.type": "PEM", "ssl.truststore.location": guard.path(CA).replace("\\", "\\\\")}
+    guard.librdkafka["ssl.ca.location"] = guard.path(CA)
+    guard.python["ssl_cafile"] = repr(guard.path(CA))
+
+
+def _names() -> tuple[str, ...]:
+    """What this host calls itself, whole and without its domain."""
+    name = socket.gethostname()
+    return name, name.partition(".")[0]
+
+
+def _host(listener: str) -> str:
+    return split_address(listener.partition("://")[2])[0]

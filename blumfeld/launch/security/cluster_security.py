@@ -1,0 +1,194 @@
+"""A cluster that lets in only clients that show something: what its nodes are told, and files by which clients get in.
+
+Owns a private directory: `guard/` in a cluster's data, else one that goes with the command. Nobody but its owner can
+read it. What guards (`token_issuer.py`) adds its part to a `Guard` before the nodes' properties are resolved; then all
+is saved, and whoever starts a node of the plan reads it there.
+
+Clients' listener is called CLIENTS then. Nodes of a cluster talk by one of their own, INTERNAL, on this host alone, and
+log in there by a secret.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import tempfile
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from secrets import token_urlsafe
+from typing import Final
+
+from blumfeld.launch.private_files import write_privately
+from blumfeld.security.sasl.jaas import written
+from blumfeld.security.sasl.plain import MODULE_CLASS
+
+NODE_FILE: Final = "nodes.json"
+NODES: Final = "nodes"
+"""The user that nodes are to each other."""
+NODES_SECRET: Final = "nodes-secret"  # noqa: S105  its file
+GUARDED: Final = frozenset({"CLIENTS", "INTERNAL"})
+"""The listeners of a broker with a guard."""
+JAVA, LIBRDKAFKA, PYTHON = "java.properties", "librdkafka.properties", "kafka_python.py"
+_PROTOCOLS: Final = {
+    (False, False): "PLAINTEXT",
+    (False, True): "SSL",
+    (True, False): "SASL_PLAINTEXT",
+    (True, True): "SASL_SSL",
+}
+_LOOPBACK: Final = "127.0.0.1"
+
+
+@dataclass(slots=True)
+class Guard:
+    """What guards add their parts to.
+
+    `mechanisms`: of SASL, the first is what clients' files use. `nodes`: properties of the nodes. `files`: more files,
+    by name. `java`, `librdkafka`, `python`: clients' settings; `python_code` is what those values need before.
+    """
+
+    directory: str
+    is_temporary: bool = False
+    mechanisms: list[str] = field(default_factory=list)
+    is_encrypted: bool = False
+    nodes: dict[str, str] = field(default_factory=dict)
+    files: dict[str, str] = field(default_factory=dict)
+    java: dict[str, str] = field(default_factory=dict)
+    librdkafka: dict[str, str] = field(default_factory=dict)
+    python: dict[str, str] = field(default_factory=dict)
+    """Values are expressions."""
+    python_code: str = ""
+
+    def __post_init__(self) -> None:
+        self.files[NODES_SECRET] = (self.kept(NODES_SECRET) or token_urlsafe(24)).strip()
+
+    @classmethod
+    def beside(cls, data: str | None) -> Guard:
+        """For the cluster in `data`; None: its data are in memory."""
+        if data is None:
+            return cls(tempfile.mkdtemp(prefix="blumfeld-"), is_temporary=True)
+        return cls(os.path.join(os.path.abspath(data), "guard"))
+
+    def __enter__(self) -> Guard:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        if self.is_temporary:
+            shutil.rmtree(self.directory, ignore_errors=True)
+
+    def path(self, name: str) -> str:
+        """Where a file of this guard is, or will be."""
+        return os.path.join(self.directory, name)
+
+    def kept(self, name: str) -> str | None:
+        """What an earlier start saved."""
+        try:
+            return Path(self.path(name)).read_text()
+        except FileNotFoundError:
+            return None
+
+    @property
+    def protocol(self) -> str:
+        """The security protocol of clients' listener."""
+        return _PROTOCOLS[bool(self.mechanisms), self.is_encrypted]
+
+    @property
+    def node_properties(self) -> dict[str, str]:
+        """What every node is told."""
+        protocols = f"CLIENTS:{self.protocol},INTERNAL:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT"
+        mechanisms = {"sasl.enabled.mechanisms": ",".join(self.mechanisms)} if self.mechanisms else {}
+        return {"listener.security.protocol.map": protocols, **mechanisms, **self._between_nodes(), **self.nodes}
+
+    def _between_nodes(self) -> dict[str, str]:
+        """A login by which they know each other, and nobody else."""
+        secret = self.files[NODES_SECRET]
+        module = written(MODULE_CLASS, [("username", NODES), ("password", secret), (f"user_{NODES}", secret)])
+        own = {"sasl.enabled.mechanisms": "PLAIN", "plain.sasl.jaas.config": module}
+        return {
+            "sasl.mechanism.inter.broker.protocol": "PLAIN",
+            "sasl.mechanism.controller.protocol": "PLAIN",
+            **{f"listener.name.{at}.{name}": text for at in ("internal", "controller") for name, text in own.items()},
+        }
+
+    @property
+    def client_files(self) -> dict[str, str]:
+        """Files for clients, by what they are for."""
+        names = {"java": JAVA, "librdkafka": LIBRDKAFKA, "python": PYTHON}
+        return {kind: self.path(name) for kind, name in names.items()}
+
+    def save(self) -> None:
+        """Write all files. Raises OSError."""
+        os.makedirs(self.directory, mode=0o700, exist_ok=True)
+        os.chmod(self.directory, 0o700)
+        write_privately(self.path(NODE_FILE), json.dumps(self.node_properties, indent=2))
+        for name, text in self.files.items():
+            write_privately(self.path(name), text)
+        common = {"security.protocol": self.protocol}
+        if self.mechanisms:
+            common["sasl.mechanism"] = self.mechanisms[0]
+        write_privately(self.path(JAVA), _lines({**common, **self.java}))
+        write_privately(self.path(LIBRDKAFKA), _lines({**common, **self.librdkafka}))
+        python = {name.replace(".", "_"): repr(value) for name, value in common.items()} | self.python
+        settings = "".join(f"    {name!r}: {expression},\n" for name, expression in python.items())
+        how = '"""How kafka-python gets in: KafkaConsumer("topic", bootstrap_servers="…", **SETTINGS)."""\n'
+        write_privately(self.path(PYTHON), f"{how}{self.python_code}\nSETTINGS = {{\n{settings}}}\n")
+
+
+def _lines(properties: Mapping[str, str]) -> str:
+    return "".join(f"{name}={value}\n" for name, value in properties.items())
+
+
+def read_node_properties(directory: str) -> dict[str, str]:
+    """What a saved guard tells every node. Raises OSError."""
+    found: dict[str, str] = json.loads(Path(directory, NODE_FILE).read_text())
+    return found
+
+
+def guarded_listeners(host: str, port: int, controller: str, *, alone: bool) -> dict[str, str]:
+    """The listeners of one node with a guard. `controller`: `,NAME://host:port` of its controller's, if it has one."""
+    internal = "" if alone else f",INTERNAL://{_LOOPBACK}:0"
+    return {
+        "listeners": f"CLIENTS://{host}:{port}{internal}{controller}",
+        "inter.broker.listener.name": "CLIENTS" if alone else "INTERNAL",
+    }
+
+
+# --- where guards of running clusters are ---------------------------------------------------------------------------
+
+
+def _places() -> Path:
+    """A directory of this user's, which nobody else can write to. Raises OSError."""
+    base = os.environ.get("XDG_RUNTIME_DIR")
+    user = getattr(os, "getuid", lambda: 0)()
+    place = Path(base if base and os.path.isdir(base) else tempfile.gettempdir(), f"blumfeld-{user}")
+    place.mkdir(mode=0o700, exist_ok=True)
+    found = place.lstat()
+    if place.is_symlink() or (os.name == "posix" and (found.st_uid != user or found.st_mode & 0o077)):
+        raise PermissionError(13, "belongs to others, or can be read by them", str(place))
+    return place
+
+
+class Signposts:
+    """Tells `blumfeld token` which directory guards the cluster at a port, while it runs."""
+
+    def __init__(self, directory: str, ports: list[int]) -> None:
+        self._directory = directory
+        self._paths = [_places() / str(port) for port in ports]
+
+    def __enter__(self) -> Signposts:
+        for path in self._paths:
+            path.write_text(self._directory)
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        for path in self._paths:
+            path.unlink(missing_ok=True)
+
+
+def guard_at(port: int) -> str | None:
+    """The directory that guards the cluster with a broker at this port of this host. Raises OSError."""
+    try:
+        return (_places() / str(port)).read_text()
+    except FileNotFoundError:
+        return None

@@ -1,0 +1,40 @@
+"""Access control lists that `up --acl` says: their part of what guards a cluster.
+
+They are in the metadata that a new cluster begins with, where `blumfeld acls` and Apache Kafka's command change them.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from blumfeld.config.authorizing import STANDARD
+from blumfeld.launch.errors import StartError
+from blumfeld.launch.security.cluster_security import NODES
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from blumfeld.launch.security.cluster_security import Guard
+    from blumfeld.security.acls import Rule
+
+FILE: Final = "acls.tsv"
+
+
+def permit(guard: Guard, rules: Iterable[Rule], *, is_new: bool) -> None:
+    """Have clients do what these ACLs allow, and nothing else. `is_new`: the cluster has no metadata yet.
+
+    Raises StartError where it does not begin with them any more.
+    """
+    lines = "".join("\t".join(rule.words) + "\n" for rule in rules)
+    kept = guard.kept(FILE)
+    if lines and not is_new and lines != kept:
+        raise StartError(
+            "--acl: a new cluster begins with these, and this one is there already:"
+            + (" `blumfeld acls` changes them" if kept else " choose another --data")
+        )
+    guard.files[FILE] = lines = lines or kept or ""
+    guard.nodes |= {
+        "authorizer.class.name": STANDARD,
+        "super.users": f"User:{NODES}",
+        "blumfeld.create.acls": lines,
+    }

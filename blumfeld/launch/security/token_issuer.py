@@ -1,0 +1,241 @@
+"""An issuer of bearer tokens for a cluster on one's own machine: `up --oauth`, `blumfeld token`.
+
+Owns its private key and its clients' secret, which stay in a cluster's data. Brokers read the public key from a file;
+clients get tokens at a small address on loopback (RFC 6749, client credentials): whoever knows the secret is who they
+say. It answers programs of this host, and no web page: no browser's request, and none by another name than this host's.
+"""
+
+from __future__ import annotations
+
+import json
+import secrets
+import time
+from base64 import b64decode
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
+from hmac import compare_digest
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from socket import create_connection
+from threading import Thread
+from typing import TYPE_CHECKING, Any, Final
+from urllib.parse import parse_qs
+
+from blumfeld.launch.errors import StartError
+from blumfeld.security.sasl.jaas import written
+
+if TYPE_CHECKING:
+    from blumfeld.launch.security.cluster_security import Guard
+
+ISSUER: Final = "blumfeld"
+AUDIENCE: Final = "kafka"
+ALGORITHM: Final = "ES256"
+KEY_FILE, SECRET_FILE, PUBLIC_FILE = "issuer-key.pem", "issuer-secret", "keys.json"
+PORT_FILE: Final = "issuer-port"
+LIFETIME_S: Final = 3_600
+LARGEST_FORM: Final = 64 << 10
+SILENCE_S: Final = 5.0
+NEVER_S: Final = 3_600.0
+"""How seldom the server looks whether it is to end: it goes with the process."""
+_HOSTS: Final = ("127.0.0.1", "localhost")
+_CLASS: Final = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLogin"
+_HANDLER: Final = "callback.handler.class"
+
+_PYTHON: Final = '''
+import json
+import time
+from urllib.parse import urlencode
+from urllib.request import urlopen
+
+from kafka.net.sasl.oauth import AbstractTokenProvider
+
+
+class Tokens(AbstractTokenProvider):
+    """Of the cluster's own issuer."""
+
+    token_and_end = ("", 0.0)
+
+    def token(self):
+        if time.time() > self.token_and_end[1]:
+            form = {"grant_type": "client_credentials", "client_id": CLIENT, "client_secret": "SECRET"}
+            with urlopen("URL", urlencode(form).encode(), timeout=10) as answer:
+                said = json.load(answer)
+            self.token_and_end = said["access_token"], time.time() + 0.8 * said["expires_in"]
+        return self.token_and_end[0]
+
+'''
+
+
+def sign(key: str, name: str, *, lifetime_s: float = LIFETIME_S, scopes: Sequence[str] = ()) -> str:
+    """A token for `name`, signed with a private key (PEM)."""
+    import jwt
+
+    now = time.time()
+    claims: dict[str, Any] = {"iss": ISSUER, "aud": AUDIENCE, "sub": name, "iat": int(now), "exp": now + lifetime_s}
+    if scopes:
+        claims["scope"] = list(scopes)
+    token: str = jwt.encode(claims, key, ALGORITHM, headers={"kid": ISSUER})
+    return token
+
+
+class Issuer:
+    """The issuer of one cluster, which serves as a context manager, also again.
+
+    `client`: whom clients' files name. Raises StartError where what it needs is not installed, OSError where no port
+    can be had.
+    """
+
+    def __init__(self, guard: Guard, client: str = "alice") -> None:
+        try:
+            key, public = _keys(guard.kept(KEY_FILE))
+        except ImportError as error:
+            raise StartError("--oauth needs what is missing here: pip install 'blumfeld[oauth]'") from error
+        secret = (guard.kept(SECRET_FILE) or secrets.token_urlsafe(24)).strip()
+        self._open = partial(_Server, key, secret, public)
+        self._server = self._open(int(guard.kept(PORT_FILE) or 0))
+        self._is_closed = False
+        self.url = f"http://127.0.0.1:{self._server.server_port}/token"
+        guard.files |= {
+            KEY_FILE: key,
+            SECRET_FILE: secret,
+            PUBLIC_FILE: public,
+            PORT_FILE: str(self._server.server_port),
+        }
+        guard.mechanisms.append("OAUTHBEARER")
+        guard.nodes |= {
+            "sasl.oauthbearer.jwks.endpoint.url": f"file://{guard.path(PUBLIC_FILE)}",
+            "sasl.oauthbearer.expected.audience": AUDIENCE,
+            "sasl.oauthbearer.expected.issuer": ISSUER,
+        }
+        if guard.mechanisms[0] == "OAUTHBEARER":
+            self._tell_clients(guard, client, secret)
+
+    def _tell_clients(self, guard: Guard, client: str, secret: str) -> None:
+        endpoint = {"sasl.oauthbearer.token.endpoint.url": self.url}
+        module = written(f"{_CLASS}Module", [("clientId", client), ("clientSecret", secret)])
+        guard.java |= {
+            "# any clientId will do; Java needs -Dorg.apache.kafka.sasl.oauthbearer.allowed.urls": self.url,
+            **endpoint,
+            f"sasl.login.{_HANDLER}": f"{_CLASS}CallbackHandler",
+            "sasl.jaas.config": module,
+        }
+        guard.librdkafka |= {
+            "sasl.oauthbearer.method": "oidc",
+            **endpoint,
+            "sasl.oauthbearer.client.id": client,
+            "sasl.oauthbearer.client.secret": secret,
+        }
+        guard.python["sasl_oauth_token_provider"] = "Tokens()"  # noqa: S105
+        guard.python_code += _PYTHON.replace("CLIENT", repr(client)).replace("SECRET", secret).replace("URL", self.url)
+
+    def __enter__(self) -> Issuer:
+        if self._is_closed:
+            self._server, self._is_closed = self._open(self._server.server_port), False
+        Thread(target=self._server.serve_forever, args=(NEVER_S,), name="issuer", daemon=True).start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        ending = Thread(target=self._server.shutdown, daemon=True)
+        ending.start()
+        while ending.is_alive():
+            with suppress(OSError):  # it looks up when somebody comes
+                create_connection((_HOSTS[0], self._server.server_port), SILENCE_S).close()
+            ending.join(0.02)
+        self._server.server_close()
+        self._is_closed = True
+
+
+def _keys(kept: str | None) -> tuple[str, str]:
+    """The private key as PEM, and its public half as a key set."""
+    import jwt
+    from cryptography.hazmat.primitives.asymmetric import ec
+    from cryptography.hazmat.primitives.serialization import (
+        Encoding,
+        NoEncryption,
+        PrivateFormat,
+        load_pem_private_key,
+    )
+
+    key = load_pem_private_key(kept.encode(), None) if kept else ec.generate_private_key(ec.SECP256R1())
+    assert isinstance(key, ec.EllipticCurvePrivateKey)
+    text = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
+    public = jwt.get_algorithm_by_name(ALGORITHM).to_jwk(key.public_key(), as_dict=True)
+    return text, json.dumps({"keys": [{**public, "kid": ISSUER, "use": "sig", "alg": ALGORITHM}]})
+
+
+class _Server(ThreadingHTTPServer):
+    daemon_threads = True
+
+    def __init__(self, key: str, secret: str, public: str, port: int) -> None:
+        self.key, self.secret, self.public = key, secret, public
+        try:
+            super().__init__((_HOSTS[0], port), _Answers)
+        except OSError:  # somebody has the port of the last time
+            super().__init__((_HOSTS[0], 0), _Answers)
+
+
+class _Refused(Exception):
+    def __init__(self, status: int, error: str, why: str) -> None:
+        super().__init__(why)
+        self.status = status
+        self.error = error
+
+
+class _Answers(BaseHTTPRequestHandler):
+    timeout = SILENCE_S
+    server: _Server
+
+    def do_GET(self) -> None:
+        """The public key, for whoever does not read files."""
+        if self.path != "/keys" or not self._is_for_us():
+            self._say(404, {"error": "not_found"})
+        else:
+            self._say(200, json.loads(self.server.public))
+
+    def do_POST(self) -> None:
+        """A token."""
+        try:
+            if not self._is_for_us():
+                raise _Refused(403, "access_denied", "no web page gets tokens here")
+            form = self._form()
+            name = self._name(form)
+            if form.get("grant_type") != "client_credentials":
+                raise _Refused(400, "unsupported_grant_type", "there is client_credentials alone")
+        except _Refused as refused:
+            self._say(refused.status, {"error": refused.error, "error_description": str(refused)})
+            return
+        token = sign(self.server.key, name, scopes=form.get("scope", "").split())
+        self._say(200, {"access_token": token, "token_type": "Bearer", "expires_in": LIFETIME_S})
+
+    def _is_for_us(self) -> bool:
+        host = self.headers.get("Host", "").rpartition(":")[0]
+        return host in _HOSTS and not any(name in self.headers for name in ("Origin", "Sec-Fetch-Site"))
+
+    def _form(self) -> dict[str, str]:
+        size = self.headers.get("Content-Length", "")
+        if not size.isdecimal() or int(size) > LARGEST_FORM:
+            raise _Refused(400, "invalid_request", "there is no form, or too large a one")
+        return {name: values[-1] for name, values in parse_qs(self.rfile.read(int(size)).decode("latin-1")).items()}
+
+    def _name(self, form: dict[str, str]) -> str:
+        """Whose token it is to be: who knows the secret may say any name."""
+        name, secret = form.get("client_id", ""), form.get("client_secret", "")
+        scheme, _, given = self.headers.get("Authorization", "").partition(" ")
+        if scheme.lower() == "basic":
+            with suppress(ValueError):
+                name, _, secret = b64decode(given).decode().partition(":")
+        if not name or not compare_digest(secret.encode(), self.server.secret.encode()):
+            raise _Refused(401, "invalid_client", "that secret is not the one of this cluster's clients")
+        return name
+
+    def _say(self, status: int, said: dict[str, Any]) -> None:
+        body = json.dumps(said).encode()
+        self.send_response(status)
+        self.send_header("Content-Type", "application/json")
+        self.send_header("Content-Length", str(len(body)))
+        self.send_header("Cache-Control", "no-store")
+        self.end_headers()
+        self.wfile.write(body)
+
+    def log_message(self, *_: Any) -> None:
+        """Nothing: a secret might be in it."""

@@ -1,0 +1,124 @@
+"""Users that `up --user` lets in: their part of what guards a cluster.
+
+SCRAM users are in the metadata that a new cluster begins with, where Apache Kafka's commands change them; those of
+PLAIN are in the properties of its nodes. Owns what is kept of them in the guard's directory, for its owner alone.
+"""
+
+from __future__ import annotations
+
+import json
+from base64 import b64encode
+from secrets import token_bytes
+from typing import TYPE_CHECKING, Final
+
+from blumfeld.launch.errors import StartError
+from blumfeld.launch.text_files import read_text_file
+from blumfeld.security.sasl.jaas import written
+from blumfeld.security.sasl.plain import MODULE_CLASS, USER_PREFIX
+from blumfeld.security.sasl.scram import FEWEST_ITERATIONS, KINDS
+from blumfeld.security.sasl.scram import MODULE_CLASS as SCRAM_CLASS
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Mapping
+
+    from blumfeld.launch.security.cluster_security import Guard
+
+FILE: Final = "users.json"
+USUAL: Final = "SCRAM-SHA-512"
+PLAIN: Final = "PLAIN"
+MECHANISMS: Final = (*KINDS, PLAIN)
+SALT_BYTES: Final = 18
+_CHANGED_BY: Final = "kafka-configs --entity-type users changes them"
+
+
+def read_users(given: Iterable[str], ask: Callable[[str], str]) -> dict[str, str]:
+    """Passwords by user, of `NAME:PASSWORD`, `NAME` (`ask` knows the password) and `@FILE` with such lines.
+
+    Raises StartError, OSError.
+    """
+    users = {}
+    for text in given:
+        for place, line in _lines_of(text[1:]) if text.startswith("@") else [("", text)]:
+            name, colon, password = line.partition(":")
+            users[name] = password if colon else ask(name)
+            if not name or not users[name]:
+                raise StartError(f"--user is written NAME:PASSWORD, neither empty{place}")
+    return users
+
+
+def _lines_of(path: str) -> list[tuple[str, str]]:
+    """Return the user lines of a file, each after its place for error messages. Comments start with `#`.
+
+    Raises StartError if the file names no user, since the broker would then start without authentication.
+    """
+    lines = [
+        (f" (@FILE: {path}, line {number})", line.lstrip())
+        for number, line in enumerate(read_text_file(path).split("\n"), 1)
+        if line.strip() and not line.lstrip().startswith("#")
+    ]
+    if not lines:
+        raise StartError(
+            f"--user @{path}: the file contains no users. Add a NAME:PASSWORD line, or omit --user to start"
+            " without authentication"
+        )
+    for place, line in lines:
+        if not line.partition(":")[0].isprintable():
+            raise StartError(f"--user: a user name contains control characters{place}. Save the file as UTF-8 text")
+    return lines
+
+
+def admit(guard: Guard, users: Mapping[str, str], mechanism: str | None = None, *, is_new: bool = True) -> None:
+    """Have the cluster let in these users, and those of earlier starts. `is_new`: it has no metadata yet.
+
+    Raises StartError where that is not possible any more.
+    """
+    text = guard.kept(FILE)
+    kept = json.loads(text) if text else {"mechanism": None, "users": {}}
+    mechanism = mechanism or kept["mechanism"] or USUAL
+    known: dict[str, str] = {**kept["users"], **users}
+    if mechanism in KINDS:
+        is_known = (mechanism, known) == (kept["mechanism"], kept["users"])
+        if not is_new and not is_known:
+            there = f" (it has {', '.join(kept['users'])})" if kept["users"] else ""
+            raise StartError(
+                f"--user: SCRAM users begin with a new cluster, and this one is there already{there}: {_CHANGED_BY};"
+                " or choose another --data, or --sasl plain"
+            )
+        guard.nodes["blumfeld.create.users"] = "\n".join(
+            _scram_user(mechanism, name, password, token_bytes(SALT_BYTES)) for name, password in known.items()
+        )
+    else:
+        options = [(USER_PREFIX + name, password) for name, password in known.items()]
+        guard.nodes["listener.name.clients.plain.sasl.jaas.config"] = written(MODULE_CLASS, options)
+    guard.files[FILE] = json.dumps({"mechanism": mechanism, "users": known})
+    guard.mechanisms.append(mechanism)
+    _tell_clients(guard, mechanism, *next(iter((users or known).items())))
+
+
+def _scram_user(mechanism: str, name: str, password: str, salt: bytes) -> str:
+    """As `--add-scram` has it, without the password itself."""
+    if not name.isascii() or any(mark in name for mark in ',]"'):
+        raise StartError(
+            f'--user {name}: for SCRAM, names are in ASCII, without `,`, `]` and `"`; --sasl plain takes any'
+        )
+    salted = KINDS[mechanism].salted(password, salt, FEWEST_ITERATIONS)
+    secret = f"salt={b64encode(salt).decode()},saltedpassword={b64encode(salted).decode()}"
+    return f"{mechanism}=[name={name},{secret},iterations={FEWEST_ITERATIONS}]"
+
+
+def login_of(mechanism: str, name: str, password: str) -> str:
+    """What a client's `sasl.jaas.config` says."""
+    return written(MODULE_CLASS if mechanism == PLAIN else SCRAM_CLASS, [("username", name), ("password", password)])
+
+
+def _tell_clients(guard: Guard, mechanism: str, name: str, password: str) -> None:
+    guard.java["sasl.jaas.config"] = _in_java(login_of(mechanism, name, password))
+    guard.librdkafka |= {"sasl.username": name, "sasl.password": password}
+    guard.python |= {"sasl_plain_username": repr(name), "sasl_plain_password": repr(password)}
+
+
+def _in_java(text: str) -> str:
+    """A value of a properties file, as Java reads it."""
+    escaped = text.replace("\\", "\\\\").encode("utf-16-be", "surrogatepass")
+    units = (int.from_bytes(escaped[at : at + 2], "big") for at in range(0, len(escaped), 2))
+    return "".join(chr(unit) if 32 <= unit < 127 else f"\\u{unit:04x}" for unit in units)

@@ -1,0 +1,118 @@
+"""What a cluster has, as a seed for another one: topics with their configs and last records, and ACLs.
+
+Only reads. Replicas, and where they are, are a matter of the new cluster; so are offsets, groups and passwords.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from blumfeld.client.admin.acls import list_acls
+from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumed, Consumer
+from blumfeld.client.errors import RequestFailed, check
+from blumfeld.client.producing import Message
+from blumfeld.client.record_json import to_fields
+from blumfeld.launch.seed.seed_file import Seed, SeedTopic
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.messages.describe_configs import DescribeConfigsRequest
+from blumfeld.security.acls import Filter, Operation, PatternType, Permission, ResourceType
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable
+
+    from blumfeld.client.cluster import ClusterClient
+
+TOPICS_AT_ONCE: Final = 200
+SET_FOR_TOPIC: Final = 1
+"""Where a config comes from."""
+OF_THE_CLUSTER: Final = (
+    "min.insync.replicas",
+    "leader.replication.",
+    "follower.replication.",
+    "remote.",
+    "local.retention.",
+)
+"""Configs, or how they begin, that say something about the brokers there."""
+
+
+async def seed_of(cluster: ClusterClient, wanted: Collection[str], records: int) -> tuple[Seed, str | None]:
+    """All topics or those wanted, with at most so many last records of each partition; and why there are no ACLs.
+
+    Raises ClientError, LinkError.
+    """
+    metadata = await cluster.metadata(wanted or None)
+    for topic in metadata.topics:
+        missing = topic.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+        check(topic.error_code, f"topic {topic.name}", "no such topic" if missing else None)
+    counts = {topic.name or "": len(topic.partitions) for topic in metadata.topics if wanted or not topic.is_internal}
+    names = sorted(counts)
+    seed = Seed()
+    for at in range(0, len(names), TOPICS_AT_ONCE):
+        for name, config in (await _configs(cluster, names[at : at + TOPICS_AT_ONCE])).items():
+            seed.topics.append(SeedTopic(name, counts[name], config=config))
+    if records:
+        consumer = Consumer(cluster, read_committed=True)
+        for found in seed.topics:
+            found.records = await _last(consumer, found.name, records)
+    everything = Filter(ResourceType.ANY, None, PatternType.ANY, None, None, Operation.ANY, Permission.ANY)
+    try:
+        rules = await list_acls(cluster, everything)
+    except RequestFailed as error:
+        return seed, None if error.code == ErrorCode.SECURITY_DISABLED else str(error)
+    from blumfeld.launch.security.acl_options import text_of
+
+    seed.acls = [text_of(rule) for rule in sorted(rules)]
+    return seed, None
+
+
+async def _configs(cluster: ClusterClient, names: Iterable[str]) -> dict[str, dict[str, str]]:
+    """What was set for each topic."""
+    resource = DescribeConfigsRequest.Resource
+    request = DescribeConfigsRequest(
+        resources=[
+            resource(resource_type=ResourceType.TOPIC, resource_name=name, configuration_keys=None) for name in names
+        ]
+    )
+    found = {}
+    for result in (await cluster.any_broker(request)).results:
+        check(result.error_code, f"configs of {result.resource_name}", result.error_message)
+        found[result.resource_name] = {
+            config.name: config.value
+            for config in result.configs
+            if config.config_source == SET_FOR_TOPIC
+            and config.value is not None
+            and not config.name.startswith(OF_THE_CLUSTER)
+        }
+    return found
+
+
+async def _last(consumer: Consumer, topic: str, count: int) -> list[Message]:
+    starts, ends = await consumer.offsets(topic, None, EARLIEST), await consumer.offsets(topic, None, LATEST)
+    positions = {partition: max(start, ends[partition] - count) for partition, start in starts.items()}
+    return [
+        Message(record.value, record.key, record.headers, record.timestamp, record.partition)
+        async for record in consumer.records(topic, positions, stop_at=ends)
+    ]
+
+
+def as_fields(seed: Seed) -> dict[str, Any]:
+    """The seed as it stands in a file."""
+    return {
+        "topics": {
+            topic.name: {
+                "partitions": topic.partitions,
+                "config": topic.config,
+                "records": [_fields(message) for message in topic.records],
+            }
+            for topic in seed.topics
+        },
+        "acls": seed.acls,
+    }
+
+
+def _fields(message: Message) -> dict[str, Any]:
+    record = Consumed(
+        "", message.partition or 0, 0, message.timestamp or 0, message.key, message.value, message.headers
+    )
+    fields = to_fields(record)
+    return {name: value for name, value in fields.items() if name not in ("topic", "offset") and value != {}}

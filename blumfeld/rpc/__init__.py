@@ -1,0 +1,1 @@
+"""Outgoing Kafka protocol connections, used by nodes and by the client."""

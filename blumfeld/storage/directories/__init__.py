@@ -1,0 +1,1 @@
+"""The entries of `log.dirs`: checkpoints, loading, future logs and stray logs."""

@@ -1,0 +1,222 @@
+"""Opening all logs of one directory at the start.
+
+Owns what the names in a log directory mean, and the threads in which an unclean directory is recovered. Logs that are
+short and in memory are opened one after the other: threads would take turns at that, and lose time by it.
+
+Invariant: a directory whose name is no partition's is left alone, but for `-delete` ones, which go. Future logs
+(`future_logs.py`) are opened like others; one that is damaged becomes a stray and is copied again.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from blumfeld.storage.directories import checkpoint, strays
+from blumfeld.storage.errors import CorruptLog, IncompleteLog
+from blumfeld.storage.log.max_timestamps import upgrade_time_indexes
+from blumfeld.storage.log.recovery import REPORT_SECONDS
+from blumfeld.storage.log.unified_log import FUTURE, Log, parse_name
+
+if TYPE_CHECKING:
+    from blumfeld.env.threads import Threads
+    from blumfeld.storage.directories.data_directory import DataDirectory
+    from blumfeld.storage.log.log_config import LogConfig
+
+_logger = logging.getLogger("blumfeld.storage.loading")
+
+METADATA_TOPIC = "__cluster_metadata"
+_DELETED = "-delete"
+_LONGEST_NAME = 255
+_SHORT_S = 0.005
+"""Logs that take more each, on average, are long, be the machine ever so busy."""
+_WAITS = 0.5
+"""As often the device may have to be waited for, on average, where logs are in memory."""
+_HEAD_START = 20
+"""So many logs more may be waited for and take long."""
+_SHARES = 16
+"""Of each thread: logs differ in length, and it is to be said now and then how far the recovery is."""
+_AT_ONCE = 50
+"""Logs that are recovered before that is reported: to be woken for each one takes as long as to open a short one."""
+
+
+def deleted_name(topic: str, partition: int, unique: str) -> str:
+    """What a partition's directory is renamed to before it goes: `topic-N.<unique>-delete`, at most 255 characters."""
+    suffix = f"-{partition}.{unique}{_DELETED}"
+    return topic[: _LONGEST_NAME - len(suffix)] + suffix
+
+
+def load_directory(directory: DataDirectory, config: LogConfig, threads: Threads, count: int) -> list[Log]:
+    """Open every log in `directory`, with up to `count` threads.
+
+    A disk error takes it offline, damaged logs are noted in `damaged`.
+    """
+    try:
+        names = _partitions(directory)
+        if directory.clean_epoch is not None:
+            logs = _load_here(directory, names, config)
+        else:
+            logs = _recover(directory, names, config, threads, count)
+        upgrade_time_indexes(directory, logs, has_all_logs=not directory.damaged)
+        return logs
+    except OSError as error:
+        directory.fail(error, "opening its logs")
+        return []
+
+
+def _partitions(directory: DataDirectory) -> list[str]:
+    names = []
+    now_ms = directory.clock.time_ms()
+    for name in directory.disk.list(directory.path):
+        try:
+            topic, _ = parse_name(name)
+        except ValueError:
+            _leave_alone_or_delete(directory, name, now_ms)
+            continue
+        if topic != METADATA_TOPIC:
+            names.append(name)
+    return names
+
+
+def _leave_alone_or_delete(directory: DataDirectory, name: str, now_ms: int) -> None:
+    """It is called like no partition."""
+    path = f"{directory.path}/{name}"
+    if not directory.disk.is_directory(path):
+        return
+    if name.endswith(_DELETED):
+        directory.throw_away(path, now_ms)
+        with suppress(ValueError):
+            directory.deleted_at_start.add(parse_name(name.rpartition(".")[0]))
+    elif (stray := _stray(directory, name)) is not None:
+        _logger.warning("%s is left alone: it is a stray log of %d bytes. %s", path, stray.size_bytes, strays.ADVICE)
+    else:
+        _logger.warning("%s is left alone: it is no partition's directory", path)
+
+
+def _stray(directory: DataDirectory, name: str) -> strays.StrayLog | None:
+    try:
+        return strays.describe(directory.disk, directory.path, name)
+    except OSError:  # an unreadable stray must not take the log directory offline
+        return None
+
+
+def note_missing_logs(directories: list[DataDirectory], logs: list[Log]) -> None:
+    """Mark as damaged each partition that a checkpoint lists with records, but that has no directory any more."""
+    present = {(log.topic, log.partition) for log in logs if not log.directory.endswith(FUTURE)}
+    present.update(key for directory in directories for key in directory.damaged)
+    for directory in directories:
+        here = {(log.topic, log.partition) for log in logs if log.home is directory}
+        for key in directory.expected_logs():
+            if key not in present and key not in here and key[0] != METADATA_TOPIC:
+                directory.damaged[key] = IncompleteLog(
+                    f"{directory.path}/{key[0]}-{key[1]} is missing, but had records up to offset "
+                    f"{directory.checkpointed_end(key) - 1}"
+                )
+
+
+def open_intact_part(directory: DataDirectory, key: tuple[str, int], damage: CorruptLog, config: LogConfig) -> Log:
+    """Open a damaged log up to its first bad batch. The rest is saved as a stray log.
+
+    Raises `CorruptLog` if even that fails, and OSError.
+    """
+    return Log.open(
+        f"{directory.path}/{key[0]}-{key[1]}",
+        config,
+        directory.disk,
+        directory.clock,
+        recovery_point=damage.intact_offset,
+        log_start_offset=directory.written[checkpoint.LOG_START_OFFSETS].get(key, 0),
+        high_watermark=directory.checkpointed_end(key),
+        home=directory,
+    )
+
+
+def _start_offset(directory: DataDirectory, key: tuple[str, int]) -> int:
+    """Return the checkpointed log start offset, unless it is impossible: segments below it are deleted."""
+    start, end = directory.written[checkpoint.LOG_START_OFFSETS].get(key, 0), directory.checkpointed_end(key)
+    if directory.clean_epoch is not None and 0 < end < start - 1:
+        path = f"{directory.path}/{checkpoint.LOG_START_OFFSETS}"
+        _logger.warning("Ignoring start offset %d of %s-%d in %s: the log ended at %d", start, *key, path, end)
+        return 0
+    return start
+
+
+def _open(directory: DataDirectory, name: str, config: LogConfig) -> Log:
+    key = parse_name(name)
+    written = directory.written
+    path = f"{directory.path}/{name}"
+    try:
+        return Log.open(
+            path,
+            config,
+            directory.disk,
+            directory.clock,
+            clean=directory.clean_epoch is not None,
+            recovery_point=written[checkpoint.RECOVERY_POINTS].get(key, 0),
+            log_start_offset=_start_offset(directory, key),
+            high_watermark=written[checkpoint.HIGH_WATERMARKS].get(key, 0),
+            home=directory,
+        )
+    except CorruptLog as error:
+        if not name.endswith(FUTURE):
+            raise
+        _logger.warning("copied from the beginning again: %s", error)
+        strays.rename_to_stray(directory, path, *key, "it is a damaged copy from an unfinished move")
+        return Log.open(path, config, directory.disk, directory.clock, home=directory)
+
+
+def _load_here(directory: DataDirectory, names: list[str], config: LogConfig) -> list[Log]:
+    logs: list[Log] = []
+    for name in names:
+        try:
+            logs.append(_open(directory, name, config))
+        except NotADirectoryError:
+            continue  # a file that is called like a partition
+        except CorruptLog as error:
+            _logger.error("%s", error)
+            directory.damaged[parse_name(name)] = error
+    return logs
+
+
+def _recover(directory: DataDirectory, names: list[str], config: LogConfig, threads: Threads, count: int) -> list[Log]:
+    logs: list[Log] = []
+    if not names:
+        return logs
+    _logger.info("%s was not closed cleanly: recovering %d logs", directory.path, len(names))
+    clock = directory.clock
+    begun = reported = clock.monotonic()
+    recovered = 0
+    for count_of_share, opened in _recover_shares(directory, names, config, threads, count):
+        recovered += count_of_share
+        logs += opened
+        now = clock.monotonic()
+        if now - reported >= REPORT_SECONDS:
+            reported = now
+            _logger.info("%s: %d of %d logs recovered", directory.path, recovered, len(names))
+    _logger.info("%s: %d logs recovered in %.1f s", directory.path, len(logs), clock.monotonic() - begun)
+    return logs
+
+
+def _recover_shares(
+    directory: DataDirectory, names: list[str], config: LogConfig, threads: Threads, count: int
+) -> Iterator[tuple[int, list[Log]]]:
+    """How many were recovered, and the logs: one by one while they are short and in memory, then in threads."""
+    clock = directory.clock
+    done, began, waits = 0, clock.monotonic(), threads.waits()
+    while (
+        done < len(names)
+        and clock.monotonic() - began <= (done + _HEAD_START) * _SHORT_S
+        and threads.waits() - waits <= (done + _HEAD_START) * _WAITS
+    ):
+        yield 1, _load_here(directory, names[done : done + 1], config)
+        done += 1
+    names = names[done:]
+    if names:
+        count = min(count, directory.open_files.capacity)  # each has one file open, which no other may close
+        at_once = min(max(len(names) // (count * _SHARES), 1), _AT_ONCE)
+        with threads.pool(count, "recovery") as pool:
+            shares = [names[first : first + at_once] for first in range(0, len(names), at_once)]
+            for share, opening in [(share, pool.submit(_load_here, directory, share, config)) for share in shares]:
+                yield len(share), opening.result()

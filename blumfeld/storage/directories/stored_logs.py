@@ -1,0 +1,24 @@
+"""A description of one log on disk, for the code that decides whether to serve, keep or delete it."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple
+
+if TYPE_CHECKING:
+    from blumfeld.storage.log.unified_log import Log
+
+
+class StoredLog(NamedTuple):
+    """A current, future or damaged log. A damaged log is not open: `log` is None and `latest_epoch` is -1."""
+
+    topic: str
+    partition: int
+    topic_id: bytes | None
+    latest_epoch: int
+    directory_id: bytes
+    log: Log | None
+
+    @classmethod
+    def of(cls, log: Log) -> StoredLog:
+        """Describe an open log."""
+        return cls(log.topic, log.partition, log.topic_id, log.latest_epoch, log.home.id, log)

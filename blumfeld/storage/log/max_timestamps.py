@@ -1,0 +1,105 @@
+"""The max timestamp of a batch whose header does not state it.
+
+Some producers (sarama up to 1.45.0) leave the header's max timestamp at -1. A leader corrects the header on append
+(`log_validator.py`). Earlier releases stored such batches unchanged, and a leader of such a release still replicates
+them.
+They are never rewritten, because replicas must hold identical bytes. Instead, everything that indexes or searches by
+time takes the timestamp from the records.
+
+Invariant: once a log directory has `MARKER`, its time indexes include the timestamps of such batches.
+"""
+
+from __future__ import annotations
+
+import logging
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+from blumfeld.protocol.batch import APPEND_TIME_FLAG, DELETE_HORIZON_FLAG, RecordBatch
+from blumfeld.protocol.errors import ProtocolError
+from blumfeld.storage.log.log_config import FOREVER
+from blumfeld.storage.segment.scan import BadBatch, HeaderFields
+
+if TYPE_CHECKING:
+    from blumfeld.protocol.primitives import Buffer
+    from blumfeld.storage.directories.log_directory import LogDirectory
+    from blumfeld.storage.log.log_config import LogConfig
+    from blumfeld.storage.log.unified_log import Log
+    from blumfeld.storage.segment.log_segment import Segment
+
+_logger = logging.getLogger("blumfeld.storage.max_timestamps")
+
+MARKER: Final = ".time-indexes-checked"
+"""An empty file in the root of a log directory. Apache Kafka and earlier releases ignore it."""
+MAX_OPENED_RECORDS: Final = 1 << 20
+"""The limit on the records of a batch that the broker decodes. More would delay all other requests for seconds."""
+NO_TIMESTAMP: Final = -1
+
+
+def is_unset(attributes: int, base_timestamp: int, max_timestamp: int) -> bool:
+    """Return whether a header's max timestamp is negative, or lower than the timestamp of the first record."""
+    if attributes & APPEND_TIME_FLAG:
+        return False
+    return max_timestamp < 0 or (max_timestamp < base_timestamp and not attributes & DELETE_HORIZON_FLAG)
+
+
+def is_unset_in(header: HeaderFields) -> bool:
+    """Apply `is_unset` to a header that `scan` yielded."""
+    return is_unset(header[5], header[7], header[8])
+
+
+def from_records(batch: RecordBatch, config: LogConfig) -> int:
+    """Return the largest timestamp of the batch's records. Raises ProtocolError if they cannot be decoded."""
+    from blumfeld.protocol.records import read_times
+
+    times = read_times(batch, config.max_decompressed_bytes, MAX_OPENED_RECORDS)
+    return max((timestamp for _, timestamp in times if 0 <= timestamp <= FOREVER), default=NO_TIMESTAMP)
+
+
+def of_batch(batch: RecordBatch, config: LogConfig) -> int:
+    """Return the max timestamp of a stored batch: the header's if it is set, otherwise that of the records."""
+    if not is_unset(batch.attributes, batch.base_timestamp, batch.max_timestamp):
+        return batch.max_timestamp
+    try:
+        return from_records(batch, config)
+    except ProtocolError:
+        return max(batch.base_timestamp, batch.max_timestamp)
+
+
+def of_scanned(header: HeaderFields, data: Buffer, config: LogConfig) -> int:
+    """Apply `of_batch` to a batch that `scan` yielded."""
+    return of_batch(RecordBatch(data), config) if is_unset_in(header) else header[8]
+
+
+def upgrade_time_indexes(directory: LogDirectory, logs: list[Log], *, has_all_logs: bool) -> None:
+    """Rebuild the time indexes that an earlier release built from unset headers. Runs once per log directory.
+
+    Args:
+        directory: the log directory, before any of its logs is in use.
+        logs: its opened logs.
+        has_all_logs: False if a log could not be opened, so that the next start has to repeat the check.
+
+    Raises OSError.
+    """
+    marker = f"{directory.path}/{MARKER}"
+    if directory.disk.exists(marker):
+        return
+    size = sum(log.size for log in logs)
+    if size:
+        _logger.info("Checking the time indexes in %s once after an upgrade (%d MiB)", directory.path, size >> 20)
+    for log in logs:
+        for segment in log.segments:
+            if segment.size and _has_unset_timestamps(segment):
+                segment.rebuild_indexes("some batch headers have no max timestamp")
+                segment.sync()
+            segment.let_go()
+    if has_all_logs:
+        with suppress(OSError):  # a full disk must not prevent the start; the check is then repeated
+            directory.disk.write_file_atomically(marker, b"", sync=False)
+
+
+def _has_unset_timestamps(segment: Segment) -> bool:
+    try:
+        return any(is_unset_in(header) for _, header, _ in segment.batches())
+    except BadBatch:
+        return False  # rebuilding would drop the index entries after the damage; a read reports it

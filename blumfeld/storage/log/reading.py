@@ -1,0 +1,371 @@
+"""Reads: slices of whole batches, aborted ranges.
+
+Owns how an offset becomes a position and a read becomes one slice of a file: an index look-up (or the position where a
+reader stopped last), one read, and a walk over the few headers between an index entry and the cut. Never opens records.
+
+Invariant: what is returned are whole batches, byte for byte those of the file, the first of which ends at or after the
+offset asked for, and none of which reaches `upper`.
+"""
+
+from __future__ import annotations
+
+import logging
+from bisect import bisect_right
+from collections.abc import Callable
+from contextlib import suppress
+from struct import Struct
+from typing import TYPE_CHECKING, cast
+
+from blumfeld.protocol.batch import HEADER_SIZE, PREFIX_SIZE
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.storage.errors import WouldWait
+from blumfeld.storage.log.results import AbortedTransaction, Buffer, ReadResult
+from blumfeld.storage.segment.file_slice import FileSlice
+from blumfeld.storage.segment.index import CorruptIndex, OffsetIndex
+from blumfeld.storage.segment.log_segment import Segment
+from blumfeld.storage.segment.scan import BadBatch
+from blumfeld.storage.segment.txn_index import TransactionIndex
+
+if TYPE_CHECKING:
+    from blumfeld.storage.log.unified_log import Log
+
+_logger = logging.getLogger("blumfeld.storage.reading")
+
+_MAX_HINTS = 16
+_SLACK_BYTES = 8192
+IN_FILE_FROM_BYTES = 64 << 10
+"""More than this stays in the file, where the reader allows it; of less, a copy is cheaper than the detour."""
+_INDEX_BYTES_AT_ONCE = 10 << 20
+"""Indexes up to that size are loaded on the event loop, where they are in the page cache."""
+_base_and_length = Struct(">qi").unpack_from
+_int32 = Struct(">i").unpack_from
+_LAST_OFFSET_DELTA_AT = 23
+_Read = Callable[[int, int], "Buffer | None"]
+
+
+def read(
+    log: Log, offset: int, max_bytes: int, upper: int | None, at_least_one: bool, in_file: bool = False
+) -> ReadResult:
+    """`Log.read`."""
+    end = log.log_end_offset
+    if upper is None or upper > end:
+        upper = end
+    if log.home.error is not None:
+        return ReadResult(next_offset=offset, error=ErrorCode.KAFKA_STORAGE_ERROR)
+    if offset >= upper:
+        too_far = offset > end
+        return ReadResult(next_offset=offset, error=ErrorCode.OFFSET_OUT_OF_RANGE if too_far else ErrorCode.NONE)
+    if offset < log.log_start_offset:
+        return ReadResult(next_offset=offset, error=ErrorCode.OFFSET_OUT_OF_RANGE)
+    if max_bytes <= 0 and not at_least_one:
+        return ReadResult(next_offset=offset)
+    segments = log.segments
+    index = len(segments) - 1
+    hint = log.hints.get(offset)
+    if hint is not None:
+        segment, start = hint
+        if segments[index] is not segment:
+            index = segments.index(segment)
+    else:
+        if segments[index].base_offset > offset:
+            index = _index_of(segments, offset)
+        segment, start = segments[index], -1
+    while True:
+        request = _Request(log, index, start, offset, max_bytes, upper, at_least_one, in_file)
+        data = segment.data
+        data.recent = True
+        try:
+            file = data.file if data.file is not None else data.use()
+            result = request.run(file.read_cached)
+        except WouldWait:
+            return _cold(log, request)
+        except OSError as error:
+            return _failed(log, offset, error)
+        except BadBatch as error:
+            return _damaged(request, error)
+        index += 1
+        if result is not None:
+            return result
+        if index == len(segments) or segments[index].base_offset >= upper:
+            return ReadResult(next_offset=offset)
+        segment, start = segments[index], 0  # compaction left a gap at the end of the segment
+
+
+def _cold(log: Log, request: _Request) -> ReadResult:
+    """The read as work for a thread; nothing is held until it begins.
+
+    The reader is to ask again where the log was cut, or the segment has left it: its file's name may be another's now.
+    """
+    segment = request.segment
+    request.copy = segment.offset_index.copy()
+    generation = request.generation
+    again = ReadResult(next_offset=request.offset)
+
+    def is_overtaken() -> bool:
+        return generation != log.generation or log.deleted or segment not in log.segments
+
+    def in_thread() -> ReadResult:
+        try:
+            with segment.data.pinned() as file:
+                result = request.run(file.read_at)
+        except OSError as error:
+            gone = isinstance(error, FileNotFoundError) and is_overtaken()
+            return again if gone else _failed(log, request.offset, error)
+        except BadBatch as error:
+            return again if is_overtaken() else _damaged(request, error)
+        if is_overtaken():
+            return again
+        if result is None:
+            if request.following is not None:  # a gap: the next attempt looks in the next segment
+                request.hints[request.offset] = (request.following, 0)
+            return again
+        return result
+
+    return ReadResult(next_offset=request.offset, cold=in_thread)
+
+
+def _failed(log: Log, offset: int, error: OSError) -> ReadResult:
+    log.home.fail(error, f"reading {log.topic_partition}")
+    return ReadResult(next_offset=offset, error=ErrorCode.KAFKA_STORAGE_ERROR)
+
+
+def _damaged(request: _Request, error: BadBatch) -> ReadResult:
+    _logger.error("%s is damaged: %s", request.segment.data.path, error)
+    return ReadResult(next_offset=request.offset, error=ErrorCode.CORRUPT_MESSAGE)
+
+
+def has_segment_between(log: Log, offset: int, end: int) -> bool:
+    """`Log.has_segment_between`."""
+    segments = log.segments
+    return segments[-1].base_offset > offset and segments[_index_of(segments, end - 1)].base_offset > offset
+
+
+def _index_of(segments: list[Segment], offset: int) -> int:
+    """Which segment holds `offset`; the first one where it is below all."""
+    return max(bisect_right(segments, offset, key=_base_offset) - 1, 0)
+
+
+def _base_offset(segment: Segment) -> int:
+    return segment.base_offset
+
+
+class _Request:
+    """One read in one segment, planned: it may be run again, in a thread, where the first attempt would have waited."""
+
+    __slots__ = (
+        "_read",
+        "at_least_one",
+        "copy",
+        "end_offset",
+        "file_end",
+        "following",
+        "generation",
+        "hints",
+        "in_file",
+        "log",
+        "max_bytes",
+        "offset",
+        "segment",
+        "start",
+        "upper",
+    )
+
+    def __init__(
+        self,
+        log: Log,
+        index: int,
+        start: int,
+        offset: int,
+        max_bytes: int,
+        upper: int,
+        at_least_one: bool,
+        in_file: bool,
+    ) -> None:
+        """`start`: where the batch with `offset` is, if known, else −1."""
+        segments = log.segments
+        self.log = log
+        self.generation = log.generation
+        self.hints = log.hints
+        self.segment = segment = segments[index]
+        self.file_end = segment.size
+        self.following = segments[index + 1] if index + 1 < len(segments) else None
+        self.end_offset = log.log_end_offset if self.following is None else self.following.base_offset
+        self.start = start
+        self.offset = offset
+        self.max_bytes = max_bytes
+        self.upper = upper
+        self.at_least_one = at_least_one
+        self.in_file = in_file
+        self.copy: OffsetIndex | None = None
+        """Of the segment's index, for a thread."""
+        self._read: _Read
+
+    def run(self, read: _Read) -> ReadResult | None:
+        """Read through `read`; None where the segment has nothing at or after the offset."""
+        if max(self.start, 0) >= self.file_end:
+            return None
+        self._read = read
+        start, first, data = self._find()
+        if first < 0:
+            return None
+        # `data` holds some of the file, from `start` on, and the batch asked for is at `first` in it.
+        if len(data) - first < HEADER_SIZE:
+            raise BadBatch(start + first, f"{len(data) - first} bytes are too few for a batch")
+        base, length = _base_and_length(data, first)
+        last = base + _int32(data, first + _LAST_OFFSET_DELTA_AT)[0]
+        position, size = start + first, length + PREFIX_SIZE
+        if last >= self.upper or (size > self.max_bytes and not self.at_least_one):
+            return ReadResult(next_offset=self.offset)
+        if position + size > self.file_end:
+            raise BadBatch(position, f"a batch of {size} bytes, of which {self.file_end - position} are there")
+        if size >= self.max_bytes:
+            return self._result(start, data, position, position + size, last + 1)
+        end, next_offset = self._cut(start, data, position)
+        return self._result(start, data, position, end, next_offset)
+
+    def _result(self, start: int, data: Buffer, position: int, end: int, next_offset: int) -> ReadResult:
+        """The bytes from `position` to `end` of the file, of which `data` holds some from `start` on."""
+        hints = self.hints
+        if len(hints) >= _MAX_HINTS:
+            hints.clear()
+        if end == self.file_end and self.following is not None:
+            hints[next_offset] = (self.following, 0)
+        else:
+            hints[next_offset] = (self.segment, end)
+        size, first = end - position, position - start
+        if first + size <= len(data):
+            return ReadResult(data if size == len(data) else memoryview(data)[first : first + size], next_offset)
+        if self.in_file and size > IN_FILE_FROM_BYTES and next_offset <= self.log.high_watermark:
+            found = FileSlice(self.log, self.segment, self.generation, position, size)
+            return ReadResult(cast("Buffer", found), next_offset)
+        data = _bytes(self._read, position, size)
+        if len(data) < size:
+            raise BadBatch(position, f"batches of {size} bytes, of which {len(data)} are there")
+        return ReadResult(data, next_offset)
+
+    def _at_once(self, size: int, headers: int) -> int:
+        """How much of `size` bytes to read: only as many as headers need, where the records will stay in the file."""
+        return min(size, headers) if self.in_file and size > IN_FILE_FROM_BYTES else size
+
+    def _find(self) -> tuple[int, int, Buffer]:
+        """(position of the data read, where in it the batch with the offset is or −1, the data)."""
+        offset, file_end, read = self.offset, self.file_end, self._read
+        wanted = min(self.max_bytes, file_end)
+        start = self.start
+        if start >= 0:
+            size = min(wanted + HEADER_SIZE, file_end - start)
+            return start, 0, _bytes(read, start, self._at_once(size, HEADER_SIZE))
+        start, bound = self._start()
+        bound = bound if bound >= 0 else start + _SLACK_BYTES
+        size = min(bound + wanted + HEADER_SIZE, file_end) - start
+        data = _bytes(read, start, self._at_once(size, _SLACK_BYTES))
+        at = 0
+        while True:
+            if at + HEADER_SIZE > len(data):
+                if start + at >= file_end:
+                    return start, -1, data
+                start, at = start + at, 0
+                size = min(wanted + _SLACK_BYTES, file_end - start)
+                data = _bytes(read, start, self._at_once(size, _SLACK_BYTES))
+                if len(data) < HEADER_SIZE:
+                    raise BadBatch(start, f"{len(data)} bytes are too few for a batch")
+            base, length = _base_and_length(data, at)
+            if base + _int32(data, at + _LAST_OFFSET_DELTA_AT)[0] >= offset:
+                return start, at, data
+            if length <= 0:
+                raise BadBatch(start + at, f"a batch of length {length}")
+            at += length + PREFIX_SIZE
+
+    def _start(self) -> tuple[int, int]:
+        """`OffsetIndex.position_for` of the offset."""
+        if self.file_end <= _SLACK_BYTES:
+            return 0, -1  # as much is read at once, and the index may have to be loaded
+        if self.copy is None:
+            return self.segment.start_position(self.offset, _INDEX_BYTES_AT_ONCE)
+        try:
+            return self.copy.position_for(self.offset)
+        except CorruptIndex as error:  # built again by the log's owner when it next needs it
+            _logger.warning("%s: all of it is walked over: %s", self.segment.data.path, error)
+            return 0, -1
+
+    def _cut(self, start: int, data: Buffer, position: int) -> tuple[int, int]:
+        """(end of the whole batches within the limits, the offset after them); the one at `position` is within."""
+        limit = min(self.file_end, position + self.max_bytes)
+        all_of_file = limit == self.file_end
+        if all_of_file and self.end_offset <= self.upper:
+            return limit, self.end_offset
+        upper, copy = self.upper, self.copy
+        index, at_once = (copy, None) if copy is not None else (self.segment.offset_index, _INDEX_BYTES_AT_ONCE)
+        at, next_offset = position, -1
+        try:  # batches start where both entries say, and the last one wanted does not start before the lower of them
+            starts = [] if all_of_file else [index.boundary_before(limit - 1, at_once)]
+            if self.end_offset > upper:
+                starts.append(index.position_for(upper, at_once)[0])
+            at = max(position, min(starts))
+        except CorruptIndex as error:
+            _logger.warning("%s: all of a read is walked over: %s", self.segment.data.path, error)
+        while at < limit:
+            place = at - start
+            if place + HEADER_SIZE > len(data):
+                start, place, data = at, 0, _bytes(self._read, at, min(_SLACK_BYTES, self.file_end - at))
+                if len(data) < HEADER_SIZE:
+                    raise BadBatch(at, f"{len(data)} bytes are too few for a batch")
+            base, length = _base_and_length(data, place)
+            last = base + _int32(data, place + _LAST_OFFSET_DELTA_AT)[0]
+            following = at + length + PREFIX_SIZE
+            if last >= upper or following > limit or length <= 0:
+                if next_offset < 0:  # it began at the cut: what follows there begins at the offset to go on with
+                    next_offset = base
+                break
+            at, next_offset = following, last + 1
+        return at, next_offset
+
+
+def _bytes(read: _Read, position: int, size: int) -> Buffer:
+    data = read(position, size)
+    if data is None:
+        raise WouldWait
+    return data
+
+
+def aborted_transactions(log: Log, start: int, end: int) -> list[AbortedTransaction]:
+    """`Log.aborted_transactions`."""
+    found: list[AbortedTransaction] = []
+    for index in _transaction_indexes(log, start):
+        if index.collect(start, end, found):
+            break
+    return found
+
+
+def ask_for_aborted(log: Log, start: int, result: ReadResult) -> Callable[[], ReadResult] | None:
+    """`Log.ask_for_aborted`."""
+    read = result.cold
+    if read is None and (not len(result.records) or not _has_cold_index(log, start, result.next_offset)):
+        return None
+
+    def in_thread() -> ReadResult:
+        found = result if read is None else read()
+        if len(found.records):
+            with suppress(OSError):  # the log's owner comes across it, too, and knows what that means
+                for index in _transaction_indexes(log, start):
+                    index.warm()
+                    if index.reaches(found.next_offset):
+                        break
+        return found
+
+    return in_thread
+
+
+def _has_cold_index(log: Log, start: int, end: int) -> bool:
+    for index in _transaction_indexes(log, start):
+        if index.is_cold:
+            return True
+        if index.reaches(end):
+            break
+    return False
+
+
+def _transaction_indexes(log: Log, start: int) -> list[TransactionIndex]:
+    """Those that may know of transactions behind `start`, in their order."""
+    segments = log.segments
+    return [segment.txn_index for segment in segments[_index_of(segments, start) :] if segment.txn_index.exists]

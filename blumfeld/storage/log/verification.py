@@ -1,0 +1,151 @@
+"""Checks for records that a log has lost although it opens normally.
+
+Opening a log reads only the part that was not flushed. Before a replica can be elected, these checks look for missing
+segment files and damaged batches in the rest. They read a bounded amount, newest segments first, and change nothing.
+"""
+
+from __future__ import annotations
+
+from itertools import pairwise
+from typing import TYPE_CHECKING, Final
+
+from blumfeld.protocol.batch import HEADER, HEADER_SIZE, MAGIC, PREFIX_SIZE
+from blumfeld.protocol.checksum import crc32c
+from blumfeld.storage.errors import CorruptLog
+from blumfeld.storage.segment.index import MAX_RELATIVE_OFFSET
+from blumfeld.storage.segment.scan import CHUNK_BYTES, BadBatch, scan
+
+if TYPE_CHECKING:
+    from blumfeld.storage.log.unified_log import Log
+    from blumfeld.storage.segment.log_segment import Segment
+
+_ATTRIBUTES_AT: Final = 21
+_MAGIC_AT: Final = 16
+_SMALLEST_READ_BYTES: Final = 4096
+_BOUNDARY_COST_BYTES: Final = 16 << 10
+"""Finding the end of a segment counts as reading this many bytes."""
+
+
+def check_start(log: Log) -> None:
+    """Raise `CorruptLog` if the leader epoch file proves that the first segments are missing.
+
+    The file is current only after a clean shutdown.
+    """
+    first = log.segments[0].base_offset
+    if log.found_start_offset < first:
+        raise CorruptLog(
+            f"{log.directory} has no segment for offsets {log.found_start_offset} to {first - 1}",
+            intact_offset=log.active.base_offset,
+        )
+
+
+def check_continuity(log: Log, from_offset: int, max_bytes: int) -> None:
+    """Raise `CorruptLog` if offsets are missing between two segments. Compaction leaves gaps below `from_offset`."""
+    for segment, following in pairwise(log.segments[-2 - max_bytes // _BOUNDARY_COST_BYTES :]):
+        if following.base_offset <= max(from_offset, log.log_start_offset):
+            continue
+        try:
+            end = segment.next_offset()
+        except BadBatch as error:
+            raise _damaged(segment, error) from error
+        finally:
+            segment.let_go()
+        if end > following.base_offset:
+            raise _damaged(segment, BadBatch(segment.size, f"it ends at offset {end}, inside the next segment"))
+        if end < following.base_offset <= end + MAX_RELATIVE_OFFSET:
+            raise CorruptLog(
+                f"{log.directory} has no segment for offsets {end} to {following.base_offset - 1}",
+                intact_offset=log.active.base_offset,
+            )
+
+
+def check_last_batch(log: Log, leader_epoch: int, *, is_compacted: bool) -> None:
+    """Raise `CorruptLog` if the log's end offset or last leader epoch is implausible.
+
+    The CRC covers neither field, and a value that is too high would win an election against intact replicas.
+    `leader_epoch` is the partition's current one.
+    """
+    segment = log.active
+    if log.found_epoch != log.latest_epoch > leader_epoch:
+        raise CorruptLog(
+            f"{log.directory} has a batch of leader epoch {log.latest_epoch}, but the partition is in {leader_epoch}",
+            intact_offset=segment.base_offset,
+        )
+    if is_compacted or not segment.size:
+        return
+    try:
+        position, header = segment.find(log.log_end_offset - 1) or (0, (segment.base_offset,))
+        expected = segment.end_below(header[0])
+        if header[0] != expected:
+            raise BadBatch(position, f"the base offset is {header[0]} instead of {expected}")
+    except BadBatch as error:
+        raise _damaged(segment, error) from error
+    finally:
+        segment.let_go()
+
+
+def check_batches(log: Log, max_bytes: int) -> None:
+    """Raise `CorruptLog` if a batch has a wrong CRC, offset or leader epoch. Reads about `max_bytes`."""
+    for segment in reversed(log.segments):
+        try:
+            _check_segment(log, segment, 0, max_bytes)
+        except BadBatch as error:
+            raise _damaged(segment, error) from error
+        finally:
+            segment.data.close()
+        max_bytes -= segment.size
+        if max_bytes <= 0:
+            return
+
+
+def find_damage_after(log: Log, offset: int, max_bytes: int) -> CorruptLog | None:
+    """Return the first damage in about `max_bytes` of the segment that contains `offset`, starting at that offset."""
+    segment = next((each for each in reversed(log.segments) if each.base_offset <= offset), log.segments[0])
+    try:
+        _check_segment(log, segment, segment.start_position(offset)[0], max_bytes + log.config.index_interval_bytes)
+    except BadBatch as error:
+        return _damaged(segment, error)
+    return None
+
+
+def _check_segment(log: Log, segment: Segment, start: int, max_bytes: int) -> None:
+    expected, latest_epoch = segment.base_offset, -1
+    chunk_bytes = min(max(max_bytes, _SMALLEST_READ_BYTES), CHUNK_BYTES)
+    for position, header, data in scan(segment.data.use(), start, segment.size, chunk_bytes=chunk_bytes):
+        if crc32c(data[_ATTRIBUTES_AT:]) != header[4]:
+            raise BadBatch(position, "the CRC does not match")
+        if header[0] < expected or 0 <= header[2] < latest_epoch:  # the CRC does not cover these two fields
+            raise BadBatch(position, f"offset {header[0]} in leader epoch {header[2]} is out of order")
+        recorded = log.epochs.epoch_at(header[0])
+        if header[2] != recorded and -1 not in (header[2], recorded):
+            raise BadBatch(position, f"the leader epoch is {header[2]}, but the leader epoch file has {recorded}")
+        if position + len(data) - start > max_bytes:
+            return
+        expected, latest_epoch = header[0] + header[6] + 1, header[2]
+
+
+def _damaged(segment: Segment, error: BadBatch) -> CorruptLog:
+    return CorruptLog(f"{segment.data.path} is damaged {error}", intact_offset=segment.base_offset)
+
+
+def find_intact_batch(segment: Segment, start: int) -> tuple[int, int] | None:
+    """Return the position and base offset of the first batch with a correct CRC at or after byte `start`.
+
+    The length of a damaged batch cannot be trusted, so every byte that could be a magic byte is tried.
+    """
+    file = segment.data.use()
+    for chunk_start in range(start, segment.size, CHUNK_BYTES):
+        chunk = bytes(file.read_at(chunk_start, CHUNK_BYTES + HEADER_SIZE - 1))
+        at = chunk.find(MAGIC, _MAGIC_AT) - _MAGIC_AT
+        while 0 <= at <= len(chunk) - HEADER_SIZE:
+            header = HEADER.unpack_from(chunk, at)
+            position, size = chunk_start + at, header[1] + PREFIX_SIZE
+            is_plausible = (
+                0 <= header[0] - segment.base_offset <= MAX_RELATIVE_OFFSET
+                and HEADER_SIZE <= size <= segment.size - position
+                and 0 <= header[12] <= header[6] + 1
+            )
+            if is_plausible and crc32c(file.read_at(position + _ATTRIBUTES_AT, size - _ATTRIBUTES_AT)) == header[4]:
+                return position, header[0]
+            at = chunk.find(MAGIC, at + _MAGIC_AT + 1) - _MAGIC_AT
+    return None

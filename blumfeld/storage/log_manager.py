@@ -1,0 +1,859 @@
+"""The log directories of one broker, and the logs in them.
+
+Owns `log.dirs` and the mapping from partition to log; when they are opened, flushed, written down, trimmed and
+closed. Knows nothing of leaders and topics' metadata: overrides and ids are told. Belongs to one thread (the event
+loop) but for `open` and `close`, which block and may run in another while nothing else does; what waits for the
+device in between goes to its executor.
+
+Invariants
+- A partition has one log, in one directory; `futures` has others that are to take its place.
+- A directory that met a disk error is offline until restart: its logs are no longer found, the others go on.
+- A log whose flushed data are damaged is not opened and not made anew: `create` says why.
+- Retention and compaction skip a log found at startup until `create` has given it its topic's configuration.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
+from typing import TYPE_CHECKING, TypeAlias
+
+from blumfeld.env.threads import RealThreads
+from blumfeld.protocol.primitives import uuid_to_text
+from blumfeld.storage.cleaner.log_cleaner import LogCleaner
+from blumfeld.storage.directories import checkpoint, strays
+from blumfeld.storage.directories.checkpoint import TopicPartition
+from blumfeld.storage.directories.data_directory import DataDirectory
+from blumfeld.storage.directories.loading import (
+    METADATA_TOPIC,
+    deleted_name,
+    load_directory,
+    note_missing_logs,
+    open_intact_part,
+)
+from blumfeld.storage.directories.log_directory import DISK_FULL, full_disk_advice
+from blumfeld.storage.directories.memory_bound import MemoryBound
+from blumfeld.storage.directories.stored_logs import StoredLog
+from blumfeld.storage.errors import CorruptLog, IncompleteLog, StorageError
+from blumfeld.storage.log import new_logs, retention, verification
+from blumfeld.storage.log.flushing import GroupCommit
+from blumfeld.storage.log.unified_log import FUTURE, Log
+from blumfeld.storage.log_configs import LogConfigs
+from blumfeld.storage.schedule import Schedule
+
+if TYPE_CHECKING:
+    from concurrent.futures import Executor, Future
+
+    from blumfeld.config.sources import Config
+    from blumfeld.env.clock import Clock
+    from blumfeld.env.disk import Disk
+    from blumfeld.env.entropy import Entropy
+    from blumfeld.env.threads import Threads
+    from blumfeld.storage.directories.future_logs import FutureLogs
+    from blumfeld.storage.directories.log_directory import LogDirectory
+    from blumfeld.storage.log.log_config import LogConfig
+
+_logger = logging.getLogger("blumfeld.storage.manager")
+
+Checkpoints: TypeAlias = Iterable[tuple[str, dict[TopicPartition, int]]]
+"""Names of files, and what is to be in them."""
+
+_THREADS = 4
+_INDEX_BYTES = 64 << 20
+_RETENTION_S = 0.001
+"""For so long retention works before others have the loop."""
+_CHECKPOINTED_LOGS_AT_ONCE = 500
+_RESERVED_IDS = 100  # directory ids below it mean "unassigned", "lost" … (KIP-858)
+_MOST_PREFERRED = 10_000
+_VERIFIED_BYTES = 32 << 20
+"""About how much `verify` reads of all logs together, which bounds the time it adds to a start."""
+EVERY_DIRECTORY = "*"
+
+
+class LogManager:
+    """All logs of one broker."""
+
+    def __init__(
+        self,
+        config: Config,
+        disk: Disk,
+        clock: Clock,
+        entropy: Entropy,
+        *,
+        executor: Executor | None = None,
+        threads: Threads | None = None,
+    ) -> None:
+        """`executor` runs flushes and deletions (default: a few threads of its own, from `threads`)."""
+        self._config = config
+        self._disk = disk
+        self._clock = clock
+        self._entropy = entropy
+        self._threads = threads if threads is not None else RealThreads()
+        self._own_executor = executor is None
+        self._executor = executor if executor is not None else self._threads.pool(_THREADS, "storage")
+        self._commit = GroupCommit(self._executor)
+        self._memory = _memory_bound(config, disk)
+        self._logs: dict[TopicPartition, Log] = {}
+        self._unconfigured: set[Log] = set()
+        """Logs found at startup that still have the broker's default configuration instead of their topic's."""
+        self._found_bytes = 0
+        self._futures: FutureLogs | None = None
+        self._counts: dict[int, int] | None = None
+        """Logs by `id` of their directory, once that was asked for; None where logs may move or have gone since."""
+        self._preferred: dict[TopicPartition, DataDirectory] = {}
+        """Where logs are to be made that do not exist yet."""
+        self._log_configs = LogConfigs(config)
+        self._retention_queue: list[Log] = []
+        self._cleaner = LogCleaner(config, clock, self._executor.submit)
+        self.wake: Callable[[Callable[[], None]], object] | None = None
+        """How a thread hands a call to the logs' owner (`loop.call_soon_threadsafe`): compaction goes on as soon as
+        one of its steps is done, not with the next turn."""
+        self._removals: dict[Log, None] = {}
+        """Logs with segments below their start."""
+        self.directories: list[DataDirectory] = []
+        self._is_open = False
+        """Whether all logs are: else what is known here is not what the directories hold, and is not written there."""
+        self.clean_shutdown_broker_epoch = -1
+        """What the last clean shutdown left, −1 after an unclean one: BrokerRegistration's PreviousBrokerEpoch."""
+        self.on_directory_failure: Callable[[bytes], None] | None = None
+        """Called with the id of a directory that went offline; from any thread."""
+        self._schedule = Schedule(
+            clock,
+            [
+                (1_000, self._flush_due),
+                (config.int("replica.high.watermark.checkpoint.interval.ms"), self._checkpoint_high_watermarks),
+                (config.int("log.flush.offset.checkpoint.interval.ms"), self._checkpoint_recovery),
+                (config.int("log.retention.check.interval.ms"), self._begin_retention),
+                (config.int("producer.id.expiration.check.interval.ms"), self._expire_producers),
+            ],
+        )
+
+    # Opening.
+    def open(self, cluster_id: str, node_id: int) -> None:
+        """Lock and identify all directories, then open all logs, in threads; blocking.
+
+        Raises `StorageError` (with a text that says what to do) for a directory in use, of another cluster or node, or
+        unusable while it is the only one.
+        """
+        paths = self._config.log_dirs
+        for path in paths:
+            directory = self._directory(path, len(paths))
+            try:
+                directory.take(cluster_id, node_id, self._entropy)
+            except OSError as error:
+                if len(paths) == 1:
+                    self._step_back()
+                    fix = _fix_for(path, error)
+                    raise StorageError(f"log directory {path} cannot be used: {error}. {fix}") from error
+                directory.recall()
+                directory.fail(error, "opening it")
+            except StorageError:
+                self._step_back()
+                raise
+            self.directories.append(directory)
+            directory.before_truncation = self._before_truncation
+            directory.before_making = self._before_making
+        self._check_identities()
+        epochs = {directory.clean_epoch for directory in self._online()}
+        epoch = epochs.pop() if len(epochs) == 1 else None
+        self.clean_shutdown_broker_epoch = -1 if epoch is None else epoch
+        for directory in self._online():
+            count = self._config.int("num.recovery.threads.per.data.dir")
+            for log in load_directory(directory, self._log_configs.default, self._threads, count):
+                self._adopt(log)
+            self._cleaner.checkpoints.update(directory.written[checkpoint.CLEANER_OFFSETS])
+        self._check_online()
+        found = [*self._logs.values(), *self._second_logs()]
+        note_missing_logs(self._online(), found)
+        self._unconfigured.update(found)
+        self._found_bytes = sum(log.size for log in found)
+        self._is_open = True
+
+    def _step_back(self) -> None:
+        """The start is refused before any log was opened: what was closed cleanly still is."""
+        for directory in self._online():
+            if directory.clean_epoch is not None:
+                with suppress(OSError):
+                    directory.mark_clean(directory.clean_epoch)
+        self.release()
+
+    def _before_truncation(self, log: Log, offset: int) -> None:
+        assert isinstance(log.home, DataDirectory)
+        log.home.lower(log, offset)
+        if not log.directory.endswith(FUTURE):
+            self._cleaner.truncated(log.topic, log.partition, offset)
+        if self._futures is not None and self._logs.get((log.topic, log.partition)) is log:
+            self._futures.truncate(log.topic, log.partition, offset)
+
+    def _before_making(self, log: Log) -> None:
+        assert isinstance(log.home, DataDirectory)
+        self._forget((log.topic, log.partition), log.home)
+
+    def _forget(self, key: TopicPartition, home: DataDirectory) -> None:
+        home.forget(key, lambda: self._keys(home))
+
+    def _directory(self, path: str, count: int) -> DataDirectory:
+        directory = DataDirectory(
+            path.rstrip("/"),
+            self._disk,
+            self._clock,
+            max_open_files=max(16, self._config.int("blumfeld.max.open.files") // count),
+            max_index_bytes=_INDEX_BYTES // count,
+            jitter=self._entropy.randrange,
+        )
+        directory.memory = self._memory
+        directory.on_failure = self._failed
+        directory.on_roll = self._rolled
+        return directory
+
+    def _check_identities(self) -> None:
+        ids = [directory.id for directory in self._online()]
+        if len(set(ids)) < len(ids):
+            self._step_back()
+            raise StorageError("two of log.dirs have the same directory.id in meta.properties: one is a copy")
+        self._check_online()
+
+    def _check_online(self) -> None:
+        if not self._online():
+            self.release()
+            causes = [f"{d.path}: {d.error}. {_fix_for(d.path, d.error)}" for d in self.directories if d.error]
+            raise StorageError(f"none of log.dirs can be used: {'. '.join(causes)}")
+
+    def _adopt(self, log: Log) -> None:
+        key = (log.topic, log.partition)
+        if key in self._logs or log.directory.endswith(FUTURE):
+            self.futures.found(log)
+        else:
+            self._logs[key] = log
+
+    # Finding, making, deleting.
+    def get(self, topic: str, partition: int) -> Log | None:
+        """The log of a partition, None where there is none (or its directory is offline)."""
+        log = self._logs.get((topic, partition))
+        return log if log is not None and log.home.error is None else None
+
+    def logs(self) -> Iterator[Log]:
+        """All logs that are online."""
+        return iter([log for log in self._logs.values() if log.home.error is None])
+
+    def create(
+        self,
+        topic: str,
+        partition: int,
+        topic_id: bytes,
+        overrides: Mapping[str, str] | None = None,
+        *,
+        directory_id: bytes | None = None,
+        holds_data: bool = False,
+    ) -> Log:
+        """The partition's log, made if missing, in `directory_id` or in the directory that has the fewest logs.
+
+        `holds_data`: the replica is known to have its data, so an empty log is not to take the place of one that lies
+        in a directory which is offline, or not among log.dirs any more.
+        Raises `StorageError` where no directory is online, the log's data are damaged or out of reach, or the log
+        there is of another topic id; and OSError.
+        """
+        key = (topic, partition)
+        config = self._log_configs.of(overrides)
+        log = self._logs.get(key)
+        if log is None:
+            if (damage := self.damage_of(topic, partition)) is not None:
+                raise damage
+            log = self._take_future(key, holds_data)
+            if log is None:
+                return self._make(key, topic_id, config, self._choose(key, directory_id, holds_data))
+        elif holds_data:
+            self._check_newest(log, directory_id)
+        if log.home.error is not None:
+            raise StorageError(f"{log.topic_partition} is in log directory {log.home.path}, which is offline")
+        if log.topic_id is not None and log.topic_id != topic_id:
+            raise StorageError(
+                f"{log.directory} belongs to topic id {uuid_to_text(log.topic_id)}, not {uuid_to_text(topic_id)}: an "
+                "earlier topic of that name"
+            )
+        if log.topic_id is None:
+            log.topic_id = topic_id
+            log.names_changed = True
+        log.update_config(config)
+        self._unconfigured.discard(log)
+        for stored in self._damaged_logs(key):
+            self.set_aside(stored, f"it is damaged and {log.directory} is the log of the partition")
+        return log
+
+    # Logs that have lost records.
+    def damage_of(self, topic: str, partition: int) -> CorruptLog | None:
+        """Return the reason why the log of a partition is not open, or None if it is not damaged."""
+        for directory in self.directories:
+            if (topic, partition) in directory.damaged:
+                return directory.damaged[topic, partition]
+        return None
+
+    def verify(
+        self, topic: str, partition: int, overrides: Mapping[str, str], *, leader_epoch: int, was_lost: bool
+    ) -> None:
+        """Check a log found at startup for missing segments and damaged batches. If it fails, close it as damaged.
+
+        `leader_epoch`: the partition's current one. `was_lost`: an earlier start reported the replica as lost.
+        Raises OSError.
+        """
+        key, log = (topic, partition), self.get(topic, partition)
+        if log is None or log not in self._unconfigured:
+            return
+        home = log.home
+        assert isinstance(home, DataDirectory)
+        max_bytes = _VERIFIED_BYTES * log.size // max(self._found_bytes, 1)
+        is_compacted = self._log_configs.of(overrides).compact
+        maybe_compacted = log.log_end_offset if is_compacted else 0
+        try:
+            if home.clean_epoch is not None or was_lost:
+                verification.check_start(log)
+            verification.check_batches(log, max_bytes)
+            verification.check_last_batch(log, leader_epoch, is_compacted=is_compacted)
+            verification.check_continuity(log, self._cleaner.checkpoints.get(key, maybe_compacted), max_bytes)
+        except CorruptLog as damage:
+            self._detach(log)
+            log.abandon()
+            home.damaged[key] = damage
+        except OSError as error:
+            home.fail(error, f"verifying {log.topic_partition}")
+            raise
+
+    def mark_lost(self, stored: StoredLog, message: str) -> None:
+        """Treat a partition as incomplete after its log, `stored`, was set aside."""
+        self._home_of(stored).damaged[stored.topic, stored.partition] = IncompleteLog(message)
+
+    def accept_loss(self, topic: str, partition: int) -> None:
+        """Let `create` succeed for a partition whose log is damaged or in an offline directory.
+
+        The intact part of a damaged log is opened, and the rest is saved as a stray log. Raises OSError.
+        """
+        key = (topic, partition)
+        for stored in self.stored_logs(key):
+            if stored.log is not None and stored.log.offline:
+                self._detach(stored.log)
+                stored.log.abandon()
+        for stored in self._damaged_logs(key):
+            home = self._home_of(stored)
+            if key not in self._logs and not home.offline and self._disk.exists(f"{home.path}/{topic}-{partition}"):
+                self._open_intact_part(home, key)
+            if key in home.damaged:
+                self.set_aside(stored, "it is damaged and the loss of its records was accepted")
+
+    def _open_intact_part(self, home: DataDirectory, key: TopicPartition) -> None:
+        try:
+            log = open_intact_part(home, key, home.damaged[key], self._log_configs.default)
+            self._before_truncation(log, log.log_end_offset)
+        except CorruptLog as error:
+            _logger.warning("No part of %s-%d can be opened: %s", *key, error)
+        except OSError as error:
+            home.fail(error, f"recovering {key[0]}-{key[1]}")
+            raise
+        else:
+            del home.damaged[key]
+            self._logs[key], self._counts = log, None
+
+    def mark_recreated(self, log: Log, leader_epoch: int) -> None:
+        """Write an empty log and its leader epoch to disk, so that it outranks the lost log if that returns."""
+        log.assign_epoch(leader_epoch, log.log_end_offset)
+        try:
+            new_logs.make(log)
+        except OSError as error:
+            log.home.fail(error, f"making {log.topic_partition}")
+            raise
+        self._executor.submit(_flush, log, log.log_end_offset)
+
+    def lost_end_offset(self, topic: str, partition: int) -> int:
+        """Return the end offset that a damaged log had at the last clean shutdown, or -1 if it is unknown."""
+        key = (topic, partition)
+        for directory in self._online():
+            if key in directory.damaged and directory.clean_epoch is not None:
+                return directory.checkpointed_end(key)
+        return -1
+
+    def _make(self, key: TopicPartition, topic_id: bytes, config: LogConfig, home: DataDirectory) -> Log:
+        path = f"{home.path}/{key[0]}-{key[1]}"
+        try:
+            if config.preallocate or home.checkpointed_end(key):  # after a crash, old lines would make it look lost
+                self._forget(key, home)
+            if config.preallocate:
+                log = Log.open(path, config, self._disk, self._clock, topic_id=topic_id, home=home)
+            else:
+                log = Log.begin(path, config, topic_id, home)
+        except OSError as error:
+            home.fail(error, f"making {key[0]}-{key[1]}")
+            raise
+        self._logs[key] = log
+        if self._counts is not None:
+            self._counts[id(home)] += 1
+        return log
+
+    def _take_future(self, key: TopicPartition, holds_data: bool) -> Log | None:
+        """The log that was to take the place of one that is not here any more."""
+        if self._futures is None or key not in self._futures:
+            return None
+        offline = ", ".join(directory.path for directory in self.directories if directory.offline)
+        if offline and holds_data:
+            raise StorageError(f"{key[0]}-{key[1]} was being moved from {offline}, which is offline: repair it")
+        return self._futures.take(*key)
+
+    def _check_newest(self, log: Log, directory_id: bytes | None) -> None:
+        """Raise where the replica was about to move on when its new directory failed: it may have been there already,
+        and have got more records."""
+        key = (log.topic, log.partition)
+        for directory in self.directories:
+            if directory.id != directory_id or directory is log.home:
+                continue
+            if not directory.offline and key in directory.damaged:
+                raise directory.damaged[key]
+            if directory.offline:
+                raise StorageError(
+                    f"{log.topic_partition} was moved to log directory {directory.path}, which is offline: repair it, "
+                    f"or take it out of log.dirs if what is in {log.home.path} is good enough"
+                )
+
+    def _choose(self, key: TopicPartition, directory_id: bytes | None, holds_data: bool) -> DataDirectory:
+        online = self._online()
+        assigned = directory_id is not None and int.from_bytes(directory_id, "big") >= _RESERVED_IDS
+        for directory in self.directories:
+            if assigned and directory.id == directory_id:
+                if directory.offline:
+                    raise StorageError(f"log directory {directory.path} is offline")
+                return directory
+        if not online:
+            raise StorageError("all log directories are offline")
+        name = f"{key[0]}-{key[1]}"
+        if len(online) < len(self.directories) and (assigned or holds_data):
+            offline = ", ".join(directory.path for directory in self.directories if directory.offline)
+            raise StorageError(f"{name} is only to be found in {offline}, which is offline: repair it, and start anew")
+        if assigned and holds_data:
+            assert directory_id is not None
+            raise StorageError(
+                f"{name} is in log directory {uuid_to_text(directory_id)}, which is not among log.dirs: name that "
+                "directory again, and start the broker anew"
+            )
+        preferred = self._preferred.pop(key, None)
+        if len(online) == 1:
+            return online[0]
+        if preferred is not None and not preferred.offline:
+            return preferred
+        online = [directory for directory in online if not self.is_cordoned(directory)] or online[:1]
+        counts = self._counts
+        if counts is None:
+            counts = dict.fromkeys(map(id, self.directories), 0)
+            for log in (*self._logs.values(), *self._second_logs()):
+                counts[id(log.home)] += 1
+            if self._futures is None:
+                self._counts = counts
+        return min(online, key=lambda directory: counts[id(directory)])
+
+    def cordoned_directory_ids(self) -> list[bytes]:
+        """Ids of the directories that take no new logs."""
+        return [directory.id for directory in self._online() if self.is_cordoned(directory)]
+
+    def is_cordoned(self, directory: DataDirectory) -> bool:
+        """Whether the directory takes no new logs (KIP-1066)."""
+        cordoned = self._config.list("cordoned.log.dirs")
+        return directory.path in cordoned or EVERY_DIRECTORY in cordoned
+
+    def stored_logs(self, key: TopicPartition | None = None) -> list[StoredLog]:
+        """Return the current, future and damaged logs of one partition, or of all partitions."""
+        if key is None:
+            logs = [*self._logs.values(), *self._second_logs()]
+        else:
+            logs = [self._logs[key]] if key in self._logs else []
+            logs += () if self._futures is None else self._futures.of(key)
+        return [*map(StoredLog.of, logs), *self._damaged_logs(key)]
+
+    def _damaged_logs(self, only: TopicPartition | None) -> list[StoredLog]:
+        found = []
+        for directory in self.directories:
+            for key in directory.damaged if only is None else directory.damaged.keys() & {only}:
+                topic_id = None
+                with suppress(OSError):  # a log without a topic id is never deleted
+                    topic_id = strays.read_topic_id(self._disk, f"{directory.path}/{key[0]}-{key[1]}")
+                found.append(StoredLog(*key, topic_id, -1, directory.id, None))
+        return found
+
+    def _home_of(self, stored: StoredLog) -> DataDirectory:
+        return next(directory for directory in self.directories if directory.id == stored.directory_id)
+
+    def delete(self, topic: str, partition: int) -> None:
+        """Take the log away at once; its files go after file.delete.delay.ms."""
+        for stored in self.stored_logs((topic, partition)):
+            self.discard(stored)
+
+    def discard(self, stored: StoredLog) -> None:
+        """Close a log and delete its files after file.delete.delay.ms."""
+        self._remove_stored(stored, None)
+
+    def set_aside(self, stored: StoredLog, reason: str) -> None:
+        """Close a log and keep it as a stray. A broker that runs in memory deletes it instead."""
+        self._remove_stored(stored, reason)
+
+    def _remove_stored(self, stored: StoredLog, reason_to_keep: str | None) -> None:
+        if stored.log is not None:
+            self._detach(stored.log)
+            self._throw_log_away(stored.log, reason_to_keep)
+            return
+        key, home = (stored.topic, stored.partition), self._home_of(stored)
+        del home.damaged[key]
+        path = f"{home.path}/{stored.topic}-{stored.partition}"
+        if not home.offline and self._disk.exists(path):
+            self._throw_away(home, key, path, self._log_configs.default.file_delete_delay_ms, reason_to_keep)
+
+    def _detach(self, log: Log) -> None:
+        key = (log.topic, log.partition)
+        self._unconfigured.discard(log)
+        if self._logs.get(key) is log:
+            del self._logs[key]
+            self._counts = None
+            self._cleaner.forget(*key)
+        if self._futures is not None:
+            self._futures.detach(log)
+
+    def _throw_log_away(self, log: Log, reason_to_keep: str | None) -> None:
+        """Close a log that no table lists any more, and delete it or keep it as a stray."""
+        self._unconfigured.discard(log)
+        with log.files_lock:
+            log.deleted = True
+            log.abandon()
+            if log.is_made:
+                key = (log.topic, log.partition)
+                self._throw_away(log.home, key, log.directory, log.config.file_delete_delay_ms, reason_to_keep)
+
+    def _throw_away(
+        self, home: LogDirectory, key: TopicPartition, path: str, delay_ms: int, reason_to_keep: str | None
+    ) -> None:
+        if home.error is not None:
+            return
+        home.high_watermarks_moved = True
+        topic, partition = key
+        try:
+            if reason_to_keep is not None and home.keeps_strays:
+                strays.rename_to_stray(home, path, topic, partition, reason_to_keep)
+                return
+            target = f"{home.path}/{deleted_name(topic, partition, self._entropy.uuid().hex())}"
+            self._disk.rename(path, target)
+        except OSError as error:
+            home.fail(error, f"deleting {topic}-{partition}")
+        else:
+            home.throw_away(target, self._clock.time_ms() + delay_ms)
+
+    def update_topic_config(self, topic: str, overrides: Mapping[str, str]) -> None:
+        """Give all logs of a topic its (complete) overrides."""
+        config = self._log_configs.of(overrides)
+        for log in self._logs.values():
+            if log.topic == topic:
+                log.update_config(config)
+
+    def update_config(self, config: Config, overrides: Callable[[str], Mapping[str, str]]) -> None:
+        """The broker's own configuration has changed; `overrides(topic)` gives each topic's."""
+        self._config = config
+        self._log_configs = LogConfigs(config, self._log_configs)
+        self._cleaner.update_config(config)
+        for log in self._logs.values():
+            log.update_config(self._log_configs.of(overrides(log.topic)))
+
+    # Moving.
+    @property
+    def futures(self) -> FutureLogs:
+        """Logs that are to take the places of others."""
+        if self._futures is None:
+            from blumfeld.storage.directories.future_logs import FutureLogs
+
+            self._futures, self._counts = FutureLogs(self._logs, self._throw_log_away), None
+        return self._futures
+
+    @property
+    def has_futures(self) -> bool:
+        """Whether there ever was one, or several logs of one partition."""
+        return self._futures is not None
+
+    def _second_logs(self) -> Iterable[Log]:
+        return () if self._futures is None else self._futures.all()
+
+    def prefer(self, topic: str, partition: int, directory: DataDirectory) -> None:
+        """Make the log of that partition there, should it be made."""
+        self._preferred.pop((topic, partition), None)
+        self._preferred[topic, partition] = directory
+        if len(self._preferred) > _MOST_PREFERRED:
+            del self._preferred[next(iter(self._preferred))]
+
+    def make_future(self, log: Log, directory: DataDirectory) -> Log:
+        """An empty log that is to take the place of `log`, in another directory. Raises OSError."""
+        key = (log.topic, log.partition)
+        path = f"{directory.path}/{self.futures.name(*key, self._entropy.uuid().hex())}"
+        try:
+            self._forget(key, directory)
+            made = Log.open(path, log.config, self._disk, self._clock, topic_id=log.topic_id, home=directory)
+        except OSError as error:
+            directory.fail(error, f"making {path}")
+            raise
+        self.futures.add(made)
+        return made
+
+    def is_compacting(self, log: Log) -> bool:
+        """Whether a round of compaction is going on; with a future log no other begins."""
+        return self._cleaner.cleans(log)
+
+    def exchange(self, topic: str, partition: int) -> Log:
+        """Have the future log, which has all records, take the partition's place (see
+        `storage/directories/future_logs.py`)."""
+        log = self.futures.exchange(topic, partition)
+        self._unconfigured.discard(log)
+        log.home.high_watermarks_moved = True
+        self._cleaner.changed = True  # what is clean is to be noted in another directory
+        return log
+
+    # Directories.
+    def _online(self) -> list[DataDirectory]:
+        return [directory for directory in self.directories if directory.error is None]
+
+    def directory_ids(self) -> list[bytes]:
+        """Ids of the directories that are online, in the order of log.dirs."""
+        return [directory.id for directory in self._online()]
+
+    @property
+    def first_directory_id(self) -> bytes:
+        """Id of the first of log.dirs, online or not; empty where it could not say who it is."""
+        return self.directories[0].id
+
+    def directory_of(self, log: Log) -> bytes:
+        """The id of the directory a log is in."""
+        return log.home.id
+
+    def offline_directory_ids(self) -> list[bytes]:
+        """Ids of the directories that met a disk error since the start (those that could still say who they are)."""
+        return [directory.id for directory in self.directories if directory.error is not None and directory.id]
+
+    def _failed(self, directory: LogDirectory) -> None:
+        if self.on_directory_failure is not None and directory.id:
+            self.on_directory_failure(directory.id)
+
+    # Durability.
+    def flushed(self, log: Log, offset: int) -> Future[int]:
+        """A future done when `log.recovery_point` ≥ `offset`; all that wait for a log share one fsync.
+
+        Its exception is the OSError that took the directory offline.
+        """
+        return self._commit.request(log, offset)
+
+    def _rolled(self, log: Log, base_offset: int) -> None:
+        """A sealed segment is flushed soon, so that a crash need not scan it."""
+        self._executor.submit(_flush, log, base_offset)
+
+    # Turns.
+    def turn(self, now_ms: int) -> None:
+        """Do what is due: flushes, checkpoints, retention, deletion; never waits for the device itself."""
+        self._schedule.run(now_ms)
+        self._retain()
+        self._clean(now_ms)
+        for directory in self._online():
+            due_ms = directory.next_due_ms()
+            if due_ms is not None and due_ms <= now_ms:
+                self._executor.submit(directory.empty_trash, now_ms)
+
+    def _flush_due(self, now_ms: int) -> None:
+        for directory in self._online():
+            for log, since_ms in list(directory.dirty.items()):
+                if log.recovery_point >= log.log_end_offset:
+                    log.unflushed = False
+                    del directory.dirty[log]
+                elif now_ms - since_ms >= log.config.flush_ms:
+                    directory.dirty[log] = now_ms
+                    self._commit.request(log, log.log_end_offset)
+
+    def _of(self, directory: DataDirectory) -> list[Log]:
+        return [log for log in (*self._logs.values(), *self._second_logs()) if log.home is directory]
+
+    def _keys(self, directory: DataDirectory) -> list[TopicPartition]:
+        """Whose records may be in `directory`."""
+        return [(log.topic, log.partition) for log in self._of(directory) if log.is_made]
+
+    def _checkpoint_high_watermarks(self, now_ms: int) -> None:
+        del now_ms
+        for directory in self._online():
+            if directory.high_watermarks_moved:
+                directory.high_watermarks_moved = False
+                self._write_down(directory, directory.checkpoint_high_watermarks)
+
+    def _checkpoint_recovery(self, now_ms: int) -> None:
+        del now_ms
+        for directory in self._online():
+            self._write_down(directory, directory.checkpoint_recovery)
+
+    def _write_down(self, directory: DataDirectory, look: Callable[[list[Log]], Checkpoints]) -> None:
+        """Look at some logs, then let others have the loop. What is cut off meanwhile outdates all that was seen."""
+        logs, as_of = self._of(directory), directory.next_version()
+        seen: dict[str, dict[TopicPartition, int]] = {}
+
+        def go_on() -> None:
+            at_once = len(logs) if self.wake is None else _CHECKPOINTED_LOGS_AT_ONCE
+            for name, offsets in look(logs[-at_once:]):
+                seen.setdefault(name, {}).update(offsets)
+            del logs[-at_once:]
+            if logs and self.wake is not None:
+                self.wake(lambda: None if self.wake is None else go_on())
+            else:
+                self._write(directory, seen.items(), as_of)
+
+        go_on()
+
+    def _write(self, directory: DataDirectory, checkpoints: Checkpoints, as_of: int) -> None:
+        for name, offsets in checkpoints:
+            if len(offsets) > _CHECKPOINTED_LOGS_AT_ONCE or directory.written[name] != offsets:  # the thread looks, too
+                self._executor.submit(_write_checkpoint, directory, name, offsets, as_of)
+
+    def _clean(self, now_ms: int) -> None:
+        """Compaction: a step of the round that is going on, or the next log's."""
+        cleaner = self._cleaner
+        if not cleaner.wants_turn(now_ms):
+            return
+        logs, futures = self._configured_logs(), self._futures
+        if futures is not None:
+            logs = (log for log in logs if (log.topic, log.partition) not in futures)
+        cleaner.turn(logs, now_ms, self._step_done if self.wake is not None else None)
+        if cleaner.changed:
+            cleaner.changed = False
+            for directory in self._online():
+                offsets = {key: cleaner.checkpoints[key] for key in self._keys(directory) if key in cleaner.checkpoints}
+                self._write(directory, [(checkpoint.CLEANER_OFFSETS, offsets)], directory.next_version())
+
+    def _step_done(self) -> None:
+        """In a thread: a step of a compaction is done."""
+        wake = self.wake
+        if wake is not None:
+            wake(self._go_on_cleaning)
+
+    def _go_on_cleaning(self) -> None:
+        if self.wake is not None:  # else the end has come, perhaps in another thread
+            self._clean(self._clock.time_ms())
+
+    def _begin_retention(self, now_ms: int) -> None:
+        del now_ms
+        self._retention_queue = list(self._configured_logs())
+
+    def _configured_logs(self) -> Iterator[Log]:
+        return (log for log in self.logs() if log not in self._unconfigured)
+
+    def _retain(self) -> None:
+        """Apply retention to some logs, and delete some of the files that it took away; the rest soon."""
+        now_ms, ends = self._clock.time_ms(), self._clock.monotonic() + _RETENTION_S
+        has_more = self._apply_retention(now_ms, ends) or self._remove(ends)
+        if has_more and self.wake is not None:
+            self.wake(lambda: None if self.wake is None else self._retain())
+
+    def _apply_retention(self, now_ms: int, ends: float) -> bool:
+        """Whether there are more logs to look at."""
+        if not self._retention_queue:
+            return False
+        while self._retention_queue and self._clock.monotonic() <= ends:
+            log = self._retention_queue.pop()
+            if not log.deleted and log.home.error is None:
+                try:
+                    retention.apply(log, now_ms)
+                except OSError as error:
+                    log.home.fail(error, f"applying retention to {log.topic_partition}")
+                if retention.pending(log) and log not in self._removals:
+                    self._removals[log] = None
+        if not self._retention_queue and self._removals:
+            self._checkpoint_recovery(now_ms)
+        return bool(self._retention_queue)
+
+    def _remove(self, ends: float) -> bool:
+        """Delete the files of what retention took away, once the logs' new starts are on the disk. Whether some went,
+        and there are more."""
+        gone = 0
+        for log in list(self._removals):
+            if self._clock.monotonic() > ends:
+                break
+            if self._may_remove(log):
+                try:
+                    gone += retention.remove(log)
+                except OSError as error:
+                    log.home.fail(error, f"deleting segments of {log.topic_partition}")
+            if not self._may_remove(log):
+                del self._removals[log]
+        return gone > 0 and bool(self._removals)
+
+    def _may_remove(self, log: Log) -> bool:
+        return not log.deleted and log.home.error is None and retention.pending(log)
+
+    def _expire_producers(self, now_ms: int) -> None:
+        for log in self.logs():
+            if log.producers.by_id or log.producers.verifications:
+                log.expire_producers(now_ms)
+
+    # The end.
+    def close(self, broker_epoch: int = -1) -> None:
+        """Close all logs, write checkpoints and the clean-shutdown file; blocking."""
+        self.wake = None
+        self._cleaner.close()
+        if self._own_executor:
+            self._executor.shutdown(wait=True)
+        if self._futures is not None:
+            with suppress(OSError):  # its directory is offline then
+                self._futures.finish()
+        for directory in self._online() if self._is_open else ():
+            logs = self._of(directory)
+            try:
+                self._close_logs(logs)
+                for name, offsets in (
+                    *directory.checkpoint_recovery(logs, closed=True),
+                    *directory.checkpoint_high_watermarks(logs),
+                ):
+                    directory.write_checkpoint(name, offsets)
+                directory.mark_clean(broker_epoch)
+            except OSError as error:
+                directory.fail(error, "closing its logs")
+        self.release()
+
+    def _close_logs(self, logs: list[Log]) -> None:
+        with self._threads.pool(self._config.int("num.recovery.threads.per.data.dir"), "closing") as pool:
+            for done in [pool.submit(log.close) for log in logs]:
+                done.result()
+
+    def release(self) -> None:
+        """Give all handles and locks back and write nothing more, as if killed."""
+        self._is_open = False
+        self._cleaner.close()
+        for log in (*self._logs.values(), *self._second_logs()):
+            log.abandon()
+        if self._own_executor:
+            self._executor.shutdown(wait=True)
+        for directory in self.directories:
+            directory.leave()
+        self._logs.clear()
+        self._unconfigured.clear()
+        self._futures = None
+
+
+def _fix_for(path: str, error: OSError) -> str:
+    return full_disk_advice(path) if error.errno in DISK_FULL else "Repair it, or name another one in log.dirs"
+
+
+def _flush(log: Log, up_to: int) -> None:
+    with suppress(OSError):  # its directory is offline then
+        log.flush(up_to)
+
+
+def _memory_bound(config: Config, disk: Disk) -> MemoryBound | None:
+    """In memory, a bound on what is there; on a disk, the disk is the bound."""
+    max_bytes = config.int("blumfeld.memory.max.bytes")
+    if max_bytes < 0 or not getattr(disk, "volatile", False):
+        return None
+    from blumfeld.env.memory_disk import MemoryDisk
+
+    assert isinstance(disk, MemoryDisk)
+    return MemoryBound(max_bytes, lambda: disk.used_bytes)
+
+
+def _write_checkpoint(directory: DataDirectory, name: str, offsets: dict[TopicPartition, int], as_of: int) -> None:
+    try:
+        directory.write_checkpoint(name, offsets, as_of)
+    except OSError as error:
+        directory.fail(error, f"writing {name}")
+
+
+__all__ = ["METADATA_TOPIC", "LogManager"]

@@ -1,0 +1,296 @@
+"""Incremental fetch sessions on the serving side (KIP-227)."""
+
+from __future__ import annotations
+
+import pytest
+
+from blumfeld.broker.fetch.fetch_session_cache import FetchSessions, Plan
+from blumfeld.env.entropy import SeededEntropy
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.messages.fetch import FetchRequest
+from tests.cluster.world import World
+
+NAMES_VERSION = 12
+IDS_VERSION = 17
+
+
+@pytest.fixture
+def world() -> World:
+    world = World(1)
+    world.create_topic([1], partitions=4)
+    return world
+
+
+class Reader:
+    """A consumer or follower that keeps a session by hand."""
+
+    def __init__(self, world: World, sessions: FetchSessions, *, replica_id: int = -1, broker_epoch: int = -1) -> None:
+        self.world = world
+        self.sessions = sessions
+        self.replica_id = replica_id
+        self.broker_epoch = broker_epoch
+        self.id = 0
+        self.epoch = 0
+
+    def ask(self, *indexes: int, forget: tuple[int, ...] = (), version: int = IDS_VERSION, offset: int = 0) -> Plan:
+        topic_id = self.world.image.topics.get("t").id
+        asked = FetchRequest.Topic.Partition
+        request = FetchRequest(
+            max_wait_ms=0,
+            min_bytes=0,
+            session_id=self.id,
+            session_epoch=self.epoch,
+            topics=[
+                FetchRequest.Topic(
+                    topic="t",
+                    topic_id=topic_id,
+                    partitions=[asked(partition=i, fetch_offset=offset, partition_max_bytes=1000) for i in indexes],
+                )
+            ]
+            if indexes
+            else [],
+            forgotten_topics_data=[FetchRequest.ForgottenTopic(topic="t", topic_id=topic_id, partitions=list(forget))]
+            if forget
+            else [],
+        )
+        plan = self.sessions.begin(
+            request,
+            version,
+            replica_id=self.replica_id,
+            broker_epoch=self.broker_epoch,
+            replicas=self.world[1].replicas,
+            entropy=SeededEntropy(len(self.sessions)),
+            now=self.world.clock.monotonic(),
+        )
+        if plan.session is not None:
+            self.id, self.epoch = plan.session.id, plan.session.epoch
+        return plan
+
+
+def test_a_full_request_makes_a_session_and_the_next_names_only_changes(world: World) -> None:
+    reader = Reader(world, FetchSessions())
+    plan = reader.ask(0, 1, 2)
+    assert plan.session is not None
+    assert [entry.index for entry in plan.entries] == [0, 1, 2]
+    plan.session.ready.clear()
+    plan = reader.ask(1, offset=5)
+    assert plan.incremental
+    assert [(entry.index, entry.offset) for entry in plan.entries] == [(1, 5)]
+    assert len(plan.session.entries if plan.session else ()) == 3
+
+
+def test_partitions_are_added_and_forgotten(world: World) -> None:
+    reader = Reader(world, FetchSessions())
+    reader.ask(0, 1)
+    plan = reader.ask(3, forget=(0,))
+    assert plan.session is not None
+    assert sorted(entry.index for entry in plan.session.entries.values()) == [1, 3]
+
+
+def test_a_new_isr_is_no_news_to_followers() -> None:
+    world = World(3)
+    world.create_topic([1, 2, 3], partitions=2)
+    world.replicate()
+    session = next(iter(world[1].broker.fetch_sessions._sessions.values()))
+    assert not session.ready
+    world.change(0, isr=[1, 2])
+    assert not session.ready
+    world[1].produce("a", index=0)
+    assert [entry.index for entry in session.ready] == [0]
+
+
+def test_a_session_from_which_all_was_forgotten_ends(world: World) -> None:
+    sessions = FetchSessions()
+    reader = Reader(world, sessions)
+    reader.ask(0)
+    plan = reader.ask(forget=(0,))
+    assert plan.session is None
+    assert len(sessions) == 0
+
+
+def test_unknown_sessions_and_wrong_epochs_are_refused(world: World) -> None:
+    reader = Reader(world, FetchSessions())
+    reader.ask(0)
+    reader.epoch += 1
+    assert reader.ask().error is ErrorCode.INVALID_FETCH_SESSION_EPOCH
+    reader.id += 1
+    assert reader.ask().error is ErrorCode.FETCH_SESSION_ID_NOT_FOUND
+
+
+def test_a_session_keeps_to_names_or_to_ids(world: World) -> None:
+    reader = Reader(world, FetchSessions())
+    reader.ask(0, version=NAMES_VERSION)
+    assert reader.ask(version=IDS_VERSION).error is ErrorCode.FETCH_SESSION_TOPIC_ID_ERROR
+
+
+def test_a_new_full_request_ends_the_old_session(world: World) -> None:
+    sessions = FetchSessions()
+    reader = Reader(world, sessions)
+    first = reader.ask(0).session
+    reader.epoch = 0
+    second = reader.ask(0).session
+    assert first is not None
+    assert second is not None
+    assert second is not first
+    assert len(sessions) == 1
+
+
+def test_epoch_minus_one_ends_the_session_and_wants_none(world: World) -> None:
+    sessions = FetchSessions()
+    reader = Reader(world, sessions)
+    reader.ask(0)
+    reader.epoch = -1
+    assert reader.ask(0, 1).session is None
+    assert len(sessions) == 0
+
+
+def test_requests_before_version_7_know_no_sessions(world: World) -> None:
+    assert Reader(world, FetchSessions()).ask(0, version=6).session is None
+
+
+def test_epochs_wrap_to_one(world: World) -> None:
+    reader = Reader(world, FetchSessions())
+    session = reader.ask(0).session
+    assert session is not None
+    session.epoch = reader.epoch = 0x7FFFFFFF
+    reader.ask()
+    assert session.epoch == 1
+
+
+def test_partitions_that_move_make_their_entries_ready(world: World) -> None:
+    reader = Reader(world, FetchSessions())
+    plan = reader.ask(0, 1)
+    session = plan.session
+    assert session is not None
+    for entry in plan.entries:
+        entry.locate(world[1].replicas, by_id=True)
+    session.ready.clear()
+    world[1].produce("a", index=1)
+    assert [entry.index for entry in session.ready] == [1]
+    assert session.signal in world[1].woken
+    reader.ask(forget=(1,))
+    session.ready.clear()
+    world[1].produce("a", index=1)
+    assert not session.ready
+
+
+def test_a_dropped_session_watches_nothing(world: World) -> None:
+    sessions = FetchSessions()
+    plan = Reader(world, sessions).ask(0)
+    assert plan.session is not None
+    for entry in plan.entries:
+        entry.locate(world[1].replicas, by_id=True)
+    assert len(world[1].partition().watchers) == 1
+    sessions.drop(plan.session.id, world[1].replicas)
+    assert world[1].partition().watchers == ()
+
+
+def test_a_large_session_that_was_dropped_lets_go_with_the_next_fetches(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("blumfeld.broker.fetch.fetch_session_cache.LET_GO_AT_ONCE", 3)
+    sessions, replicas = FetchSessions(), world[1].replicas
+    plans = [Reader(world, sessions).ask(0, 1, 2, 3) for _ in range(2)]
+    for plan in plans:
+        assert plan.session is not None
+        for entry in plan.entries:
+            entry.locate(replicas, by_id=True)
+        sessions.drop(plan.session.id, replicas)
+    watching = []
+    for _ in range(3):
+        watching.append(sum(len(partition.watchers) for partition in replicas.all()))
+        world[1].produce("a")  # nobody minds
+        Reader(world, sessions).ask(version=6)
+    assert watching == [2, 0, 0]
+
+
+def test_a_reader_that_begins_again_and_again_leaves_no_more_and_more_behind(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("blumfeld.broker.fetch.fetch_session_cache.LET_GO_AT_ONCE", 1)
+    reader, replicas, watching = Reader(world, FetchSessions()), world[1].replicas, []
+    for _ in range(6):
+        reader.epoch = 0
+        for entry in reader.ask(0, 1, 2, 3).entries:
+            entry.locate(replicas, by_id=True)
+        watching.append(sum(len(partition.watchers) for partition in replicas.all()))
+    assert watching == [4, 7, 7, 7, 7, 7]
+
+
+# --- limits -------------------------------------------------------------------------------------------------------
+
+
+def test_a_full_cache_gives_no_session(world: World) -> None:
+    sessions = FetchSessions(slots=2)
+    readers = [Reader(world, sessions) for _ in range(3)]
+    assert [reader.ask(0).session is not None for reader in readers] == [True, True, False]
+
+
+def test_a_session_that_was_idle_for_two_minutes_makes_room(world: World) -> None:
+    sessions = FetchSessions(slots=2)
+    first, second, third = (Reader(world, sessions) for _ in range(3))
+    first.ask(0)
+    second.ask(0)
+    world.clock.advance(121)
+    first.ask()
+    assert third.ask(0).session is not None
+    assert second.ask().error is ErrorCode.FETCH_SESSION_ID_NOT_FOUND
+    assert first.ask().error is ErrorCode.NONE
+
+
+def test_followers_push_consumers_out_but_not_each_other(world: World) -> None:
+    sessions = FetchSessions(slots=2)
+    consumer = Reader(world, sessions)
+    consumer.ask(0)
+    followers = [Reader(world, sessions, replica_id=node) for node in (2, 3, 4)]
+    assert [follower.ask(0).session is not None for follower in followers] == [True, True, False]
+    assert consumer.ask().error is ErrorCode.FETCH_SESSION_ID_NOT_FOUND
+
+
+def test_a_follower_that_begins_anew_ends_its_sessions_with_the_same_partitions(world: World) -> None:
+    sessions = FetchSessions()
+    follower, its_other_fetcher, another = (Reader(world, sessions, replica_id=node) for node in (2, 2, 3))
+    follower.ask(0, 1)
+    its_other_fetcher.ask(2)
+    another.ask(0)
+    Reader(world, sessions, replica_id=2).ask(1)  # a late copy, as far as anybody knows
+    assert [reader.ask().error for reader in (follower, its_other_fetcher, another)] == [
+        ErrorCode.FETCH_SESSION_ID_NOT_FOUND,
+        ErrorCode.NONE,
+        ErrorCode.NONE,
+    ]
+
+
+def test_so_does_one_that_names_them_later(world: World) -> None:
+    """Thousands of partitions are named in parts."""
+    sessions = FetchSessions()
+    lost, follower, its_other_fetcher = (Reader(world, sessions, replica_id=2) for _ in range(3))
+    lost.ask(0)
+    its_other_fetcher.ask(3)
+    follower.ask(1, 2)
+    assert follower.ask(0).error is ErrorCode.NONE
+    assert [reader.ask().error for reader in (lost, follower, its_other_fetcher)] == [
+        ErrorCode.FETCH_SESSION_ID_NOT_FOUND,
+        ErrorCode.NONE,
+        ErrorCode.NONE,
+    ]
+
+
+def test_after_a_long_silence_a_follower_is_looked_at_everywhere(world: World) -> None:
+    """It may have been fenced meanwhile; an idle partition is never named again."""
+    follower = Reader(world, FetchSessions(), replica_id=2)
+    follower.ask(0, 1).session.ready.clear()
+    assert not follower.ask().entries
+    world.clock.advance(world[1].replicas.max_lag_s + 1)
+    assert len(follower.ask().entries) == 2
+
+
+def test_of_two_living_brokers_with_one_id_the_successor_keeps_its_session(world: World) -> None:
+    sessions = FetchSessions()
+    former, successor = (Reader(world, sessions, replica_id=2, broker_epoch=epoch) for epoch in (7, 8))
+    former.ask(0)
+    successor.ask(0)
+    assert former.ask().error is ErrorCode.FETCH_SESSION_ID_NOT_FOUND
+    former.id = former.epoch = 0
+    former.ask(0)
+    assert successor.ask().error is ErrorCode.NONE

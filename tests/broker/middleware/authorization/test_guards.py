@@ -1,0 +1,63 @@
+"""Every API has its guard, and answers are put together in the order asked.
+
+What each guard lets whom do is played against Apache Kafka's in `tests/interop/acls/`.
+"""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import Any, cast
+
+import pytest
+
+from blumfeld.broker.api_table import SERVED
+from blumfeld.broker.context import Context
+from blumfeld.broker.controller_apis import controller_table
+from blumfeld.broker.dispatch import Peer
+from blumfeld.broker.middleware.authorization import BEFORE_LOGIN, FREE, guard_of, stand_before
+from blumfeld.broker.middleware.authorization.authorized_request import sorted_out, woven
+from blumfeld.broker.middleware.authorization.controller import _GUARDS, ON_THE_CLUSTER, guard_of_reading
+from blumfeld.cluster.controller.api_table import SERVED as OF_CONTROLLERS
+from blumfeld.cluster.controller.api_table import Answers
+from blumfeld.protocol.keys import ApiKey
+from blumfeld.security.authorizer import Authorizer
+
+
+def test_no_api_is_served_without_a_guard_unless_it_is_free() -> None:
+    for key in SERVED:
+        assert key in FREE or callable(guard_of(ApiKey(key)))
+    for key, row in OF_CONTROLLERS.items():
+        if row.answers in (Answers.DECIDER, Answers.RAFT):
+            assert (key in ON_THE_CLUSTER) != (key in _GUARDS), key
+        elif key not in BEFORE_LOGIN:
+            assert callable(guard_of_reading(key))
+
+
+def test_all_that_a_controller_listener_serves_can_be_asked() -> None:
+    for api in controller_table(Authorizer((), everybody=False, tell=print)).values():
+        assert callable(api.load())
+
+
+@pytest.mark.parametrize("refused", ["", "a", "d", "ad", "bc", "abcd"])
+def test_refusals_stand_where_they_were_asked(refused: str) -> None:
+    allowed, others = sorted_out("abcd", lambda part: part not in refused, str.upper)
+    assert woven(allowed, others) == [part.upper() if part in refused else part for part in "abcd"]
+
+
+def test_who_becomes_a_super_user_is_asked_no_more() -> None:
+    """A member's heartbeats have one context."""
+    seen = []
+    access: list[Any] = ["some", None]
+    authorizer = cast("Authorizer", SimpleNamespace(access_of=lambda *_: access.pop(0)))
+    handle = stand_before(
+        lambda _, context, __: seen.append(context.access), lambda asking: asking.handle(), authorizer
+    )
+    context = Context.without_header(Peer(1, "", "", "", 0), ApiKey.HEARTBEAT, 0)
+    for _ in range(2):
+        handle(None, context, None)
+    assert seen == ["some", None]
+
+
+def test_a_handler_may_answer_less_than_it_was_asked() -> None:
+    _, refused = sorted_out("abcd", lambda part: part in "ab", str.upper)
+    assert woven(["ab"], refused) == ["ab", "C", "D"]

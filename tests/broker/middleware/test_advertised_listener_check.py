@@ -1,0 +1,223 @@
+"""Clients that never come where they were sent get a line in the broker's log; those that get on get none."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import socket
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+import pytest
+from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
+from confluent_kafka import Consumer, Producer
+from kafka import KafkaConsumer, KafkaProducer
+from kafka.admin import KafkaAdminClient
+from kafka.errors import KafkaError
+
+from blumfeld.env.environment import Env
+from blumfeld.launch.ports import free_port
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
+from blumfeld.protocol.messages.metadata import MetadataRequest
+from blumfeld.protocol.messages.produce import ProduceRequest
+from blumfeld.protocol.records import Record, build_batch
+from blumfeld.protocol.schema import Request
+from blumfeld.rpc.node_client import Link
+from tests.cli.shell import blumfeld
+from tests.cluster_e2e.story import wait_until
+from tests.interop.proxy import RecordingProxy
+from tests.launch.brokers import Running, running
+from tests.raw import Raw
+
+HOST = "127.0.0.1"
+PATIENCE_S = 60.0
+TOPIC = "orders"
+LINE = "has not come there yet. If it cannot connect, advertised.listeners must name an address that it can reach"
+
+
+def broker(home: Path, port: int, sent_to: str, *more: str):
+    home.mkdir()
+    settings = (
+        f"listeners=PLAINTEXT://{HOST}:{port}",
+        f"advertised.listeners=PLAINTEXT://{sent_to}",
+        f"blumfeld.create.topics={TOPIC}",
+        *more,
+    )
+    return running(home, *(part for setting in settings for part in ("--set", setting)))
+
+
+def kafka_python(servers: str, is_found: Callable[[], bool]) -> None:
+    producer = KafkaProducer(bootstrap_servers=servers, client_id="shop", max_block_ms=1000)
+    while not is_found():
+        with pytest.raises(KafkaError):
+            producer.send(TOPIC, b"x")
+    producer.close(timeout=0)
+
+
+def librdkafka(servers: str, is_found: Callable[[], bool]) -> None:
+    producer = Producer({"bootstrap.servers": servers, "client.id": "shop", "log_level": 0, "enable.idempotence": True})
+    producer.produce(TOPIC, b"x")
+    while not is_found():
+        producer.poll(0.1)
+    producer.purge()
+
+
+def aiokafka(servers: str, is_found: Callable[[], bool]) -> None:
+    async def consume() -> None:
+        consumer = AIOKafkaConsumer(TOPIC, bootstrap_servers=servers, client_id="shop", group_id="readers")
+        starting = asyncio.ensure_future(consumer.start())
+        while not is_found():
+            await asyncio.sleep(0.05)
+        starting.cancel()
+        await asyncio.wait([starting])
+        await consumer.stop()
+
+    asyncio.run(consume())
+
+
+def test_clients_that_are_sent_where_nobody_listens_are_told_of(tmp_path: Path) -> None:
+    def story(client: Callable[[str, Callable[[], bool]], None]) -> str:
+        port, nobody = free_port(HOST), free_port(HOST)
+        with broker(tmp_path / client.__name__, port, f"{HOST}:{nobody}") as serving:
+            client(f"{HOST}:{port}", told_of(serving))
+            return serving.said.replace(str(nobody), "NOBODY")
+
+    with ThreadPoolExecutor() as threads:
+        for said in threads.map(story, (kafka_python, librdkafka, aiokafka)):
+            assert said.count(f"client 'shop' at {HOST} was told that this broker is at {HOST}:NOBODY, and {LINE}") == 1
+
+
+def test_while_somebody_is_waited_for_nobody_may_more_than_before(tmp_path: Path) -> None:
+    port, nobody = free_port(HOST), free_port(HOST)
+    authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+    batch = build_batch([Record(0, 0, None, b"x")])
+    data = ProduceRequest.Topic(name=TOPIC, partition_data=[ProduceRequest.Topic.Partition(index=0, records=batch)])
+    with broker(tmp_path / "data", port, f"{HOST}:{nobody}", authorizer), Raw(f"{HOST}:{port}") as raw:
+        for _ in range(2):
+            (answer,) = raw.ask(ProduceRequest(acks=1, timeout_ms=1000, topic_data=[data]), 9).responses
+            assert answer.partition_responses[0].error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED
+            raw.ask(MetadataRequest(topics=[]), 9)  # it is told to go where nobody listens
+
+
+def row_of_ports() -> int:
+    """The first of three free ports, where each of three brokers has the next one."""
+    while True:
+        first = free_port(HOST)
+        try:
+            for port in (first + 1, first + 2):
+                socket.create_server((HOST, port)).close()
+        except OSError:
+            continue
+        return first
+
+
+@contextmanager
+def cluster(home: Path, sent_to: int) -> Iterator[tuple[Running, str]]:
+    """Three brokers that know each other's addresses, and send clients to others; and where clients ask them."""
+    between, asked = row_of_ports(), row_of_ports()
+    settings = (
+        f"listeners=BROKERS://{HOST}:{between},CLIENTS://{HOST}:{asked}",
+        f"advertised.listeners=BROKERS://{HOST}:{between},CLIENTS://{HOST}:{sent_to}",
+        "listener.security.protocol.map=BROKERS:PLAINTEXT,CLIENTS:PLAINTEXT",
+        "inter.broker.listener.name=BROKERS",
+        f"blumfeld.create.topics={TOPIC}",
+    )
+    with running(home, "--brokers", "3", *(part for setting in settings for part in ("--set", setting))) as serving:
+        yield serving, ",".join(f"{HOST}:{asked + i}" for i in range(3))
+
+
+def test_in_a_cluster_the_broker_that_is_needed_tells_of_them(tmp_path: Path) -> None:
+    nobody = row_of_ports()
+    with cluster(tmp_path, nobody) as (serving, servers):
+        config = {"bootstrap.servers": servers, "client.id": "reader", "log_level": 0, "group.id": "a"}
+        consumer = Consumer(config)
+        consumer.subscribe([TOPIC])
+        while not told_of(serving)():
+            consumer.poll(0.1)
+        consumer.close()
+        assert re.search(
+            rf"client 'reader' at {HOST} was told that this broker is at {HOST}:\d+, and {LINE}", serving.said
+        )
+
+
+def test_in_a_cluster_nobody_is_told_of_who_goes_to_other_brokers(tmp_path: Path) -> None:
+    first = row_of_ports()
+    with ExitStack() as stack:
+        doors = [stack.enter_context(RecordingProxy(first + i)) for i in range(3)]
+        serving, servers = stack.enter_context(cluster(tmp_path, first))
+        for door, server in zip(doors, servers.split(","), strict=True):
+            door.forward_to(HOST, int(server.partition(":")[2]))
+        with everybody_at_work(servers):
+            for server in servers.split(","):
+                blumfeld("topics", "list", "-b", server)
+                ask_and_leave(server, "health check")
+                ask_and_leave(server, "the last", FindCoordinatorRequest(coordinator_keys=["a"]))
+            wait_until(told_of(serving), "the last one is told of", PATIENCE_S)
+            assert serving.said.count(LINE) == 1
+            assert "client 'the last' at" in serving.said
+
+
+def told_of(serving: Running) -> Callable[[], bool]:
+    return lambda: LINE in serving.said
+
+
+@contextmanager
+def everybody_at_work(servers: str) -> Iterator[None]:
+    """Clients that work, and some that will."""
+    producer = KafkaProducer(bootstrap_servers=servers, client_id="kafka-python")
+    producer.send(TOPIC, b"x").get(PATIENCE_S)
+    consumer = KafkaConsumer(
+        TOPIC, bootstrap_servers=servers, client_id="reader", group_id="a", auto_offset_reset="earliest"
+    )
+    assert consumer.poll(PATIENCE_S * 1000)
+    admin = KafkaAdminClient(bootstrap_servers=servers, client_id="admin")
+    assert TOPIC in admin.list_topics()
+    confluent = Producer({"bootstrap.servers": servers, "client.id": "confluent", "log_level": 0})
+    confluent.produce(TOPIC, b"x")
+    assert confluent.flush(PATIENCE_S) == 0
+    confluent_reader = Consumer(
+        {"bootstrap.servers": servers, "client.id": "confluent-reader", "log_level": 0, "group.id": "b"}
+    )
+    confluent_reader.subscribe([TOPIC])
+    confluent_reader.poll(0.1)
+    idle = KafkaProducer(bootstrap_servers=servers, client_id="idle")
+    idle_confluent = Producer({"bootstrap.servers": servers, "client.id": "idle-confluent", "log_level": 0})
+
+    async def produce() -> None:
+        async with AIOKafkaProducer(bootstrap_servers=servers, client_id="aiokafka") as aio:
+            await aio.send_and_wait(TOPIC, b"x")
+
+    asyncio.run(produce())
+    yield
+    for client in (producer, consumer, admin, confluent_reader, idle):
+        client.close()
+    del idle_confluent
+
+
+def test_whoever_gets_on_is_not_and_neither_are_commands(tmp_path: Path) -> None:
+    """By a forwarded port, so that nobody seems to dial the address that is advertised."""
+    port = free_port(HOST)
+    servers = f"{HOST}:{port}"
+    with RecordingProxy() as forwarded, broker(tmp_path / "data", port, f"{HOST}:{forwarded.port}") as serving:
+        forwarded.forward_to(HOST, port)
+        with everybody_at_work(servers):
+            for command in (["topics", "list"], ["describe", TOPIC], ["consume", TOPIC, "--from-beginning"]):
+                blumfeld(*command, "-b", servers)
+            ask_and_leave(servers, "the last")
+            wait_until(
+                told_of(serving), "the last one is told of", PATIENCE_S
+            )  # and would not be, were it not the first
+            assert "client 'the last' at" in serving.said
+
+
+def ask_and_leave(servers: str, client_id: str, question: Request | None = None) -> None:
+    async def ask() -> None:
+        host, _, port = servers.partition(":")
+        link = Link(Env.real(), host, int(port), client_id=client_id)
+        await link.send(question or MetadataRequest(topics=[]))
+        link.close()
+
+    asyncio.run(ask())

@@ -1,0 +1,193 @@
+"""Clients with quotas: what they are told, what they get, and that their neighbours notice nothing."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Mapping
+from itertools import count
+from typing import Any
+
+import pytest
+
+from blumfeld.broker.api.fetch import fetch
+from blumfeld.broker.context import InTurn
+from blumfeld.broker.middleware.quotas import CONSUMED, EXEMPT, MUTATIONS, PRODUCED, TIME, Throttling
+from blumfeld.broker.network.connection_limits import Admission
+from blumfeld.broker.network.connection_rates import ConnectionRates
+from blumfeld.env.clock import ManualClock
+from blumfeld.protocol.frame import EncodedResponse
+from blumfeld.protocol.keys import ApiKey
+from blumfeld.protocol.messages.fetch import FetchRequest, FetchResponse
+from blumfeld.protocol.messages.metadata import MetadataResponse
+from blumfeld.protocol.messages.produce import ProduceRequest
+from blumfeld.security.quotas.limits import Entity
+from tests.broker.scene import Scene, configured, correlation_ids, is_closed, list_groups, produce
+from tests.cluster.world import World, context
+
+TEST: Entity = frozenset({("client-id", "test")})
+
+
+def throttling(clock: ManualClock, quotas: Mapping[str, float], entity: Entity = TEST) -> Throttling:
+    made = Throttling(clock.monotonic, configured())
+    made.follow({entity: quotas})
+    return made
+
+
+@pytest.fixture
+async def scene() -> AsyncIterator[Scene]:
+    scene = await Scene().open()
+    yield scene
+    await scene.close()
+
+
+async def test_who_is_over_the_quota_is_answered_then_muted_and_its_neighbours_are_not(scene: Scene) -> None:
+    dispatcher = scene.listener.dispatcher
+    dispatcher.stand_around(throttling(ManualClock(), {PRODUCED: 1.0}).around)
+    reader, writer = await scene.connect()
+    writer.write(produce(1, padding=1000) + produce(2, padding=1000) + list_groups(3))
+    await scene.until(lambda: scene.started == [1])
+    scene.answer(0)
+    assert await correlation_ids(reader, 1) == [1]
+    neighbour, asking = await scene.connect()
+    asking.write(list_groups(4))
+    assert await correlation_ids(neighbour, 1) == [4]
+    assert scene.started == [1, 4]
+    writer.close()  # noticed all the same
+    await scene.until(lambda: scene.listener.connections == 1)
+    assert scene.started == [1, 4]
+
+
+async def test_after_a_while_the_muted_client_goes_on(scene: Scene) -> None:
+    ticks = count(1000, 0.1)  # each look at the clock takes its time: the longest wait for this quota is a second
+    held = Throttling(lambda: next(ticks), configured())
+    held.follow({TEST: {TIME: 1e-6}})
+    scene.listener.dispatcher.stand_around(held.around)
+    reader, writer = await scene.connect()
+    writer.write(list_groups(1) + list_groups(2) + list_groups(3))
+    assert await correlation_ids(reader, 1) == [1]
+    assert scene.started == [1]
+    assert await correlation_ids(reader, 2) == [2, 3]
+
+
+async def test_only_what_has_a_quota_has_something_around_it() -> None:
+    def handler(*_: Any) -> Any: ...
+
+    guarded = {
+        PRODUCED: {ApiKey.PRODUCE},
+        CONSUMED: {ApiKey.FETCH, ApiKey.SHARE_FETCH},
+        MUTATIONS: {ApiKey.CREATE_TOPICS, ApiKey.DELETE_TOPICS, ApiKey.CREATE_PARTITIONS},
+        TIME: {key for key in ApiKey if key not in EXEMPT},
+    }
+    for kind, keys in guarded.items():
+        held = throttling(ManualClock(), {kind: 1.0})
+        assert {key for key in ApiKey if held.around(key, handler) is not handler} == keys
+    others = throttling(ManualClock(), {PRODUCED: 1.0}, frozenset({("user", "ann")}))
+    request = ProduceRequest(acks=1, timeout_ms=1, topic_data=[])
+    assert others.around(ApiKey.PRODUCE, lambda *_: 7)(None, context(ApiKey.PRODUCE, 9), request) == 7
+
+
+# --- fetches ---------------------------------------------------------------------------------------------------
+
+
+async def ask(
+    world: World, held: Throttling, offset: int | None, session: tuple[int, int], client: str = "test"
+) -> Any:
+    """One fetch from partition 0; the answer as it is decoded."""
+    asked = FetchRequest.Topic.Partition(partition=0, fetch_offset=offset or 0, partition_max_bytes=1 << 20)
+    request = FetchRequest(
+        max_wait_ms=0,
+        min_bytes=1,
+        max_bytes=1 << 20,
+        session_id=session[0],
+        session_epoch=session[1],
+        topics=[] if offset is None else [FetchRequest.Topic(topic="t", partitions=[asked])],
+    )
+    answer = held.around(ApiKey.FETCH, fetch)(world[1].broker, context(ApiKey.FETCH, 12, client), request)
+    answer = await answer if isinstance(answer, InTurn) else answer
+    return FetchResponse.decode(b"".join(map(bytes, answer.encode_parts(12))), 12)
+
+
+def size(response: FetchResponse) -> int:
+    return sum(len(data.records or b"") for topic in response.responses for data in topic.partitions)
+
+
+async def test_a_fetch_over_the_quota_is_empty_and_its_session_loses_nothing() -> None:
+    world = World(1)
+    held = throttling(world.clock, {CONSUMED: 300.0})  # 3000 bytes in ten seconds
+    world.create_topic([1])
+    world[1].produce("x" * 1800)
+    first = await ask(world, held, 0, (0, 0))
+    assert (first.throttle_time_ms, size(first) > 1800) == (0, True)
+    again = await ask(world, held, None, (first.session_id, 1))
+    assert (again.session_id, again.responses) == (first.session_id, [])
+    assert 1000 < again.throttle_time_ms < 5000
+    begun = await ask(world, held, 0, (0, 0))
+    assert (begun.session_id, begun.responses, begun.throttle_time_ms > 0) == (0, [], True)
+    assert len(world[1].broker.fetch_sessions) == 1
+    assert size(await ask(world, held, 0, (0, -1), client="other")) > 1800
+    world.clock.advance(again.throttle_time_ms / 1000 + 11)
+    later = await ask(world, held, None, (first.session_id, 2))
+    assert (later.throttle_time_ms, size(later)) == (0, size(first))
+
+
+async def test_a_batch_larger_than_a_whole_window_allows_is_had_and_waited_for() -> None:
+    world = World(1)
+    held = throttling(world.clock, {CONSUMED: 10.0})
+    world.create_topic([1])
+    world[1].produce("x" * 1000)
+    response = await ask(world, held, 0, (0, -1))
+    assert size(response) > 1000
+    assert response.throttle_time_ms > 90_000
+    assert size(await ask(world, held, 0, (0, -1))) == 0
+
+
+def test_an_encoded_answer_is_told_how_long_where_its_version_can_say_it() -> None:
+    response = MetadataResponse(brokers=[], topics=[], cluster_id="c", controller_id=1)
+    for version, told in ((2, 0), (3, 77), (12, 77)):
+        encoded = EncodedResponse(response, version).throttled(version, 77)
+        decoded = MetadataResponse.decode(b"".join(map(bytes, encoded.encode_parts(version))), version)
+        assert (decoded.throttle_time_ms, decoded.controller_id) == (told, 1)
+
+
+# --- connections -----------------------------------------------------------------------------------------------
+
+
+def connect(rates: ConnectionRates, host: str, now: float, listener: str = "A") -> float | str:
+    return rates.broken_by(listener, host, now) or rates.wait_s(listener, now)
+
+
+def test_connections_over_the_rate_wait_in_line_or_are_closed() -> None:
+    rates = ConnectionRates(configured(), "INTERNAL")
+    rates.configure(1, {})
+    waits = [connect(rates, "10.0.0.1", 100.0) for _ in range(30)]
+    assert waits[:10] == [0.0] * 10  # a window's worth
+    assert all(isinstance(wait, float) for wait in waits[:20])
+    assert waits[10:20] == sorted(waits[10:20], key=float)
+    assert waits[-1] == "max.connection.creation.rate"
+    assert connect(rates, "10.0.0.1", 100.0, "INTERNAL") == 0
+
+
+def test_an_address_has_the_rate_of_its_quota_or_the_default() -> None:
+    rates = ConnectionRates(configured(), None)
+    quotas = {("ip", "::ffff:10.0.0.1"): 2.0, ("ip", None): 1.0}
+    rates.follow({frozenset({entity}): {"connection_creation_rate": rate} for entity, rate in quotas.items()})
+    for now, host, most in ((100.0, "10.0.0.1", 20), (200.0, "10.0.0.2", 10), (300.0, "10.0.0.3", 10)):
+        taken = [connect(rates, host, now) for _ in range(40)]
+        assert taken == [0.0] * most + ["connection_creation_rate"] * (40 - most)
+        assert connect(rates, host, now + 20) == 0
+    rates.follow({})
+    assert {connect(rates, "10.0.0.1", 400.0) for _ in range(40)} == {0.0}
+
+
+async def test_a_connection_that_comes_too_soon_is_served_later_or_closed() -> None:
+    admission = Admission(configured(max_connection_creation_rate="1"))
+    scene = await Scene().open(admission=admission)
+    try:
+        for number in range(12):
+            reader, writer = await scene.connect()
+            writer.write(list_groups(number))
+            assert await correlation_ids(reader, 1) == [number]
+        admission.follow({frozenset({("ip", "127.0.0.1")}): {"connection_creation_rate": 0.05}}, configured())
+        reader, _ = await scene.connect()
+        assert await is_closed(reader)
+    finally:
+        await scene.close()

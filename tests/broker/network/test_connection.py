@@ -1,0 +1,333 @@
+"""Connections over real loopback sockets: frames, order, limits, hostile bytes."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import struct
+from collections.abc import AsyncIterator, Callable
+from functools import partial
+from typing import Any
+
+import pytest
+
+from blumfeld.broker.network import heartbeat_poller, listener
+from blumfeld.broker.network.connection import MANY_REQUESTS, Connection
+from blumfeld.broker.network.request_budget import RequestBudget
+from blumfeld.concurrency.scheduler import LONG, OTHERS, RECORDS
+from blumfeld.protocol.keys import ApiKey
+from blumfeld.protocol.messages.api_versions import ApiVersionsResponse
+from blumfeld.protocol.messages.list_groups import ListGroupsResponse
+from tests.broker.scene import Scene, correlation_ids, heartbeat, is_closed, list_groups, produce
+
+
+@pytest.fixture(params=["alone", "in a crowd"])
+async def scene(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Scene]:
+    """In a crowd each connection is read with others, from its first request on."""
+    if request.param == "in a crowd":
+        monkeypatch.setattr(listener, "CROWDED", 1)
+        monkeypatch.setattr(heartbeat_poller, "HEARTBEATS", frozenset(ApiKey))
+        monkeypatch.setattr(heartbeat_poller, "IN_A_ROW", 1)
+    scene = Scene()
+    await scene.open()
+    yield scene
+    await scene.close()
+
+
+async def test_a_frame_may_come_byte_by_byte(scene: Scene) -> None:
+    reader, writer = await scene.connect()
+    for byte in list_groups(7):
+        writer.write(bytes([byte]))
+        await writer.drain()
+        await asyncio.sleep(0)
+    assert await correlation_ids(reader, 1) == [7]
+
+
+async def test_many_frames_may_come_at_once(scene: Scene) -> None:
+    reader, writer = await scene.connect()
+    writer.write(b"".join(list_groups(n) for n in range(500)))
+    assert await correlation_ids(reader, 500) == list(range(500))
+
+
+async def test_a_large_frame_between_small_ones(scene: Scene) -> None:
+    reader, writer = await scene.connect()
+    writer.write(list_groups(1) + produce(2, padding=3_000_000) + list_groups(3))
+    await scene.until(lambda: 2 in scene.started)
+    scene.answer(0)
+    assert await correlation_ids(reader, 3) == [1, 2, 3]
+
+
+async def test_produce_requests_wait_together_and_are_answered_in_order(scene: Scene) -> None:
+    reader, writer = await scene.connect()
+    writer.write(produce(1) + produce(2) + produce(3))
+    await scene.until(lambda: scene.started == [1, 2, 3])
+    scene.answer(2)
+    scene.answer(1)
+    scene.answer(0)
+    assert await correlation_ids(reader, 3) == [1, 2, 3]
+
+
+async def test_other_requests_wait_for_those_before_them(scene: Scene) -> None:
+    reader, writer = await scene.connect()
+    writer.write(produce(1) + list_groups(2) + heartbeat(3) + list_groups(4))
+    await scene.until(lambda: scene.started == [1])
+    await asyncio.sleep(0.02)
+    assert scene.started == [1]
+    scene.answer(0)
+    await scene.until(lambda: scene.started == [1, 2, 3])
+    await asyncio.sleep(0.02)
+    assert scene.started == [1, 2, 3]
+    scene.answer(1)
+    assert await correlation_ids(reader, 4) == [1, 2, 3, 4]
+
+
+async def test_a_connection_that_breaks_gives_its_waiting_requests_up(scene: Scene) -> None:
+    _, writer = await scene.connect()
+    writer.write(heartbeat(1))
+    await scene.until(lambda: len(scene.waiting) == 1)
+    writer.close()
+    await scene.until(lambda: scene.waiting[0].cancelled())
+
+
+class BusyLoop:
+    """Has no time for anybody until the test says so."""
+
+    def __init__(self) -> None:
+        self.line: list[Any] = []
+
+    def may_work(self, worker: Any, now: float) -> bool:
+        return False
+
+    def stand_in_line(self, worker: Any) -> None:
+        self.line.append(worker)
+
+    def worked(self, since: float, until: float) -> None:
+        """Whatever it has cost."""
+
+
+async def test_on_a_busy_loop_requests_wait_for_their_connections_turn(scene: Scene) -> None:
+    scene.listener.turns = busy = BusyLoop()  # type: ignore[assignment]
+    reader, writer = await scene.connect()
+    writer.write(list_groups(1) + list_groups(2))
+    await scene.until(lambda: len(busy.line) == 1)
+    writer.write(list_groups(3))
+    await scene.until(lambda: len(busy.line[0]._arrived) == 3)
+    assert (scene.started, len(busy.line)) == ([], 1)
+    while busy.line:  # a turn is limited in time, so a slow machine needs several
+        busy.line.pop().take_turn()
+    assert await correlation_ids(reader, 3) == [1, 2, 3]
+
+
+async def test_a_frame_without_room_is_not_read_on_while_its_connection_stands_in_line(scene: Scene) -> None:
+    scene.listener.turns = BusyLoop()  # type: ignore[assignment]
+    scene.listener.budget = budget = RequestBudget(1)
+    budget.add(1)
+    _, writer = await scene.connect()
+    writer.write(list_groups(1) + produce(2, padding=300_000))
+    await scene.until(lambda: len(budget) == 1)
+    connection = next(iter(scene.listener._connections))
+    assert not connection._reading
+    assert connection._frame is not None
+
+
+@pytest.mark.parametrize(
+    ("made", "one", "many"), [(list_groups, OTHERS, LONG), (partial(produce, padding=5000), RECORDS, RECORDS)]
+)
+async def test_who_asks_for_much_at_once_stands_apart_but_not_with_records(
+    scene: Scene, made: Callable[[int], bytes], one: int, many: int
+) -> None:
+    scene.listener.turns = busy = BusyLoop()  # type: ignore[assignment]
+    _, writer = await scene.connect()
+    writer.write(made(0))
+    await scene.until(lambda: len(busy.line) == 1)
+    assert busy.line[0].errand == one
+    writer.write(b"".join(map(made, range(1, MANY_REQUESTS + 1))))
+    await scene.until(lambda: busy.line[0].errand == many and len(busy.line[0]._arrived) > MANY_REQUESTS)
+
+
+def break_off(writer: asyncio.StreamWriter) -> None:
+    """Close so that the other side knows that nothing will be read, as systems do for a process that was killed."""
+    writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+    writer.close()
+
+
+async def test_who_left_before_its_turn_gets_no_answers_but_what_it_told_us_to_do_is_done(scene: Scene) -> None:
+    scene.listener.turns = busy = BusyLoop()  # type: ignore[assignment]
+    _, writer = await scene.connect()
+    writer.write(produce(1) + list_groups(2) + heartbeat(3) + produce(4))
+    await scene.until(lambda: len(busy.line) == 1)
+    break_off(writer)
+    await scene.until(lambda: scene.listener.connections == 0)
+    busy.line[0].take_turn()
+    assert scene.started == [1, 4]
+    scene.answer(0)
+    scene.answer(1)
+
+
+@pytest.mark.parametrize("size", [-1, 0, 7, 104_857_601, 2**31 - 1])
+async def test_an_absurd_length_closes_the_connection_before_the_body(scene: Scene, size: int) -> None:
+    reader, writer = await scene.connect()
+    writer.write(struct.pack(">i", size) + b"\x00" * 20)
+    assert await is_closed(reader)
+
+
+async def test_memory_follows_what_arrived_not_what_was_claimed(scene: Scene) -> None:
+    _, writer = await scene.connect()
+    writer.write(struct.pack(">i", 100_000_000) + b"\x00" * 100)
+    await scene.until(lambda: scene.listener.connections == 1)
+    await asyncio.sleep(0.05)
+    connection = next(iter(scene.listener._connections))
+    await scene.until(lambda: connection._frame is not None)
+    assert connection._frame is not None
+    assert len(connection._frame) <= 1 << 20
+
+
+@pytest.mark.parametrize(
+    "frame",
+    [
+        struct.pack(">hhi", 999, 0, 1) + b"\xff\xff",
+        struct.pack(">hhi", ApiKey.LIST_GROUPS, 99, 1) + b"\xff\xff",
+        struct.pack(">hhi", ApiKey.LIST_GROUPS, 4, 1) + b"\x00\x03tes",
+        struct.pack(">hhi", ApiKey.LIST_GROUPS, 4, 1) + b"\xff\xff\x00\xff\xff\xff\xff\x0f",
+    ],
+    ids=["unknown key", "unknown version", "cut header", "absurd count"],
+)
+async def test_what_cannot_be_understood_closes_the_connection(scene: Scene, frame: bytes) -> None:
+    reader, writer = await scene.connect()
+    writer.write(struct.pack(">i", len(frame)) + frame)
+    assert await is_closed(reader)
+    reader, writer = await scene.connect()
+    writer.write(list_groups(1))
+    assert await correlation_ids(reader, 1) == [1]
+
+
+async def test_an_unknown_version_of_api_versions_is_answered_in_version_0(scene: Scene) -> None:
+    reader, writer = await scene.connect()
+    body = struct.pack(">hhi", ApiKey.API_VERSIONS, 77, 5) + b"whatever it holds"
+    writer.write(struct.pack(">i", len(body)) + body)
+    size = struct.unpack(">i", await reader.readexactly(4))[0]
+    answer = await reader.readexactly(size)
+    assert answer[:4] == struct.pack(">i", 5)
+    response = ApiVersionsResponse.decode(answer[4:], 0)
+    assert response.error_code == 35
+    assert [(k.api_key, k.min_version, k.max_version) for k in response.api_keys] == [(18, 0, 4)]
+
+
+async def test_nothing_more_is_read_while_replies_are_not_taken(scene: Scene) -> None:
+    scene.groups = [ListGroupsResponse.Group(group_id="g" * 1000, protocol_type="consumer")] * 100
+    _, writer = await scene.connect()
+    writer.transport.pause_reading()  # type: ignore[attr-defined]  # a socket's transport reads and writes
+    writer.write(b"".join(list_groups(n) for n in range(5000)))  # half a gigabyte of replies
+    await scene.until(lambda: scene.listener.connections == 1)
+    connection = next(iter(scene.listener._connections))
+    before = 0
+    while connection._reading or len(scene.started) > before:  # until it stands still, or has read all
+        before = len(scene.started)
+        await asyncio.sleep(0.1)
+    assert 0 < len(scene.started) < 500
+
+
+async def test_stopping_waits_for_what_is_owed(scene: Scene) -> None:
+    reader, writer = await scene.connect()
+    writer.write(heartbeat(9))
+    await scene.until(lambda: len(scene.waiting) == 1)
+    stopping = asyncio.create_task(scene.listener.stop(2))
+    await asyncio.sleep(0.02)
+    scene.answer(0)
+    await stopping
+    assert await correlation_ids(reader, 1) == [9]
+    assert await is_closed(reader)
+
+
+async def test_a_listener_that_holds_takes_requests_and_answers_them_later(scene: Scene) -> None:
+    scene.listener.hold()
+    reader, writer = await scene.connect()
+    writer.write(list_groups(1) + list_groups(2))
+    await asyncio.sleep(0.05)
+    assert scene.started == []
+    scene.listener.serve()
+    assert await correlation_ids(reader, 2) == [1, 2]
+
+
+async def test_connections_that_break_leave_no_task_and_no_future_behind(scene: Scene) -> None:
+    before = len(asyncio.all_tasks())
+    for _ in range(50):
+        _, writer = await scene.connect()
+        writer.write(heartbeat(1) + produce(2) + list_groups(3) + b"\0\0\0")
+    await scene.until(lambda: len(scene.waiting) == 50)
+    for writer in scene.writers:
+        writer.transport.abort()
+    await scene.until(lambda: scene.listener.connections == 0)
+    assert all(future.cancelled() for future in scene.waiting)
+    assert len(asyncio.all_tasks()) == before
+
+
+async def test_who_sends_no_more_may_still_read(scene: Scene) -> None:
+    reader, writer = await scene.connect()
+    writer.write(b"".join(list_groups(n) for n in range(200)) + produce(200) + list_groups(201))
+    writer.write_eof()
+    await scene.until(lambda: 200 in scene.started)
+    scene.answer(0)
+    assert await correlation_ids(reader, 202) == list(range(202))
+    assert await is_closed(reader)
+
+
+@pytest.mark.parametrize("stays", [True, False])
+async def test_who_sends_no_more_may_take_its_time_to_read(
+    scene: Scene, monkeypatch: pytest.MonkeyPatch, stays: bool
+) -> None:
+    later: list[Callable[[], None]] = []
+    monkeypatch.setattr(Connection, "_later", lambda _, call: later.append(call))
+    if stays:  # what a slow network holds back may be less than what makes us wait
+        monkeypatch.setattr(listener, "WRITE_BUFFER_HIGH_BYTES", 1 << 30)
+    scene.groups = [ListGroupsResponse.Group(group_id="g" * 30_000)] * 400
+    reader, writer = await scene.connect()
+    writer.transport.pause_reading()  # type: ignore[attr-defined]  # a socket's transport reads and writes
+    writer.write(produce(1) + list_groups(2))
+    writer.write_eof()
+    await scene.until(lambda: len(later) == 1)
+    scene.answer(0)
+    await scene.until(lambda: 2 in scene.started)
+    if stays:
+        later[0]()
+        writer.transport.resume_reading()  # type: ignore[attr-defined]
+        assert await correlation_ids(reader, 2) == [1, 2]
+    else:
+        break_off(writer)
+        await scene.until(lambda: scene.listener.connections == 0)
+        later[0]()
+        assert len(later) == 1, "nobody looks after one who has gone"
+
+
+@pytest.mark.parametrize("make_loop", ["asyncio", "uvloop"])
+def test_an_end_that_comes_with_the_rest_of_a_request_does_not_cost_its_answer(make_loop: str) -> None:
+    async def story() -> None:
+        scene = await Scene().open()
+        try:
+            with socket.create_connection(("127.0.0.1", scene.listener.port)) as client:
+                client.sendall(list_groups(7)[:10])
+                await scene.until(lambda: any(each._frame for each in scene.listener._connections))
+                client.sendall(list_groups(7)[10:])
+                client.shutdown(socket.SHUT_WR)
+                await scene.until(lambda: scene.listener.connections == 0)
+                assert client.recv(8)[4:] == struct.pack(">i", 7)
+        finally:
+            await scene.close()
+
+    with asyncio.Runner(loop_factory=pytest.importorskip(make_loop).new_event_loop) as runner:
+        runner.run(story())
+
+
+async def test_who_sends_no_more_and_has_to_wait_is_taken_to_be_gone(scene: Scene) -> None:
+    reader, writer = await scene.connect()
+    writer.write(heartbeat(1))
+    writer.write_eof()
+    assert await is_closed(reader)
+    assert scene.waiting[0].cancelled()
+
+
+async def test_who_speaks_tls_to_a_plain_listener_is_told(scene: Scene, caplog: pytest.LogCaptureFixture) -> None:
+    reader, writer = await scene.connect()
+    writer.write(bytes.fromhex("1603010200 010001fc 0303") + bytes(506))
+    assert await is_closed(reader)
+    assert "it speaks TLS, and listener PLAINTEXT does not" in caplog.text

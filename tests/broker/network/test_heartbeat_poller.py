@@ -1,0 +1,171 @@
+"""Members among many: who is read together with others, and when. Connections in a crowd: `test_connection.py`."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from collections.abc import AsyncIterator
+
+import pytest
+
+from blumfeld.broker.network import heartbeat_poller, listener
+from blumfeld.protocol.keys import ApiKey
+from tests.broker.scene import Scene, correlation_ids, heartbeat, list_groups, produce
+
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has epoll")
+
+
+@pytest.fixture
+async def scene(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Scene]:
+    monkeypatch.setattr(listener, "CROWDED", 2)
+    monkeypatch.setattr(heartbeat_poller, "IN_A_ROW", 1)
+    scene = Scene()
+    await scene.open()
+    yield scene
+    await scene.close()
+
+
+def size(scene: Scene) -> int:
+    return 0 if scene.listener.crowd is None else len(scene.listener.crowd)
+
+
+async def test_members_are_read_together_from_some_connections_on(scene: Scene) -> None:
+    first, to_first = await scene.connect()
+    to_first.write(heartbeat(1))
+    await scene.until(lambda: scene.started == [1])
+    assert scene.listener.crowd is None
+    scene.answer(0)
+    await scene.connect()
+    await scene.until(lambda: scene.listener.connections == 2)
+    assert size(scene) == 0
+    to_first.write(heartbeat(2))
+    await scene.until(lambda: size(scene) == 1)
+    to_first.write(heartbeat(3))
+    scene.answer(1)
+    await scene.until(lambda: len(scene.waiting) == 3)
+    scene.answer(2)
+    assert await correlation_ids(first, 3) == [1, 2, 3]
+
+
+async def test_who_asks_for_something_else_is_read_alone_until_its_next_heartbeat(scene: Scene) -> None:
+    await scene.connect()
+    reader, writer = await scene.connect()
+    for number, (request, together) in enumerate([(heartbeat, 1), (list_groups, 0), (heartbeat, 1), (list_groups, 0)]):
+        writer.write(request(number))
+        await scene.until(lambda: len(scene.started) == number + 1)  # noqa: B023  awaited within the turn
+        assert size(scene) == together
+        if together:
+            scene.answer(-1)
+        assert await correlation_ids(reader, 1) == [number]
+
+
+async def test_who_has_something_to_say_between_its_heartbeats_is_read_with_others_only_once(
+    scene: Scene, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(heartbeat_poller, "IN_A_ROW", 3)
+    await scene.connect()
+    reader, writer = await scene.connect()
+    for number, together in enumerate([1, 0, 0, 0, 0, 0, 0, 1]):
+        request = list_groups if number in (1, 4) else heartbeat
+        writer.write(request(number))
+        await scene.until(lambda: len(scene.started) == number + 1)  # noqa: B023  awaited within the turn
+        if request is heartbeat:
+            scene.answer(-1)
+        assert await correlation_ids(reader, 1) == [number]
+        assert size(scene) == together
+
+
+async def test_a_record_does_not_wait_for_all_heartbeats(scene: Scene) -> None:
+    members = [await scene.connect() for _ in range(5 * heartbeat_poller.AT_ONCE)]
+    producer = (await scene.connect())[1]
+    for number, (_, writer) in enumerate(members):
+        writer.write(heartbeat(number))
+    await scene.until(lambda: size(scene) == len(members))
+    while scene.waiting:
+        scene.answer(-1)
+        scene.waiting.pop()
+    scene.started.clear()
+    for number, (_, writer) in enumerate(members):
+        writer.write(heartbeat(number))
+    producer.write(produce(-7))
+    await scene.until(lambda: len(scene.started) == len(members) + 1)
+    assert scene.started.index(-7) <= 2 * heartbeat_poller.AT_ONCE
+
+
+async def test_members_are_read_in_the_order_in_which_they_ask(scene: Scene) -> None:
+    members = [await scene.connect() for _ in range(heartbeat_poller.AT_ONCE // 2)]
+    for order in (1, -1, 1):  # the first time they come in
+        was_crowded = size(scene) == len(members)
+        for number, (_, writer) in list(enumerate(members))[::order]:
+            writer.write(heartbeat(number))
+        await scene.until(lambda: len(scene.started) == len(members))
+        assert scene.started == list(range(len(members)))[::order] or not was_crowded
+        for future in scene.waiting:
+            future.set_result(future.response)  # type: ignore[attr-defined]
+        scene.started.clear()
+        scene.waiting.clear()
+    assert size(scene) == len(members)
+
+
+async def test_those_who_ask_and_ask_keep_no_member_waiting(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(heartbeat_poller, "HEARTBEATS", frozenset(ApiKey))
+    scene.listener.receive_buffer = bytearray(len(list_groups(0)))  # one request is read at a time
+    scene.listener.receive_view = memoryview(scene.listener.receive_buffer)
+    members = [await scene.connect() for _ in range(2 * heartbeat_poller.AT_ONCE)]
+    for _, writer in members:
+        writer.write(list_groups(0))
+    await scene.until(lambda: size(scene) == len(members) == len(scene.started))
+    scene.started.clear()
+    for number, (_, writer) in enumerate(members):
+        writer.write(list_groups(1) * 50 if number < heartbeat_poller.AT_ONCE else list_groups(2))
+    await scene.until(lambda: len(scene.started) == 51 * heartbeat_poller.AT_ONCE)
+    assert scene.started.index(2) <= 2 * heartbeat_poller.AT_ONCE
+
+
+async def test_members_that_go_are_noticed(scene: Scene) -> None:
+    leaving = [await scene.connect() for _ in range(3)]
+    for number, (_, writer) in enumerate(leaving):
+        writer.write(heartbeat(number))
+    await scene.until(lambda: size(scene) == 3 and len(scene.waiting) == 3)
+    leaving[0][1].close()
+    leaving[1][1].transport.abort()
+    await scene.until(lambda: scene.listener.connections == 1 and size(scene) == 1)
+    assert [future.cancelled() for future in scene.waiting] == [True, True, False]
+
+
+async def test_members_are_read_alone_again_where_connections_want_their_descriptors(
+    scene: Scene, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await scene.connect()
+    reader, writer = await scene.connect()
+    writer.write(heartbeat(1))
+    await scene.until(lambda: size(scene) == 1)
+    monkeypatch.setattr(listener, "are_scarce", lambda descriptor: scene.listener.crowd is not None)
+    await scene.connect()
+    await scene.until(lambda: scene.listener.connections == 3)
+    assert scene.listener.crowd is None
+    scene.answer(0)
+    writer.write(heartbeat(2))
+    await scene.until(lambda: len(scene.waiting) == 2)
+    scene.answer(1)
+    assert await correlation_ids(reader, 2) == [1, 2]
+    assert scene.listener.crowd is None
+
+
+async def test_an_empty_crowd_sleeps(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(heartbeat_poller, "REST_S", 0.001)
+    await scene.connect()
+    reader, writer = await scene.connect()
+    writer.write(heartbeat(1))
+    await scene.until(lambda: size(scene) == 1)
+    scene.answer(0)
+    assert await correlation_ids(reader, 1) == [1]
+    writer.write(heartbeat(2))
+    await scene.until(lambda: len(scene.waiting) == 2)
+    looks = []
+    crowd_of_one = scene.listener.crowd
+    assert crowd_of_one is not None
+    ready = crowd_of_one._descriptors.ready
+    monkeypatch.setattr(type(crowd_of_one._descriptors), "ready", lambda _, most: looks.append(1) or ready(most))
+    await asyncio.sleep(0.05)
+    assert len(looks) <= 1

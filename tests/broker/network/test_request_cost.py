@@ -1,0 +1,34 @@
+"""What a connection is believed to ask for next."""
+
+from __future__ import annotations
+
+import pytest
+
+from blumfeld.broker.network.request_cost import PATIENCE, QUICK_S, SHORT_BYTES, Habits
+from blumfeld.protocol.keys import ApiKey
+
+LITTLE, MUCH = QUICK_S / 2, QUICK_S * 2
+SHORT, LONG = SHORT_BYTES, SHORT_BYTES + 1
+
+
+@pytest.mark.parametrize(
+    ("turns", "size", "is_quick"),
+    [
+        ([], SHORT, True),
+        ([], LONG, False),
+        ([LITTLE], LONG, True),
+        ([MUCH], SHORT, False),
+        ([LITTLE, *[MUCH] * (PATIENCE - 1)], SHORT, True),
+        ([LITTLE, *[MUCH] * PATIENCE], SHORT, False),
+        ([LITTLE, MUCH] * PATIENCE, SHORT, True),
+        ([*[MUCH] * PATIENCE, LITTLE], LONG, True),
+    ],
+)
+def test_one_quick_turn_is_believed_but_not_one_long_one_after_it(
+    turns: list[float], size: int, is_quick: bool
+) -> None:
+    habits = Habits()
+    for time_s in turns:
+        habits.took(ApiKey.FETCH, time_s)
+    assert habits.is_quick(ApiKey.FETCH, size) == is_quick
+    assert habits.is_quick(ApiKey.HEARTBEAT, SHORT)

@@ -1,0 +1,308 @@
+"""Logins at a listener, frame by frame: what is answered, with which code, and when the connection ends.
+
+What is expected was measured on Apache Kafka 4.3.1.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import struct
+from collections.abc import AsyncIterator
+from functools import partial
+from typing import Any
+
+import pytest
+
+from blumfeld.broker.api.api_versions import announce
+from blumfeld.broker.api.sasl_authenticate import sasl_authenticate
+from blumfeld.broker.api.sasl_handshake import sasl_handshake
+from blumfeld.broker.dispatch import Api, Dispatcher
+from blumfeld.broker.network import sasl_listener as shared
+from blumfeld.broker.network.listener import Listener
+from blumfeld.broker.network.sasl_connection import LoginConnection
+from blumfeld.broker.network.sasl_listener import Logins
+from blumfeld.cluster.metadata.security import SecurityImage
+from blumfeld.config.listeners import Endpoint
+from blumfeld.config.sources import load
+from blumfeld.env.environment import Env
+from blumfeld.protocol.keys import ApiKey
+from blumfeld.protocol.messages.api_versions import ApiVersionsRequest
+from blumfeld.protocol.messages.list_groups import ListGroupsRequest, ListGroupsResponse
+from blumfeld.protocol.messages.metadata import MetadataRequest
+from blumfeld.protocol.messages.sasl_authenticate import SaslAuthenticateRequest
+from blumfeld.protocol.messages.sasl_handshake import SaslHandshakeRequest
+from blumfeld.rpc.node_client import Link, LinkError
+from blumfeld.security.access import client_access
+from tests.raw import decoded, framed
+
+SETTINGS = (
+    "sasl.enabled.mechanisms=PLAIN",
+    'listener.name.in.plain.sasl.jaas.config=a.PlainLoginModule required user_alice="secret" user_b="b";',
+    "connection.failed.authentication.delay.ms=1",
+)
+VERSIONS = ApiVersionsRequest(client_software_name="test", client_software_version="1")
+PLAIN = SaslHandshakeRequest(mechanism="PLAIN")
+ALICE = SaslAuthenticateRequest(auth_bytes=b"\0alice\0secret")
+GROUPS = ListGroupsRequest()
+
+
+class Door:
+    """A listener with logins whose only other API says who asks."""
+
+    def __init__(self) -> None:
+        rows = (
+            Api(ApiKey.API_VERSIONS, 0, 4, lambda: lambda _, context, request: announce(rows, context, request)),
+            Api(ApiKey.SASL_HANDSHAKE, 0, 1, lambda: sasl_handshake),
+            Api(ApiKey.SASL_AUTHENTICATE, 0, 2, lambda: sasl_authenticate),
+            Api(ApiKey.LIST_GROUPS, 0, 5, lambda: self._who),
+        )
+        self._dispatcher = Dispatcher(None, {int(row.key): row for row in rows})
+        self.listeners: list[Listener] = []
+        self.talks: list[Talk] = []
+
+    def _who(self, _: Any, context: Any, request: Any) -> ListGroupsResponse:
+        group = ListGroupsResponse.Group(group_id=str(context.principal), protocol_type="")
+        return ListGroupsResponse(error_code=0, groups=[group])
+
+    async def open(self, *settings: str) -> Talk:
+        config, env = load(profile="test", settings=[*SETTINGS, *settings]), Env.real()
+        self.logins = Logins(Endpoint("IN", "", 0, "SASL_PLAINTEXT"), config, env, SecurityImage)
+        listener = Listener("IN", env, config, self._dispatcher, connect=partial(_connect, self.logins))
+        await listener.start("127.0.0.1", 0)
+        self.listeners.append(listener)
+        return await self.connect()
+
+    async def connect(self) -> Talk:
+        self.talks.append(Talk(*await asyncio.open_connection("127.0.0.1", self.listeners[-1].port)))
+        return self.talks[-1]
+
+
+def _connect(logins: Logins, listener: Listener) -> LoginConnection:
+    return LoginConnection(listener, logins)
+
+
+class Talk:
+    """One connection to it."""
+
+    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self.reader, self.writer = reader, writer
+
+    async def ask(self, request: Any, version: int) -> Any:
+        """The answer; None where the connection ends instead."""
+        self.writer.write(framed(request, version, 7))
+        frame = await self.frame()
+        return None if frame is None else decoded(frame, request, version, 7)
+
+    async def frame(self) -> bytes | None:
+        async with asyncio.timeout(60):
+            try:
+                size = struct.unpack(">i", await self.reader.readexactly(4))[0]
+                return await self.reader.readexactly(size)
+            except (asyncio.IncompleteReadError, ConnectionResetError):
+                return None
+
+    async def log_in(self, version: int = 2) -> Any:
+        assert (await self.ask(PLAIN, 1)).error_code == 0
+        return await self.ask(ALICE, version)
+
+    async def who(self) -> str | None:
+        answer = await self.ask(GROUPS, 4)
+        return answer and answer.groups[0].group_id
+
+
+@pytest.fixture
+async def door() -> AsyncIterator[Door]:
+    door = Door()
+    yield door
+    for talk in door.talks:
+        talk.writer.close()
+    for listener in door.listeners:
+        await listener.stop(0)
+
+
+async def test_who_logs_in_is_known(door: Door) -> None:
+    talk = await door.open()
+    assert (await talk.ask(VERSIONS, 3)).error_code == 0
+    handshake = await talk.ask(PLAIN, 1)
+    assert (handshake.error_code, handshake.mechanisms) == (0, ["PLAIN"])
+    answer = await talk.ask(ALICE, 2)
+    assert (answer.error_code, answer.auth_bytes, answer.session_lifetime_ms) == (0, b"", 0)
+    assert await talk.who() == "User:alice"
+    assert (await talk.ask(PLAIN, 1)).error_code == 34
+    assert (await talk.ask(ALICE, 1)).error_code == 34
+    assert await talk.who() == "User:alice"
+
+
+@pytest.mark.parametrize(
+    ("steps", "codes"),
+    [
+        ([(GROUPS, 4)], [None]),
+        ([(VERSIONS, 3), (VERSIONS, 3)], [0, None]),
+        ([(VERSIONS, 3), (GROUPS, 4)], [0, None]),
+        ([(ALICE, 2)], [None]),
+        ([(PLAIN, 1), (GROUPS, 4), (GROUPS, 4)], [0, 34, None]),
+        ([(PLAIN, 1), (PLAIN, 1), (ALICE, 1)], [0, 34, None]),
+        ([(PLAIN, 1), (MetadataRequest(topics=[]), 9), (ALICE, 1)], [0, 0, None]),
+        ([(SaslHandshakeRequest(mechanism="SCRAM-SHA-1"), 1), (PLAIN, 1)], [33, None]),
+        ([(PLAIN, 1), (SaslAuthenticateRequest(auth_bytes=b"\0alice\0no"), 2), (ALICE, 1)], [0, 58, None]),
+    ],
+)
+async def test_what_is_not_answered(door: Door, steps: list[tuple[Any, int]], codes: list[Any]) -> None:
+    talk = await door.open()
+    found = []
+    for request, version in steps:
+        answer = await talk.ask(request, version)
+        found.append(answer and answer.error_code)
+    assert found == codes
+
+
+async def test_a_version_that_is_not_there_ends_a_login(door: Door, caplog: pytest.LogCaptureFixture) -> None:
+    talk = await door.open()
+    assert (await talk.ask(PLAIN, 1)).error_code == 0
+    talk.writer.write(bytes.fromhex("0000000b 003a 0002 00000007 ffff 00"))  # Envelope has version 0
+    assert await talk.frame() is None
+    assert "Envelope version 2 is not served" in caplog.text
+
+
+async def test_an_unknown_version_of_api_versions_may_be_asked_again(door: Door) -> None:
+    talk = await door.open()
+    talk.writer.write(framed(VERSIONS, 3, 1).replace(b"\0\x12\0\x03", b"\0\x12\0\x63", 1))
+    assert (await talk.frame() or b"")[4:6] == b"\0\x23"
+    assert (await talk.ask(VERSIONS, 3)).error_code == 0
+    assert (await talk.log_in()).error_code == 0
+
+
+async def test_bare_tokens_after_the_first_handshake(door: Door) -> None:
+    talk = await door.open()
+    assert (await talk.ask(PLAIN, 0)).error_code == 0
+    talk.writer.write(b"\0\0\0\x04\0b\0b" + framed(GROUPS, 4, 9))  # what follows at once waits for the login
+    assert await talk.frame() == b""
+    assert b"User:b" in (await talk.frame() or b"")
+    again = await door.connect()
+    assert (await again.ask(PLAIN, 0)).error_code == 0
+    again.writer.write(b"\0\0\0\x04\0b\0x")
+    assert await again.frame() is None
+
+
+async def test_a_greeting_is_short_and_may_be_answered_late(door: Door, caplog: pytest.LogCaptureFixture) -> None:
+    talk = await door.open()
+    talk.writer.write((100_000).to_bytes(4) + framed(VERSIONS, 3, 7)[4:].ljust(100_000, b"\0"))
+    assert await talk.frame() is None
+    assert "a message of 100" in caplog.text
+    assert "Traceback" not in caplog.text
+
+    def late(key: ApiKey, handler: Any) -> Any:
+        async def handle(*asked: Any) -> Any:
+            return handler(*asked)
+
+        return handle
+
+    door.listeners[0].dispatcher.stand_around(late)
+    other = await door.connect()
+    assert (await other.ask(VERSIONS, 3)).error_code == 0
+    assert await other.ask(VERSIONS, 3) is None
+    assert (await (await door.connect()).log_in()).error_code == 0
+
+
+async def test_large_requests_are_for_those_who_are_known(door: Door) -> None:
+    talk = await door.open("sasl.server.max.receive.size=200")
+    assert (await talk.log_in()).error_code == 0
+    large = ListGroupsRequest(states_filter=["x" * 30_000] * 10)
+    assert (await talk.ask(large, 4)).groups
+    other = await door.connect()
+    assert await other.ask(large, 4) is None
+
+
+@pytest.mark.parametrize(
+    ("first", "says"),
+    [
+        (b"\x16\x03\x01\x02\x00\x01", "it speaks TLS"),
+        (b"GET / HTTP/1.1\r\n\r\n", "a message of 1195725856 bytes before its login"),
+        (framed(MetadataRequest(topics=[]), 9, 1), "asks for Metadata and has not logged in: clients of"),
+        (framed(SaslHandshakeRequest(mechanism="OTHER"), 1, 1), "it wants 'OTHER', and enabled are PLAIN"),
+    ],
+)  # fmt: skip
+async def test_the_log_says_what_to_do(door: Door, first: bytes, says: str, caplog: pytest.LogCaptureFixture) -> None:
+    talk = await door.open()
+    talk.writer.write(first)
+    while await talk.frame() is not None:
+        pass
+    assert says in caplog.text
+
+
+async def test_a_session_goes_on_by_a_login_anew(door: Door) -> None:
+    talk = await door.open("connections.max.reauth.ms=600000")
+    assert (await talk.log_in()).session_lifetime_ms == 600_000
+    assert (await talk.log_in()).session_lifetime_ms == 600_000
+    assert await talk.who() == "User:alice"
+    assert (await talk.ask(PLAIN, 1)).error_code == 34  # within a second
+    other = await door.connect()
+    assert (await other.log_in(version=0)).error_code == 0
+    assert (await other.ask(PLAIN, 1)).error_code == 0
+    answer = await other.ask(SaslAuthenticateRequest(auth_bytes=b"\0b\0b"), 2)
+    assert (answer.error_code, answer.error_message.startswith("Cannot change principals")) == (58, True)
+    assert await other.who() is None
+
+
+async def test_a_session_that_is_over_ends_with_the_next_request(door: Door) -> None:
+    talk = await door.open("connections.max.reauth.ms=1")
+    assert (await talk.log_in()).session_lifetime_ms == 1
+    await asyncio.sleep(0.01)
+    assert await talk.who() is None
+
+
+async def test_those_who_do_not_log_in_go(door: Door, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(shared, "MOST_UNFINISHED", 2)
+    first = await door.open()
+    assert (await first.ask(VERSIONS, 3)).error_code == 0
+    others = [await door.connect() for _ in range(2)]
+    assert await first.frame() is None
+    assert (await others[0].log_in()).error_code == 0
+    monkeypatch.setattr(shared, "LONGEST_LOGIN_S", 0.0)
+    door.logins._look()
+    assert await others[1].frame() is None
+    assert await others[0].who() == "User:alice"
+
+
+async def test_who_has_gone_is_not_left_to_the_garbage_collector(door: Door) -> None:
+    """It looks at what has lived for a while so seldom that connections would pile up."""
+    gc.disable()
+    try:
+        first = await door.open()
+        assert (await first.log_in()).error_code == 0
+        other = await door.connect()
+        assert (await other.ask(PLAIN, 1)).error_code == 0
+        assert (await other.ask(SaslAuthenticateRequest(auth_bytes=b"\0alice\0no"), 2)).error_code == 58
+        assert await other.frame() is None
+        first.writer.close()
+        async with asyncio.timeout(60):
+            while any(isinstance(there, LoginConnection) for there in gc.get_objects()):
+                await asyncio.sleep(0.01)
+    finally:
+        gc.enable()
+
+
+async def test_our_own_links_log_in_and_again(door: Door) -> None:
+    await door.open("connections.max.reauth.ms=2000")
+    for protocol, password, says in (
+        ("SASL_PLAINTEXT", "secret", None),
+        ("SASL_PLAINTEXT", "wrong", "refuses the login by PLAIN: Authentication failed: Invalid username or password"),
+        ("PLAINTEXT", "", "the connection broke"),
+    ):
+        jaas = f'a.PlainLoginModule required username=alice password="{password}";'
+        login = {"sasl.mechanism": "PLAIN", "sasl.jaas.config": jaas} if password else {}
+        access = client_access({"security.protocol": protocol, **login}, "a file", Env.real())
+        link = Link(Env.real(), "127.0.0.1", door.listeners[0].port, access=access)
+        if says is None:
+            assert (await link.send(GROUPS)).groups[0].group_id == "User:alice"
+            conversation, until = link._conversation, link._logs_in_at
+            link._logs_in_at = 0.0
+            answers = await asyncio.gather(link.send(GROUPS), link.send(GROUPS))
+            assert [answer.groups[0].group_id for answer in answers] == ["User:alice"] * 2
+            assert link._conversation is conversation
+            assert (link._logs_in_at or 0) > (until or 0)
+        else:
+            with pytest.raises(LinkError, match=says):
+                await link.send(GROUPS)
+        link.close()

@@ -1,0 +1,290 @@
+"""Encrypted connections of a listener: who gets in and as whom, what is said to who does not, and new certificates."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+import socket
+import ssl
+import struct
+from collections.abc import AsyncIterator, Callable
+from contextlib import suppress
+from datetime import timedelta
+from itertools import cycle
+from pathlib import Path
+from typing import TypeVar
+
+import pytest
+
+from blumfeld.broker.network import tls_listener
+from blumfeld.broker.network import tls_transport as encrypted
+from blumfeld.config.sources import load
+from blumfeld.env import low_water
+from blumfeld.protocol.messages.list_groups import ListGroupsResponse
+from tests.broker.scene import PATIENCE_S, Scene, correlation_ids, is_closed, list_groups, produce
+from tests.certificates import HERE, Certificates
+
+T = TypeVar("T")
+
+
+@pytest.fixture(scope="module")
+def certificates(tmp_path_factory: pytest.TempPathFactory) -> Certificates:
+    return Certificates(tmp_path_factory.mktemp("certificates"))
+
+
+class Encrypted(Scene):
+    """A scene whose listener has TLS."""
+
+    async def serve(self, certificates: Certificates, **others: str) -> Encrypted:
+        await self.open(name="SSL", encrypted=True, **certificates.server_properties(**others))
+        return self
+
+    async def connect_to(
+        self, certificates: Certificates, *, shows: str | None = None
+    ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        context = ssl.create_default_context(cafile=certificates.ca)
+        if shows is not None:
+            context.load_cert_chain(shows)
+        streams = await asyncio.open_connection("127.0.0.1", self.listener.port, ssl=context)
+        self.writers.append(streams[1])
+        return streams
+
+
+@pytest.fixture
+async def scene() -> AsyncIterator[Encrypted]:
+    scene = Encrypted()
+    yield scene
+    await scene.close()
+
+
+async def test_requests_of_all_sizes_are_answered_in_order(scene: Encrypted, certificates: Certificates) -> None:
+    await scene.serve(certificates)
+    reader, writer = await scene.connect_to(certificates)
+    writer.write(list_groups(1) + list_groups(2) + produce(3, padding=3_000_000) + list_groups(4)[:7])
+    await scene.until(lambda: scene.started == [1, 2, 3])
+    writer.write(list_groups(4)[7:])
+    scene.answer(0)
+    assert await correlation_ids(reader, 4) == [1, 2, 3, 4]
+
+
+class ByHand:
+    """A client that says itself what goes into a record of TLS, and what of it goes to the socket when."""
+
+    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, certificates: Certificates) -> None:
+        self.reader, self.writer = reader, writer
+        self.incoming, self.outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        context = ssl.create_default_context(cafile=certificates.ca)
+        self.tls = context.wrap_bio(self.incoming, self.outgoing, server_hostname="localhost")
+
+    async def answer(self, ask: Callable[[], T]) -> T:
+        while True:
+            try:
+                return ask()
+            except ssl.SSLWantReadError:
+                self.writer.write(self.outgoing.read())
+                self.incoming.write(await self.reader.read(1 << 16))
+            finally:
+                self.writer.write(self.outgoing.read())
+
+    def encrypted(self, data: bytes, *sizes: int) -> bytes:
+        """In records of these sizes in turn."""
+        at, size = 0, cycle(sizes)
+        while at < len(data):
+            at += self.tls.write(data[at : at + next(size)])
+        return self.outgoing.read()
+
+
+async def test_a_request_may_come_in_any_pieces(
+    scene: Encrypted, certificates: Certificates, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(low_water, "PATIENCE_S", 3600)  # nothing is waited for that does not come
+    await scene.serve(certificates)
+    client = ByHand(*await scene.connect(), certificates)
+    await client.answer(client.tls.do_handshake)
+    n = 0
+    for sizes in ((30, 1024), (1,), (16384,), (5000, 1)):
+        for left in (1, 20, 5000, 17_000, 30_000):  # is sent when the rest has been read
+            n += 1
+            sent = client.encrypted(produce(n, padding=70_000 if sizes != (1,) else 3000), *sizes)
+            client.writer.write(sent[:-left])
+            await client.writer.drain()
+            await asyncio.sleep(0.001)
+            client.writer.write(sent[-left:])
+            await scene.until(lambda n=n: len(scene.waiting) == n)
+            scene.answer(n - 1)
+            assert struct.unpack(">i", (await client.answer(lambda: client.tls.read(1 << 14)))[4:8])[0] == n
+
+
+async def test_who_says_goodbye_within_a_request_is_let_go(scene: Encrypted, certificates: Certificates) -> None:
+    await scene.serve(certificates)
+    client = ByHand(*await scene.connect(), certificates)
+    await client.answer(client.tls.do_handshake)
+    client.writer.write(client.encrypted(produce(1, padding=1_000_000)[:50_000], 1024))
+    await scene.until(lambda: any(each.missing_bytes for each in scene.listener._connections))
+    with suppress(ssl.SSLWantReadError):
+        client.tls.unwrap()
+    client.writer.write(client.outgoing.read())  # and the socket stays open
+    async with asyncio.timeout(PATIENCE_S):
+        await client.reader.read()
+
+
+async def test_what_comes_after_a_goodbye_is_not_kept(scene: Encrypted, certificates: Certificates) -> None:
+    await scene.serve(certificates)
+    scene.groups = [ListGroupsResponse.Group(group_id="g" * 1000, protocol_type="p") for _ in range(1000)]
+    client = ByHand(*await scene.connect(), certificates)
+    await client.answer(client.tls.do_handshake)
+    client.writer.write(client.encrypted(b"".join(map(list_groups, range(50))), 1024))  # and takes no answer
+    await scene.until(lambda: any(each.is_waiting for each in scene.listener._connections))
+    with suppress(ssl.SSLWantReadError):
+        client.tls.unwrap()
+    client.writer.write(client.outgoing.read() + bytes(20_000_000))
+    (connection,) = scene.listener._connections
+    ours, theirs = connection._transport, client.writer.transport
+    # Where not all requests came at once, nothing is read before the answers are taken.
+    await scene.until(lambda: ours._is_paused or theirs.get_write_buffer_size() == 0)
+    assert ours._incoming.pending < 1 << 20
+    theirs.abort()
+
+
+@pytest.mark.skipif(shutil.which("openssl") is None, reason="needs a client that asks for new keys")
+async def test_who_only_asks_for_new_keys_is_let_go(
+    scene: Encrypted, certificates: Certificates, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(encrypted, "MOST_NOTICES_BYTES", 100)
+    await scene.serve(certificates)
+    words = ["openssl", "s_client", "-quiet", "-no_ign_eof", "-connect", f"127.0.0.1:{scene.listener.port}"]
+    pipe, nowhere = asyncio.subprocess.PIPE, asyncio.subprocess.DEVNULL
+    client = await asyncio.create_subprocess_exec(*words, stdin=pipe, stdout=nowhere, stderr=nowhere)
+    assert client.stdin is not None
+    async with asyncio.timeout(PATIENCE_S):
+        while client.returncode is None:  # it ends when the connection does
+            client.stdin.write(b"K\n")  # it takes one for each that it reads
+            await asyncio.sleep(0.01)
+
+
+@pytest.mark.parametrize(
+    ("client_auth", "shows", "principal"),
+    [
+        ("none", True, "User:ANONYMOUS"),
+        ("requested", True, "User:CN=client"),
+        ("requested", False, "User:ANONYMOUS"),
+        ("required", True, "User:CN=client"),
+    ],
+)
+async def test_a_certificate_says_who_asks(
+    scene: Encrypted, certificates: Certificates, client_auth: str, shows: bool, principal: str
+) -> None:
+    await scene.serve(certificates, ssl_client_auth=client_auth)
+    reader, writer = await scene.connect_to(certificates, shows=certificates.client if shows else None)
+    writer.write(list_groups(1))
+    await correlation_ids(reader, 1)
+    assert [str(peer.principal) for peer in scene.peers] == [principal]
+
+
+async def refused(
+    scene: Encrypted, certificates: Certificates, shows: str | None, caplog: pytest.LogCaptureFixture
+) -> str:
+    """What the log says of a client that does not get in."""
+    try:
+        reader, writer = await scene.connect_to(certificates, shows=shows)
+        writer.write(list_groups(1))
+        assert await is_closed(reader)
+    except (ssl.SSLError, ConnectionError):
+        pass
+    await scene.until(lambda: "closing connection" in caplog.text)
+    assert not scene.started
+    return caplog.text
+
+
+async def test_who_does_not_get_in_is_told_why_in_the_log(
+    scene: Encrypted, certificates: Certificates, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    await scene.serve(certificates, ssl_client_auth="required")
+    others = Certificates(tmp_path)
+    expired = certificates.issue("old-client.pem", "client", valid=-timedelta(days=1))
+    for shows, trusts, words in (
+        (None, certificates, "the client shows no certificate"),
+        (others.client, certificates, "the trust store of this listener must have its CA"),
+        (expired, certificates, "certificate has expired"),
+        (None, others, "either its trust store lacks the CA"),
+    ):
+        assert words in await refused(scene, trusts, shows, caplog)
+        caplog.clear()
+
+
+async def test_who_speaks_without_tls_is_told(
+    scene: Encrypted, certificates: Certificates, caplog: pytest.LogCaptureFixture
+) -> None:
+    await scene.serve(certificates)
+    for first, words in ((list_groups(1), "set security.protocol=SSL"), (b"GET / HTTP/1.1\r\n", "it speaks HTTP")):
+        reader, writer = await scene.connect()
+        writer.write(first)
+        assert await is_closed(reader)
+        assert words in caplog.text
+
+
+async def test_handshakes_are_bounded_in_time_and_number(
+    scene: Encrypted, certificates: Certificates, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(tls_listener, "MAX_HANDSHAKES", 2)
+    await scene.serve(certificates)
+    silent = [(await scene.connect())[0] for _ in range(3)]
+    assert await is_closed(silent[0])
+    with monkeypatch.context() as patience:
+        patience.setattr(tls_listener, "HANDSHAKE_S", 0.05)
+        assert await is_closed((await scene.connect())[0])
+    assert "the handshake was not done within 0.05 s" in caplog.text
+    reader, writer = await scene.connect_to(certificates)
+    writer.write(list_groups(1))
+    assert await correlation_ids(reader, 1) == [1]
+
+
+async def test_handshakes_that_begin_together_are_bounded_too(
+    scene: Encrypted, certificates: Certificates, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(tls_listener, "MAX_HANDSHAKES", 2)
+    await scene.serve(certificates)
+    # The loop does nothing meanwhile, so it accepts all of them in one turn.
+    sockets = [socket.create_connection(("127.0.0.1", scene.listener.port)) for _ in range(6)]
+    streams = [await asyncio.open_connection(sock=each) for each in sockets]
+    scene.writers += [writer for _, writer in streams]
+    assert all([await is_closed(reader) for reader, _ in streams[:4]])
+
+
+async def test_a_certificate_that_was_replaced_is_shown_to_who_comes_next(
+    scene: Encrypted, certificates: Certificates, caplog: pytest.LogCaptureFixture
+) -> None:
+    def number(writer: asyncio.StreamWriter) -> str:
+        return str(writer.get_extra_info("peercert")["serialNumber"])
+
+    path = certificates.issue("renewed.pem", "localhost", HERE)
+    await scene.serve(certificates, ssl_keystore_location=path)
+    reader, first = await scene.connect_to(certificates)
+    certificates.issue("renewed.pem", "localhost", HERE)
+    _, second = await scene.connect_to(certificates)
+    assert number(first) != number(second)
+    certificates.write("renewed.pem", "half a fi")
+    _, third = await scene.connect_to(certificates)
+    assert number(third) == number(second)
+    assert "listener SSL keeps the certificate that it has: ssl.keystore.location" in caplog.text
+    first.write(list_groups(1))
+    assert await correlation_ids(reader, 1) == [1]
+
+
+async def test_an_expired_certificate_is_warned_of(
+    scene: Encrypted, certificates: Certificates, caplog: pytest.LogCaptureFixture
+) -> None:
+    old = certificates.issue("old.pem", "localhost", HERE, valid=-timedelta(days=1))
+    await scene.serve(certificates, ssl_keystore_location=old)
+    assert "the certificate of listener SSL has expired on" in caplog.text
+
+
+def test_a_listener_with_logins_asks_for_certificates_only_where_that_is_said_for_it(
+    certificates: Certificates,
+) -> None:
+    from blumfeld.security.tls.credentials import Credentials
+
+    for name, asked in (("ssl.client.auth", ssl.CERT_NONE), ("listener.name.x.ssl.client.auth", ssl.CERT_REQUIRED)):
+        properties = {**certificates.server_properties(), name: "required"}
+        config = load(profile="none", settings=[f"{name}={value}" for name, value in properties.items()])
+        assert Credentials(config, "X", is_sasl=True).context.verify_mode == asked

@@ -1,0 +1,190 @@
+"""Transactional records on their way into a partition: who is asked first, and what a producer hears."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection, Mapping
+from types import SimpleNamespace
+from typing import Any, cast
+
+import pytest
+
+from blumfeld.broker.api.produce import produce
+from blumfeld.broker.context import InTurn
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.keys import ApiKey
+from blumfeld.protocol.messages.produce import ProduceRequest, ProduceResponse
+from blumfeld.storage.log.log_config import LogConfig
+from tests.broker.scene import Scene, correlation_ids
+from tests.broker.scene import produce as produce_frame
+from tests.cluster.world import World, batch, context
+
+
+class Coordinator:
+    """A verifier whose answers a test has."""
+
+    def __init__(self) -> None:
+        self.asked: list[tuple[Any, ...]] = []
+        self.errors: dict[int, ErrorCode] = {}
+        self.gate = asyncio.Event()
+        self.gate.set()
+
+    async def confirm(
+        self,
+        transactional_id: str,
+        producer_id: int,
+        producer_epoch: int,
+        partitions: Collection[tuple[str, int]],
+        *,
+        add: bool,
+    ) -> Mapping[tuple[str, int], ErrorCode]:
+        self.asked.append((transactional_id, producer_id, producer_epoch, sorted(partitions), add))
+        await self.gate.wait()
+        return {place: self.errors.get(place[1], ErrorCode.NONE) for place in partitions}
+
+
+class Producer:
+    """A transactional producer of a world's first broker."""
+
+    def __init__(self, *, version: int = 12, verify: bool = True) -> None:
+        self.world = World(1)
+        self.topic_id = self.world.create_topic([1], partitions=3)
+        for partition in self.world[1].replicas.all():
+            partition.log.update_config(LogConfig(verify_transactions=verify))
+        self.coordinator = Coordinator()
+        self.world[1].broker.open_transactions = lambda: cast(Any, SimpleNamespace(verifier=self.coordinator))
+        self.version = version
+
+    def start(self, *data: tuple[int, bytes], acks: int = -1) -> Any:
+        topic = ProduceRequest.Topic(
+            name="t",
+            topic_id=self.topic_id,
+            partition_data=[ProduceRequest.Topic.Partition(index=i, records=records) for i, records in data],
+        )
+        request = ProduceRequest(transactional_id="app", acks=acks, timeout_ms=1000, topic_data=[topic])
+        return produce(self.world[1].broker, context(ApiKey.PRODUCE, self.version), request)
+
+    async def send(self, *data: tuple[int, bytes]) -> list[ErrorCode]:
+        reply = self.start(*data)
+        response = reply if isinstance(reply, ProduceResponse) else await reply
+        return [ErrorCode(p.error_code) for topic in response.responses for p in topic.partition_responses]
+
+    @property
+    def ends(self) -> list[int]:
+        return [self.world[1].partition(index).log_end_offset for index in range(3)]
+
+
+def records(sequence: int = 0, *, producer_id: int = 7, epoch: int = 0) -> bytes:
+    made = batch("a", transactional=True, producer_id=producer_id, producer_epoch=epoch, base_sequence=sequence)
+    return bytes(made)
+
+
+async def test_a_transactions_first_records_wait_for_its_coordinator() -> None:
+    producer = Producer()
+    producer.coordinator.gate.clear()
+    reply = producer.start((0, records()), (2, records()))
+    assert isinstance(reply, InTurn)
+    answer = asyncio.ensure_future(reply)
+    await asyncio.sleep(0)
+    assert producer.coordinator.asked == [("app", 7, 0, [("t", 0), ("t", 2)], True)]
+    assert producer.ends == [0, 0, 0]
+    producer.coordinator.gate.set()
+    await answer
+    assert producer.ends == [1, 0, 1]
+
+
+async def test_a_coordinator_here_holds_up_nothing() -> None:
+    producer = Producer()
+    said = {("t", 0): ErrorCode.NONE, ("t", 1): ErrorCode.PRODUCER_FENCED}
+    producer.coordinator.confirm = lambda *_, **__: said  # type: ignore[assignment,method-assign]
+    response = producer.start((0, records()), (1, records()))
+    assert isinstance(response, ProduceResponse)
+    assert [p.error_code for p in response.responses[0].partition_responses] == [0, ErrorCode.PRODUCER_FENCED]
+    assert producer.ends == [1, 0, 0]
+
+
+async def test_later_records_of_the_transaction_ask_nobody() -> None:
+    producer = Producer()
+    await producer.send((0, records()))
+    assert isinstance(producer.start((0, records(1))), ProduceResponse)
+    assert await producer.send((0, records(2)), (1, records())) == [ErrorCode.NONE] * 2
+    assert [partitions for *_, partitions, _ in producer.coordinator.asked] == [[("t", 0)], [("t", 1)]]
+    assert producer.ends == [3, 1, 0]
+
+
+async def test_older_producers_add_partitions_themselves() -> None:
+    producer = Producer(version=11)
+    assert await producer.send((0, records())) == [ErrorCode.NONE]
+    assert [add for *_, add in producer.coordinator.asked] == [False]
+    unverified = Producer(version=11, verify=False)
+    assert isinstance(unverified.start((0, records())), ProduceResponse)
+    assert unverified.coordinator.asked == []
+
+
+async def test_newer_producers_have_them_added_whatever_is_configured() -> None:
+    producer = Producer(version=13, verify=False)
+    assert await producer.send((0, records())) == [ErrorCode.NONE]
+    assert len(producer.coordinator.asked) == 1
+
+
+@pytest.mark.parametrize(
+    ("said", "told"),
+    [  # to Produce 10, 11 and 12
+        (ErrorCode.TRANSACTION_ABORTABLE, ("INVALID_TXN_STATE", "TRANSACTION_ABORTABLE", "TRANSACTION_ABORTABLE")),
+        (ErrorCode.INVALID_TXN_STATE, ("INVALID_TXN_STATE",) * 3),
+        (ErrorCode.CONCURRENT_TRANSACTIONS, ("NOT_ENOUGH_REPLICAS", "NOT_ENOUGH_REPLICAS", "CONCURRENT_TRANSACTIONS")),
+        (ErrorCode.NOT_COORDINATOR, ("NOT_ENOUGH_REPLICAS",) * 3),
+        (ErrorCode.NETWORK_EXCEPTION, ("NOT_ENOUGH_REPLICAS",) * 3),
+        (ErrorCode.INVALID_PRODUCER_ID_MAPPING, ("INVALID_PRODUCER_ID_MAPPING",) * 3),
+        (ErrorCode.INVALID_PRODUCER_EPOCH, ("INVALID_PRODUCER_EPOCH",) * 3),
+    ],
+)
+async def test_what_the_coordinator_says_reads_as_each_version_expects(said: ErrorCode, told: tuple[str, ...]) -> None:
+    for version, name in zip((10, 11, 12), told, strict=True):
+        producer = Producer(version=version)
+        producer.coordinator.errors[1] = said
+        assert await producer.send((0, records()), (1, records())) == [ErrorCode.NONE, ErrorCode[name]]
+        assert producer.ends == [1, 0, 0], "what was confirmed is written"
+
+
+async def test_a_transaction_that_ended_meanwhile_gets_nothing_more() -> None:
+    producer = Producer()
+    producer.coordinator.gate.clear()
+    answer = asyncio.ensure_future(producer.start((0, records())))
+    await asyncio.sleep(0)
+    partition = producer.world[1].partition()
+    partition.log.producers.verifications.clear()  # as the marker of an abort does
+    producer.coordinator.gate.set()
+    response = await answer
+    assert response.responses[0].partition_responses[0].error_code == ErrorCode.INVALID_TXN_STATE
+
+
+async def test_one_request_is_of_one_producer() -> None:
+    producer = Producer()
+    answers = await producer.send((0, records()), (1, records(producer_id=8)), (2, bytes(batch("plain"))))
+    assert answers == [ErrorCode.INVALID_PRODUCER_ID_MAPPING] * 2 + [ErrorCode.NONE]
+
+
+async def test_who_wants_no_answer_gets_none() -> None:
+    producer = Producer()
+    assert await producer.start((0, records()), acks=0) is None
+    assert producer.ends == [1, 0, 0]
+
+
+async def test_no_request_overtakes_one_that_waits_for_the_coordinator() -> None:
+    scene = Scene()
+    handler = scene._later(ProduceResponse(responses=[]))
+    scene._later = lambda _: lambda *asked: InTurn(handler(*asked))  # type: ignore[assignment,method-assign]
+    await scene.open()
+    try:
+        reader, writer = await scene.connect()
+        writer.write(produce_frame(1) + produce_frame(2))
+        await scene.until(lambda: scene.started == [1])
+        await asyncio.sleep(0.02)
+        assert scene.started == [1]
+        scene.answer(0)
+        await scene.until(lambda: scene.started == [1, 2])
+        scene.answer(1)
+        assert await correlation_ids(reader, 2) == [1, 2]
+    finally:
+        await scene.close()

@@ -1,0 +1,174 @@
+"""What becomes of records: when a word counts, what is written, and who gets what nobody is done with."""
+
+from __future__ import annotations
+
+import pytest
+
+from blumfeld.broker.share.delivery_state import ACCEPT, GAP, REJECT, RELEASE, RENEW, Saved
+from blumfeld.protocol.errors import ErrorCode
+from tests.broker.share.story import LOCK_MS, Story
+
+NONE, INVALID = ErrorCode.NONE, ErrorCode.INVALID_RECORD_STATE
+AVAILABLE, ACKNOWLEDGED, ARCHIVED = 0, 2, 4
+
+
+def test_what_is_accepted_is_done_with_when_it_is_written() -> None:
+    story = Story((0, 9))
+    story.fetch()
+    assert story.say(0, 4, ACCEPT) is NONE
+    assert story.deliveries.start == 0
+    assert story.write() == [Saved(0, 4, ACKNOWLEDGED, 1)]
+    assert (story.deliveries.start, story.deliveries.in_flight) == (5, 5)
+
+
+def test_each_record_may_end_in_its_own_way() -> None:
+    story = Story((0, 3))
+    story.fetch()
+    assert story.say(0, 3, ACCEPT, RELEASE, REJECT, GAP) is NONE
+    written = {(batch.first, batch.last, batch.state) for batch in story.write()}
+    assert written == {(0, 0, ACKNOWLEDGED), (1, 1, AVAILABLE), (2, 2, ARCHIVED), (3, 3, ARCHIVED)}
+    assert story.fetch("bob") == [(1, 1, 2)]
+
+
+def test_a_word_that_cannot_be_written_does_not_count() -> None:
+    story = Story((0, 3))
+    story.fetch()
+    story.say(0, 3, ACCEPT)
+    story.write(succeeded=False)
+    assert story.fetch("bob") == []
+    assert story.say(0, 3, ACCEPT) is NONE, "it may be said again"
+
+
+def test_a_word_that_could_not_be_written_in_time_leaves_the_record_to_others() -> None:
+    story = Story((0, 3))
+    story.fetch()
+    story.say(0, 3, ACCEPT)
+    change = story.deliveries.take_change()
+    assert change is not None
+    story.pass_ms(LOCK_MS)
+    assert story.fetch("bob") == [], "it may have been written"
+    story.deliveries.written(story.limits, story.now_ms, succeeded=False)
+    assert story.fetch("bob") == [(0, 3, 2)]
+
+
+def test_one_write_at_a_time() -> None:
+    story = Story((0, 9))
+    story.fetch()
+    story.say(0, 4, ACCEPT)
+    assert story.deliveries.take_change() is not None
+    story.say(5, 9, ACCEPT)
+    assert story.deliveries.take_change() is None
+    story.deliveries.written(story.limits, 0, succeeded=True)
+    assert story.write() == [Saved(5, 9, ACKNOWLEDGED, 1)]
+
+
+@pytest.mark.parametrize(
+    ("first", "last", "kinds", "member", "expected"),
+    [
+        (0, 4, [ACCEPT], "bob", INVALID),
+        (0, 99, [ACCEPT], "ada", ErrorCode.INVALID_REQUEST),
+        (5, 9, [ACCEPT], "ada", INVALID),
+    ],
+    ids=["of another member", "beyond the end", "given back already"],
+)
+def test_words_that_are_refused(first: int, last: int, kinds: list[int], member: str, expected: ErrorCode) -> None:
+    story = Story((0, 9))
+    story.fetch()
+    story.say(5, 9, RELEASE)
+    story.write()
+    assert story.say(first, last, *kinds, member=member) is expected
+    assert story.say(0, 4, ACCEPT) is NONE, "nothing of it was taken"
+
+
+def test_a_lock_that_runs_out_leaves_the_record_to_others() -> None:
+    story = Story((0, 1))
+    story.fetch()
+    story.pass_ms(LOCK_MS - 1)
+    assert story.fetch("bob") == []
+    story.pass_ms(1)
+    assert story.fetch("bob") == [(0, 1, 2)]
+    assert story.say(0, 1, ACCEPT) is INVALID
+
+
+def test_a_lock_may_be_renewed_where_that_is_allowed() -> None:
+    story = Story((0, 1))
+    story.fetch()
+    story.pass_ms(LOCK_MS - 1)
+    assert story.say(0, 1, RENEW) is NONE
+    story.pass_ms(LOCK_MS - 1)
+    assert story.fetch("bob") == []
+    forbidding = Story((0, 1), may_renew=False)
+    forbidding.fetch()
+    assert forbidding.say(0, 1, RENEW) is INVALID
+
+
+def test_who_is_gone_leaves_its_records_to_others() -> None:
+    story = Story((0, 3))
+    story.fetch()
+    story.deliveries.release("ada", story.limits)
+    story.write()
+    assert story.fetch("bob") == [(0, 3, 2)]
+
+
+def test_after_the_last_delivery_a_record_is_given_up() -> None:
+    story = Story((0, 0), (1, 1), max_deliveries=2)
+    for deliveries in (1, 2):
+        assert story.fetch(most=1) == [(0, 0, deliveries)]
+        story.say(0, 0, RELEASE)
+        story.write()
+    assert story.fetch(most=1) == [(1, 1, 1)]
+
+
+def test_another_leader_goes_on_with_what_is_kept() -> None:
+    saved = [Saved(10, 12, ACKNOWLEDGED, 1), Saved(13, 13, AVAILABLE, 3), Saved(16, 17, ARCHIVED, 5)]
+    story = Story((0, 14), (15, 19), start=10, saved=saved)
+    assert story.deliveries.start == 13
+    taken = [offset for first, last, _ in story.fetch() for offset in range(first, last + 1)]
+    story.say(taken[0], taken[-1], ACCEPT)
+    story.write()
+    while more := story.fetch():
+        taken += [offset for first, last, _ in more for offset in range(first, last + 1)]
+        for first, last, _ in more:
+            story.say(first, last, ACCEPT)
+        story.write()
+    assert taken == [13, 14, 15, 18, 19]
+    assert story.deliveries.start == 20
+
+
+def test_the_log_may_lose_its_beginning() -> None:
+    story = Story((0, 9))
+    story.fetch()
+    story.deliveries.begin_at(5)
+    assert story.say(0, 4, ACCEPT) is NONE, "too late, and nobody's business any more"
+    assert story.say(3, 9, ACCEPT) is NONE
+    story.write()
+    assert story.deliveries.start == 10
+
+
+def test_a_late_word_about_records_that_the_log_has_lost_does_not_count() -> None:
+    """They may be in the log of the next leader, which hears of what is written only."""
+    story = Story((0, 3), (4, 6), (7, 9))
+    assert story.fetch("ada", 1) + story.fetch("ada", 1) == [(0, 3, 1), (4, 6, 1)]
+    story.pass_ms(LOCK_MS)
+    story.batches = ((0, 3), (7, 9))
+    assert story.fetch("bob", 1) + story.fetch("bob", 1) == [(0, 3, 2), (7, 9, 1)]
+    assert story.say(4, 6, ACCEPT) is INVALID
+
+
+def test_a_late_word_about_records_before_the_start_counts_when_the_start_is_written() -> None:
+    story = Story((0, 3), (4, 9))
+    story.fetch("ada", 1)
+    story.pass_ms(LOCK_MS)
+    story.write()
+    story.batches = ((4, 9),)
+    story.fetch("bob")
+    assert story.say(0, 3, ACCEPT) is NONE
+    change = story.deliveries.take_change()
+    assert change is not None
+    assert change.start_offset == 4
+    story.deliveries.written(story.limits, story.now_ms, succeeded=False)
+    assert story.say(0, 3, ACCEPT) is NONE
+    assert story.deliveries.has_changes, "it is not written yet"
+    story.write()
+    assert story.say(0, 3, ACCEPT) is NONE
+    assert not story.deliveries.has_changes

@@ -1,0 +1,56 @@
+"""Share sessions: epochs, their number, and the connections that they live with."""
+
+from __future__ import annotations
+
+from blumfeld.broker.share.share_session_cache import MemberKey, ShareSession, ShareSessions, change
+from blumfeld.protocol.errors import ErrorCode
+
+ADA, BOB = MemberKey("g", "ada"), MemberKey("g", "bob")
+HERE, THERE = ("PLAINTEXT", 1), ("PLAINTEXT", 2)
+
+
+def test_each_request_carries_the_next_epoch() -> None:
+    sessions = ShareSessions(10)
+    session = sessions.open(ADA, HERE)
+    assert sessions.go_on(ADA, 1) is session
+    assert sessions.go_on(ADA, 1) is ErrorCode.INVALID_SHARE_SESSION_EPOCH
+    assert sessions.go_on(ADA, 2) is session
+    assert sessions.go_on(ADA, -1) is session
+    assert sessions.go_on(BOB, 1) is ErrorCode.SHARE_SESSION_NOT_FOUND
+
+
+def test_epochs_begin_again_after_the_last() -> None:
+    sessions = ShareSessions(10)
+    session = sessions.open(ADA, HERE)
+    assert isinstance(session, ShareSession)
+    session.epoch = 2**31 - 1
+    assert sessions.go_on(ADA, 2**31 - 1) is session
+    assert session.epoch == 1
+
+
+def test_there_are_so_many_and_no_more() -> None:
+    sessions = ShareSessions(1)
+    sessions.open(ADA, HERE)
+    assert sessions.open(BOB, HERE) is ErrorCode.SHARE_SESSION_LIMIT_REACHED
+    assert isinstance(sessions.open(ADA, THERE), ShareSession), "one's own gives way"
+    sessions.close(ADA)
+    assert isinstance(sessions.open(BOB, HERE), ShareSession)
+
+
+def test_a_session_lives_with_its_connection() -> None:
+    sessions = ShareSessions(10)
+    sessions.open(ADA, HERE)
+    sessions.open(BOB, THERE)
+    assert sessions.of_connection(HERE) == [ADA]
+    sessions.close(ADA)
+    assert sessions.of_connection(HERE) == []
+    assert sessions.has_members("g")
+    sessions.close(BOB)
+    assert not sessions.has_members("g")
+
+
+def test_partitions_come_and_go() -> None:
+    session = ShareSession(ADA, HERE)
+    change(session, [(b"t", 0), (b"t", 1)], [])
+    change(session, [(b"t", 2)], [(b"t", 0), (b"t", 9)])
+    assert list(session.partitions) == [(b"t", 1), (b"t", 2)]

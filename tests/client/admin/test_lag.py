@@ -1,0 +1,35 @@
+"""How old the record is that a group reads next, by the header of its batch."""
+
+from __future__ import annotations
+
+import pytest
+
+from blumfeld.client.admin.lag import Standing, _date
+from blumfeld.protocol.batch import RecordBatch, set_append_time
+from blumfeld.protocol.records import Record, build_batch
+
+
+@pytest.mark.parametrize(
+    ("offset", "append_time", "date"),
+    [
+        (10, None, 1000),
+        (13, None, 1300),
+        (20, None, 2000),
+        (7, None, 1000),  # compaction took out what was before
+        (13, 5000, 5000),
+    ],
+)
+def test_within_a_batch_times_rise_evenly(offset: int, append_time: int | None, date: int) -> None:
+    records = [Record(10 + number, 1000 + number * 100, None, b"") for number in range(11)]
+    data = bytearray(build_batch(records, base_offset=10))
+    if append_time is not None:
+        set_append_time(data, append_time)
+    assert _date(RecordBatch(data), offset) == date
+
+
+@pytest.mark.parametrize(
+    ("next_offset", "end", "stable", "is_held"),
+    [(5, 9, 5, True), (5, 9, 9, False), (9, 9, 9, False), (4, 9, 5, False), (None, None, None, False)],
+)
+def test_who_waits_for_a_transaction(next_offset: int, end: int, stable: int, is_held: bool) -> None:
+    assert Standing("orders", 0, next_offset, end, stable, None, None, None).is_held is is_held

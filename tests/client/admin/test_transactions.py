@@ -1,0 +1,158 @@
+"""Transactions from outside: both generations of the protocol, what is held up, and what hangs."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+
+import pytest
+
+from blumfeld.client.admin.transactions import HANGING, Transactions
+from blumfeld.client.cluster import ClusterClient
+from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Consumer
+from blumfeld.client.errors import ClientError, RequestFailed
+from blumfeld.client.groups import Groups
+from blumfeld.client.producer.transactional import TransactionalProducer
+from blumfeld.client.producing import Message, Producer
+from blumfeld.env.environment import Env
+from blumfeld.protocol.messages.list_groups import ListGroupsResponse
+from blumfeld.testing import Cluster, unique_name
+
+NOW_MS = 1_797_000_000_000
+
+
+class World:
+    """One topic with two partitions, read by one group."""
+
+    def __init__(self, servers: str) -> None:
+        self.cluster = ClusterClient(Env.real(), servers, timeout_s=30)
+        self.transactions = Transactions(self.cluster)
+        self.topic, self.group = unique_name("topic"), unique_name("group")
+        self.names: set[str] = set()
+
+    def producer(self, *, old: bool = False, name: str | None = None) -> TransactionalProducer:
+        producer = TransactionalProducer(self.cluster, name or unique_name("transaction"), old_protocol=old)
+        self.names.add(producer.transactional_id)
+        return producer
+
+    async def send(self, producer: TransactionalProducer, *values: str, partition: int = 0) -> None:
+        messages = [Message(value.encode(), partition=partition) for value in values]
+        await producer.send(self.topic, messages, now_ms=NOW_MS)
+
+    async def committed(self) -> list[str]:
+        """The values that readers of committed records see, once they see how all transactions have ended."""
+        for name in self.names:
+            await self.transactions.ended(name)
+        consumer = Consumer(self.cluster, read_committed=True)
+        positions = await consumer.offsets(self.topic, None, EARLIEST)
+        ends = await consumer.offsets(self.topic, None, LATEST)
+        return sorted([str(r.value, "ascii") async for r in consumer.records(self.topic, positions, stop_at=ends)])
+
+
+@pytest.fixture
+async def world(kafka_bootstrap_servers: str) -> AsyncIterator[World]:
+    world = World(kafka_bootstrap_servers)
+    await world.cluster.create_topic(world.topic, 2)
+    yield world
+    await world.cluster.delete_topic(world.topic)
+    await world.cluster.close()
+
+
+@pytest.mark.parametrize("old", [False, True], ids=["KIP-890", "before KIP-890"])
+async def test_records_and_positions_count_together_or_not_at_all(world: World, old: bool) -> None:
+    producer = world.producer(old=old)
+    for number in range(5):
+        await world.send(producer, f"a{number}", f"b{number}")
+        await world.send(producer, f"c{number}", partition=1)
+        await producer.commit_offsets(world.group, {(world.topic, 0): number, (world.topic, 1): number})
+        await producer.end(committed=number in (0, 3))
+    assert await world.committed() == ["a0", "a3", "b0", "b3", "c0", "c3"]
+    assert await Groups(world.cluster).committed(world.group) == {(world.topic, 0): 3, (world.topic, 1): 3}
+
+
+async def test_both_generations_take_turns_on_one_id(world: World) -> None:
+    name = unique_name("transaction")
+    for number in range(4):
+        producer = world.producer(old=bool(number % 2), name=name)
+        await world.send(producer, str(number))
+        await producer.end(committed=True)
+    assert await world.committed() == ["0", "1", "2", "3"]
+
+
+async def test_a_transaction_in_which_something_failed_can_only_be_aborted(world: World) -> None:
+    producer = world.producer()
+    await world.send(producer, "before")
+    with pytest.raises(ValueError, match="has no partition 7"):
+        await world.send(producer, "nowhere", partition=7)
+    with pytest.raises(ClientError, match="can only be aborted"):
+        await world.send(producer, "after")
+    await producer.end(committed=False)
+    await world.send(producer, "next")
+    await producer.end(committed=True)
+    assert await world.committed() == ["next"]
+
+
+async def test_who_waits_for_an_open_transaction_is_named_and_an_abort_lets_them_go_on(world: World) -> None:
+    producer = world.producer()
+    await world.send(producer, "first")
+    await producer.commit_offsets(world.group, {(world.topic, 0): 2})
+    await producer.end(committed=True)
+    await world.send(producer, "open")
+    await producer.commit_offsets(world.group, {(world.topic, 0): 4})
+
+    found = await world.transactions.find(producer.transactional_id)
+    assert found is not None
+    assert found.state == "Ongoing"
+    held = {(h.topic, h.partition): h for h in await world.transactions.held(found)}
+    assert held[world.topic, 0].first_offset == 2
+    assert held[world.topic, 0].groups == (world.group,)
+    assert [h.groups for (topic, _), h in held.items() if topic != world.topic] == [(world.group,)]
+
+    await world.transactions.abort(found)
+    found = await world.transactions.find(producer.transactional_id)
+    assert found is not None
+    assert not found.is_open
+    assert await world.transactions.held(found) == []
+    with pytest.raises(RequestFailed, match=r"EPOCH|FENCED"):
+        await world.send(producer, "fenced")
+    assert await world.committed() == ["first"]
+
+
+async def test_groups_that_commit_nothing_are_not_held_up(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Share groups have no committed offsets, and others may be deleted while we look."""
+    listed = Groups._listed
+
+    async def with_others(self: Groups) -> dict[int, list[ListGroupsResponse.Group]]:
+        sharers = ListGroupsResponse.Group(group_id="sharers", protocol_type="share", group_type="share")
+        gone = ListGroupsResponse.Group(group_id="gone", protocol_type="consumer", group_type="classic")
+        return {node: [*groups, sharers, gone] for node, groups in (await listed(self)).items()}
+
+    monkeypatch.setattr(Groups, "_listed", with_others)
+    producer = world.producer()
+    await world.send(producer, "open")
+    found = await world.transactions.find(producer.transactional_id)
+    assert found is not None
+    assert [held.groups for held in await world.transactions.held(found)] == [()]
+    await producer.commit_offsets(world.group, {(world.topic, 0): 1})
+    assert {who for held in await world.transactions.held(found) for who in held.groups} <= {world.group}
+    await world.transactions.abort(found)
+
+
+async def test_a_transaction_that_hangs_is_found_and_ended() -> None:
+    """As careless clients left them on brokers that verified nothing."""
+    with Cluster(config={"transaction.partition.verification.enable": False}) as cluster:
+        world = World(cluster.bootstrap_servers)
+        await world.cluster.create_topic(world.topic, 1)
+        careless = world.producer(old=True)
+        await careless.begin()
+        careless._added.add((world.topic, 0))  # it never tells the coordinator
+        await world.send(careless, "hangs")
+        message = Message(b"waits behind it")
+        await Producer(world.cluster).send(world.topic, [message], now_ms=NOW_MS)
+        assert await world.committed() == []
+        (found,) = await world.transactions.hanging()
+        assert (found.state, found.partitions) == (HANGING, ((world.topic, 0),))
+        assert await world.transactions.find(found.name) == found
+        await world.transactions.abort(found)
+        assert await world.transactions.hanging() == []
+        assert await world.committed() == ["waits behind it"]
+        await world.cluster.close()

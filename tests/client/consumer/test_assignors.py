@@ -1,0 +1,94 @@
+"""Who of a group reads what: Apache Kafka's examples, and what holds for every group."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from random import Random
+
+import pytest
+
+from blumfeld.client.consumer.assignors import ASSIGNORS, COOPERATIVE_STICKY, RANGE, ROUND_ROBIN, Assignor, Subscription
+from blumfeld.client.consumer.membership import Partition
+
+
+def shown(assignment: Mapping[str, list[Partition]]) -> dict[str, str]:
+    return {
+        member: " ".join(f"{topic}{partition}" for topic, partition in places) for member, places in assignment.items()
+    }
+
+
+@pytest.mark.parametrize(
+    ("assignor", "topics", "counts", "expected"),
+    [
+        (RANGE, {"a": "xy", "b": "xy"}, {"x": 3, "y": 3}, {"a": "x0 x1 y0 y1", "b": "x2 y2"}),
+        (RANGE, {"a": "x", "b": "xy", "c": "x"}, {"x": 2, "y": 2}, {"a": "x0", "b": "x1 y0 y1", "c": ""}),
+        (ROUND_ROBIN, {"a": "xy", "b": "xy"}, {"x": 3, "y": 3}, {"a": "x0 x2 y1", "b": "x1 y0 y2"}),
+        (
+            ROUND_ROBIN,
+            {"a": "x", "b": "xy", "c": "xyz"},
+            {"x": 1, "y": 2, "z": 3},
+            {"a": "x0", "b": "y0", "c": "y1 z0 z1 z2"},
+        ),
+        (COOPERATIVE_STICKY, {"a": "x", "b": "xy"}, {"x": 2, "y": 1}, {"a": "x0 x1", "b": "y0"}),
+        (RANGE, {"a": "x"}, {}, {"a": ""}),
+    ],
+)
+def test_as_apache_kafka_shares_out(
+    assignor: Assignor, topics: dict[str, str], counts: dict[str, int], expected: dict[str, str]
+) -> None:
+    members = {member: Subscription(list(names)) for member, names in topics.items()}
+    assert shown(assignor.assign(members, counts)) == expected
+
+
+def test_static_members_keep_their_places_whatever_their_ids() -> None:
+    first = {"1": Subscription("x", instance_id="a"), "2": Subscription("x", instance_id="b")}
+    again = {"9": Subscription("x", instance_id="a"), "2": Subscription("x", instance_id="b")}
+    assert RANGE.assign(first, {"x": 2})["1"] == RANGE.assign(again, {"x": 2})["9"] == [("x", 0)]
+
+
+def test_what_moves_is_first_nobodys_and_then_the_others() -> None:
+    members = {"a": Subscription("x", [("x", 0), ("x", 1)], 1), "b": Subscription("x")}
+    assert shown(COOPERATIVE_STICKY.assign(members, {"x": 2})) == {"a": "x0", "b": ""}
+    members = {"a": Subscription("x", [("x", 0)], 2), "b": Subscription("x", [], 2)}
+    assert shown(COOPERATIVE_STICKY.assign(members, {"x": 2})) == {"a": "x0", "b": "x1"}
+
+
+def test_the_latest_generations_word_counts() -> None:
+    old, new = Subscription("x", [("x", 0)], 3), Subscription("x", [("x", 0)], 4)
+    assert shown(COOPERATIVE_STICKY.assign({"a": old, "b": new}, {"x": 1})) == {"a": "", "b": "x0"}
+
+
+@pytest.mark.parametrize("assignor", ASSIGNORS.values(), ids=ASSIGNORS)
+def test_every_partition_has_one_reader_and_a_group_comes_to_rest(assignor: Assignor) -> None:
+    for seed in range(300):
+        chance = Random(seed)
+        counts = {topic: chance.randrange(1, 7) for topic in "wxyz"}
+        all_alike = chance.random() < 0.5
+        members: dict[str, Subscription] = {}
+        for generation in range(12):
+            if generation < 6:  # some come, some go
+                for member in [m for m in members if chance.random() < 0.2]:
+                    del members[member]
+                for _ in range(chance.randrange(3)):
+                    topics = "wxyz" if all_alike else chance.sample("wxyz", chance.randrange(1, 5))
+                    members[f"m{chance.randrange(100)}"] = Subscription(topics)
+            if not members:
+                continue
+            given = assignor.assign(members, counts)
+            places = [place for got in given.values() for place in got]
+            assert len(places) == len(set(places)), f"seed {seed}"
+            assert all(topic in members[member].topics for member, got in given.items() for topic, _ in got)
+            if assignor.is_cooperative:
+                for member, got in given.items():  # nobody reads what another still has
+                    others = {place for other, said in members.items() if other != member for place in said.owned}
+                    assert not others & set(got), f"seed {seed}"
+            members = {
+                member: said._replace(owned=given[member] if assignor.is_cooperative else (), generation=generation)
+                for member, said in members.items()
+            }
+        if members:
+            wanted = {(t, p) for said in members.values() for t in said.topics for p in range(counts[t])}
+            assert set(places) == wanted, f"seed {seed}"
+            loads = [len(got) for got in given.values()]
+            assert assignor is RANGE or not all_alike or max(loads) - min(loads) <= 1, f"seed {seed}"
+            assert not assignor.is_cooperative or assignor.assign(members, counts) == given, f"seed {seed}"

@@ -1,0 +1,38 @@
+"""What a reader of partitions tells their leaders."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection
+from types import SimpleNamespace
+from typing import Any, cast
+
+from blumfeld.client.consumer.fetcher import Reader
+from blumfeld.protocol.messages.fetch import FetchRequest
+
+PLACE = "orders", 0
+
+
+async def test_a_leader_is_asked_as_the_leader_of_its_epoch() -> None:
+    """Who led before, and is back with an empty disk, refuses then, and does not say that the position is lost."""
+    asked: asyncio.Future[FetchRequest] = asyncio.get_running_loop().create_future()
+
+    async def metadata(_: object) -> object:
+        partition = SimpleNamespace(partition_index=0, leader_id=3, leader_epoch=4)
+        return SimpleNamespace(topics=[SimpleNamespace(name="orders", topic_id=bytes(16), partitions=[partition])])
+
+    async def send(request: FetchRequest, **_: object) -> object:
+        asked.set_result(request)
+        return await asyncio.get_running_loop().create_future()
+
+    async def locate(places: Collection[Any], is_lost: bool) -> dict[Any, int]:
+        return dict.fromkeys(places, 42)
+
+    connection = SimpleNamespace(send=send, close=lambda: None)
+    cluster = SimpleNamespace(metadata=metadata, connection_to=lambda leader: connection)
+    reader = Reader(cast(Any, cluster), locate, lambda: reader.fetch(), read_committed=False)
+    reader.add([PLACE])
+    reader.fetch()
+    ((topic,),) = [(await asked).topics]
+    assert [(p.fetch_offset, p.current_leader_epoch) for p in topic.partitions] == [(42, 4)]
+    await reader.close()

@@ -1,0 +1,100 @@
+"""What people type to find records, and what it finds."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from blumfeld.client.consumer.consumer import Consumed
+from blumfeld.client.consumer.filters import MOST_TERMS, Content, Filter
+
+VALUE = """{"amount": 10.50, "customer": {"name": "Ada Lovelace", "vip": null}, "status": "OPEN", "a.b": 1, "ok": true,
+"items": [{"sku": "x1", "count": 2}, {"sku": "y2", "count": 12}], "day": "2026-12-24", "city": "Köln"}"""
+RECORD = Consumed(
+    "orders", 0, 7, 0, b'{"id": 5}', VALUE.encode(), (("waiter", b"Bob"), ("waiter", b"Eve"), ("odd", None))
+)
+PAYLOAD = b"".join((RECORD.key or b"", RECORD.value or b"", b"waiterBobwaiterEveodd"))
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        *("", " ", "lovelace", '"Ada Lovelace"', '"ada lovelace" open', "KÖLN", "köln", "-coffee", "eve", "waiter"),
+        *("key:5", "key: 5", r'key="{\"id\": 5}"', "key.id=5", "key.id<6", "value:ada", "value!=null", "key!=null"),
+        *(".amount=10.5", ".amount>10 .amount<=10.50", ".amount:10", ".customer.name:ada", ".customer.vip=null"),
+        *(".status=OPEN", ".status:open", ".status!=CLOSED", ".ok=true", ".a.b=1", '."a.b"=1', ".nothing=null"),
+        *(
+            ".items.sku=y2",
+            ".items.1.sku=y2",
+            ".items.count>10",
+            ".items:x1",
+            ".day>=2026-12-01 .day<2027",
+            "-.ok=false",
+        ),
+        *(
+            "header:bob",
+            "header.waiter=Eve",
+            "header.odd=null",
+            "header.none=null",
+            "-header.waiter=Ada",
+            ".customer:Ada",
+        ),
+    ],
+)
+def test_it_is_found(text: str) -> None:
+    wanted = Filter(text)
+    assert wanted.matches(Content(RECORD))
+    assert wanted.may_match(PAYLOAD)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        *("coffee", '"lovelace ada"', "-ada", "ada coffee", "http://x", "a:b", ":)", ".amount", "key:", "value:5}x"),
+        *("key=5", "key.id=6", "key.id>5", "value=null", ".status=open", ".status!=OPEN", ".amount>10.5", ".name=Ada"),
+        *(
+            ".items.0.sku=y2",
+            ".items.9.sku=y2",
+            ".items.count>12",
+            ".ok=1",
+            ".customer>1",
+            ".nothing!=null",
+            ".day>2027",
+        ),
+        *("header.waiter=bob", "header.waiter!=Eve", "header:ada", "header.Bob=null tea", ".customer.name.first=Ada"),
+    ],
+)
+def test_it_is_not_found(text: str) -> None:
+    assert not Filter(text).matches(Content(RECORD)) or text == "key:"
+
+
+def test_records_that_are_nothing_are_looked_at_all_the_same() -> None:
+    for value in (None, b"", b"\xff\x00", b"[" * 100_000, b'{"a": ' + b"9" * 5000 + b"}", b"null", b"[1, [2, [3]]]"):
+        content = Content(Consumed("t", 0, 0, 0, None, value, ()))
+        assert Filter("key=null .a.b.c=null -x").matches(content)
+        assert not Filter(".a>1 .b<2").matches(content) or value == b""
+    assert Filter("value=null").matches(Content(Consumed("t", 0, 0, 0, None, None, ())))
+    assert Filter(".1=2").matches(Content(Consumed("t", 0, 0, 0, None, b"[1, 2]", ())))
+
+
+def test_bytes_that_cannot_match_are_not_opened() -> None:
+    payload = b'\x02{"name": "Ada", "amount": 5}'
+    for text in ("coffee", "ada coffee", "key:coffee", ".name=Bob", "header.x=coffee"):
+        assert not Filter(text).may_match(payload)
+    for text in ("-coffee", ".amount>7", ".amount=7", "value!=coffee", ".x=null", ".name=true", ".name:é", "key=null"):
+        assert Filter(text).may_match(payload)  # only a look at the records tells
+
+
+def test_what_is_typed_is_bounded() -> None:
+    for text in ('"' + "." * 10_000, "." * 10_000 + ":", ".a" * 10_000 + "=1", '"' + '\\"' * 10_000):
+        assert not Filter(text).matches(Content(RECORD))
+    with pytest.raises(ValueError, match="at most 20 words"):
+        Filter("a " * (MOST_TERMS + 1))
+
+
+def test_however_deeply_a_value_is_nested_the_search_goes_on() -> None:
+    wanted = Filter(".a=x")
+    for depth in range(800, 1000):  # at some it can still be read, and not be written any more
+        value = b'{"a":' + b"[" * depth + b"]" * depth + b"}"
+        assert not wanted.matches(Content(replace(RECORD, value=value)))

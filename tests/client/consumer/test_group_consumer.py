@@ -1,0 +1,318 @@
+"""Members of groups at real brokers: who reads what, what is committed, and what is left of it when brokers go."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import AsyncIterator, Callable, Collection, Iterator, Sequence
+
+import confluent_kafka
+import pytest
+
+from blumfeld.client.cluster import ClusterClient
+from blumfeld.client.consumer.assignors import ASSIGNORS, COOPERATIVE_STICKY, Assignor
+from blumfeld.client.consumer.classic_membership import ClassicMembership
+from blumfeld.client.consumer.consumer import EARLIEST, Consumed
+from blumfeld.client.consumer.group_consumer import GroupConsumer
+from blumfeld.client.consumer.membership import Member, Partition
+from blumfeld.client.errors import ClientError, Rebalanced, RequestFailed
+from blumfeld.client.groups import Groups
+from blumfeld.client.producer.transactional import TransactionalProducer
+from blumfeld.client.producing import IdempotentProducer, Message
+from blumfeld.env.environment import Env
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.messages.leave_group import LeaveGroupRequest
+from blumfeld.testing import Cluster, unique_name
+from tests.cluster_e2e.story import wait_for_isr
+
+PATIENCE_S = 60.0
+
+
+@pytest.fixture(scope="module")
+def brokers() -> Iterator[Cluster]:
+    with Cluster(brokers=3, config={"min.insync.replicas": "2"}, timeout_s=60) as cluster:
+        yield cluster
+
+
+class World:
+    """A topic, a group that reads it, and its members."""
+
+    def __init__(self, servers: str) -> None:
+        self.cluster = ClusterClient(Env.real(), servers, timeout_s=60, request_timeout_ms=5000)
+        self.topic, self.group = unique_name("topic"), unique_name("group")
+        self.members: list[Worker] = []
+
+    async def produce(self, count: int) -> None:
+        producer = IdempotentProducer(self.cluster)
+        for number in range(count):
+            await producer.post(self.topic, Message(str(number).encode(), key=str(number).encode()))
+        await producer.flush()
+        await producer.close()
+
+    def member(self, assignors: Sequence[Assignor] = (COOPERATIVE_STICKY,), instance_id: str | None = None) -> Worker:
+        membership = ClassicMembership(
+            self.cluster,
+            self.group,
+            [self.topic],
+            assignors=assignors,
+            instance_id=instance_id,
+            session_timeout_ms=6000,
+            heartbeat_interval_ms=100,
+        )
+        member = Worker(self, membership)
+        self.members.append(member)
+        return member
+
+
+class Worker:
+    """A member that polls and commits until it is stopped."""
+
+    def __init__(self, world: World, membership: ClassicMembership) -> None:
+        self.seen: list[Consumed] = []
+        self.happened: list[tuple[str, frozenset[Partition]]] = []
+        self.consumer = GroupConsumer(
+            world.cluster,
+            world.group,
+            [world.topic],
+            membership=membership,
+            reset=EARLIEST,
+            on_assigned=self._note("assigned"),
+            on_revoked=self._note("revoked"),
+            on_lost=self._note("lost"),
+        )
+        self._task = asyncio.create_task(self._work())
+
+    def _note(self, what: str) -> Callable[[Collection[Partition]], object]:
+        async def note(partitions: Collection[Partition]) -> None:
+            assert what != "revoked" or frozenset(partitions) <= self.consumer.owned  # they can still be committed
+            self.happened.append((what, frozenset(partitions)))
+
+        return note
+
+    async def _work(self) -> None:
+        while True:
+            records = await self.consumer.poll(0.5)
+            self.seen += records
+            if records:
+                try:
+                    await self.consumer.commit()
+                except Rebalanced:
+                    continue  # the next poll says what is ours
+
+    @property
+    def partitions(self) -> set[int]:
+        return {partition for _, partition in self.consumer.owned}
+
+    async def stop(self) -> None:
+        self._task.cancel()
+        await asyncio.gather(self._task, return_exceptions=True)
+        await self.consumer.close()
+
+
+class Foreigner:
+    """A member by librdkafka."""
+
+    def __init__(self, world: World, assignor: str) -> None:
+        self._consumer = confluent_kafka.Consumer(
+            {
+                "bootstrap.servers": world.cluster.bootstrap_servers,
+                "group.id": world.group,
+                "partition.assignment.strategy": assignor,
+                "auto.offset.reset": "earliest",
+                "heartbeat.interval.ms": 100,
+                "log_level": 0,
+            }
+        )
+        self._consumer.subscribe([world.topic])
+        self.count = 0
+        self.partitions: set[int] = set()
+        self.is_over = False
+
+    async def work(self) -> None:
+        while not self.is_over:
+            messages = await asyncio.to_thread(self._consumer.consume, 500, 0.1)
+            self.count += sum(message.error() is None for message in messages)
+            self.partitions = {place.partition for place in self._consumer.assignment()}
+        await asyncio.to_thread(self._consumer.close)
+
+
+@pytest.fixture
+async def world(brokers: Cluster) -> AsyncIterator[World]:
+    world = World(brokers.bootstrap_servers)
+    await world.cluster.create_topic(world.topic, 6, 3)
+    yield world
+    for member in world.members:
+        await member.stop()
+    await world.cluster.close()
+    for broker in brokers.brokers.values():
+        if not broker.is_running:
+            await asyncio.to_thread(broker.restart)
+
+
+async def until(is_so: Callable[[], object], what: str) -> None:
+    try:
+        async with asyncio.timeout(PATIENCE_S):
+            while not is_so():
+                await asyncio.sleep(0.02)
+    except TimeoutError:
+        pytest.fail(f"not within {PATIENCE_S:g} s: {what}")
+
+
+def shared(*members: Worker) -> bool:
+    """Whether all partitions are read, each by one of the members."""
+    return sorted(p for member in members for p in member.partitions) == list(range(6)) and all(
+        member.partitions for member in members
+    )
+
+
+@pytest.mark.parametrize("assignor", ASSIGNORS.values(), ids=ASSIGNORS)
+async def test_members_come_and_go_and_every_record_is_read_once(world: World, assignor: Assignor) -> None:
+    await world.produce(600)
+    first = world.member([assignor])
+    await until(lambda: len(first.seen) == 600, "one member reads everything")
+    second = world.member([assignor])
+    await until(lambda: shared(first, second), "two share")
+    await world.produce(600)
+    await until(lambda: len(first.seen) + len(second.seen) == 1200, "both read")
+    await first.stop()
+    await until(lambda: len(second.partitions) == 6, "the second has all")
+    await world.produce(600)
+    await until(lambda: len(first.seen) + len(second.seen) == 1800, "the second goes on")
+    assert len({(r.partition, r.offset) for r in first.seen + second.seen}) == 1800
+    revoked = [len(partitions) for what, partitions in first.happened if what == "revoked"]
+    assert revoked == ([3, 3] if assignor.is_cooperative else [6, 3])
+    assert [what for what, _ in first.happened + second.happened if what == "lost"] == []
+
+
+@pytest.mark.parametrize("is_first", [True, False], ids=["leads", "follows"])
+@pytest.mark.parametrize("assignor", ASSIGNORS.values(), ids=ASSIGNORS)
+async def test_a_group_may_have_members_of_other_kinds(world: World, assignor: Assignor, is_first: bool) -> None:
+    if is_first:
+        ours = world.member([assignor])
+        await until(lambda: len(ours.partitions) == 6, "ours has all")
+    other = Foreigner(world, assignor.name)  # it joins by itself
+    task = asyncio.create_task(other.work())
+    try:
+        await until(lambda: other.partitions, "the other has some")
+        ours = ours if is_first else world.member([assignor])
+        await until(lambda: len(ours.partitions) == len(other.partitions) == 3, "they share")
+        assert not ours.partitions & other.partitions
+        await world.produce(600)
+        await until(lambda: len(ours.seen) + other.count == 600, "both read")
+    finally:
+        other.is_over = True
+        await task
+    await until(lambda: len(ours.partitions) == 6, "ours has all")
+
+
+async def test_a_group_goes_on_when_its_coordinator_is_killed(world: World, brokers: Cluster) -> None:
+    members = [world.member(), world.member()]
+    await until(lambda: shared(*members), "both have partitions")
+    await world.produce(500)
+    coordinator = brokers.brokers[await world.cluster.coordinator(world.group)]
+    coordinator.kill()
+    await world.produce(500)
+    await until(lambda: len({r.value for m in members for r in m.seen}) == 500, "all are read")
+    await until(lambda: sum(Counter(r.value for m in members for r in m.seen).values()) >= 1000, "both times")
+    assert shared(*members)
+    await asyncio.to_thread(coordinator.restart)
+    await asyncio.to_thread(wait_for_isr, brokers, world.topic)
+    await members[0].stop()
+    await until(lambda: len(members[1].partitions) == 6, "the other has all")
+    committed = await Groups(world.cluster).committed(world.group)
+    assert sum(committed.values()) == 1000
+
+
+async def test_a_member_that_was_expelled_loses_its_partitions_and_joins_anew(world: World) -> None:
+    first = world.member()
+    await until(lambda: len(first.partitions) == 6, "it has all")
+    before = first.consumer.member
+    leaving = LeaveGroupRequest.Member(member_id=before.member_id, reason="an administrator removes it")
+    request = LeaveGroupRequest(group_id=world.group, members=[leaving])
+    await world.cluster.broker(await world.cluster.coordinator(world.group), request)
+    await until(lambda: ("lost", frozenset((world.topic, p) for p in range(6))) in first.happened, "it notices")
+    await until(lambda: len(first.partitions) == 6, "it is back")
+    assert first.consumer.member.member_id != before.member_id
+
+
+async def test_who_stops_polling_leaves_and_comes_back_with_the_next_poll(world: World) -> None:
+    lost: list[Partition] = []
+
+    async def note(partitions: Collection[Partition]) -> None:
+        lost.extend(partitions)
+
+    async with GroupConsumer(
+        world.cluster, world.group, [world.topic], reset=EARLIEST, on_lost=note, max_poll_interval_s=0.5
+    ) as idle:
+        while len(idle.owned) < 6:
+            await idle.poll()
+        before = idle.member
+        other = world.member()
+        await until(lambda: len(other.partitions) == 6, "the other has all")
+        assert not lost  # it hears of that when it polls
+        while idle.member == before or not idle.owned:
+            await idle.poll()
+        assert len(lost) == 6
+        assert idle.member.member_id != before.member_id
+
+
+async def test_a_static_member_comes_back_as_itself_and_fences_its_double(world: World) -> None:
+    first, static = world.member(), world.member(instance_id="static")
+    await until(lambda: shared(first, static), "both have partitions")
+    generation, partitions = first.consumer.member.generation, static.partitions
+    await static.stop()
+    again = world.member(instance_id="static")
+    await until(lambda: again.partitions, "it is back")
+    assert again.partitions == partitions
+    assert first.consumer.member.generation == generation
+    double = world.member(instance_id="static")
+    with pytest.raises(RequestFailed) as fenced:
+        await asyncio.wait_for(asyncio.shield(again._task), PATIENCE_S)
+    assert fenced.value.code == ErrorCode.FENCED_INSTANCE_ID
+    assert again.partitions == set()
+    await until(lambda: double.partitions == partitions, "the newer one has them")
+
+
+async def test_commits_of_former_members_are_refused_and_positions_are_read_back(world: World) -> None:
+    await world.produce(60)
+    async with GroupConsumer(world.cluster, world.group, [world.topic], reset=EARLIEST) as consumer:
+        records = []
+        while len(records) < 60:
+            found = await consumer.poll(max_records=7)
+            assert len(found) <= 7
+            records += found
+        place = world.topic, records[-1].partition
+        await consumer.commit({place: 1})
+    membership = ClassicMembership(world.cluster, world.group, [world.topic])
+    membership.member = Member("gone", 1)
+    with pytest.raises(RequestFailed, match="UNKNOWN_MEMBER_ID"):
+        await GroupConsumer(world.cluster, world.group, [world.topic], membership=membership).commit({place: 5})
+    assert await Groups(world.cluster).committed(world.group) == {place: 1}
+    async with GroupConsumer(world.cluster, world.group, [world.topic], reset=None) as consumer:
+        with pytest.raises(ClientError, match="has committed nothing"):
+            await consumer.poll(PATIENCE_S, max_records=0)
+
+
+async def test_positions_commit_with_a_transaction_and_only_committed_records_are_read(world: World) -> None:
+    producer = TransactionalProducer(world.cluster, unique_name("transaction"))
+    async with GroupConsumer(
+        world.cluster, world.group, [world.topic], reset=EARLIEST, read_committed=True
+    ) as consumer:
+        for value, committed in ((b"never", False), (b"counts", True)):
+            await producer.send(world.topic, [Message(value, partition=3)], now_ms=1)
+            await producer.end(committed=committed)
+        records: list[Consumed] = []
+        while not records:
+            records = await consumer.poll()
+        assert [record.value for record in records] == [b"counts"]
+        await producer.send(world.topic, [Message(b"answer", partition=4)], now_ms=1)
+        await producer.commit_offsets(world.group, {(world.topic, 3): records[0].offset + 1}, consumer.member)
+        await producer.end(committed=True)
+        while not (records := await consumer.poll()):
+            pass
+        assert [record.value for record in records] == [b"answer"]
+        former = consumer.member
+    with pytest.raises(RequestFailed, match="UNKNOWN_MEMBER_ID"):
+        await producer.commit_offsets(world.group, {(world.topic, 3): 0}, former)
+    await producer.end(committed=False)
+    assert (await Groups(world.cluster).committed(world.group))[world.topic, 3] == 3

@@ -1,0 +1,256 @@
+"""Batches of one partition on their way: by tables, and against a model broker and a network that loses things."""
+
+from __future__ import annotations
+
+from collections import deque
+from random import Random
+
+import pytest
+
+from blumfeld.client.producer.idempotence import (
+    LAST_EPOCH,
+    LAST_SEQUENCE,
+    MAX_IN_FLIGHT,
+    NOBODY,
+    Batch,
+    Fate,
+    Identity,
+    Lane,
+)
+from blumfeld.protocol.errors import ErrorCode as E
+
+ME = Identity(7, 0)
+
+
+def lane_with(count: int, identity: Identity = ME, **arguments: bool) -> Lane[Batch]:
+    lane: Lane[Batch] = Lane(identity, **arguments)
+    lane.waiting.extend(Batch(count=10) for _ in range(count))
+    return lane
+
+
+def sendable(lane: Lane[Batch]) -> list[Batch]:
+    """All that leaves now."""
+    return list(iter(lane.next_to_send, None))
+
+
+def known(count: int) -> Lane[Batch]:
+    """A lane whose producer the broker knows, with so many batches to send."""
+    lane = lane_with(count + 1)
+    (first,) = sendable(lane)
+    assert lane.answered(first, E.NONE) is Fate.ACKNOWLEDGED
+    return lane
+
+
+def test_one_flies_until_the_broker_knows_us_and_then_several_in_order() -> None:
+    lane = known(8)
+    flying = sendable(lane)
+    assert [batch.sequence for batch in flying] == [10, 20, 30, 40, 50]
+    assert len(flying) == MAX_IN_FLIGHT
+
+
+def test_what_comes_back_keeps_its_number_and_goes_before_the_others() -> None:
+    lane = known(5)
+    a, b, c, *_ = sendable(lane)
+    assert lane.answered(a, E.NOT_LEADER_OR_FOLLOWER) is None
+    assert sendable(lane) == [a]
+    assert a.sequence == 10
+    assert lane.answered(b, E.OUT_OF_ORDER_SEQUENCE_NUMBER) is None  # because of a
+    assert sendable(lane) == []
+    assert lane.answered(a, E.NONE) is Fate.ACKNOWLEDGED
+    assert sendable(lane) == [b]
+    assert lane.answered(c, E.OUT_OF_ORDER_SEQUENCE_NUMBER) is None
+    assert lane.renumber() == []
+
+
+@pytest.mark.parametrize(
+    ("codes", "fate"),
+    [
+        ([E.NONE], Fate.ACKNOWLEDGED),
+        ([E.REQUEST_TIMED_OUT, E.DUPLICATE_SEQUENCE_NUMBER], Fate.ACKNOWLEDGED),
+        ([E.MESSAGE_TOO_LARGE], Fate.REFUSED),
+        ([E.NOT_ENOUGH_REPLICAS, E.MESSAGE_TOO_LARGE], Fate.REFUSED),
+        ([E.NOT_ENOUGH_REPLICAS_AFTER_APPEND, E.TOPIC_AUTHORIZATION_FAILED], Fate.UNKNOWN),
+        ([E.NOT_LEADER_OR_FOLLOWER, E.INVALID_TOPIC_EXCEPTION], Fate.UNKNOWN),
+        ([E.UNKNOWN_SERVER_ERROR], Fate.UNKNOWN),
+    ],
+)
+@pytest.mark.parametrize("identity", [ME, NOBODY], ids=["numbered", "plain"])
+def test_answers_say_what_is_known(codes: list[E], fate: Fate, identity: Identity) -> None:
+    lane = lane_with(1, identity)
+    for code in codes[:-1]:
+        (batch,) = sendable(lane)
+        assert lane.answered(batch, code) is None
+    (batch,) = sendable(lane)
+    assert lane.answered(batch, codes[-1]) is fate
+    assert not lane.is_busy
+
+
+def test_a_gap_that_nobody_can_close_begins_an_epoch() -> None:
+    lane = known(3)
+    a, b, c = sendable(lane)
+    assert lane.answered(a, E.MESSAGE_TOO_LARGE) is Fate.REFUSED
+    lane.answered(b, E.OUT_OF_ORDER_SEQUENCE_NUMBER)
+    lane.answered(c, E.OUT_OF_ORDER_SEQUENCE_NUMBER)
+    assert sendable(lane) == [b]
+    lane.answered(b, E.OUT_OF_ORDER_SEQUENCE_NUMBER)
+    assert sendable(lane) == []
+    assert lane.renumber() == []
+    assert sendable(lane) == [b]
+    assert (b.identity, b.sequence) == (Identity(7, 1), 0)
+    lane.answered(b, E.NONE)
+    assert sendable(lane) == [c]
+    assert c.sequence == 10
+
+
+def test_what_may_have_been_written_is_not_numbered_anew() -> None:
+    lane = known(2)
+    a, b = sendable(lane)
+    assert lane.drop(a) is Fate.UNKNOWN  # its time was up
+    lane.returned(b, unseen=False)
+    assert sendable(lane) == [b]
+    lane.answered(b, E.OUT_OF_ORDER_SEQUENCE_NUMBER)
+    assert lane.renumber() == [(b, Fate.UNKNOWN)]
+
+
+def test_a_later_acknowledgement_closes_a_gap() -> None:
+    lane = known(4)
+    a, b, *_ = sendable(lane)
+    lane.drop(a)
+    lane.waiting.append(Batch(count=1))
+    assert sendable(lane) == []
+    assert lane.answered(b, E.NONE) is Fate.ACKNOWLEDGED
+    (following,) = sendable(lane)
+    assert (following.identity, following.sequence) == (ME, 50)
+    assert lane.renumber() == []
+
+
+def test_a_transaction_does_not_go_on_after_a_gap() -> None:
+    lane = lane_with(2, goes_on=False)
+    (first,) = sendable(lane)
+    assert lane.answered(first, E.INVALID_RECORD) is Fate.REFUSED
+    assert sendable(lane) == []
+    assert [fate for _, fate in lane.renumber()] == [Fate.REFUSED]
+    assert not lane.is_busy
+
+
+def test_numbers_and_epochs_end() -> None:
+    lane = known(2)
+    lane._next = LAST_SEQUENCE - 4
+    assert [batch.sequence for batch in sendable(lane)] == [LAST_SEQUENCE - 4, 5]
+    lane = lane_with(2, Identity(7, LAST_EPOCH))
+    (first,) = sendable(lane)
+    lane.answered(first, E.INVALID_RECORD)
+    lane.renumber()
+    assert lane.identity is None
+    assert sendable(lane) == []
+    lane.begin(Identity(8, 0))
+    assert [batch.sequence for batch in sendable(lane)] == [0]
+
+
+class Broker:
+    """One partition's log, with Apache Kafka's checks: epochs, numbers, and the last five batches known again."""
+
+    def __init__(self) -> None:
+        self.log: list[int] = []
+        self.epoch = -1
+        self.last = -1
+        self.recent: deque[tuple[int, int]] = deque(maxlen=5)
+
+    def append(self, name: int, epoch: int, sequence: int, count: int) -> E:
+        if epoch < self.epoch:
+            return E.INVALID_PRODUCER_EPOCH
+        if epoch > self.epoch:
+            if sequence and self.epoch >= 0:
+                return E.OUT_OF_ORDER_SEQUENCE_NUMBER
+            self.epoch = epoch
+            self.recent.clear()
+        elif (epoch, sequence) in self.recent:
+            return E.NONE
+        elif sequence != self.last + 1:
+            return E.OUT_OF_ORDER_SEQUENCE_NUMBER
+        self.last = sequence + count - 1
+        self.recent.append((epoch, sequence))
+        self.log.append(name)
+        return E.NONE
+
+
+class Named(Batch):
+    """A batch that can be told from others in the log."""
+
+    name = -1
+
+
+PASSING = (E.NOT_ENOUGH_REPLICAS, E.NOT_LEADER_OR_FOLLOWER)
+
+
+def run_seed(seed: int) -> set[str]:
+    """One universe: whatever is lost, late or refused, records are there once, in order, and as their fates say."""
+    chance, broker = Random(seed), Broker()
+    lane: Lane[Named] = Lane(Identity(1, 0))
+    on_way: deque[tuple[Named, int, int]] = deque()  # requests are carried out in the order in which they are sent
+    late: list[tuple[Named, int, int]] = []  # but for those of broken connections
+    fates: dict[int, Fate] = {}
+    seen: set[str] = set()
+    given = 0
+    trouble = chance.choice([0.0, 0.1, 0.4])
+    for step in range(400):
+        is_calm = step > 300
+        if given < 60 and chance.random() < 0.5:
+            batch = Named(count=chance.randrange(1, 4))
+            batch.name = given
+            lane.waiting.append(batch)
+            given += 1
+        for dropped, fate in lane.renumber():
+            fates[dropped.name] = fate
+            seen.add("cost of an epoch")
+        while (sent := lane.next_to_send()) is not None:
+            on_way.append((sent, sent.identity.epoch, sent.sequence))
+        if late and chance.random() < 0.2:
+            old, epoch, sequence = late.pop(0)
+            broker.append(old.name, epoch, sequence, old.count)
+            seen.add("late request")
+        if not on_way or chance.random() < 0.3:
+            continue
+        if not is_calm and chance.random() < trouble / 4:  # the connection breaks: what was sent may still arrive
+            for lost, epoch, sequence in on_way:
+                if lost.name not in fates:
+                    lane.returned(lost, unseen=False)
+                if chance.random() < 0.7:
+                    late.append((lost, epoch, sequence))
+            on_way.clear()
+            continue
+        answered, epoch, sequence = on_way.popleft()
+        draw = chance.random()
+        if is_calm or draw > trouble:
+            code = broker.append(answered.name, epoch, sequence, answered.count)
+        elif draw > trouble / 10:
+            code = chance.choice(PASSING)
+            if code == E.NOT_LEADER_OR_FOLLOWER and chance.random() < 0.5:
+                broker.append(answered.name, epoch, sequence, answered.count)  # written, but not known to be kept
+        else:
+            code = E.MESSAGE_TOO_LARGE
+        if answered.name in fates:
+            continue
+        fate = lane.answered(answered, code)
+        if fate is None and not is_calm and chance.random() < trouble / 5:
+            fate = lane.drop(answered)
+            seen.add("given up")
+        if fate is not None:
+            fates[answered.name] = fate
+    assert len(fates) == given, f"seed {seed}: no end for {given - len(fates)}"
+    for old, epoch, sequence in late:
+        broker.append(old.name, epoch, sequence, old.count)
+    assert len(set(broker.log)) == len(broker.log), f"seed {seed}: twice"
+    acknowledged = [name for name in broker.log if fates[name] is Fate.ACKNOWLEDGED]
+    assert acknowledged == sorted(acknowledged), f"seed {seed}: out of order"
+    for name, fate in fates.items():
+        assert fate is Fate.UNKNOWN or (name in broker.log) == (fate is Fate.ACKNOWLEDGED), (
+            f"seed {seed}: {name} {fate}"
+        )
+    return seen | {fate.name for fate in fates.values()}
+
+
+def test_records_are_there_once_and_as_their_fates_say() -> None:
+    seen = [run_seed(seed) for seed in range(600)]
+    for what in ("cost of an epoch", "late request", "given up", *Fate.__members__):
+        assert sum(what in happened for happened in seen) > 10, what

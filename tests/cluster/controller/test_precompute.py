@@ -1,0 +1,116 @@
+"""Long decisions are worked out in a thread, and count only where nothing else has changed meanwhile."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Callable
+from typing import Any
+
+import pytest
+
+from blumfeld.cluster.controller import precompute
+from blumfeld.cluster.metadata import loader
+from blumfeld.cluster.metadata.loader import MetadataLoader
+from blumfeld.config.sources import Config
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
+from blumfeld.protocol.messages.metadata_log import ConfigRecord
+from tests.cluster.controller.story import Controller, new_topic
+from tests.cluster.controller.test_quorum_controller import Story, eventually
+
+PARTITIONS = precompute.LONG + 1
+
+
+@pytest.fixture
+async def story() -> AsyncIterator[Story]:
+    story = await Story().active().with_broker()
+    yield story
+    await story.controller.stop()
+
+
+def watched(monkeypatch: pytest.MonkeyPatch, meanwhile: Callable[[int], None]) -> list[int]:
+    """Have `meanwhile` called on the loop each time a thread works: with how often it did."""
+    times: list[int] = []
+    loop, work_out = asyncio.get_running_loop(), precompute.work_out
+
+    def work(*arguments: Any) -> precompute.Ahead:
+        times.append(len(times) + 1)
+        loop.call_soon_threadsafe(meanwhile, len(times))
+        return work_out(*arguments)
+
+    monkeypatch.setattr(precompute, "work_out", work)
+    return times
+
+
+async def test_what_was_worked_out_is_what_others_read(story: Story, monkeypatch: pytest.MonkeyPatch) -> None:
+    creating = story.ask(CreateTopicsRequest(topics=[new_topic("wide", PARTITIONS, 1)]))
+    await eventually(lambda: story.controller.image.topics.get("wide") is not None)
+    assert story.loader.image.topics.get("wide") is None
+    with monkeypatch.context() as patched:
+        patched.setattr(loader, "decode_metadata_record", None)  # it is not read again here
+        story.quorum.commit()
+    assert [topic.num_partitions for topic in (await creating).topics] == [PARTITIONS]
+    other = MetadataLoader(story.faults.append)
+    other.on_commit(story.quorum.batches)
+    wide = story.loader.image.topics.get("wide")
+    assert wide is not None
+    assert other.image.topics.get("wide") == wide
+    assert (other.image.offset, other.image.epoch) == (story.loader.image.offset, story.loader.image.epoch)
+    assert not story.faults
+
+
+@pytest.mark.parametrize(("changes", "times"), [(1, 2), (9, 3)])
+async def test_it_is_thrown_away_where_something_else_has_changed(
+    story: Story, monkeypatch: pytest.MonkeyPatch, changes: int, times: int
+) -> None:
+    story.quorum.at_once = True
+    others = []
+
+    def meanwhile(time: int) -> None:
+        if time <= changes:
+            others.append(story.create(f"other-{time}"))
+
+    worked = watched(monkeypatch, meanwhile)
+    response = await story.ask(CreateTopicsRequest(topics=[new_topic("wide", PARTITIONS, 1)]))
+    assert [topic.error_code for topic in response.topics] == [ErrorCode.NONE]
+    assert len(worked) == times
+    assert len(await asyncio.gather(*others)) == min(changes, times)
+    assert len(story.loader.image.topics.ids) == 1 + len(others)
+
+
+async def test_a_restarted_broker_that_is_in_very_many_isrs_is_registered_so(
+    story: Story, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    story.quorum.at_once = True
+    await story.ask(CreateTopicsRequest(topics=[new_topic("wide", PARTITIONS, 1)]))
+    story.controller.broker_unreachable(1)
+    worked = watched(monkeypatch, lambda _: None)
+    await story.with_broker(incarnation=2)
+    assert worked == [1]
+
+
+async def test_a_controller_that_was_deposed_meanwhile_writes_nothing(
+    story: Story, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    watched(monkeypatch, lambda _: story.quorum.depose(2))
+    written = story.quorum.log_end_offset
+    response = await story.ask(CreateTopicsRequest(topics=[new_topic("wide", PARTITIONS, 1)]))
+    assert [topic.error_code for topic in response.topics] == [ErrorCode.NOT_CONTROLLER]
+    assert story.quorum.log_end_offset == written
+
+
+def test_a_thread_that_decides_by_older_configs_leaves_the_loop_the_new_ones(monkeypatch: pytest.MonkeyPatch) -> None:
+    controller = Controller()
+    rules, before = controller.settings.configs, controller.image
+    controller.append([ConfigRecord(resource_type=4, resource_name="", name="min.insync.replicas", value="2")])
+    read = Config.bool
+
+    def read_slowly(config: Config, name: str) -> bool:
+        monkeypatch.undo()
+        assert rules.for_elections(controller.image, "orders").min_in_sync == 2  # on the loop, meanwhile
+        return read(config, name)
+
+    monkeypatch.setattr(Config, "bool", read_slowly)
+    assert rules.for_elections(before, "orders").min_in_sync == 1
+    assert Config.bool is read
+    assert rules.for_elections(controller.image, "orders").min_in_sync == 2

@@ -1,0 +1,38 @@
+"""The wiring of a broker's replicas: the ISR turn."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from typing import Any, cast
+
+import pytest
+
+from blumfeld.cluster.replica.data_plane import DataPlane
+from blumfeld.cluster.replica.purgatory import Purgatory
+from blumfeld.config.sources import Config, Layer
+from blumfeld.env.environment import Env
+
+
+async def test_an_isr_turn_that_fails_is_not_the_last(monkeypatch: pytest.MonkeyPatch) -> None:
+    turns = 0
+
+    def fail() -> Iterator[None]:
+        nonlocal turns
+        turns += 1
+        yield
+        raise LookupError("unheard of")
+
+    failures: list[Any] = []
+    asyncio.get_running_loop().set_exception_handler(lambda _, failure: failures.append(failure["exception"]))
+    env = Env.in_memory()
+    config = Config([Layer("test", {"replica.lag.time.max.ms": "10"})])
+    nobody = cast(Any, None)
+    plane = DataPlane(env, config, 1, nobody, Purgatory(env.clock), nobody, "PLAINTEXT")
+    monkeypatch.setattr(plane.replicas, "shrinking_isrs", fail)
+    list(plane.starting())
+    async with asyncio.timeout(3):
+        while turns < 2:
+            await asyncio.sleep(0.001)
+    await plane.stop()
+    assert all(isinstance(failure, LookupError) for failure in failures)

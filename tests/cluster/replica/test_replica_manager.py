@@ -1,0 +1,105 @@
+"""What metadata does to the replicas of a broker, step by step."""
+
+from __future__ import annotations
+
+import pytest
+
+from blumfeld.cluster.metadata.delta import difference
+from blumfeld.env.memory_disk import MemoryFile
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.storage.log.log_config import LogConfig
+from blumfeld.storage.log.unified_log import Log
+from tests.cluster.world import TOPIC, World, batch
+
+
+def test_once_a_deletion_has_begun_nothing_is_found_by_the_name_which_may_be_a_new_topics() -> None:
+    world = World(1)
+    old, other = world.create_topic([1], partitions=3), world.create_topic([1], name="other")
+    world.deaf.add(1)
+    world.delete_topic()
+    member, replicas = world[1], world[1].replicas
+    steps = replicas.applying(difference(member.image, world.image), world.image)
+    next(steps)
+    assert replicas.find(old, 2) is not None
+    assert [replicas.find_by_name(TOPIC, index) for index in range(3)] == [None] * 3
+    assert replicas.why_missing(TOPIC, 2) is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+    for _ in steps:
+        pass
+    assert [partition.topic_id for partition in replicas.all()] == [other]
+    member.image = world.image
+    new = world.create_topic([1])
+    world.publish(1)
+    assert member.partition().topic_id == new
+
+
+def test_a_log_of_which_nobody_knows_the_topic_stays_only_where_somebody_counts_on_it() -> None:
+    world = World(3)
+    world.deaf |= {2, 3}
+    world.create_topic([1, 2, 3])
+    world.elect(1, [1, 3])
+    world[1].produce("new")
+    for node_id in (2, 3):  # a power cut has taken the file with the topic's id, and left the records
+        logs = world[node_id].logs
+        log = Log.open(f"/data/{TOPIC}-0", LogConfig(), logs.disk, world.clock)
+        log.append_as_leader(batch("whose?"), 0, now_ms=world.clock.time_ms())
+        logs.by_name[TOPIC, 0] = log
+        world.deaf.remove(node_id)
+        world.publish(node_id)
+    assert world[3].values() == ["whose?"]
+    assert world[2].values() == []
+    world[2].fetch(world[1], times=2)
+    assert world[2].values() == ["new"]
+
+
+def test_a_log_of_which_nobody_knows_the_topic_stays_where_metadata_name_no_directory() -> None:
+    world = World(2)
+    world.deaf.add(2)
+    world.create_topic([2, 1])
+    logs = world[2].logs
+    log = logs.by_name[TOPIC, 0] = Log.open(f"/data/{TOPIC}-0", LogConfig(), logs.disk, world.clock)
+    log.append_as_leader(batch("the only one"), 0, now_ms=world.clock.time_ms())
+    world.publish(2)
+    assert world[2].values() == ["the only one"]
+
+
+def test_a_log_whose_leader_changes_has_the_page_to_write_to_brought_into_memory(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    world = World(2)
+    world.create_topic([1, 2], partitions=2)
+    for index in range(2):
+        world[1].produce("value", index=index)
+    world[2].fetch(world[1])
+    asked: list[tuple[str, int]] = []
+    monkeypatch.setattr(MemoryFile, "is_cached", lambda file, position, size: asked.append((file.path, position)))
+    world.elect(2, [1, 2])
+    world.change(1, isr=[1])
+    end = world[2].partition().log.size
+    assert asked == [(f"/data/{TOPIC}-0/{0:020}.log", end - 1)] * 2
+
+
+def test_who_is_in_sync_is_news_to_the_leader_alone_and_only_once() -> None:
+    world = World(3)
+    world.create_topic([1, 2, 3])
+    world.replicate()
+    leader = world[1].partition()
+    for act, news in (
+        (lambda: world.change(isr=[1, 2]), [leader.committed]),  # 3 is fit, and proposed again at once
+        (lambda: world.decide_isr(world[1], publish=False), [leader.committed]),
+        (lambda: world.publish(1), []),
+        (lambda: world.publish(2), []),
+    ):
+        for member in world.members.values():
+            member.woken.clear()
+        act()
+        signals = {member.partition().committed: member for member in world.members.values()}
+        assert [signal for member in world.members.values() for signal in member.woken if signal in signals] == news
+    assert leader.isr.committed == {1, 2, 3}
+
+
+def test_whoever_leads_after_a_death_has_heard_that_fewer_are_in_sync() -> None:
+    world = World(3)
+    world.create_topic([1, 2, 3], partitions=2)
+    world.change(1, isr=[1, 2])
+    world.elect(2, [2, 3])
+    assert [member.membership.isr_shrinks for member in world.members.values()] == [1, 1, 0]

@@ -1,0 +1,49 @@
+"""Whom consumers are sent to: the rules of Apache Kafka's RackAwareReplicaSelector."""
+
+from __future__ import annotations
+
+import pytest
+
+from blumfeld.cluster.replica.replica_selector import THE_LEADER, nearest_in_rack
+from tests.cluster.world import World
+
+RACKS = {1: "north", 2: "south", 3: "south", 4: "west"}
+
+
+@pytest.fixture
+def world() -> World:
+    """A partition with ten records, led by broker 1 and followed by the others; all are in sync."""
+    world = World(4)
+    for node_id, rack in RACKS.items():
+        world.register(node_id, rack=rack)
+    world.create_topic([1, 2, 3, 4])
+    for number in range(10):
+        world[1].produce(str(number))
+    world.replicate()
+    return world
+
+
+def chosen(world: World, rack: str, offset: int = 5, *, listener: str = "PLAINTEXT", at: int = 1) -> int:
+    return nearest_in_rack(world[at].partition(), offset, rack, listener)
+
+
+def test_a_replica_in_the_clients_rack(world: World) -> None:
+    assert chosen(world, "west") == 4
+    assert chosen(world, "south") == 3, "of two that are equal the higher id, as by Apache Kafka"
+    assert [chosen(world, rack) for rack in ("north", "", "elsewhere")] == [THE_LEADER] * 3
+    assert chosen(world, "west", listener="INTERNAL") == THE_LEADER, "it does not listen there"
+    assert chosen(world, "west", at=2) == THE_LEADER, "followers send nobody on"
+
+
+def test_only_who_can_serve_that_offset(world: World) -> None:
+    world[1].produce("new")
+    world[2].fetch(world[1], times=2)
+    assert chosen(world, "south", 11) == 2, "the other has not fetched it"
+    assert chosen(world, "west", 11) == THE_LEADER
+    assert chosen(world, "west", 10) == 4
+    world.elect(1, [1, 2])
+    world.replicate()
+    world.change(isr=[1, 2])
+    assert (chosen(world, "south"), chosen(world, "west")) == (2, THE_LEADER), "out of sync"
+    world.fence(2)
+    assert chosen(world, "south") == THE_LEADER

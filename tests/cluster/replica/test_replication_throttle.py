@@ -1,0 +1,58 @@
+"""Replicas that are far behind are caught up as fast as brokers' and topics' configs say, at either end."""
+
+from __future__ import annotations
+
+import pytest
+
+from blumfeld.cluster.replica.replication_throttle import throttles
+from blumfeld.config.sources import Config
+from blumfeld.protocol.messages.metadata_log import ConfigRecord
+from tests.cluster.world import TOPIC, World
+
+TOPICS, BROKERS = 2, 4
+
+
+@pytest.fixture(params=["leader", "follower"])
+def world(request: pytest.FixtureRequest) -> World:
+    """Broker 2 follows broker 1, is not in sync, and one of them is to be slow: 1,000 bytes a second."""
+    world = World(2)
+    world.create_topic([1, 2])
+    world.change(isr=[1])
+    slow = 1 if request.param == "leader" else 2
+    said = {(TOPICS, TOPIC, "replicas"): f"7:1, 0:{slow}", (BROKERS, str(slow), "rate"): "1000"}
+    for (kind, name, what), value in said.items():
+        config = f"{request.param}.replication.throttled.{what}"
+        world.commit(ConfigRecord(resource_type=kind, resource_name=name, name=config, value=value))
+    sending, fetching = throttles(slow, Config(), world.image)
+    assert (sending is None, fetching is None) == (slow == 2, slow == 1)
+    world[1].replicas.throttle = sending
+    replication = world[2].replication(1)
+    replication._options.throttle = fetching
+    replication._session._max_bytes = 1  # a batch at once
+    return world
+
+
+def produce(world: World, count: int) -> None:
+    for _ in range(count):
+        world[1].produce("x" * 2000)
+
+
+def test_what_is_behind_waits_when_enough_was_replicated(world: World) -> None:
+    produce(world, 3)
+    ends = []
+    for _ in range(12):
+        world.replicate()
+        ends.append(world[2].partition().log_end_offset)
+        world.clock.advance(0.5)
+    assert ends[:2] == [1, 1]
+    assert ends == sorted(ends)
+    assert ends[-1] == 3
+
+
+def test_what_is_in_sync_is_never_held_up(world: World) -> None:
+    world.replicate()
+    world.change(isr=[1, 2])
+    for end in range(1, 6):
+        produce(world, 1)
+        world.replicate()
+        assert world[2].partition().log_end_offset == end

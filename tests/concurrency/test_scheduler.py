@@ -1,0 +1,150 @@
+"""Who works next: each line has its part of the time, whoever stands in the others."""
+
+from __future__ import annotations
+
+import asyncio
+
+from blumfeld.concurrency.scheduler import BURST_S, LONG, LOOK_S, OFTEN, OTHERS, RECORDS, Stalls, Turns
+from blumfeld.env.clock import ManualClock
+
+
+class Worker:
+    """Notes when it is called, and works for a while each time."""
+
+    def __init__(self, office: Office, name: str, each_s: float, times: int = 1, errand: int = OTHERS) -> None:
+        self.office, self.name, self.each_s, self.left, self.errand = office, name, each_s, times, errand
+
+    def take_turn(self) -> None:
+        clock, turns = self.office.clock, self.office.turns
+        since = clock.monotonic()
+        clock.advance(self.each_s)
+        self.office.called.append(self.name)
+        self.left -= 1
+        turns.worked(since, clock.monotonic())
+        if self.left:
+            turns.stand_in_line(self)
+
+
+class Office:
+    def __init__(self) -> None:
+        self.clock = ManualClock()
+        self.turns = Turns(self.clock.monotonic)
+        self.called: list[str] = []
+
+    def with_worker(self, name: str, each_s: float, times: int = 1, errand: int = OTHERS) -> Worker:
+        worker = Worker(self, name, each_s, times, errand)
+        self.turns.stand_in_line(worker)
+        return worker
+
+    async def until_called(self, times: int) -> None:
+        async with asyncio.timeout(60):
+            while len(self.called) < times:
+                await asyncio.sleep(0)
+
+
+async def test_an_idle_loop_has_room_for_everybody_until_a_burst_is_over() -> None:
+    office = Office()
+    turns, clock = office.turns, office.clock
+    worker = Worker(office, "one", 0.0)
+    assert turns.may_work(worker, clock.monotonic())
+    began = clock.monotonic()
+    clock.advance(BURST_S + 0.001)
+    turns.worked(began, clock.monotonic())
+    clock.advance(BURST_S * 10)  # others had the processor, or the loop something else to do
+    assert not turns.may_work(worker, clock.monotonic())
+    await asyncio.sleep(0)
+    assert turns.may_work(worker, clock.monotonic())
+
+
+async def test_a_record_need_not_wait_until_all_sockets_are_read() -> None:
+    office = Office()
+    turns, clock = office.turns, office.clock
+    member, producer = Worker(office, "member", 0.0), Worker(office, "producer", 0.0, errand=RECORDS)
+    reader = Worker(office, "reader", 0.0, errand=LONG)
+    turns.may_work(member, clock.monotonic())
+    began = clock.monotonic()
+    clock.advance(BURST_S + 0.001)
+    turns.worked(began, clock.monotonic())
+    assert not turns.may_work(member, clock.monotonic())
+    assert not turns.may_work(reader, clock.monotonic())
+    assert turns.may_work(producer, clock.monotonic())
+    began = clock.monotonic()
+    clock.advance(BURST_S)
+    turns.worked(began, clock.monotonic())
+    assert not turns.may_work(producer, clock.monotonic())  # records have half a burst
+
+
+async def test_nobody_passes_those_who_stand_in_line_however_long_it_takes_them_to_line_up() -> None:
+    office = Office()
+    turns, clock = office.turns, office.clock
+    other = Worker(office, "other", 0.0)
+    turns.may_work(other, clock.monotonic())
+    clock.advance(BURST_S + 0.001)
+    office.with_worker("one", 0.0)
+    clock.advance(BURST_S)
+    assert not turns.may_work(other, clock.monotonic())
+    await office.until_called(1)
+    clock.advance(BURST_S + 0.001)
+    assert turns.may_work(other, clock.monotonic())
+
+
+async def test_who_asks_for_little_waits_for_none_of_those_who_ask_for_much() -> None:
+    office = Office()
+    for _ in range(50):
+        office.with_worker("reader", BURST_S * 2, errand=LONG)
+    office.with_worker("producer", BURST_S / 10, times=20, errand=RECORDS)
+    office.with_worker("member", BURST_S / 10, times=20)
+    await office.until_called(90)
+    assert office.called[:60] == ["producer", "member", "reader"] * 20
+
+
+async def test_a_record_does_not_wait_for_a_thousand_who_ask_for_little() -> None:
+    office = Office()
+    for _ in range(1000):
+        office.with_worker("member", BURST_S / 10)
+    office.with_worker("producer", BURST_S / 10, errand=RECORDS)
+    await office.until_called(1001)
+    assert office.called[0] == "producer"
+
+
+async def test_between_two_bursts_the_loop_looks_at_its_sockets() -> None:
+    office = Office()
+    looks: list[int] = []
+    for name in ("first", "second"):
+        office.with_worker(name, BURST_S * 2)
+    asyncio.get_running_loop().call_soon(lambda: looks.append(len(office.called)))
+    await office.until_called(2)
+    assert looks == [1]
+
+
+async def test_those_who_come_and_come_keep_nobody_waiting() -> None:
+    office = Office()
+    old = office.with_worker("old", BURST_S * 2, times=100, errand=LONG)
+    for times in range(1, 10):
+        office.with_worker("new", BURST_S * 2, errand=LONG)
+        office.with_worker("new", BURST_S * 2, errand=LONG)
+        await office.until_called(3 * times)
+        assert old.left == 100 - times
+
+
+async def test_a_loop_that_was_late_is_noted_by_how_much() -> None:
+    clock = ManualClock()
+    stalls = Stalls(clock.monotonic)
+    stalls.watch(clock.monotonic())
+    clock.advance(LOOK_S + 0.007)
+    async with asyncio.timeout(60):
+        while not sum(stalls.counts):
+            await asyncio.sleep(0.001)
+    assert str(stalls) == "< 10 ms: 1"
+
+
+async def test_a_loop_that_is_late_often_says_so_once() -> None:
+    clock, said = ManualClock(), []
+    stalls = Stalls(clock.monotonic, lambda: said.append(sum(stalls.counts)))
+    async with asyncio.timeout(60):
+        for times in range(1, OFTEN + 3):
+            stalls.watch(clock.monotonic())
+            clock.advance(LOOK_S + 0.003)
+            while sum(stalls.counts) < times:
+                await asyncio.sleep(0.001)
+    assert said == [OFTEN]

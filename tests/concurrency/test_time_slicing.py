@@ -1,0 +1,115 @@
+"""Long work: at once while it is short, the rest in turns, in the order in which it came."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Generator, Iterator
+
+import pytest
+
+from blumfeld.concurrency.time_slicing import TURN_S, Pace
+from blumfeld.env.clock import ManualClock
+
+
+class Office:
+    def __init__(self) -> None:
+        self.clock = ManualClock()
+        self.pace = Pace(self.clock.monotonic)
+        self.done: list[str] = []
+
+    def work(self, name: str, steps: int, step_s: float = 0.0) -> Iterator[None]:
+        for number in range(steps):
+            self.clock.advance(step_s)
+            self.done.append(f"{name}{number}")
+            yield
+
+    async def until_done(self, count: int) -> None:
+        async with asyncio.timeout(60):
+            while len(self.done) < count:
+                await asyncio.sleep(0)
+
+
+async def test_short_work_is_done_when_the_call_returns() -> None:
+    office = Office()
+    office.pace.do(office.work("a", 100))
+    assert len(office.done) == 100
+
+
+async def test_of_long_work_the_rest_comes_in_turns_and_what_follows_waits_for_it() -> None:
+    office = Office()
+    office.pace.do(office.work("long", 3, TURN_S * 2))
+    office.pace.do(office.work("short", 1))
+    assert office.done == ["long0"]
+    meanwhile: list[int] = []
+    asyncio.get_running_loop().call_soon(lambda: meanwhile.append(len(office.done)))
+    await office.until_done(4)
+    assert office.done == ["long0", "long1", "long2", "short0"]
+    assert meanwhile == [2]
+
+
+async def test_who_fails_holds_nobody_up() -> None:
+    office = Office()
+
+    def failing() -> Iterator[None]:
+        yield
+        raise ZeroDivisionError
+
+    with pytest.raises(ZeroDivisionError):
+        office.pace.do(failing())
+    office.pace.do(office.work("next", 1))
+    assert office.done == ["next0"]
+
+
+async def test_after_the_end_no_step_is_taken() -> None:
+    office = Office()
+    office.pace.do(office.work("long", 3, TURN_S * 2))
+    await office.pace.stop()
+    await asyncio.sleep(0.01)
+    office.pace.do(office.work("late", 1))
+    assert office.done == ["long0"]
+
+
+async def test_who_waits_for_a_result_is_given_it_at_once_or_in_turns_and_no_more_is_done_when_he_has_gone() -> None:
+    office = Office()
+
+    def counting(name: str, steps: int, step_s: float) -> Generator[None, None, str]:
+        yield from office.work(name, steps, step_s)
+        return name
+
+    assert office.pace.result_of(counting("short", 3, 0.0)) == "short"
+    long, given_up = [office.pace.result_of(counting(name, 4, TURN_S)) for name in ("long", "gone")]
+    assert office.pace.result_of(counting("late", 1, 0.0)) == "late"
+    assert isinstance(long, asyncio.Future)
+    assert isinstance(given_up, asyncio.Future)
+    given_up.cancel()
+    assert await long == "long"
+    office.pace.do(office.work("last", 1))
+    await office.until_done(10)
+    assert [name for name in office.done if name.startswith("gone")] == ["gone0"]
+
+
+async def test_who_waits_for_a_result_is_told_of_the_failure() -> None:
+    office = Office()
+
+    def failing() -> Generator[None, None, None]:
+        yield from office.work("long", 2, TURN_S)
+        raise ZeroDivisionError
+
+    waiting = office.pace.result_of(failing())
+    assert isinstance(waiting, asyncio.Future)
+    with pytest.raises(ZeroDivisionError):
+        await waiting
+
+
+async def test_who_waits_for_work_in_its_order_is_told_when_it_is_done_or_has_failed() -> None:
+    office = Office()
+
+    def counting(name: str, steps: int) -> Generator[None, None, str]:
+        yield from office.work(name, steps, TURN_S)
+        return name if steps else str(1 // steps)
+
+    office.pace.do(office.work("first", 3, TURN_S))
+    assert await office.pace.done(counting("next", 2)) == "next"
+    assert office.done == ["first0", "first1", "first2", "next0", "next1"]
+    with pytest.raises(ZeroDivisionError):
+        await office.pace.done(counting("failing", 0))

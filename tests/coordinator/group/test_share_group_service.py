@@ -1,0 +1,114 @@
+"""Share groups as a whole: where they begin when members come, and when administrators move them."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping
+from types import SimpleNamespace
+from typing import Any, cast
+
+import pytest
+
+from blumfeld.coordinator.group.member import Client
+from blumfeld.coordinator.group.share_group_service import ShareGroupCoordinator
+from blumfeld.coordinator.share.machine import Initialized, refused
+from blumfeld.coordinator.share.state import ShareKey
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.messages.alter_share_group_offsets import AlterShareGroupOffsetsRequest
+from blumfeld.protocol.messages.share_group_heartbeat import ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse
+from tests.coordinator.group.share.test_heartbeat import AT_ONCE
+from tests.coordinator.group.world import Answered, World
+
+
+class Scene:
+    """A coordinator of groups over one machine, and share coordinators that note what they are asked."""
+
+    def __init__(self) -> None:
+        self.world = World(settings=AT_ONCE)
+        self.runtime = self
+        self.is_replicated = False
+        self.starts: dict[int, int] = {}
+        """Where the group begins, by partition."""
+        self.error = ErrorCode.NONE
+        self.error_afterwards = ErrorCode.NONE
+        """Why the group cannot write what the share coordinators have done."""
+        topics = {
+            name: SimpleNamespace(name=name, id=topic.id, partitions=range(topic.partition_count))
+            for name, topic in self.world.topics.topics.items()
+        }
+        replicas = SimpleNamespace(image=SimpleNamespace(topics=topics))
+        self.groups = ShareGroupCoordinator(cast(Any, self), cast(Any, self), cast(Any, replicas))
+
+    # --- the runtime, and the states -------------------------------------------------------------------------------
+
+    def partition_for(self, group_id: str) -> int:
+        return 0
+
+    def look(self, index: int, look: Callable[[Any], Any], refuse: Callable[[ErrorCode], Any]) -> Any:
+        return look(self.world.machine)
+
+    def request(self, index: int, decide: Callable[..., Any], refuse: Callable[[ErrorCode], Any]) -> Any:
+        ticket = Answered()
+        self.world.carry_out(decide(self.world.machine, ticket, self.world.now_ms), ticket)
+        response = ticket.response if ticket.refused is None else refuse(ticket.refused)
+        if not self.is_replicated:
+            return response
+        reply = asyncio.get_running_loop().create_future()
+        asyncio.get_running_loop().call_soon(reply.set_result, response)
+        return reply
+
+    async def initialize(self, starts: Mapping[ShareKey, int], state_epoch: int) -> dict[ShareKey, Initialized]:
+        await asyncio.sleep(0)
+        self.world.append_error = self.error_afterwards
+        if not self.error:
+            self.starts.update((key.partition, start) for key, start in starts.items())
+        return {key: refused(Initialized, key.partition, self.error) for key in starts}
+
+    # --- members and administrators --------------------------------------------------------------------------------
+
+    async def beat(self, member: str, epoch: int = 0) -> ShareGroupHeartbeatResponse:
+        names = ["orders"] if epoch == 0 else None
+        request = ShareGroupHeartbeatRequest(
+            group_id="g", member_id=member, member_epoch=epoch, subscribed_topic_names=names
+        )
+        reply = self.groups.heartbeat(request, Client("client", "/127.0.0.1"))
+        response = reply if isinstance(reply, ShareGroupHeartbeatResponse) else await reply
+        assert not response.error_code, response.error_message
+        return response
+
+    async def move(self, start: int) -> tuple[int, int]:
+        """Partition 1 is to begin elsewhere. Returns the errors of the whole and of the partition."""
+        topic = AlterShareGroupOffsetsRequest.Topic
+        asked = topic(topic_name="orders", partitions=[topic.Partition(partition_index=1, start_offset=start)])
+        response = await self.groups.alter_offsets(AlterShareGroupOffsetsRequest(group_id="g", topics=[asked]))
+        return response.error_code, response.responses[0].partitions[0].error_code if response.responses else 0
+
+
+@pytest.mark.parametrize("is_replicated", [False, True])
+async def test_a_member_has_partitions_with_its_first_heartbeat(*, is_replicated: bool) -> None:
+    scene = Scene()
+    scene.is_replicated = is_replicated
+    response = await scene.beat("ada")
+    assert response.assignment is not None
+    assert [list(topic.partitions) for topic in response.assignment.topic_partitions] == [[0, 1, 2, 3]]
+
+
+async def test_a_group_that_could_not_be_moved_goes_on_where_it_was() -> None:
+    scene = Scene()
+    await scene.beat("ada")
+    await scene.beat("ada", -1)
+    assert await scene.move(50) == (0, 0)
+    scene.error = ErrorCode.COORDINATOR_NOT_AVAILABLE
+    assert await scene.move(70) == (0, ErrorCode.COORDINATOR_NOT_AVAILABLE)
+    scene.error = ErrorCode.NONE
+    assert (await scene.beat("bob")).assignment is not None
+    assert scene.starts == {0: -1, 1: 50, 2: -1, 3: -1}
+    group = scene.world.machine.share.group("g")
+    assert group is not None
+    assert not group.states.beginning
+
+
+async def test_a_move_that_the_group_cannot_note_has_failed() -> None:
+    scene = Scene()
+    scene.error_afterwards = ErrorCode.NOT_COORDINATOR
+    assert await scene.move(50) == (ErrorCode.NOT_COORDINATOR, 0)

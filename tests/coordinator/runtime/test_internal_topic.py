@@ -1,0 +1,43 @@
+"""An internal topic that cannot be created: who asks is answered each time, the log says why once."""
+
+from __future__ import annotations
+
+from typing import Any, cast
+
+import pytest
+
+from blumfeld.coordinator.runtime.internal_topic import InternalTopic, Replication
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
+
+
+class Refusing:
+    """A controller that creates nothing."""
+
+    def __init__(self) -> None:
+        self.asked = 0
+        self.reason = "there is one broker"
+
+    async def send(self, request: CreateTopicsRequest, *, timeout_ms: float) -> CreateTopicsResponse:
+        self.asked += 1
+        result = CreateTopicsResponse.Topic(
+            name=request.topics[0].name,
+            error_code=ErrorCode.INVALID_REPLICATION_FACTOR,
+            error_message=self.reason,
+        )
+        return CreateTopicsResponse(topics=[result])
+
+
+async def test_what_keeps_it_from_being_is_said_once(caplog: pytest.LogCaptureFixture) -> None:
+    controller = Refusing()
+    topic = InternalTopic(
+        "__it", partitions=1, replication=lambda: Replication(3, {}), configs={}, controller=cast("Any", controller)
+    )
+    for reason in ("there is one broker", "there are two brokers"):
+        controller.reason = reason
+        assert [await topic.ensure(60_000) for _ in range(3)] == [False] * 3
+    assert controller.asked == 6
+    assert caplog.messages == [
+        "__it cannot be created: there is one broker",
+        "__it cannot be created: there are two brokers",
+    ]

@@ -1,0 +1,57 @@
+"""The transaction coordinator of a broker, where leadership of its topic moves."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+
+from blumfeld.coordinator.txn.markers import Markers
+from blumfeld.coordinator.txn.transaction_coordinator import TRANSACTIONS_TOPIC
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnRequest, AddPartitionsToTxnTopic
+from blumfeld.protocol.messages.end_txn import EndTxnRequest
+from blumfeld.protocol.messages.init_producer_id import InitProducerIdRequest
+from tests.coordinator.brokers import PARTITIONS, Brokers
+
+PLACE = "orders", 0
+
+
+async def until(condition: Callable[[], bool]) -> None:
+    async with asyncio.timeout(60):
+        while not condition():
+            await asyncio.sleep(0.002)
+
+
+async def test_who_leads_on_and_never_heard_of_a_coordinator_in_between_completes_what_is_decided(
+    make_brokers: Callable[..., Brokers],
+) -> None:
+    brokers = make_brokers()
+    world = brokers.world
+    world.create_topic([1], name="orders")
+    world.create_topic([1], name=TRANSACTIONS_TOPIC, partitions=PARTITIONS)
+    begun = await brokers.call(1, InitProducerIdRequest(transactional_id="ada", transaction_timeout_ms=60_000), 4)
+    ada = {"transactional_id": "ada", "producer_id": begun.producer_id, "producer_epoch": begun.producer_epoch}
+    added = AddPartitionsToTxnRequest(
+        v3_and_below_transactional_id="ada",
+        v3_and_below_producer_id=begun.producer_id,
+        v3_and_below_producer_epoch=begun.producer_epoch,
+        v3_and_below_topics=[AddPartitionsToTxnTopic(name="orders", partitions=[0])],
+    )
+    await brokers.call(1, added, 3)
+    coordinator = brokers.transactions[1]
+    in_between = Markers(
+        **ada, coordinator_epoch=1, committed=True, transaction_version=0, partitions=frozenset([PLACE])
+    )
+    coordinator.marker_writer.write(in_between)
+
+    ended = await brokers.call(1, EndTxnRequest(**ada, committed=True), 3)
+    assert ended.error_code == ErrorCode.NONE
+    await until(lambda: len(coordinator._sender) == 0)
+    assert coordinator.describe("ada").transaction_state == "PrepareCommit"
+
+    world.deaf.add(1)
+    for leader in (2, 1):
+        world.change(coordinator.partition_for("ada"), TRANSACTIONS_TOPIC, leader=leader)
+    world.deaf.clear()
+    world.publish(1)
+    await until(lambda: coordinator.describe("ada").transaction_state == "CompleteCommit")

@@ -1,0 +1,82 @@
+"""Access control lists in words."""
+
+from __future__ import annotations
+
+import click
+import pytest
+
+from blumfeld.launch.security.acl_options import rules_of
+from blumfeld.security.acls import Operation, PatternType, Permission, ResourceType
+
+
+def said(text: str) -> set[str]:
+    """Each ACL in short: `User:alice read topic orders`; what is usual is left out."""
+    return {
+        " ".join(
+            [
+                *(["not"] if rule.permission_type == Permission.DENY else []),
+                rule.principal,
+                Operation(rule.operation).name.lower(),
+                ResourceType(rule.resource_type).name.lower(),
+                rule.resource_name + ("…" if rule.pattern_type == PatternType.PREFIXED else ""),
+                *([] if rule.host == "*" else [rule.host]),
+            ]
+        )
+        for rule in rules_of(text)
+    }
+
+
+@pytest.mark.parametrize(
+    ("text", "rules"),
+    [
+        ("alice --topic orders", {"User:alice all topic orders"}),
+        ("alice -t orders -o read -o DescribeConfigs", {
+            "User:alice read topic orders", "User:alice describe_configs topic orders",
+        }),
+        ("alice bob -t a", {"User:alice all topic a", "User:bob all topic a"}),
+        ("--allow-principal User:alice --operation Alter-Configs --cluster", {
+            "User:alice alter_configs cluster kafka-cluster",
+        }),
+        ("--allow-principal User:* --deny-principal User:eve --deny-host 10.0.0.1 --topic '*'", {
+            "User:* all topic *", "not User:eve all topic * 10.0.0.1",
+        }),
+        ("alice --producer --topic orders", {
+            f"User:alice {operation} topic orders" for operation in ("write", "describe", "create")
+        }),
+        ("alice --producer --topic o --transactional-id x --idempotent", {
+            "User:alice write topic o", "User:alice describe topic o", "User:alice create topic o",
+            "User:alice write transactional_id x", "User:alice describe transactional_id x",
+            "User:alice idempotent_write cluster kafka-cluster",
+        }),
+        ("alice --consumer --topic o --group g --prefixed", {
+            "User:alice read topic o…", "User:alice describe topic o…", "User:alice read group g…",
+        }),
+        ("alice --host 10.0.0.1 --host ::1 --group g -o read", {
+            "User:alice read group g 10.0.0.1", "User:alice read group g ::1",
+        }),
+        ("'CN=a, O=b' --topic t", {"User:CN=a, O=b all topic t"}),
+    ],
+)  # fmt: skip
+def test_words_and_the_acls_they_stand_for(text: str, rules: set[str]) -> None:
+    assert said(text) == rules
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("--topic t", "who? Name a PRINCIPAL"),
+        ("alice", "to what? Name a --topic"),
+        ("alice --consumer --topic t", "--consumer needs a --topic and a --group"),
+        ("alice --producer --group t", "--producer needs a --topic"),
+        ("alice --producer --topic t --operation read", "--producer and --consumer say which operations"),
+        ("alice --topic t --idempotent", "--idempotent belongs to --producer"),
+        ("alice --group g --operation write", "write makes no sense for a group: it has read, delete, describe"),
+        ("alice --topic t --operation fly", "'fly' is no operation; there are all, read"),
+        ("alice --topic t --resource-pattern-type match", "is for finding ACLs"),
+        ("alice --topics t", "No such option"),
+        ("alice --topic 't", "No closing quotation"),
+    ],
+)
+def test_what_is_missing_is_said(text: str, message: str) -> None:
+    with pytest.raises(click.BadParameter, match=message.replace("?", r"\?")):
+        rules_of(text)

@@ -1,0 +1,78 @@
+"""Clusters that let in only clients that show something: what nodes are told, and who can read what is kept."""
+
+from __future__ import annotations
+
+import json
+import os
+from pathlib import Path
+
+import pytest
+
+from blumfeld.config.values import ConfigError
+from blumfeld.launch.plan import PLAN_FILE, Plan
+from blumfeld.launch.resolution import Request, resolve, resolve_planned
+from blumfeld.launch.security.cluster_security import Guard, Signposts, guard_at
+from blumfeld.launch.security.token_issuer import AUDIENCE, KEY_FILE, PUBLIC_FILE, Issuer, sign
+from blumfeld.security.oauth.claims import Rules, bearer
+from blumfeld.security.oauth.key_sets import FileKeys, verified
+
+
+def test_all_nodes_of_a_plan_are_guarded_also_at_the_next_start(tmp_path: Path) -> None:
+    data = str(tmp_path / "data")
+    for again in (False, True):
+        guard = Guard.beside(data)
+        with Issuer(guard) as issuer:
+            asked = Request(brokers=3, data=data, guard=guard)
+            resolved = resolve(asked, {})
+            resolved.plan.keep(data)
+            guard.save()
+        if not again:
+            first, key = issuer.url, guard.kept(KEY_FILE)
+    assert (issuer.url, guard.kept(KEY_FILE)) == (first, key)
+    plan = Plan.load(os.path.join(data, PLAN_FILE))
+    for node in plan.nodes:
+        config = resolve_planned(plan, node.id, Request(), {}).config
+        clients, internal, _ = config.list("listeners")
+        assert (clients, internal) == (f"CLIENTS://127.0.0.1:{node.port}", "INTERNAL://127.0.0.1:0")
+        assert config.list("sasl.enabled.mechanisms") == ["OAUTHBEARER"]
+        assert "CLIENTS:SASL_PLAINTEXT" in config.str("listener.security.protocol.map")
+
+
+def test_only_the_owner_can_read_it(tmp_path: Path) -> None:
+    guard = Guard.beside(str(tmp_path))
+    with Issuer(guard):
+        guard.save()
+    directory = Path(guard.directory)
+    assert directory.stat().st_mode & 0o077 == 0
+    assert not [path.name for path in directory.iterdir() if path.stat().st_mode & 0o077]
+    assert '"d"' not in (directory / PUBLIC_FILE).read_text()
+    assert set(json.loads((directory / "nodes.json").read_text()).values()).isdisjoint(guard.files.values())
+
+
+def test_a_guard_in_memory_goes_with_its_command_and_other_listeners_are_refused() -> None:
+    with Guard.beside(None) as guard, Issuer(guard):
+        with pytest.raises(ConfigError, match="left out where the cluster has a guard"):
+            resolve(Request(settings=("listeners=PLAINTEXT://127.0.0.1:9999",), guard=guard), {})
+        guard.save()
+        assert Path(guard.directory).exists()
+    assert not Path(guard.directory).exists()
+
+
+async def test_tokens_that_are_printed_are_those_of_the_issuer(tmp_path: Path) -> None:
+    guard = Guard.beside(str(tmp_path))
+    with Issuer(guard):
+        guard.save()
+    token = sign(guard.files[KEY_FILE], "alice", lifetime_s=5, scopes=("a", "b"))
+    claims = await verified(token, FileKeys(guard.path(PUBLIC_FILE)))
+    assert claims["scope"] == ["a", "b"]
+    assert bearer(claims, Rules((AUDIENCE,), "blumfeld"), claims["iat"] * 1000).name == "alice"
+
+
+def test_where_a_running_clusters_guard_is(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))
+    with Signposts("/there", [9092, 9093]):
+        assert guard_at(9093) == "/there"
+    assert guard_at(9093) is None
+    next(tmp_path.iterdir()).chmod(0o755)
+    with pytest.raises(PermissionError):
+        guard_at(9092)

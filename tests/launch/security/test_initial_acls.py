@@ -1,0 +1,33 @@
+"""`up --acl`: what a cluster is told, now and when it starts again."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from blumfeld.launch.errors import StartError
+from blumfeld.launch.security.acl_options import rules_of
+from blumfeld.launch.security.cluster_security import Guard
+from blumfeld.launch.security.initial_acls import permit
+
+RULES = rules_of("alice --consumer --topic orders --group g")
+
+
+def test_acls_go_into_the_metadata_that_a_cluster_begins_with_and_stay(tmp_path: Path) -> None:
+    guard = Guard.beside(str(tmp_path))
+    permit(guard, RULES, is_new=True)
+    assert guard.nodes["super.users"] == "User:nodes"
+    assert guard.nodes["blumfeld.create.acls"].splitlines() == ["\t".join(rule.words) for rule in RULES]
+    guard.save()
+    for rules in (RULES, []):
+        again = Guard.beside(str(tmp_path))
+        permit(again, rules, is_new=False)
+        assert (again.nodes, again.files) == (guard.nodes, guard.files)
+    with pytest.raises(StartError, match="`blumfeld acls` changes them"):
+        permit(Guard.beside(str(tmp_path)), RULES[:1], is_new=False)
+
+
+def test_a_cluster_without_acls_gets_none_later(tmp_path: Path) -> None:
+    with pytest.raises(StartError, match="choose another --data"):
+        permit(Guard.beside(str(tmp_path)), RULES, is_new=False)

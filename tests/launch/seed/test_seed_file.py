@@ -1,0 +1,130 @@
+"""Seeds: files as people write and save them, what is wrong with them, and clusters that begin with one."""
+
+from __future__ import annotations
+
+import json
+import sys
+from pathlib import Path
+from typing import Any
+
+import pytest
+from kafka import KafkaConsumer
+
+from blumfeld.client.producing import Message
+from blumfeld.launch.seed.seed_file import SeedError, read_seed
+from blumfeld.testing import Cluster, Kafka, RequestFailed
+from tests.cli.shell import blumfeld
+
+YAML = """\
+# what the shop begins with
+topics:
+  orders:
+    partitions: 2
+    config: {retention.ms: 3600000}
+    records:
+      - no
+      - {key: table 4, value: 1.10, headers: {waiter: Ada}, partition: 1}
+      - {key: gone, value: null}
+  empty:
+    config: {cleanup.policy: [compact, delete]}
+users: {alice: secret}
+acls:
+  - alice --consumer --topic orders --group kitchen
+"""
+TOML = """\
+acls = ["alice --consumer --topic orders --group kitchen"]
+[users]
+alice = "secret"
+[topics.orders]
+partitions = 2
+config = { "retention.ms" = 3600000 }
+records = ["no", { key = "table 4", value = "1.10", headers = { waiter = "Ada" }, partition = 1 },
+  { key = "gone", value_base64 = "" }]
+[topics.empty.config]
+"cleanup.policy" = ["compact", "delete"]
+"""
+
+
+@pytest.mark.parametrize(
+    ("name", "content"),
+    [
+        ("seed.yaml", YAML.encode()),
+        ("seed.yml", b"\xef\xbb\xbf" + YAML.replace("\n", "\r\n").encode()),
+        ("seed", YAML.encode("utf-16")),
+        ("seed.toml", TOML.encode()),
+        ("seed.toml", b"\xef\xbb\xbf" + TOML.replace("\n", "\r\n").encode()),
+    ],
+    ids=["yaml", "from Windows", "UTF-16", "toml", "toml from Windows"],
+)
+def test_files_as_people_save_them(tmp_path: Path, name: str, content: bytes) -> None:
+    (tmp_path / name).write_bytes(content)
+    seed = read_seed(tmp_path / name)
+    orders, empty = seed.topics
+    assert (orders.name, orders.partitions, empty.name, empty.partitions) == ("orders", 2, "empty", -1)
+    assert (orders.config, empty.config) == ({"retention.ms": "3600000"}, {"cleanup.policy": "compact,delete"})
+    assert orders.records[:2] == [
+        Message(b"no"),
+        Message(b"1.10", b"table 4", (("waiter", b"Ada"),), None, 1),
+    ]
+    assert orders.records[2].value in (None, b"")
+    assert (seed.users, len(seed.acls)) == ({"alice": "secret"}, 1)
+
+
+@pytest.mark.parametrize(
+    ("content", "text"),
+    [
+        ("topics:\n  orders:\n    partitions: two", "topics.orders.partitions: a whole number is expected, not 'two'"),
+        ("topics:\n  orders:\n    partition: 2", "topics.orders: 'partition' means nothing here: did you mean part"),
+        ("topics:\n  orders: {}\n  orders: {}", "line 3: 'orders' is there twice"),
+        ("topics:\n\torders:", "line 2: no YAML"),
+        ("topics: [orders", "line 1: no YAML"),
+        ('{"topics": {"orders": {"records": [{"key": "a"}]}}}', "topics.orders.records[0]: there is no `value`"),
+        ('{"topics": {"orders": {"records": "a"}}}', "topics.orders.records: a list is expected"),
+        ("orders", "names with values are expected with topics, users, acls"),
+        ("", "names with values are expected"),
+        ("users: [alice]", "users.alice: needs a password"),
+    ],
+)
+def test_mistakes_are_said_with_their_place(tmp_path: Path, content: str, text: str) -> None:
+    file = tmp_path / "seed.yaml"
+    file.write_text(content)
+    with pytest.raises(SeedError) as refused:
+        read_seed(file)
+    assert text in str(refused.value)
+    assert str(file) in str(refused.value)
+
+
+def test_a_cluster_of_a_test_begins_with_a_seed(tmp_path: Path) -> None:
+    (tmp_path / "seed.yaml").write_text(YAML)
+    with Cluster(seed=tmp_path / "seed.yaml") as cluster:
+        assert cluster.kafka.topics() == ["empty", "orders"]
+        assert {record.value for record in cluster.kafka.consume("orders")} == {b"no", b"1.10", None}
+        settings: dict[str, Any] = {**cluster.clients.kafka_python, "auto_offset_reset": "earliest"}
+        consumer = KafkaConsumer("orders", group_id="kitchen", **settings)
+        assert next(consumer).value in (b"no", b"1.10", None)
+        consumer.close()
+        with (
+            Kafka(cluster.bootstrap_servers, security=cluster.clients.security, timeout_s=2) as alice,
+            pytest.raises(RequestFailed, match="AUTHORIZATION_FAILED"),
+        ):
+            alice.produce("orders", "not hers to write")
+
+
+def test_up_is_ready_when_the_seed_is_there_and_adds_it_once(tmp_path: Path) -> None:
+    seed = tmp_path / "seed.json"
+    seed.write_text(json.dumps({"topics": {"orders": {"records": ["two coffees"]}}, "users": {"alice": "secret"}}))
+    for brokers in ((), ("--brokers", "2")):
+        data = str(tmp_path / f"data{len(brokers)}")
+        inside = ["blumfeld", "consume", "orders", "--from-start", "--json"]
+        for _ in range(2):
+            done = blumfeld("run", "--data", data, *brokers, "--seed", str(seed), sys.executable, "-m", *inside)
+            assert done.returncode == 0, done.stderr
+            assert [json.loads(line)["value"] for line in done.stdout.splitlines()] == ["two coffees"]
+
+
+def test_the_fixture_takes_seeds(kafka: Kafka) -> None:
+    assert kafka.seed({"topics": {"seeded": {"records": ["a tea"]}}}) == ["seeded"]
+    assert kafka.seed({"topics": {"seeded": {"records": ["a tea"]}}}) == []
+    kafka.assert_produced("seeded", "a tea", times=1)
+    with pytest.raises(ValueError, match="new cluster"):
+        kafka.seed({"users": {"alice": "secret"}})

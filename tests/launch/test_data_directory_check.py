@@ -1,0 +1,66 @@
+"""`--data` that names a part of what is kept: refused with what it is and which was likely meant."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from blumfeld.launch.plan import PLAN_FILE, Plan, PlanError
+from blumfeld.storage.directories.checkpoint import META_PROPERTIES, PARTITION_METADATA
+from tests.launch.brokers import contents, refused, running
+from tests.launch.test_resolution import found
+
+
+def kept(home: Path, brokers: int) -> Path:
+    """What a cluster leaves behind, as far as it tells one place from another."""
+    plan = Plan.make(brokers=brokers, data=str(home))
+    plan.save(str(home / PLAN_FILE))
+    for node in plan.nodes:
+        partition = home / str(node.id) / "orders-0"
+        partition.mkdir(parents=True)
+        (partition / PARTITION_METADATA).write_text("version: 0\n")
+        (home / str(node.id) / META_PROPERTIES).write_text(f"node.id={node.id}\ncluster.id={plan.cluster_id}\n")
+    return home
+
+
+@pytest.mark.parametrize("place", ["1/orders-0", "1/new"])
+def test_within_a_brokers_logs_the_place_of_the_cluster_is_named(place: str, tmp_path: Path) -> None:
+    home = kept(tmp_path / "data", 1)
+    with pytest.raises(PlanError, match=f"within the logs of a broker: name {home}$"):
+        found(data=str(home / place))
+    (home / PLAN_FILE).unlink()
+    with pytest.raises(PlanError, match=f"name {home / '1'}$"):
+        found(data=str(home / place))
+
+
+def test_one_of_several_brokers_is_started_as_such(tmp_path: Path) -> None:
+    home = kept(tmp_path / "data", 3)
+    with pytest.raises(PlanError, match=f"--data {home} starts them all, and with --node 2 this one"):
+        found(data=str(home / "2"))
+    assert found(data=str(kept(tmp_path / "alone", 1) / "1")).node_id == 1
+
+
+def test_a_copied_partition_is_no_place_for_a_broker(tmp_path: Path) -> None:
+    copy = shutil.copytree(kept(tmp_path / "data", 1) / "1" / "orders-0", tmp_path / "copy")
+    with pytest.raises(PlanError, match="holds the log of one partition"):
+        found(data=str(copy))
+
+
+def test_logs_without_their_plan_get_no_new_one(tmp_path: Path) -> None:
+    with running(tmp_path, "--data", str(tmp_path / "data")) as broker:
+        broker.kafka.produce("t", b"kept")
+    (tmp_path / "data" / PLAN_FILE).unlink()
+    before = contents(tmp_path / "data")
+    said = refused("--data", str(tmp_path / "data"))
+    assert f"but no {PLAN_FILE}: put that back from a backup, or name {tmp_path / 'data' / '1'}" in said
+    assert contents(tmp_path / "data") == before
+    with running(tmp_path, "--data", str(tmp_path / "data" / "1")) as broker:
+        assert [record.value for record in broker.kafka.consume("t")] == [b"kept"]
+
+
+def test_other_files_beside_are_no_reason(tmp_path: Path) -> None:
+    (tmp_path / "README").write_text("mine")
+    kept(tmp_path / "other", 1)
+    assert found(data=str(tmp_path)).node_id == 1

@@ -1,0 +1,139 @@
+"""Processes that are forked behave as if they had been started by their command."""
+
+from __future__ import annotations
+
+import json
+import os
+import select
+import signal
+import socket
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import pytest
+
+from blumfeld.launch.forkserver import Child, Nursery, nursery
+from blumfeld.launch.process import CAN_FORK, BrokerProcess, StartFailed
+
+PATIENCE_S = 60.0
+OWNER = """
+import json, os, signal
+from blumfeld.testing import Cluster
+
+clusters = [Cluster().start(), Cluster().start()]
+clusters[1].pause()
+if os.fork() == 0:
+    os.read(0, 1)  # outlives its parent, and has all that it had
+    os._exit(0)
+found = [[each.broker.pid, each.broker.port, os.path.dirname(each.broker.process.log_file)] for each in clusters]
+print(json.dumps([os.getpid(), found]), flush=True)
+signal.alarm(120)
+try:
+    signal.pause()
+except KeyboardInterrupt:
+    clusters[0].kill()
+try:
+    clusters[0].start()
+    print("started again", flush=True)
+except RuntimeError:
+    signal.pause()  # as a test that goes on
+"""
+MASTER = "import subprocess, sys; subprocess.run([sys.executable, '-c', sys.argv[1]])"
+"""As pytest with a worker of pytest-xdist."""
+
+needs_pidfd = pytest.mark.skipif(not hasattr(os, "pidfd_open"), reason="the system tells of no other process's end")
+pytestmark = pytest.mark.skipif(not CAN_FORK, reason="brokers are forked on Linux only")
+
+
+def process(directory: Path, *arguments: str) -> BrokerProcess:
+    return BrokerProcess(
+        ["up", "--port", "0", *arguments],
+        ready_file=str(directory / "ready"),
+        log_file=str(directory / "log"),
+        scratch=str(directory),
+    )
+
+
+def test_as_if_it_had_been_started(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("KAFKA_NUM_PARTITIONS", "many")
+    broker = process(tmp_path, "--data", "here")
+    broker.start()
+    with pytest.raises(StartFailed, match=r"ended with 1:\n.*num.partitions"):
+        broker.wait_ready(PATIENCE_S)
+    assert isinstance(broker._child, Child)
+
+    monkeypatch.delenv("KAFKA_NUM_PARTITIONS")
+    broker.start()
+    assert broker.wait_ready(PATIENCE_S).pid == broker.pid
+    assert "ready in" in broker.tail()
+    assert (tmp_path / "here").is_dir()
+    assert os.getsid(broker.pid) == broker.pid
+    broker.kill()
+    assert broker.exit_code == -signal.SIGKILL
+
+    broker.start()
+    broker.wait_ready(PATIENCE_S)
+    assert broker.stop() == 0
+    found = nursery(os.environ)
+    if found is not None and Path("/proc/self/task").exists():
+        assert len(list(Path(f"/proc/{found.pid}/task").iterdir())) == 1  # what has threads can't fork safely
+
+    monkeypatch.setenv("PYTHONSAFEPATH", "1")  # an interpreter wants to know that when it begins
+    broker.start()
+    assert isinstance(broker._child, subprocess.Popen)
+    broker.wait_ready(PATIENCE_S)
+    assert broker.stop() == 0
+
+
+def test_who_asked_may_be_gone_before_there_is_a_child(tmp_path: Path) -> None:
+    begun = Nursery(os.environ)  # it imports while it is asked
+    with (tmp_path / "log").open("ab") as log:
+        gone = begun.fork(["--version"], os.environ, log.fileno(), str(tmp_path / "first"))
+        gone.stdin.close()
+        del gone
+        second = begun.fork(["--version"], os.environ, log.fileno(), str(tmp_path / "second"))
+    with second.stdin:
+        assert second.wait(PATIENCE_S) == 0
+    begun.close()
+
+
+@pytest.mark.parametrize("has_master", [False, pytest.param(True, marks=needs_pidfd)])
+def test_nothing_is_left_of_who_was_killed(has_master: bool) -> None:
+    """Neither a process that was paused, nor where there is a fork of the one that was killed, nor a worker of it."""
+    program = [MASTER, OWNER] if has_master else [OWNER]
+    environment = {**os.environ, **({"PYTEST_XDIST_WORKER": "gw0"} if has_master else {})}
+    owner = subprocess.Popen(
+        [sys.executable, "-c", *program], stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=environment
+    )
+    assert owner.stdin is not None
+    assert owner.stdout is not None
+    with owner.stdin, owner.stdout:
+        worker, found = json.loads(owner.stdout.readline())
+        ends = [os.pidfd_open(worker)] if has_master else []
+        assert all(Path(scratch).is_dir() for _, _, scratch in found)
+        owner.kill()
+        owner.wait()
+        deadline = time.monotonic() + PATIENCE_S
+        while any(is_there(*each) for each in found):
+            assert time.monotonic() < deadline, found
+            time.sleep(0.02)
+        for end in ends:
+            assert select.select([end], [], [], PATIENCE_S)[0]
+            os.close(end)
+        owner.stdin.close()
+        assert owner.stdout.read() == b""
+
+
+def is_there(pid: int, port: int, scratch: str) -> bool:
+    """Whether something is left of a broker."""
+    with socket.socket() as client:
+        if Path(scratch).exists() or client.connect_ex(("127.0.0.1", port)) == 0:
+            return True
+    try:
+        os.kill(pid, 0)
+    except ProcessLookupError:
+        return False
+    return True

@@ -1,0 +1,142 @@
+"""Second logs of partitions: which of several is the partition's, and what becomes of a move whose disk fails.
+
+That nothing is lost on the way is what `tests/sim/storage/moves.py` looks for.
+"""
+
+from __future__ import annotations
+
+import errno
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from blumfeld.env.clock import ManualClock
+from blumfeld.env.disk import Disk
+from blumfeld.storage.directories import future_logs
+from blumfeld.storage.errors import StorageError
+from blumfeld.storage.log.unified_log import Log
+from tests.storage.office import ID_A, ID_B, MINUTE_MS, Office, everything, fill
+
+
+@pytest.fixture
+def two(disk: Disk, clock: ManualClock, tmp_path: Path) -> Iterator[Office]:
+    office = Office(disk, clock, f"{tmp_path}/a", f"{tmp_path}/b")
+    yield office
+    office.release()
+
+
+def moving(two: Office, count: int = 5, copied: int = 3) -> tuple[Log, Log]:
+    """A log in the first directory, and its copy in the second, which has a part of it."""
+    first, second = two.manager.directories
+    log = two.manager.create("t", 0, ID_A, directory_id=first.id)
+    fill(log, copied, clock=two.clock)
+    future = two.manager.make_future(log, second)
+    future_logs.add(future, log, log.read(0, 1 << 20).records)
+    fill(log, count - copied, clock=two.clock)
+    return log, future
+
+
+def names(two: Office, root: int) -> list[str]:
+    """Directories of partitions, but for those that are being deleted."""
+    found = two.disk.list(two.roots[root])
+    return sorted(name for name in found if name.startswith("t-") and not name.endswith("-delete"))
+
+
+@pytest.mark.parametrize("end", ["restart", "kill"])
+def test_a_copy_is_there_again_and_called_as_by_apache_kafka(two: Office, end: str) -> None:
+    moving(two)
+    (name,) = names(two, 1)
+    assert (name[:4], len(name), name[-7:]) == ("t-0.", 4 + 32 + 7, "-future")
+    getattr(two, end)()
+    log, future = two.manager.get("t", 0), two.manager.futures.get("t", 0)
+    assert log is not None
+    assert future is not None
+    assert (everything(log), everything(future)) == ([*range(5)], [*range(3)])
+    assert list(two.manager.logs()) == [log]
+
+
+def test_a_damaged_copy_begins_anew(two: Office) -> None:
+    _, future = moving(two)
+    two.manager.close(1)
+    path = future.segments[0].data.path
+    file = two.disk.open(path)
+    file.write_at(0, b"no batch at all" * 10)
+    file.close()
+    two.open()
+    again = two.manager.futures.get("t", 0)
+    assert again is not None
+    assert everything(again) == []
+
+
+def test_of_several_logs_of_one_name_the_furthest_is_the_partitions(two: Office) -> None:
+    log, future = moving(two, copied=5)
+    future_logs.prepare(future)
+    assert (names(two, 0), names(two, 1)) == (["t-0"], ["t-0"])
+    fill(log, 1, clock=two.clock)
+    second = two.kill().directories[1]
+    two.manager.futures.choose("t", 0, ID_A, second.id)
+    chosen = two.manager.create("t", 0, ID_A, directory_id=second.id, holds_data=True)
+    assert everything(chosen) == [*range(6)]
+    other = two.manager.futures.get("t", 0)
+    assert other is not None, "it is where the partition was about to go"
+    assert everything(other) == [*range(5)]
+
+
+def test_a_log_of_an_earlier_topic_of_that_name_becomes_a_stray(two: Office) -> None:
+    """Its directory was offline when that was deleted."""
+    first, second = two.manager.directories
+    fill(two.manager.create("t", 0, ID_B, directory_id=first.id), 9, clock=two.clock)
+    two.manager.close(1)
+    two.disk.rename(f"{two.roots[0]}/t-0", f"{two.roots[0]}/aside")
+    two.open()
+    two.manager.accept_loss("t", 0)
+    fill(two.manager.create("t", 0, ID_A, directory_id=second.id), 2, clock=two.clock)
+    two.manager.close(1)
+    two.disk.rename(f"{two.roots[0]}/aside", f"{two.roots[0]}/t-0")
+    two.open().futures.choose("t", 0, ID_A, second.id)
+    assert everything(two.manager.create("t", 0, ID_A, directory_id=second.id)) == [0, 1]
+    assert [name.rpartition("-")[2] for name in names(two, 0)] == ([] if first.disk_is_memory else ["stray"])
+
+
+@pytest.mark.parametrize("holds_data", [True, False])
+def test_a_copy_is_no_replacement_for_a_log_that_may_come_back(two: Office, holds_data: bool) -> None:
+    moving(two)
+    first, second = two.kill().directories
+    first.fail(OSError(errno.EIO, "Input/output error"), "reading")
+    two.manager._logs.clear()  # as it is after a start without that directory
+    if holds_data:
+        with pytest.raises(StorageError, match=r"t-0 was being moved from .*/a, which is offline"):
+            two.manager.create("t", 0, ID_A, directory_id=second.id, holds_data=True)
+    else:
+        log = two.manager.create("t", 0, ID_A, directory_id=second.id)
+        assert everything(log) == [*range(3)]
+        assert names(two, 1) == ["t-0"]
+
+
+def test_what_was_left_behind_is_no_replacement_either(two: Office) -> None:
+    log, _ = moving(two)
+    second = two.manager.directories[1]
+    second.fail(OSError(errno.EIO, "Input/output error"), "reading")
+    with pytest.raises(StorageError, match=r"t-0 was moved to log directory .*/b, which is offline"):
+        two.manager.create("t", 0, ID_A, directory_id=second.id, holds_data=True)
+    assert two.manager.create("t", 0, ID_A, directory_id=second.id) is log
+
+
+def test_all_logs_of_a_partition_go_with_it(two: Office) -> None:
+    moving(two)
+    two.manager.delete("t", 0)
+    assert (names(two, 0), names(two, 1)) == ([], [])
+    two.turn(MINUTE_MS)
+    assert not [name for root in two.roots for name in two.disk.list(root) if name.startswith("t-")]
+
+
+def test_new_logs_go_where_they_are_wanted_and_not_into_cordoned_directories(two: Office) -> None:
+    first, second = two.manager.directories
+    two.manager.prefer("t", 0, second)
+    assert two.manager.create("t", 0, ID_A, directory_id=bytes(16)).home is second
+    two.properties["cordoned.log.dirs"] = first.path
+    first, second = two.restart().directories
+    assert {two.manager.create("t", number, ID_A).home for number in range(1, 5)} == {second}
+    two.properties["cordoned.log.dirs"] = "*"
+    assert {log.home.path for log in (two.restart().create("t", 9, ID_A),)} == {first.path}, "there must be one"

@@ -1,0 +1,90 @@
+"""Batches whose header has no max timestamp, as sarama up to 1.45.0 sends them."""
+
+from __future__ import annotations
+
+import pytest
+
+from blumfeld.protocol.batch import RecordBatch, set_max_timestamp
+from blumfeld.protocol.compression import Codec
+from blumfeld.protocol.errors import ErrorCode
+from blumfeld.protocol.records import Record, build_batch
+from blumfeld.storage.log import max_timestamps, retention
+from tests.storage.builders import NOW, look_up
+from tests.storage.office import ID_A, Office
+
+DAY_MS = 86_400_000
+IDEMPOTENT = {"producer_id": 7, "producer_epoch": 0, "base_sequence": 0}
+
+
+def timed(*timestamps, header=None, base_offset=0, **options):
+    records = [Record(base_offset + i, timestamp, b"k", b"v") for i, timestamp in enumerate(timestamps)]
+    data = bytearray(build_batch(records, base_offset=base_offset, **options))
+    if header is not None:
+        set_max_timestamp(data, header)
+    return data
+
+
+@pytest.mark.parametrize("header", [-1, 0])
+@pytest.mark.parametrize("codec", [Codec.NONE, Codec.GZIP])
+def test_the_leader_corrects_the_header(bench, codec, header):
+    bench.append(timed(NOW, NOW + 20, NOW + 10, header=header, codec=codec))
+    bench.commit()
+    stored = RecordBatch(bench.bytes_of(f"{0:020}.log"))
+    assert (stored.max_timestamp, stored.is_valid_crc()) == (NOW + 20, True)
+    assert bench.look_up(NOW + 1).offset == bench.look_up(None).offset == 1
+
+
+def test_records_without_timestamps_are_accepted(bench):
+    bench.append(timed(-1, -1))
+    assert bench.log.active.max_timestamp == -1
+
+
+def test_an_unset_header_does_not_hide_a_timestamp_in_the_future(bench):
+    bench.configure(message_timestamp_after_max_ms=1000)
+    now = bench.clock.time_ms()
+    assert bench.try_append(timed(now, now + DAY_MS, header=-1)).error is ErrorCode.INVALID_TIMESTAMP
+
+
+@pytest.mark.parametrize("stored_by", ["leader", "earlier release"])
+def test_an_idempotent_retry_is_written_once(bench, stored_by):
+    now = bench.clock.time_ms()
+    (bench.append if stored_by == "leader" else bench.follow)(timed(now, header=-1, **IDEMPOTENT))
+    log = bench.restart()
+    assert log.expire_producers(now + 1000) == 0
+    assert bench.append(timed(now, header=-1, **IDEMPOTENT)).duplicate
+    assert log.expire_producers(now + 2 * DAY_MS) == 1
+
+
+@pytest.mark.parametrize("then", ["nothing", "restart", "reopen"])
+def test_a_follower_indexes_replicated_batches_by_their_records(bench, then):
+    bench.follow(timed(NOW, NOW + 20, header=-1))
+    bench.follow(timed(NOW + 30, header=-1, base_offset=2))
+    if then != "nothing":
+        getattr(bench, then)()
+    assert bench.look_up(NOW + 21).offset == 2
+    bench.log.truncate_to(2)
+    assert bench.log.active.max_timestamp == NOW + 20
+
+
+@pytest.mark.parametrize("stop", ["restart", "kill"])
+def test_time_indexes_of_an_earlier_release_are_rebuilt(disk, clock, tmp_path, monkeypatch, stop):
+    office = Office(disk, clock, str(tmp_path))
+    now = clock.time_ms()
+    with monkeypatch.context() as earlier_release:
+        earlier_release.setattr(max_timestamps, "is_unset", lambda *_: False)
+        log = office.manager.create("t", 0, ID_A)
+        log.append_as_leader(timed(now - 30 * DAY_MS), 0, now_ms=now)
+        log.append_as_leader(timed(now - 12_000, header=-1), 0, now_ms=now)
+        log.roll()
+        log.update_high_watermark(2)
+        office.restart()
+        assert look_up(office.manager.create("t", 0, ID_A), now - DAY_MS) is None
+    disk.remove(f"{tmp_path}/{max_timestamps.MARKER}")
+    for _ in range(2):
+        log = getattr(office, stop)().create("t", 0, ID_A)
+        retention.apply(log, now)
+        assert log.log_start_offset == 0
+        assert look_up(log, now - DAY_MS).offset == 1
+    retention.apply(log, now + 8 * DAY_MS)
+    assert log.log_start_offset == 2
+    office.release()

@@ -1,0 +1,108 @@
+"""Reads that leave large answers in the file: the same bytes as any read, or none."""
+
+from __future__ import annotations
+
+import os
+import random
+from pathlib import Path
+
+import pytest
+
+from blumfeld.env.clock import ManualClock
+from blumfeld.env.disk import RealDisk
+from blumfeld.storage.errors import SliceLost
+from blumfeld.storage.log.reading import IN_FILE_FROM_BYTES
+from blumfeld.storage.log.results import ReadResult
+from blumfeld.storage.segment.file_slice import FileSlice
+from tests.storage.builders import NOW, LogBench, sized_batch
+
+LARGE = 300_000
+
+
+@pytest.fixture
+def on_disk(tmp_path: Path) -> LogBench:
+    return LogBench(RealDisk(), ManualClock(NOW), str(tmp_path))
+
+
+def bytes_of(result: ReadResult) -> bytes:
+    records = result.records
+    if not isinstance(records, FileSlice):
+        return bytes(records)
+    assert len(records) > IN_FILE_FROM_BYTES
+    half = len(records) // 2
+    return bytes(records.load(0, half)) + bytes(records.load(half, len(records) - half))
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_it_is_what_any_read_would_bring(on_disk: LogBench, seed: int) -> None:
+    chance = random.Random(seed)
+    on_disk.configure(segment_bytes=2_000_000)
+    for _ in range(400):
+        on_disk.append(sized_batch(chance.choice((100, 500, 3000, 20_000, 90_000))))
+    on_disk.commit()
+    in_files = 0
+    for _ in range(300):
+        offset, limit = chance.randrange(401), chance.choice((0, 1000, 70_000, LARGE, 1 << 30))
+        upper = chance.choice((None, min(offset + chance.randrange(200), 400)))
+        expected = on_disk.read(offset, limit, upper=upper)
+        on_disk.log.hints.clear()
+        for _ in range(2):  # by the index, then from where a reader stopped
+            found = on_disk.read(offset, limit, upper=upper, in_file=True)
+            assert bytes_of(found) == bytes(expected.records)
+            assert (found.next_offset, found.error) == (expected.next_offset, expected.error)
+            in_files += isinstance(found.records, FileSlice)
+    assert in_files > 100
+
+
+def test_what_is_not_committed_is_read_at_once(on_disk: LogBench) -> None:
+    for _ in range(10):
+        on_disk.append(sized_batch(50_000))
+    assert not isinstance(on_disk.read(0, in_file=True).records, FileSlice)
+    on_disk.commit()
+    assert isinstance(on_disk.read(0, in_file=True).records, FileSlice)
+
+
+@pytest.mark.parametrize("change", ["truncated", "deleted", "offline"])
+def test_a_slice_whose_log_changed_gives_nothing(on_disk: LogBench, change: str) -> None:
+    for _ in range(10):
+        on_disk.append(sized_batch(50_000))
+    on_disk.commit()
+    records = on_disk.read(0, in_file=True).records
+    assert isinstance(records, FileSlice)
+    on_disk.log.roll()
+    records.check()
+    if change == "truncated":
+        on_disk.log.truncate_to(2)
+    elif change == "deleted":
+        on_disk.log.delete_old_segments(lambda segment, _: segment.size > 0, "the test says so")
+    else:
+        on_disk.log.home.fail(OSError("broken"), "testing")
+    for attempt in (records.check, lambda: records.read(0, 10), lambda: records.is_cached(0, 10)):
+        with pytest.raises(SliceLost):
+            attempt()
+
+
+def test_a_file_that_somebody_else_has_cut_ends_a_slice(on_disk: LogBench) -> None:
+    for _ in range(10):
+        on_disk.append(sized_batch(50_000))
+    on_disk.commit()
+    records = on_disk.read(0, in_file=True).records
+    assert isinstance(records, FileSlice)
+    os.truncate(on_disk.log.active.data.path, 100_000)
+    assert len(records.load(0, 100_000)) == 100_000
+    with pytest.raises(SliceLost, match="shorter"):
+        records.load(90_000, 20_000)
+
+
+def test_to_check_a_slice_opens_no_file_so_that_it_fails_only_for_what_has_changed(on_disk: LogBench) -> None:
+    for _ in range(10):
+        on_disk.append(sized_batch(50_000))
+    on_disk.commit()
+    records = on_disk.read(0, in_file=True).records
+    assert isinstance(records, FileSlice)
+    data = on_disk.log.active.data
+    data.close()
+    os.rename(data.path, f"{data.path}.away")
+    records.check()
+    with pytest.raises(FileNotFoundError):
+        records.is_cached(0, 10)
