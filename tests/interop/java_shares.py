@@ -35,6 +35,7 @@ class JavaShares:
             stderr=subprocess.DEVNULL,
             text=True,
         )
+        self._writing = threading.Lock()
         self._ids = itertools.count()
         self._members = itertools.count()
         self._waiting: dict[int, Future[Any]] = {}
@@ -52,7 +53,8 @@ class JavaShares:
         number = next(self._ids)
         answer = self._waiting[number] = Future()
         assert self._process.stdin is not None
-        print(json.dumps([number, what, member, *words]), file=self._process.stdin, flush=True)
+        with self._writing:  # members run in threads, and two requests on one line would end the Java program's loop
+            print(json.dumps([number, what, member, *words]), file=self._process.stdin, flush=True)
         return answer
 
     def close(self) -> None:
