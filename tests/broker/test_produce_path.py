@@ -25,7 +25,13 @@ from blumfeld.protocol.messages.produce import ProduceRequest, ProduceResponse
 from blumfeld.protocol.records import Record, build_batch
 from blumfeld.protocol.schema import Request
 
-HOPS = ("broker.connection", "broker.dispatch", "broker.api.produce", "cluster.partition", "storage.log")
+HOPS = (
+    "broker.network.connection",
+    "broker.dispatch",
+    "broker.api.produce",
+    "cluster.replica.partition",
+    "storage.log.unified_log",
+)
 VERSION = 9
 
 

@@ -2,8 +2,8 @@
 
 | Finding | Result |
 |---|---|
-| The log is damaged, and there are other voters | The log is backed up and fetched again
-(`cluster/raft/io/healing.py`). | | The log is damaged, and this is the only voter | The start fails. |
+| The log is damaged, and there are other voters | The log is backed up and fetched again (`io/healing.py`). |
+| The log is damaged, and this is the only voter | The start fails. |
 | Most voters have a different history at the start | The log is backed up and fetched again. |
 | A leader has a different history later | The replica stops. |
 | The quorum was rebuilt | A former voter is refused until `blumfeld recover rejoin`; others start over or stop. |
