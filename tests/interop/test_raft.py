@@ -190,7 +190,8 @@ async def test_a_quorum_of_two_with_a_real_controller(tmp_path: Path) -> None:
     kafka = tmp_path / "kafka"
     options = {"static_voters": static, "listeners": [Endpoint(NAME, HOST, own_port)]}
     # The real one is to lead first: it writes what it needs. And neither is to give the other up because it is slow.
-    patient = RaftOptions(startup_election_timeout_ms=200_000, fetch_timeout_ms=30_000, request_timeout_ms=10_000)
+    # Ours waits a random fraction of this timeout, so it must be far longer than a JVM's start.
+    patient = RaftOptions(startup_election_timeout_ms=2**40, fetch_timeout_ms=30_000, request_timeout_ms=10_000)
     properties = {
         "controller_quorum_voters": voters,
         "controller_quorum_fetch_timeout_ms": "30000",
