@@ -1,4 +1,4 @@
-"""Blumfeld: a broker and a cluster that work with Apache Kafka clients."""
+"""Blumfeld is a message broker and cluster that is compatible with Apache Kafka clients."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ __version__ = "0.1.0"
 
 
 def __getattr__(name: str) -> Any:
-    """`blumfeld.testing` after nothing but `import blumfeld`; no start of a broker imports it."""
+    """Import `blumfeld.testing` on first access, so that starting a broker does not pay for the import."""
     if name == "testing":
         import importlib
 

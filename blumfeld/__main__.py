@@ -1,4 +1,4 @@
-"""The command `blumfeld`, also as `python -m blumfeld`."""
+"""Entry point of the `blumfeld` command and of `python -m blumfeld`."""
 
 from __future__ import annotations
 
@@ -6,7 +6,10 @@ import sys
 
 
 def main() -> None:
-    """Entry point of the command. A container asks for its health every few seconds: that needs no command line."""
+    """Run the `blumfeld` command.
+
+    Containers run `blumfeld health` every few seconds, so that case avoids importing the command-line parser.
+    """
     if sys.argv[1:] == ["health"]:
         from blumfeld.launch.healthcheck import health
 

@@ -1,4 +1,4 @@
-"""`blumfeld acls`: list access control lists, add some, remove some."""
+"""`blumfeld acls`: list, add and remove access control lists (ACLs)."""
 
 from __future__ import annotations
 
@@ -25,7 +25,13 @@ COLUMNS = ("principal", "permission", "operation", "resource", "name", "pattern"
 @command_config_option
 @click.pass_context
 def command(context: click.Context, as_json: bool, bootstrap: str, command_config: str | None) -> None:
-    """List who may do what; with a subcommand: add ACLs, or remove some."""
+    """List, add and remove ACLs. Without a subcommand, list all ACLs.
+
+    \\b
+    Examples:
+      blumfeld acls
+      blumfeld acls add alice --producer --topic orders
+    """
     if context.invoked_subcommand is None:
         words = ["--bootstrap", bootstrap, *(["--json"] if as_json else [])]
         if command_config is not None:
@@ -39,7 +45,13 @@ def command(context: click.Context, as_json: bool, bootstrap: str, command_confi
 @json_option
 @client_command
 async def list_command(cluster: ClusterClient, as_json: bool, **options: Any) -> None:
-    """List ACLs: all, or those of a principal, a topic, a group …"""
+    """List ACLs, optionally filtered by principal or resource.
+
+    \\b
+    Examples:
+      blumfeld acls list alice
+      blumfeld acls list --topic orders
+    """
     found: dict[Rule, None] = {}
     for wanted in Wanted.of(options).filters():
         found.update(dict.fromkeys(await list_acls(cluster, wanted)))
@@ -51,12 +63,13 @@ async def list_command(cluster: ClusterClient, as_json: bool, **options: Any) ->
 @json_option
 @client_command
 async def add(cluster: ClusterClient, as_json: bool, **options: Any) -> None:
-    """Allow a principal something, or deny it.
+    """Add ACLs that allow or deny operations to a principal.
 
-    \b
-    blumfeld acls add alice --producer --topic orders
-    blumfeld acls add bob --consumer --topic orders --group billing
-    blumfeld acls add carol --operation describe --topic 'pay' --prefixed
+    \\b
+    Examples:
+      blumfeld acls add alice --producer --topic orders
+      blumfeld acls add bob --consumer --topic orders --group billing
+      blumfeld acls add carol --operation describe --topic pay --prefixed
     """
     rules = Wanted.of(options).rules()
     await create_acls(cluster, rules)
@@ -68,7 +81,12 @@ async def add(cluster: ClusterClient, as_json: bool, **options: Any) -> None:
 @json_option
 @client_command
 async def remove(cluster: ClusterClient, as_json: bool, **options: Any) -> None:
-    """Remove the ACLs that say these things, and show them."""
+    """Remove the ACLs that match the options, and print them.
+
+    \\b
+    Example:
+      blumfeld acls remove alice --topic orders
+    """
     wanted = Wanted.of(options)
     if not (wanted.allowed or wanted.denied or wanted.resources):
         raise click.UsageError("which? Name a PRINCIPAL, a --topic, a --group …")

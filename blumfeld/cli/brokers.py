@@ -44,7 +44,13 @@ all_option = click.option("--all", "all_brokers", is_flag=True, help="The cluste
 @command_config_option
 @click.pass_context
 def command(context: click.Context, as_json: bool, bootstrap: str, command_config: str | None) -> None:
-    """List brokers; with a subcommand: show or change their configs while they run."""
+    """List brokers, and show or change their dynamic configs.
+
+    \\b
+    Examples:
+      blumfeld brokers
+      blumfeld brokers describe 1
+    """
     if context.invoked_subcommand is None:
         context.invoke(list_brokers, as_json=as_json, bootstrap=bootstrap, command_config=command_config)
 
@@ -53,7 +59,12 @@ def command(context: click.Context, as_json: bool, bootstrap: str, command_confi
 @json_option
 @client_command
 async def list_brokers(cluster: ClusterClient, as_json: bool) -> None:
-    """List the registered brokers with their number of replicas and led partitions."""
+    """List the registered brokers with their replica and leader counts.
+
+    \\b
+    Example:
+      blumfeld brokers list --json
+    """
     brokers = await describe_brokers(cluster)
     partitions = (await describe_partitions(cluster)).values()
     replicas = Counter(broker for state in partitions for broker in state.replicas)
@@ -81,7 +92,12 @@ async def list_brokers(cluster: ClusterClient, as_json: bool) -> None:
 async def describe(
     cluster: ClusterClient, broker: int | None, all_brokers: bool, all_configs: bool, as_json: bool
 ) -> None:
-    """Show the configs of BROKER and where each value comes from."""
+    """Show the configs of BROKER and the source of each value.
+
+    \\b
+    Example:
+      blumfeld brokers describe 1 --all-configs
+    """
     name, _ = await _resource(cluster, broker, all_brokers)
     missing = None if as_json else NOTHING
     rows = [
@@ -109,6 +125,10 @@ async def alter(
     """Change configs of BROKER, or of --all brokers, without a restart.
 
     The cluster stores the values, and they override the properties that a broker starts with.
+
+    \\b
+    Example:
+      blumfeld brokers alter --all --config log.retention.ms=86400000
     """
     changes = parse_changes(configs, deleted)
     if not changes:

@@ -16,7 +16,7 @@ from typing import Final
 from blumfeld.env.environment import Env
 from blumfeld.security.access import OPEN, Access, client_access
 
-TOKEN_VARIABLE: Final = "BLUMFELD_TOKEN"  # noqa: S105  its name
+TOKEN_VARIABLE: Final = "BLUMFELD_TOKEN"  # noqa: S105  a variable name, not a secret
 _PROTOCOL: Final = "security.protocol"
 _JAAS: Final = "sasl.jaas.config"
 _JAAS_SECTION: Final = "KafkaClient"
@@ -93,7 +93,7 @@ def access_for(properties: Mapping[str, str], path: str | None) -> Access:
     if path is None and not token:
         return OPEN
     origin = path or f"${TOKEN_VARIABLE}"
-    # Other names may mean something else to a broker: `compression.type=none` is valid only for a producer.
+    # Keep only security settings. Client values can be invalid for a broker, such as `compression.type=none`.
     settings = {name: value for name, value in properties.items() if name.startswith(_SECURITY_PREFIXES)}
     if token:
         by_token = {_PROTOCOL: "SASL_PLAINTEXT", "sasl.mechanism": "OAUTHBEARER", "blumfeld.oauth.token": token}

@@ -1,4 +1,4 @@
-"""`blumfeld clock`: hold the clock of a running cluster's brokers, and set it forward."""
+"""`blumfeld clock`: freeze, advance and resume the broker clocks of a running cluster."""
 
 from __future__ import annotations
 
@@ -15,9 +15,13 @@ from blumfeld.cli.session import json_option, show
 
 @click.group("clock", cls=HandingOnGroup)
 def command() -> None:
-    """The brokers' clock, by which sessions, transactions and retention go.
+    """Control the broker clocks, which drive session timeouts, transaction timeouts and retention.
 
-    The cluster needs control ports (blumfeld.control.port).
+    The cluster must have control ports enabled (blumfeld.control.port).
+
+    \\b
+    Example:
+      blumfeld clock advance 3600 --data ./data
     """
 
 
@@ -25,7 +29,12 @@ def command() -> None:
 @json_option
 @control_command
 def freeze(nodes: Controls, as_json: bool) -> None:
-    """Hold it."""
+    """Freeze the broker clocks at the current time.
+
+    \\b
+    Example:
+      blumfeld clock freeze --data ./data
+    """
     time_ms = next(iter(nodes.values())).ask("clock")["time_ms"]
     _ask(nodes, "clock/freeze", as_json=as_json, time_ms=time_ms)
 
@@ -35,7 +44,12 @@ def freeze(nodes: Controls, as_json: bool) -> None:
 @json_option
 @control_command
 def advance(nodes: Controls, seconds: float, as_json: bool) -> None:
-    """Set it forward by SECONDS: what is due by then happens now."""
+    """Advance the broker clocks by SECONDS. Timers that expire in that interval fire immediately.
+
+    \\b
+    Example:
+      blumfeld clock advance 3600 --data ./data
+    """
     _ask(nodes, "clock/advance", as_json=as_json, seconds=seconds)
 
 
@@ -43,7 +57,12 @@ def advance(nodes: Controls, seconds: float, as_json: bool) -> None:
 @json_option
 @control_command
 def resume(nodes: Controls, as_json: bool) -> None:
-    """Have the machine's time again."""
+    """Return the broker clocks to the system time.
+
+    \\b
+    Example:
+      blumfeld clock resume --data ./data
+    """
     _ask(nodes, "clock/resume", as_json=as_json)
 
 
@@ -51,7 +70,12 @@ def resume(nodes: Controls, as_json: bool) -> None:
 @json_option
 @control_command
 def show_command(nodes: Controls, as_json: bool) -> None:
-    """What time it is for each broker."""
+    """Show the current time of each broker.
+
+    \\b
+    Example:
+      blumfeld clock show --data ./data
+    """
     _ask(nodes, "clock", as_json=as_json)
 
 

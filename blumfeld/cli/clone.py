@@ -1,4 +1,4 @@
-"""`blumfeld clone HOST:PORT`: what a cluster has, in a new one, in another one, or in a seed file."""
+"""`blumfeld clone`: copy a cluster's topics and ACLs to a new cluster, a running cluster or a seed file."""
 
 from __future__ import annotations
 
@@ -46,14 +46,15 @@ def command(
     save: str | None,
     **for_up: Any,
 ) -> None:
-    """Start a broker with the topics, configs and ACLs of another cluster, which is only read.
+    """Start a broker with the topics, configs and ACLs of another cluster. The source cluster is not modified.
 
-    \b
-    blumfeld clone kafka.test:9092 --records 100 --port 0
-    blumfeld clone kafka.test:9092 --to 127.0.0.1:9092
-    blumfeld clone kafka.test:9092 --save seed.json
+    Accepts the options of `blumfeld up`. ACLs are copied only if the target cluster has authentication enabled.
 
-    Takes what `blumfeld up` takes. ACLs come along where clients log in.
+    \\b
+    Examples:
+      blumfeld clone kafka.test:9092 --records 100 --port 0
+      blumfeld clone kafka.test:9092 --to 127.0.0.1:9092
+      blumfeld clone kafka.test:9092 --save seed.json
     """
     try:
         source = source or bootstrap_servers_by(command_config)

@@ -1,7 +1,6 @@
-"""`blumfeld completion`: a shell's script for completing commands, options, and names of topics, groups and the like.
+"""`blumfeld completion`: shell completion for commands, options, topics, groups and transactional IDs.
 
-Owns what a shell may be offered. A cluster is asked for names within a second; where it does not answer, nothing is
-offered, and nothing is said.
+Names are fetched from the cluster with a one-second timeout. On any error, completion silently offers nothing.
 """
 
 from __future__ import annotations
@@ -30,7 +29,12 @@ SHELLS = {
 @click.argument("shell", type=click.Choice(tuple(SHELLS)))
 @click.pass_context
 def command(context: click.Context, shell: str) -> None:
-    """Print the script that makes SHELL complete commands, options, topics, groups and properties."""
+    """Print the SHELL script that completes commands, options, topics, groups and properties.
+
+    \\b
+    Example:
+      blumfeld completion bash
+    """
     from click.shell_completion import get_completion_class
 
     kind = get_completion_class(shell)
@@ -39,7 +43,7 @@ def command(context: click.Context, shell: str) -> None:
 
 
 def topics(context: click.Context, parameter: click.Parameter, incomplete: str) -> list[str]:
-    """Topics that begin so."""
+    """Return the topic names that start with `incomplete`."""
 
     async def ask(cluster: ClusterClient) -> list[str]:
         return [topic.name or "" for topic in (await cluster.metadata()).topics]
@@ -48,7 +52,7 @@ def topics(context: click.Context, parameter: click.Parameter, incomplete: str) 
 
 
 def groups(context: click.Context, parameter: click.Parameter, incomplete: str) -> list[str]:
-    """Groups that begin so."""
+    """Return the group IDs that start with `incomplete`."""
     from blumfeld.client.groups import Groups
 
     async def ask(cluster: ClusterClient) -> list[str]:
@@ -58,7 +62,7 @@ def groups(context: click.Context, parameter: click.Parameter, incomplete: str) 
 
 
 def transactions(context: click.Context, parameter: click.Parameter, incomplete: str) -> list[str]:
-    """Transactions that begin so."""
+    """Return the transactional IDs that start with `incomplete`."""
     from blumfeld.client.admin.transactions import Transactions
 
     async def ask(cluster: ClusterClient) -> list[str]:

@@ -1,4 +1,4 @@
-"""`blumfeld config`: the broker properties, and what a start with the same sources would use."""
+"""`blumfeld config`: list the broker properties, or show the effective configuration of `blumfeld up`."""
 
 from __future__ import annotations
 
@@ -36,9 +36,15 @@ def command(
     no_config: bool,
     as_json: bool,
 ) -> None:
-    """Show what `blumfeld up` would use with the same options, and where each value comes from.
+    """Show the configuration that `blumfeld up` would use with the same options, and the source of each value.
 
-    NAMES: only these properties, with their meaning. --list: all there are.
+    With NAMES, show only those properties, with their descriptions.
+
+    \\b
+    Examples:
+      blumfeld config --profile test
+      blumfeld config num.partitions
+      blumfeld config --list
     """
     from blumfeld.config.document import describe_option
     from blumfeld.config.options import BROKER_OPTIONS

@@ -1,4 +1,4 @@
-"""The options and output that `blumfeld topics alter` and `blumfeld brokers alter` share."""
+"""Options and output shared by `blumfeld topics alter` and `blumfeld brokers alter`."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 HIDDEN = "[hidden]"
 VISIBLE_S = 2.0
-"""How long to wait until a broker has applied a change from the controller."""
+"""The maximum time to wait for a broker to apply a config change from the controller."""
 
 
 def change_options(function: F) -> F:
@@ -65,13 +65,13 @@ async def apply_changes(
             if not _shows(settings.get(key), value):
                 raise RequestFailed(ErrorCode.REQUEST_TIMED_OUT, "waiting for the new configs")
 
-    with suppress(RequestFailed):  # a broker can report a value in another spelling
+    with suppress(RequestFailed):  # a broker may normalize the value, so it may never match
         await cluster.patient(VISIBLE_S).retry(attempt)
     return {key: shown_value(settings[key]) if key in settings else None for key in changes}
 
 
 def shown_value(setting: Setting) -> str | None:
-    """Return the value to print. Brokers do not report secrets."""
+    """Return the config value to print, or a placeholder for a sensitive value."""
     return HIDDEN if setting.is_secret and setting.source != Source.DEFAULT else setting.value
 
 

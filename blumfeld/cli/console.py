@@ -1,4 +1,4 @@
-"""`blumfeld console`: web pages about a cluster, until Ctrl-C."""
+"""`blumfeld console`: serve the web console for a cluster."""
 
 from __future__ import annotations
 
@@ -74,7 +74,13 @@ def command(
     descriptor: int | None,
     stop_with_stdin: bool,
 ) -> None:
-    """Serve web pages about a cluster, until Ctrl-C: topics, brokers, configs and more."""
+    """Serve a web console for a cluster's topics, groups, brokers and configs. Press Ctrl-C to stop.
+
+    \\b
+    Examples:
+      blumfeld console
+      blumfeld console localhost:9092 --port 9080 --read-only
+    """
     try:
         is_named = (
             servers
@@ -99,7 +105,7 @@ def command(
 
 
 def _first_line(file: str) -> str:
-    """Of a file that has a password there. Raises StartError."""
+    """Return the password in the first line of `file`. Raises StartError if the line is empty."""
     password = read_text_file(file).partition("\n")[0]
     if not password:
         raise StartError(f"{file} has no password in its first line")
@@ -107,7 +113,7 @@ def _first_line(file: str) -> str:
 
 
 def _check(host: str, password: str, *, has_login: bool, no_password: bool) -> None:
-    """Who gets in does so as the console does. Raises StartError."""
+    """Raise StartError if a password is required but missing. Console users act with the console's credentials."""
     if password:
         return
     by = f"say it by ${PASSWORD} or --password-file"
@@ -121,7 +127,7 @@ def _check(host: str, password: str, *, has_login: bool, no_password: bool) -> N
 
 
 def _read(files: Sequence[str]) -> list[Ready]:
-    """What nodes that serve say of themselves. Raises ValueError."""
+    """Read the ready files and skip those of nodes that are not running. Raises ValueError."""
     found = []
     for file in files:
         try:
@@ -132,7 +138,7 @@ def _read(files: Sequence[str]) -> list[Ready]:
 
 
 def _control_ports(files: Sequence[str]) -> Mapping[int, str]:
-    """As the nodes say now."""
+    """Return the current control port URL of each node, read from the ready files."""
     return {int(node): url for ready in _read(files) for node, url in ready.control.items()}
 
 
@@ -146,7 +152,7 @@ def _run(
     ready_files: Sequence[str],
     stop_with_stdin: bool,
 ) -> None:
-    """Serve until told to stop."""
+    """Serve the console until a shutdown is requested."""
     import asyncio
     import logging
 

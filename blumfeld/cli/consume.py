@@ -1,4 +1,4 @@
-"""`blumfeld consume`: records of a topic on standard output."""
+"""`blumfeld consume`: print the records of a topic to standard output."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ LINE_END = b"\n"
 
 
 def template_of(given: str) -> str:
-    """A Python format over the fields of a record: the type of an option."""
+    """Validate a `--format` template, which is a Python format string over the fields of a record."""
     try:
         given.format(**to_fields(Consumed("topic", 0, 0, 0, b"key", b"value", ())))
     except (LookupError, AttributeError, ValueError, TypeError) as error:
@@ -84,7 +84,13 @@ async def command(
     delimiter: bytes | None,
     read_committed: bool,
 ) -> None:
-    """Print the records of TOPIC: those that are there (--from-start), or new ones as they come."""
+    """Print the records of TOPIC. By default, wait for new records.
+
+    \\b
+    Examples:
+      blumfeld consume orders --from-start
+      blumfeld consume orders --group billing --count 10
+    """
     if raw and (as_json or template is not None or with_headers):
         raise click.UsageError("--raw shows values alone: leave --json, --format and --headers out")
     if group is not None and (partition is not None or offset is not None or timestamp is not None or follow is False):
@@ -141,7 +147,7 @@ async def command(
 
 @contextmanager
 def _explaining_corruption(group: str | None = None) -> Iterator[None]:
-    """Add the command that skips a corrupt batch to its error."""
+    """Extend a CorruptRecords error with the command that skips the corrupt batch."""
     try:
         yield
     except CorruptRecords as error:
@@ -158,7 +164,10 @@ def _explaining_corruption(group: str | None = None) -> Iterator[None]:
 async def _shared(
     cluster: ClusterClient, topic: str, group: str, reset: int, count: int | None, *, read_committed: bool
 ) -> AsyncGenerator[Consumed, None]:
-    """What the group gives us of a topic, `count` records or for ever; committed when more is asked for."""
+    """Consume `topic` as a member of `group` and yield `count` records, or indefinitely if `count` is None.
+
+    Offsets are committed after the caller has processed each batch.
+    """
     from blumfeld.client.consumer.group_consumer import MAX_RECORDS, GroupConsumer
     from blumfeld.client.errors import Rebalanced
 
@@ -171,9 +180,10 @@ async def _shared(
             records = await consumer.poll(max_records=MAX_RECORDS if left is None else min(left, MAX_RECORDS))
             for record in records:
                 yield record
-            if consumer.positions != committed:  # also where nothing was there yet: what comes later is the group's
+            # Commit even without records, so that the group does not miss records produced later.
+            if consumer.positions != committed:
                 committed = consumer.positions
-                with suppress(Rebalanced):  # another member shows them again
+                with suppress(Rebalanced):  # the partition's new owner receives these records again
                     await consumer.commit()
             left = None if left is None else left - len(records)
 

@@ -1,6 +1,6 @@
-"""What the container image has beside the package: its entry point, and commands under the names that people know.
+"""Entry point of the container image, and the scripts that provide Kafka's command names in it.
 
-`python -m blumfeld.cli.container [ROOT]` writes them as small scripts, once, while the image is built.
+`python -m blumfeld.cli.container [ROOT]` writes the scripts when the image is built.
 """
 
 from __future__ import annotations
@@ -19,14 +19,14 @@ if TYPE_CHECKING:
 
 ENTRY_POINT = "usr/local/bin/container-entrypoint"
 TOOL_PLACES = ("usr/bin", "opt/kafka/bin", "opt/bitnami/kafka/bin")
-"""Where Confluent's, Apache's and Bitnami's images have Kafka's commands."""
+"""The directories of Kafka's command-line tools in the Confluent, Apache and Bitnami images."""
 ENTRY_POINTS = (
     ENTRY_POINT,
     "etc/kafka/docker/run",
     "opt/bitnami/scripts/kafka/entrypoint.sh",
     "opt/bitnami/scripts/kafka/run.sh",
 )
-"""What these images start with, by which a `command` that does something first ends."""
+"""The entry points of those images. A custom container `command` typically ends by running one of them."""
 
 CONFLUENT_DIRECTORY = "etc/confluent/docker"
 CONFLUENT_SCRIPTS = {
@@ -65,7 +65,7 @@ GENERATED_CONFIGS = (
 
 
 def start() -> None:
-    """Options are those of `blumfeld up`, a command of ours is done, and anything else is run: `sh -c …`, say."""
+    """Run the container's command: options go to `blumfeld up`, subcommands to `blumfeld`, and the rest to exec."""
     from blumfeld.cli.main import COMMANDS, main
 
     arguments = sys.argv[1:]
@@ -103,7 +103,7 @@ def config_file_of(path: str) -> str | None:
 
 def _become(command: Sequence[str]) -> None:
     try:
-        os.execvp(command[0], list(command))  # noqa: S606  what the user asks for, in the user's container
+        os.execvp(command[0], list(command))  # noqa: S606  runs the user's own container command
     except OSError as error:
         sys.exit(f"{command[0]}: {error.strerror}; a command of this image, or options of `blumfeld up`, are expected")
 
@@ -119,7 +119,7 @@ class _ToolOutput(io.FileIO):
 
 
 def run(tool: str) -> None:
-    """A stand-in, to the end of the process."""
+    """Run the emulated Kafka tool named `tool` and exit with its exit code."""
     from blumfeld.cli.kafka_tools import run_tool
 
     if tool not in ("kafka-console-consumer", "kafka-server-start"):
@@ -129,7 +129,7 @@ def run(tool: str) -> None:
 
 
 def install(root: str) -> None:
-    """Write the scripts below `root`."""
+    """Write the entry point and tool scripts under the directory `root`."""
     from blumfeld.cli.kafka_tools import TOOLS
 
     for path in ENTRY_POINTS:
@@ -154,7 +154,7 @@ def _write(path: str, text: str) -> None:
     os.makedirs(os.path.dirname(path), exist_ok=True)
     with open(path, "w", encoding="utf-8") as script:
         script.write(text)
-    os.chmod(path, 0o755)  # noqa: S103  for everybody, as commands are
+    os.chmod(path, 0o755)  # noqa: S103  commands must be executable by all users
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""What the commands share that control a running cluster: how its control ports are found, and one line where not.
+"""Options and control port discovery for the commands that control a running cluster.
 
 @click.command("fault")
 @control_command
@@ -21,11 +21,11 @@ from blumfeld.launch.ready import IN_DATA, Ready
 from blumfeld.testing.controlling import Control, ControlRefused
 
 Controls: TypeAlias = dict[int, Control]
-"""The control ports of a cluster by node id."""
+"""The control port clients of a cluster, by node ID."""
 
 
 def control_command(function: Callable[..., None]) -> Callable[..., None]:
-    """Make a function that takes a cluster's control ports first a command body with the options that name it."""
+    """Add the options that locate a cluster's control ports, and pass their clients as the first argument."""
 
     @click.option("--control", metavar="HOST:PORT", help="The control port of one node.")
     @click.option("--data", type=click.Path(exists=True, file_okay=False), help="The cluster's data directory.")
@@ -53,7 +53,7 @@ def control_command(function: Callable[..., None]) -> Callable[..., None]:
 
 
 def _found(control: str | None, data: str | None, ready_files: tuple[str, ...]) -> Controls:
-    """The ports that the options name."""
+    """Return clients for the control ports given by --control, --data or --ready-file."""
     if control is not None:
         node = Control(control if "://" in control else f"http://{control}", control)
         try:

@@ -32,7 +32,7 @@ from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
 from blumfeld.protocol.messages.metadata import MetadataRequest
 
 FENCING_S: Final = 20.0
-"""How long to wait for the controller to fence a broker that no longer responds. The default session is 9 s."""
+"""The maximum wait for the controller to fence an unresponsive broker. The default session timeout is 9 s."""
 POLL_S: Final = 0.2
 
 
@@ -73,6 +73,11 @@ async def command(
 
     Prints the plan; --execute applies it. A broker that is down is unregistered once its replicas are replaced. If the
     broker is running, stop it after the replicas have moved and run the same command again.
+
+    \\b
+    Examples:
+      blumfeld decommission 4
+      blumfeld decommission 4 --execute
     """
     if data is not None:
         with explained():
@@ -171,7 +176,7 @@ async def _plan(cluster: ClusterClient, layout: Layout, broker: int, factor: int
 
 
 async def _elect_unclean(cluster: ClusterClient, targets: Assignment) -> None:
-    """Give offline partitions, which are being reassigned to `targets`, a leader among the remaining replicas."""
+    """Elect a leader from the remaining replicas for offline partitions that are being reassigned to `targets`."""
     for partition, result in (await elect_leaders(cluster, list(targets), unclean=True)).items():
         if result.has_failed:
             raise RequestFailed(result.code, f"unclean election for {partition}", result.message)

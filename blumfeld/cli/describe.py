@@ -1,4 +1,4 @@
-"""`blumfeld describe`: one topic's partitions and configs."""
+"""`blumfeld describe`: show the partitions and configs of a topic."""
 
 from __future__ import annotations
 
@@ -23,7 +23,12 @@ DYNAMIC_TOPIC_CONFIG = 1
 @click.option("--all-configs", is_flag=True, help="Defaults too, not only what was set for the topic.")
 @client_command
 async def command(cluster: ClusterClient, topic: str, as_json: bool, all_configs: bool) -> None:
-    """Show TOPIC: id, configs, and each partition's leader, replicas and in-sync replicas."""
+    """Show the ID and configs of TOPIC, and the leader, replicas and ISR of each partition.
+
+    \\b
+    Example:
+      blumfeld describe orders
+    """
     found = await cluster.topic(topic, leading=())
     request = DescribeConfigsRequest(
         resources=[

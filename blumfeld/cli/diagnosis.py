@@ -1,7 +1,8 @@
-"""Why a client cannot connect: what one finds out by doing as clients do, step by step, with the cure of each finding.
+"""Connectivity checks for `blumfeld doctor`, which connect step by step as a client would.
 
-Owns the steps: name, port, protocol, login, cluster, the brokers where the cluster says they are, replication.
-Each needs the one before it. Asks only the addresses that it is given, and those that the cluster advertises.
+The steps are DNS lookup, TCP connection, security protocol, authentication, cluster metadata, advertised listeners and
+replication. Each step runs only if the previous one succeeds. Only the given addresses and those that the cluster
+advertises are contacted.
 """
 
 from __future__ import annotations
@@ -46,13 +47,13 @@ if TYPE_CHECKING:
 
 CLIENT_ID: Final = "blumfeld-doctor"
 AT_ONCE: Final = 16
-"""Brokers that are asked at the same time."""
+"""The maximum number of brokers that are checked concurrently."""
 KIP_896_FETCH: Final = 4
 RECHECK_S: Final = 0.25
 
 
 class Finding(NamedTuple):
-    """One thing found out; `cure` where it keeps clients from working."""
+    """The result of one check. `cure` is the suggested fix, and is empty if the check passed."""
 
     address: str
     check: str
@@ -61,11 +62,11 @@ class Finding(NamedTuple):
 
 
 class Diagnosis:
-    """What is found out about one cluster.
+    """The connectivity and replication checks for one cluster.
 
     Args:
-        access: a client's settings, where there are some.
-        tell: is called with each finding when it is made.
+        access: The client's TLS and SASL settings, if any.
+        report: Called with each finding as soon as it is available.
         command_config: The file that `access` was read from, for the suggested commands.
     """
 
@@ -85,7 +86,7 @@ class Diagnosis:
         self._cluster_id: str | None = None
 
     async def examine(self, servers: list[tuple[str, int]]) -> None:
-        """Ask each as a client would; then the brokers of the cluster."""
+        """Check each bootstrap server, and the advertised brokers and replication of the first cluster found."""
         for host, port in servers:
             address = _address(host, port)
             if not await self._answers(host, port):
@@ -108,10 +109,8 @@ class Diagnosis:
                     )
                 )
 
-    # --- the steps ---------------------------------------------------------------------------------------------
-
     async def _answers(self, host: str, port: int) -> bool:
-        """Whether the name resolves, and somebody listens."""
+        """Return whether the host name resolves and the port accepts connections."""
         address = _address(host, port)
         found = await self._resolved(host)
         if isinstance(found, str):
@@ -131,7 +130,7 @@ class Diagnosis:
         return False
 
     async def _resolved(self, host: str) -> list[str] | str:
-        """The addresses, or why there are none."""
+        """Return the addresses of `host`, or an error message if the lookup fails."""
         try:
             async with asyncio.timeout(self._timeout_ms / 1000):
                 return await self._env.network.names.addresses(host)
@@ -141,7 +140,7 @@ class Diagnosis:
             return str(error)
 
     async def _way_in(self, host: str, port: int) -> Access | None:
-        """How to be let in, once it is known what the listener wants; None where nobody is."""
+        """Report the listener's security protocol and return settings that can connect to it, or None."""
         address = _address(host, port)
         spoken = await self._spoken(host, port)
         if isinstance(spoken, Finding):
@@ -167,7 +166,7 @@ class Diagnosis:
         return None if mechanisms else Access(_credulous()) if is_encrypted else OPEN
 
     async def _spoken(self, host: str, port: int) -> tuple[bool, tuple[str, ...]] | Finding:
-        """Whether it has TLS, and which mechanisms for logins."""
+        """Return whether the listener uses TLS and its SASL mechanisms, or a finding if detection fails."""
         address = _address(host, port)
         failure: Exception | None = None
         for access in (OPEN, Access(_credulous())):
@@ -192,7 +191,7 @@ class Diagnosis:
         return Finding(address, "protocol", f"{what}: that is no Kafka broker", cure)
 
     async def _let_in(self, host: str, port: int, protocol: str) -> Access | None:
-        """Try the client's own settings."""
+        """Connect with the client's settings. Return them on success, or None on failure."""
         assert self._access is not None
         address = _address(host, port)
         link = self._link(host, port, self._access)
@@ -214,7 +213,7 @@ class Diagnosis:
         return self._access
 
     async def _metadata(self, host: str, port: int, access: Access) -> MetadataResponse | None:
-        """What the cluster says of itself."""
+        """Fetch and report the API versions and cluster metadata. Return None if no usable metadata is available."""
         address = _address(host, port)
         link = self._link(host, port, access)
         try:
@@ -241,7 +240,7 @@ class Diagnosis:
         return found
 
     async def _check_brokers(self, asked: str, metadata: MetadataResponse, access: Access) -> None:
-        """Whether each is where the cluster sends clients."""
+        """Check that each broker is reachable at its advertised address."""
         left = deque(sorted(metadata.brokers, key=lambda broker: broker.node_id))
         while left:
             batch = [left.popleft() for _ in range(min(AT_ONCE, len(left)))]
@@ -290,7 +289,7 @@ class Diagnosis:
         try:
             problems = await _quorum_problems(cluster)
             has_quorum = not problems
-            # New partitions and restarted brokers are briefly behind, so report only what lasts for the timeout.
+            # New partitions and restarted brokers lag briefly, so report only problems that outlast the timeout.
             deadline = self._env.clock.monotonic() + (timeout_s if has_quorum else 0)
             while found := await _replication_problems(cluster, options, has_quorum=has_quorum):
                 if self._env.clock.monotonic() >= deadline:
@@ -325,7 +324,7 @@ async def _quorum_problems(cluster: ClusterClient) -> list[Problem]:
         await quorum(cluster)
     except (ClientError, LinkError) as error:
         if isinstance(error, RequestFailed) and not error.code.retriable:
-            return []  # for example, the client may not describe the cluster
+            return []  # for example, the client is not authorized to describe the cluster
         found = "the controller quorum has no leader, so the cluster cannot elect partition leaders or change metadata"
         cure = (
             "start the controllers that are down, until a majority runs; if the majority is lost for good, stop all"
@@ -345,7 +344,7 @@ async def _replication_problems(cluster: ClusterClient, options: str, *, has_quo
 
 
 async def _mechanisms(link: Link) -> tuple[str, ...]:
-    """By what one logs in there; nothing where nobody has to."""
+    """Return the listener's SASL mechanisms, or an empty tuple if it does not use SASL."""
     with suppress(UnsupportedByPeer):
         answer = await link.send(SaslHandshakeRequest(mechanism=WHICH_ONES))
         if answer.error_code == ErrorCode.UNSUPPORTED_SASL_MECHANISM:
@@ -354,7 +353,7 @@ async def _mechanisms(link: Link) -> tuple[str, ...]:
 
 
 def _credulous() -> ssl.SSLContext:
-    """TLS with whoever answers: nothing secret is said."""
+    """Return a TLS context that skips certificate verification. Never send credentials over it."""
     context = ssl.create_default_context()
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE

@@ -20,9 +20,13 @@ from blumfeld.cli.session import access_by, bootstrap_option, command_config_opt
 def command(servers: str | None, bootstrap: str, command_config: str | None, timeout_s: float, as_json: bool) -> None:
     """Check that clients can connect to a cluster and that its partitions are replicated.
 
-    Looks up the name, dials the port, finds out whether it wants TLS or a login, and tries every address that the
-    cluster sends clients to. Then reports dead brokers, offline and under-replicated partitions, and internal topics
-    with one replica. Each problem comes with its fix. The exit code is 1 if there is a problem.
+    Resolves the host name, connects to the port, detects TLS and SASL, and tries every advertised listener. Then
+    reports dead brokers, offline and under-replicated partitions, and internal topics with one replica. Each problem is
+    shown with its fix. The exit code is 1 if there is a problem.
+
+    \\b
+    Example:
+      blumfeld doctor localhost:9092
     """
     from blumfeld.cli.diagnosis import Diagnosis, Finding
     from blumfeld.client.cluster import parse_servers
