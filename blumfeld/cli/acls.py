@@ -18,7 +18,10 @@ COLUMNS = ("principal", "permission", "operation", "resource", "name", "pattern"
 
 
 @click.group(
-    "acls", cls=HandingOnGroup, otherwise="`blumfeld acls list NAME` shows theirs", invoke_without_command=True
+    "acls",
+    cls=HandingOnGroup,
+    otherwise="use `blumfeld acls list NAME` to list the ACLs of a principal",
+    invoke_without_command=True,
 )
 @json_option
 @bootstrap_option
@@ -55,7 +58,14 @@ async def list_command(cluster: ClusterClient, as_json: bool, **options: Any) ->
     found: dict[Rule, None] = {}
     for wanted in Wanted.of(options).filters():
         found.update(dict.fromkeys(await list_acls(cluster, wanted)))
-    _show(found, as_json=as_json, nothing="no ACLs: only super.users may do anything, or everybody everything")
+    _show(
+        found,
+        as_json=as_json,
+        nothing=(
+            "No ACLs found. Without a matching ACL, only super.users have access, unless "
+            "allow.everyone.if.no.acl.found is true."
+        ),
+    )
 
 
 @command.command("add")
@@ -89,8 +99,10 @@ async def remove(cluster: ClusterClient, as_json: bool, **options: Any) -> None:
     """
     wanted = Wanted.of(options)
     if not (wanted.allowed or wanted.denied or wanted.resources):
-        raise click.UsageError("which? Name a PRINCIPAL, a --topic, a --group …")
-    _show(await delete_acls(cluster, wanted.filters()), as_json=as_json, nothing="there were none")
+        raise click.UsageError(
+            "Specify the ACLs to remove: give a PRINCIPAL or a resource, such as --topic or --group."
+        )
+    _show(await delete_acls(cluster, wanted.filters()), as_json=as_json, nothing="No matching ACLs found.")
 
 
 def _show(rules: Iterable[Rule], *, as_json: bool, nothing: str = "") -> None:

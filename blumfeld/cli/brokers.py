@@ -30,13 +30,15 @@ _SOURCES: dict[int, str] = {
 }
 
 broker_argument = click.argument("broker", type=Whole(min=0), required=False)
-all_option = click.option("--all", "all_brokers", is_flag=True, help="The cluster-wide defaults for all brokers.")
+all_option = click.option(
+    "--all", "all_brokers", is_flag=True, help="Use the cluster-wide defaults for all brokers instead of one BROKER."
+)
 
 
 @click.group(
     "brokers",
     cls=HandingOnGroup,
-    otherwise="`blumfeld brokers describe ID` shows one broker",
+    otherwise="use `blumfeld brokers describe ID` to show one broker",
     invoke_without_command=True,
 )
 @json_option

@@ -89,8 +89,8 @@ def _ask(nodes: Controls, verb: str, *, as_json: bool, **what: Any) -> None:
             each["broker"],
             datetime.fromtimestamp(each["time_ms"] / 1000, UTC).isoformat(" ", "milliseconds"),
             f"{each['ahead_ms'] / 1000:+.3f} s",
-            "frozen" if each["frozen"] else "runs",
+            "frozen" if each["frozen"] else "running",
         )
         for each in shown
     ]
-    show(rows, ("broker", "time", "ahead", "state"), as_json=False, nothing="no broker")
+    show(rows, ("broker", "time", "ahead", "state"), as_json=False, nothing="No brokers found.")

@@ -26,13 +26,23 @@ _OF_UP: Final = [option for option in up.command.params if option.name != "seed_
 @click.command("clone")
 @click.argument("source", metavar="[HOST:PORT[,…]]", required=False)
 @command_config_option
-@click.option("--topic", "-t", "topics", multiple=True, help="Only this topic; repeatable.")
+@click.option("--topic", "-t", "topics", multiple=True, help="Copy only this topic; repeatable.")
 @click.option(
-    "--records", type=click.IntRange(0), default=0, metavar="N", help="The last N of each partition, too.  [default: 0]"
+    "--records",
+    type=click.IntRange(0),
+    default=0,
+    metavar="N",
+    help="Also copy the last N records of each partition.  [default: 0]",
 )
-@click.option("--to", metavar="HOST:PORT[,…]", help="A cluster that runs, in place of a new one.")
-@click.option("--to-command-config", type=click.Path(exists=True, dir_okay=False), help="How to get in there.")
-@click.option("--save", type=click.Path(dir_okay=False), help="Write a file for `up --seed`, and start nothing.")
+@click.option("--to", metavar="HOST:PORT[,…]", help="Copy to this running cluster instead of starting a new one.")
+@click.option(
+    "--to-command-config",
+    type=click.Path(exists=True, dir_okay=False),
+    help="Client properties file with the TLS and SASL settings for the --to cluster.",
+)
+@click.option(
+    "--save", type=click.Path(dir_okay=False), help="Write a seed file for `up --seed` instead of starting a cluster."
+)
 @click.pass_context
 def command(
     context: click.Context,
@@ -65,12 +75,14 @@ def command(
     if to is not None or save is not None:
         for option in _OF_UP:
             if context.get_parameter_source(str(option.name)) is ParameterSource.COMMANDLINE:
-                raise click.UsageError(f"{option.opts[0]} is for a new cluster: leave --to and --save out")
+                raise click.UsageError(
+                    f"{option.opts[0]} applies only to a new cluster and cannot be combined with --to or --save."
+                )
     seeds: list[Seed] = []
     client_command(_read)(bootstrap=source, command_config=command_config, topics=topics, records=records, seeds=seeds)
     (seed,) = seeds
     many = sum(len(topic.records) for topic in seed.topics)
-    hint = "" if records else " (--records N takes the last N of each partition)"
+    hint = "" if records else " (use --records N to copy the last N of each partition)"
     click.echo(f"{source}: topics {len(seed.topics)}, records {many}{hint}, ACLs {len(seed.acls)}", err=True)
     if to is not None:
         client_command(_write)(bootstrap=to, command_config=to_command_config, seed=seed)
@@ -79,7 +91,11 @@ def command(
             _save(seed, save)
     if to is None and save is None:
         if seed.acls and not (for_up["users"] or for_up["oauth"]):
-            click.echo("Warning: without ACLs, as nobody has to log in: --user NAME:PASSWORD changes that", err=True)
+            click.echo(
+                "Warning: ACLs were not copied because the new cluster has no authentication. Add --user "
+                "NAME:PASSWORD to enable it.",
+                err=True,
+            )
             seed.acls = []
         with tempfile.TemporaryDirectory(prefix="blumfeld-") as scratch:
             file = os.path.join(scratch, "seed.json")
@@ -95,7 +111,7 @@ async def _read(cluster: ClusterClient, topics: tuple[str, ...], records: int, s
 
     seed, no_acls = await seed_of(cluster, topics, records)
     if no_acls is not None:
-        click.echo(f"Warning: without ACLs: {no_acls}", err=True)
+        click.echo(f"Warning: ACLs were not copied: {no_acls}", err=True)
     seeds.append(seed)
 
 
@@ -108,14 +124,14 @@ async def _write(cluster: ClusterClient, seed: Seed) -> None:
 
     made = await plant(cluster, seed)
     for topic in seed.topics:
-        click.echo(f"{'made' if topic.name in made else 'there already:'} {topic.name}")
+        click.echo(f"{'Created' if topic.name in made else 'Already exists:'} {topic.name}")
     if seed.acls:
         try:
             await create_acls(cluster, [rule for text in seed.acls for rule in rules_of(text)])
         except RequestFailed as error:
             if error.code != ErrorCode.SECURITY_DISABLED:
                 raise
-            click.echo("Warning: without ACLs, as that cluster has none", err=True)
+            click.echo("Warning: ACLs were not copied because the target cluster has no authorizer.", err=True)
 
 
 def _save(seed: Seed, path: str) -> None:

@@ -15,11 +15,13 @@ from blumfeld.cli.sources import properties
 
 @click.command("config")
 @click.argument("names", nargs=-1, shell_complete=properties)
-@click.option("--list", "list_all", is_flag=True, help="Every property with its default and meaning.")
+@click.option("--list", "list_all", is_flag=True, help="List every property with its type, default and description.")
 @sources.start
 @json_option
-@click.option("--ready-file", hidden=True, expose_value=False, help="As for `up`; without effect here.")
-@click.option("--restart", is_flag=True, hidden=True, expose_value=False, help="As for `up`; without effect here.")
+@click.option("--ready-file", hidden=True, expose_value=False, help="Accepted for compatibility with `up`; ignored.")
+@click.option(
+    "--restart", is_flag=True, hidden=True, expose_value=False, help="Accepted for compatibility with `up`; ignored."
+)
 def command(
     names: tuple[str, ...],
     list_all: bool,
@@ -55,8 +57,8 @@ def command(
     unknown = [name for name in names if name not in BROKER_OPTIONS]
     if unknown:
         close = get_close_matches(unknown[0], BROKER_OPTIONS, n=1)
-        hint = f"did you mean {close[0]}?" if close else "`blumfeld config --list` shows all"
-        raise click.ClickException(f"there is no property {', '.join(unknown)}: {hint}")
+        hint = f"did you mean {close[0]}?" if close else "use `blumfeld config --list` to list all properties"
+        raise click.ClickException(f"Unknown property {', '.join(unknown)}: {hint}")
     if list_all:
         show(
             [
@@ -78,7 +80,7 @@ def command(
     if names and not as_json:
         for name in names:
             click.echo(describe_option(BROKER_OPTIONS[name]))
-            click.echo(f"  here: {config.text(name) or 'none'} ({config.origin(name)})")
+            click.echo(f"  Effective value: {config.text(name) or 'none'} ({config.origin(name)})")
         return
     chosen = names or tuple(sorted(name for name in config if config.is_given(name)))
     show(

@@ -36,26 +36,49 @@ CONNECT_TIMEOUT_MS = 3_000
 @click.argument("servers", metavar="[HOST:PORT[,…]]", required=False)
 @bootstrap_option
 @command_config_option
-@click.option("--port", type=Whole(0, 65535), help="Of the pages; 0: any.  [default: 9080, or a free one]")
-@click.option("--host", default=HOST, show_default=True, help="Of the pages. What others reach needs a password.")
-@click.option("--password", envvar=PASSWORD, show_envvar=True, help="What one has to know to see them.")
-@click.option("--password-file", type=click.Path(exists=True, dir_okay=False), help="Has it in its first line.")
-@click.option("--no-password", is_flag=True, help="All users of this machine may do what the console may.")
+@click.option(
+    "--port",
+    type=Whole(0, 65535),
+    help="Port of the web console; 0 picks a free port.  [default: 9080, or a free port]",
+)
+@click.option(
+    "--host", default=HOST, show_default=True, help="Address to listen on. A non-loopback address requires a password."
+)
+@click.option("--password", envvar=PASSWORD, show_envvar=True, help="Console password.")
+@click.option(
+    "--password-file",
+    type=click.Path(exists=True, dir_okay=False),
+    help="Read the console password from the first line of FILE.",
+)
+@click.option(
+    "--no-password",
+    is_flag=True,
+    help="Run without a password, which gives every local user the console's access to the cluster.",
+)
 @click.option(
     "--schemas",
     type=click.Path(exists=True, file_okay=False),
-    help="Has files by which records are read: orders-value.avsc, orders-key.proto.  [default: in memory]",
+    help=(
+        "Directory of schemas for decoding records, such as orders-value.avsc and orders-key.proto.  [default: "
+        "keep schemas in memory]"
+    ),
 )
-@click.option("--read-only", is_flag=True, help="Nothing can be changed there.")
+@click.option("--read-only", is_flag=True, help="Disable all actions that change the cluster.")
 @click.option(
     "--ready-file",
     "ready_files",
     multiple=True,
     envvar=READY_FILE,
     type=click.Path(dir_okay=False),
-    help="What `up` wrote there, instead of HOST:PORT: it names the control ports, too.",
+    help="Read the broker addresses and control ports from this `up --ready-file` instead of HOST:PORT; repeatable.",
 )
-@click.option("--socket", "descriptor", type=int, hidden=True, help="One that listens, from who started us.")
+@click.option(
+    "--socket",
+    "descriptor",
+    type=int,
+    hidden=True,
+    help="File descriptor of a listening socket inherited from the parent process.",
+)
 @click.option("--stop-with-stdin", is_flag=True, hidden=True)
 @click.pass_context
 def command(
@@ -108,7 +131,7 @@ def _first_line(file: str) -> str:
     """Return the password in the first line of `file`. Raises StartError if the line is empty."""
     password = read_text_file(file).partition("\n")[0]
     if not password:
-        raise StartError(f"{file} has no password in its first line")
+        raise StartError(f"The first line of the password file {file} is empty.")
     return password
 
 
@@ -116,13 +139,13 @@ def _check(host: str, password: str, *, has_login: bool, no_password: bool) -> N
     """Raise StartError if a password is required but missing. Console users act with the console's credentials."""
     if password:
         return
-    by = f"say it by ${PASSWORD} or --password-file"
+    by = f"set ${PASSWORD} or use --password-file"
     if not is_loopback(host):
-        raise StartError(f"others reach {host}, so the console needs a password: {by}")
+        raise StartError(f"The console needs a password because {host} is reachable from other machines: {by}.")
     if has_login and not no_password:
         raise StartError(
-            "the console logs in to the cluster, and all users of this machine could do what it may there:"
-            f" it needs a password ({by}), or --no-password"
+            "The console needs a password because every local user could otherwise use its cluster "
+            f"credentials: {by}. To accept that risk, use --no-password."
         )
 
 
@@ -133,7 +156,7 @@ def _read(files: Sequence[str]) -> list[Ready]:
         try:
             found.append(Ready.read(file))
         except (OSError, ValueError, KeyError, TypeError) as error:
-            raise ValueError(f"{file} is no ready file that can be read: {error}") from error
+            raise ValueError(f"Cannot read the ready file {file}: {error}") from error
     return [ready for ready in found if ready is not None]
 
 

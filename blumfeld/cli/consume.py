@@ -29,42 +29,75 @@ def template_of(given: str) -> str:
     try:
         given.format(**to_fields(Consumed("topic", 0, 0, 0, b"key", b"value", ())))
     except (LookupError, AttributeError, ValueError, TypeError) as error:
-        raise click.BadParameter(f"{given!r} is no format: {error}; there are {FIELDS}") from error
+        raise click.BadParameter(
+            f"{given!r} is not a valid format: {error}. The available fields are {FIELDS}."
+        ) from error
     return given
 
 
 @click.command("consume")
 @click.argument("topic", shell_complete=topics)
-@click.option("--from-start", "--from-beginning", is_flag=True, help="From the first record; otherwise only new ones.")
-@click.option("--offset", type=Whole(min=0), help="From this offset on (each partition).")
-@click.option("--timestamp", type=Whole(min=0), help="From the first record at or after this time (Unix ms).")
-@click.option("-p", "--partition", type=int, help="Only this partition.")
+@click.option(
+    "--from-start",
+    "--from-beginning",
+    is_flag=True,
+    help="Start at the earliest offset instead of waiting for new records.",
+)
+@click.option("--offset", type=Whole(min=0), help="Start at this offset in each partition.")
+@click.option(
+    "--timestamp", type=Whole(min=0), help="Start at the first record at or after this timestamp (Unix milliseconds)."
+)
+@click.option("-p", "--partition", type=int, help="Consume only this partition.")
 @click.option(
     "-g",
     "--group",
     metavar="NAME",
     shell_complete=groups,
-    help="As a member of this group: from where it has committed on, and what is shown is committed.",
+    help="Join this consumer group, resume from its committed offsets, and commit the printed records.",
 )
-@click.option("-n", "--count", type=Whole(min=1), help="Stop after so many records.")
-@click.option("-f", "--follow/--no-follow", default=None, help="Wait for more; default: only without --from-start.")
+@click.option("-n", "--count", type=Whole(min=1), help="Exit after printing this many records.")
+@click.option(
+    "-f",
+    "--follow/--no-follow",
+    default=None,
+    help=(
+        "Keep waiting for new records at the end of the topic.  [default: follow, unless --from-start, --offset or "
+        "--timestamp is given]"
+    ),
+)
 @click.option(
     "--where",
     type=Filter,
     metavar="TEXT",
-    help="Only records that have this: words, 'key:table-4', '.customer.name=Ada .amount>10', '-cancelled'.",
+    help=(
+        "Print only records that match this filter, such as 'word', 'key:table-4', '.customer.name=Ada "
+        ".amount>10' or '-cancelled'."
+    ),
 )
-@click.option("--headers", "with_headers", is_flag=True, help="Show headers.")
-@click.option("--format", "template", type=template_of, metavar="TEXT", help=f"Python format: {FIELDS}.")
-@click.option("--json", "as_json", is_flag=True, help="One JSON object a record; `produce --json` reads it again.")
-@click.option("--raw", is_flag=True, help="Only values, byte for byte, and nothing between them but a --delimiter.")
+@click.option("--headers", "with_headers", is_flag=True, help="Print record headers.")
+@click.option(
+    "--format",
+    "template",
+    type=template_of,
+    metavar="TEXT",
+    help=f"Python format string for each record, with the fields {FIELDS}.",
+)
+@click.option(
+    "--json",
+    "as_json",
+    is_flag=True,
+    help="Print one JSON object per record, in the format that `produce --json` reads.",
+)
+@click.option(
+    "--raw", is_flag=True, help="Print only the raw value bytes, with no separator unless --delimiter is given."
+)
 @click.option(
     "--delimiter",
     type=escaped,
     metavar="TEXT",
-    help=r"What follows each record, as '\n' or '\0'.  [default: a new line; with --raw nothing]",
+    help="Separator printed after each record, such as '\\n' or '\\0'.  [default: newline; none with --raw]",
 )
-@click.option("--read-committed", is_flag=True, help="Leave records of open and aborted transactions out.")
+@click.option("--read-committed", is_flag=True, help="Skip records of open and aborted transactions.")
 @client_command
 async def command(
     cluster: ClusterClient,
@@ -92,14 +125,16 @@ async def command(
       blumfeld consume orders --group billing --count 10
     """
     if raw and (as_json or template is not None or with_headers):
-        raise click.UsageError("--raw shows values alone: leave --json, --format and --headers out")
+        raise click.UsageError("--raw prints only values and cannot be combined with --json, --format or --headers.")
     if group is not None and (partition is not None or offset is not None or timestamp is not None or follow is False):
         raise click.UsageError(
-            "a --group says where to read, and waits for more: "
-            "leave --partition, --offset, --timestamp and --no-follow out"
+            "--group resumes from the committed offsets and keeps waiting, so it cannot be combined with "
+            "--partition, --offset, --timestamp or --no-follow."
         )
     if group is not None and where:
-        raise click.UsageError("a --group commits what it gives, so all of it is shown: leave --where out")
+        raise click.UsageError(
+            "--group cannot be combined with --where, because records that are filtered out would be committed too."
+        )
     end = delimiter if delimiter is not None else b"" if raw else LINE_END
 
     def show(record: Consumed) -> None:
@@ -173,7 +208,7 @@ async def _shared(
 
     await cluster.topic(topic, leading=())
     if sys.stdout.isatty() and sys.stderr.isatty():
-        click.echo(f"waiting for what group {group} gives us; Ctrl-C ends", err=True)
+        click.echo(f"Waiting for records in group {group}. Press Ctrl-C to stop.", err=True)
     left, committed = count, dict[tuple[str, int], int]()
     async with GroupConsumer(cluster, group, [topic], reset=reset, read_committed=read_committed) as consumer:
         while left is None or left > 0:
@@ -194,9 +229,11 @@ def _distance(positions: Mapping[int, int], ends: Mapping[int, int]) -> int:
 
 def _say_what_to_expect(topic: str, *, from_past: bool, nothing: bool) -> None:
     if nothing:
-        click.echo(f"nothing is there in {topic}; --follow waits for more", err=True)
+        click.echo(f"No records found in {topic}. Use --follow to wait for new records.", err=True)
     elif not from_past:
-        click.echo("waiting for new records; --from-start shows those that are there; Ctrl-C ends", err=True)
+        click.echo(
+            "Waiting for new records. Use --from-start to print existing records. Press Ctrl-C to stop.", err=True
+        )
 
 
 def _render(record: Consumed, with_headers: bool, template: str | None, as_json: bool) -> str:

@@ -105,7 +105,9 @@ def _become(command: Sequence[str]) -> None:
     try:
         os.execvp(command[0], list(command))  # noqa: S606  runs the user's own container command
     except OSError as error:
-        sys.exit(f"{command[0]}: {error.strerror}; a command of this image, or options of `blumfeld up`, are expected")
+        sys.exit(
+            f"Cannot run {command[0]}: {error.strerror}. Expected a command in this image or options of `blumfeld up`."
+        )
 
 
 class _ToolOutput(io.FileIO):

@@ -27,23 +27,29 @@ Controls: TypeAlias = dict[int, Control]
 def control_command(function: Callable[..., None]) -> Callable[..., None]:
     """Add the options that locate a cluster's control ports, and pass their clients as the first argument."""
 
-    @click.option("--control", metavar="HOST:PORT", help="The control port of one node.")
-    @click.option("--data", type=click.Path(exists=True, file_okay=False), help="The cluster's data directory.")
+    @click.option("--control", metavar="HOST:PORT", help="Address of the control port of one node.")
+    @click.option(
+        "--data",
+        type=click.Path(exists=True, file_okay=False),
+        help="Find the control ports in this data directory of `up --data`.",
+    )
     @click.option(
         "--ready-file",
         "ready_files",
         multiple=True,
         type=click.Path(dir_okay=False),
-        help=f"What `up` wrote there; several: of its nodes.  [default: ${READY_FILE}]",
+        help=f"Find the control ports in this `up --ready-file`; repeatable.  [default: ${READY_FILE}]",
     )
-    @click.option("--broker", type=int, metavar="ID", help="One broker alone.  [default: all of them]")
+    @click.option("--broker", type=int, metavar="ID", help="Apply to this broker only.  [default: all brokers]")
     @functools.wraps(function)
     def body(
         control: str | None, data: str | None, ready_files: tuple[str, ...], broker: int | None, **others: Any
     ) -> None:
         nodes = _found(control, data, ready_files or tuple(filter(None, (os.environ.get(READY_FILE),))))
         if broker is not None and broker not in nodes:
-            raise click.ClickException(f"there is no broker {broker}: ids are {', '.join(map(str, nodes))}")
+            raise click.ClickException(
+                f"Broker {broker} does not exist. The broker IDs are {', '.join(map(str, nodes))}."
+            )
         try:
             function(nodes if broker is None else {broker: nodes[broker]}, **others)
         except ControlRefused as error:
@@ -68,13 +74,15 @@ def _found(control: str | None, data: str | None, ready_files: tuple[str, ...]) 
         try:
             ready = Ready.read(os.fspath(file))
         except (OSError, ValueError, KeyError, TypeError) as error:
-            raise click.ClickException(f"{file} is no ready file that can be read: {error}") from error
+            raise click.ClickException(f"Cannot read the ready file {file}: {error}") from error
         urls |= {} if ready is None else ready.control
     if not urls:
         where = data or ", ".join(ready_files)
         raise click.ClickException(
-            (f"nothing in {where} says where a control port is" if where else "no cluster is named")
-            + ": start it with `blumfeld up --set blumfeld.control.port=0` (profile test has it so), and name it with"
-            " --data, --ready-file or --control"
+            (f"No control port found in {where}" if where else "No cluster specified")
+            + (
+                ". Start the cluster with `blumfeld up --set blumfeld.control.port=0` or `--profile test`, and "
+                "select it with --data, --ready-file or --control."
+            )
         )
     return {int(number): Control(url, f"node {number}") for number, url in urls.items()}

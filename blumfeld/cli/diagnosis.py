@@ -105,7 +105,7 @@ class Diagnosis:
                         address,
                         "cluster",
                         f"belongs to another cluster: {metadata.cluster_id}, not {self._cluster_id}",
-                        "name brokers of one cluster only",
+                        "list only brokers of the same cluster as bootstrap servers",
                     )
                 )
 
@@ -115,16 +115,16 @@ class Diagnosis:
         found = await self._resolved(host)
         if isinstance(found, str):
             cure = (
-                f"use a name or an address that this machine knows, or add {host} to its /etc/hosts; names of"
-                " containers are known only within their network"
+                f"use a host name or address that this machine can resolve, or add {host} to /etc/hosts; "
+                "container names resolve only inside their network"
             )
             self._tell(Finding(address, "name", found, cure))
             return False
         if found != [host]:
-            self._tell(Finding(address, "name", f"{host} is {', '.join(found)}"))
+            self._tell(Finding(address, "name", f"{host} resolves to {', '.join(found)}"))
         failures = [await probe(self._env, each, port, timeout_ms=self._timeout_ms) for each in found]
         if None in failures:
-            self._tell(Finding(address, "port", f"{found[failures.index(None)]} answers at port {port}"))
+            self._tell(Finding(address, "port", f"{found[failures.index(None)]} accepts connections on port {port}"))
             return True
         self._tell(Finding(address, "port", str(failures[0]), _silence_cure(str(failures[0]))))
         return False
@@ -135,7 +135,7 @@ class Diagnosis:
             async with asyncio.timeout(self._timeout_ms / 1000):
                 return await self._env.network.names.addresses(host)
         except TimeoutError:
-            return f"no name server says what {host} is"
+            return f"the DNS lookup of {host} timed out"
         except (OSError, ValueError) as error:
             return str(error)
 
@@ -148,20 +148,20 @@ class Diagnosis:
             return None
         is_encrypted, mechanisms = spoken
         protocol = f"{'SASL_' if mechanisms else ''}{'SSL' if is_encrypted else 'PLAINTEXT'}"
-        wanted = f"a listener of Kafka's with {protocol.replace('_', ' and ')}"
+        wanted = f"Kafka listener with {protocol.replace('_', ' and ')}"
         if protocol == "PLAINTEXT":
-            wanted = "a listener of Kafka's, without TLS and logins"
+            wanted = "Kafka listener without TLS or authentication"
         if mechanisms:
-            wanted += f"; one logs in by {' or '.join(mechanisms)}"
+            wanted += f"; clients authenticate with {' or '.join(mechanisms)}"
         if self._access is not None:
             self._tell(Finding(address, "protocol", wanted))
             return await self._let_in(host, port, protocol)
         needed = [f"security.protocol={protocol}"]
         if mechanisms:
-            needed += [f"sasl.mechanism={mechanisms[0]}", "sasl.jaas.config with user and password"]
+            needed += [f"sasl.mechanism={mechanisms[0]}", "sasl.jaas.config with a username and password"]
         if is_encrypted:
-            needed.append("the CA of its certificate in ssl.truststore.location, unless the system trusts it")
-        cure = f"clients need {', '.join(needed)}; --command-config FILE tries a file with these"
+            needed.append("the broker's CA certificate in ssl.truststore.location, unless the system trusts it")
+        cure = f"clients need {', '.join(needed)}; test these settings with --command-config FILE"
         self._tell(Finding(address, "protocol", wanted, "" if protocol == "PLAINTEXT" else cure))
         return None if mechanisms else Access(_credulous()) if is_encrypted else OPEN
 
@@ -178,17 +178,21 @@ class Diagnosis:
                 if "CERTIFICATE_REQUIRED" in str(error.__cause__) or "HANDSHAKE_FAILURE" in str(error.__cause__):
                     if self._access is not None:
                         return True, ()
-                    cure = "give clients one: ssl.keystore.location; --command-config FILE tries a file with that"
-                    return Finding(address, "protocol", "has TLS, and wants a certificate of clients", cure)
+                    cure = (
+                        "set ssl.keystore.location in the client properties, and test them with --command-config FILE"
+                    )
+                    return Finding(address, "protocol", "uses TLS and requires a client certificate", cure)
             except (LinkError, ProtocolError) as error:
                 failure = failure or error
             finally:
                 link.close()
         if isinstance(failure, TimedOut):
-            return Finding(address, "protocol", f"says nothing: {failure}", "restart it if it is a broker that hangs")
-        what = "speaks another protocol" if isinstance(failure, ProtocolError) else "ends connections"
-        cure = "name the port of a broker's listener: this one is another service's (HTTP, a registry, a proxy?)"
-        return Finding(address, "protocol", f"{what}: that is no Kafka broker", cure)
+            return Finding(
+                address, "protocol", f"does not respond: {failure}", "if this is a broker, it may be hung; restart it"
+            )
+        what = "uses another protocol" if isinstance(failure, ProtocolError) else "closes the connection"
+        cure = "use the port of a broker listener; this port may belong to an HTTP server, a schema registry or a proxy"
+        return Finding(address, "protocol", f"{what}, so it is not a Kafka broker", cure)
 
     async def _let_in(self, host: str, port: int, protocol: str) -> Access | None:
         """Connect with the client's settings. Return them on success, or None on failure."""
@@ -198,18 +202,21 @@ class Diagnosis:
         try:
             await link.connect()
             if protocol.startswith("SASL_") and self._access.login is None:
-                raise Closed("the settings have no login")
+                raise Closed("the client properties have no SASL credentials")
         except (LinkError, ProtocolError) as error:
             has_tls, has_login = self._access.tls is not None, self._access.login is not None
             if (has_tls, has_login) == ("SSL" in protocol, protocol.startswith("SASL_")):
-                cure = "mend that in these settings, whose security.protocol is right; the broker's log says more"
+                cure = (
+                    "security.protocol is correct, so check the credentials and certificates; the broker log "
+                    "has details"
+                )
             else:
-                cure = f"these settings must have security.protocol={protocol}, and what that takes"
-            self._tell(Finding(address, "login", f"does not let the client in: {error}", cure))
+                cure = f"set security.protocol={protocol} and its related settings in the client properties"
+            self._tell(Finding(address, "login", f"rejects the client: {error}", cure))
             return None
         finally:
             link.close()
-        self._tell(Finding(address, "login", "lets the client in with these settings"))
+        self._tell(Finding(address, "login", "accepts the client with these settings"))
         return self._access
 
     async def _metadata(self, host: str, port: int, access: Access) -> MetadataResponse | None:
@@ -222,18 +229,20 @@ class Diagnosis:
             )
             found: MetadataResponse = await link.send(MetadataRequest(topics=[], allow_auto_topic_creation=False))
         except UnsupportedByPeer:
-            cure = "clients need a broker's listener: that is another port, or another node"
+            cure = "use a broker listener, which is on another port or another node"
             self._tell(Finding(address, "cluster", "is a controller, not a broker", cure))
             return None
         except (LinkError, ProtocolError) as error:
-            self._tell(Finding(address, "cluster", f"does not say where the brokers are: {error}", "look into its log"))
+            self._tell(
+                Finding(address, "cluster", f"does not return cluster metadata: {error}", "check the broker log")
+            )
             return None
         finally:
             link.close()
         self._tell(Finding(address, "versions", _versions(versions)))
         if not found.brokers:
-            cure = "start the cluster's brokers; if they run, their logs say why they are fenced"
-            self._tell(Finding(address, "cluster", "knows no broker that serves", cure))
+            cure = "start the brokers; if they are running, check their logs to see why they are fenced"
+            self._tell(Finding(address, "cluster", "reports no active brokers", cure))
             return None
         many = f"{len(found.brokers)} brokers" if len(found.brokers) > 1 else "1 broker"
         self._tell(Finding(address, "cluster", f"cluster {found.cluster_id} has {many}"))
@@ -251,25 +260,27 @@ class Diagnosis:
         address = _address(broker.host, broker.port)
         name = f"broker {broker.node_id}"
         cure = (
-            f"set advertised.listeners of {name} to an address that clients reach (from here {asked} answers); clients"
-            " in a container network and outside of it need a listener each"
+            f"set advertised.listeners of {name} to an address that clients can reach ({asked} is reachable "
+            "from here); clients inside and outside a container network need separate listeners"
         )
         resolved = await self._resolved(broker.host)
         if isinstance(resolved, str):
-            return Finding(address, "broker", f"clients are sent there for {name}, but {resolved}", cure)
+            return Finding(address, "broker", f"{name} advertises this address, but {resolved}", cure)
         link = self._link(broker.host, broker.port, access)
         try:
             own: MetadataResponse = await link.send(MetadataRequest(topics=[], allow_auto_topic_creation=False))
         except (LinkError, ProtocolError) as error:
             if address != asked and isinstance(error, Refused | TimedOut):
                 cure = f"start or restart {name} if it has stopped; otherwise {cure}"
-            return Finding(address, "broker", f"clients are sent there for {name}, in vain: {error}", cure)
+            return Finding(
+                address, "broker", f"{name} advertises this address, but the connection failed: {error}", cure
+            )
         finally:
             link.close()
         if own.cluster_id != self._cluster_id:
-            other = f"clients are sent there for {name}, but another cluster answers ({own.cluster_id})"
+            other = f"{name} advertises this address, but it belongs to another cluster ({own.cluster_id})"
             return Finding(address, "broker", other, cure)
-        return Finding(address, "broker", f"{name} is there")
+        return Finding(address, "broker", f"{name} is reachable")
 
     async def _check_replication(self, address: str, access: Access) -> None:
         """Report problems of the quorum, the brokers and the partitions. A healthy cluster adds no finding."""
@@ -362,18 +373,18 @@ def _credulous() -> ssl.SSLContext:
 
 def _silence_cure(failure: str) -> str:
     if "nobody listens" in failure:
-        return "start the broker, or name its port; a container must publish it (docker run -p 9092:9092)"
-    return "a firewall, a VPN or another network is between: clients need a way to that address"
+        return "start the broker or correct the port; a container must publish the port (docker run -p 9092:9092)"
+    return "check that no firewall, VPN or network boundary blocks this address"
 
 
 def _versions(answer: ApiVersionsResponse) -> str:
     level = next((f.max_version_level for f in answer.finalized_features if f.name == "metadata.version"), None)
     fetch = next((api.min_version for api in answer.api_keys if api.api_key == ApiKey.FETCH), 0)
     if level is None:
-        release = "features of Apache Kafka before 3.3, or with ZooKeeper"
+        release = "feature level of Apache Kafka before 3.3, or a ZooKeeper cluster"
     else:
-        release = f"features of Apache Kafka {release_of(level)} (metadata.version {level})"
-    return f"{release}; clients of {'2.1' if fetch >= KIP_896_FETCH else '0.10'} and newer work"
+        release = f"feature level of Apache Kafka {release_of(level)} (metadata.version {level})"
+    return f"{release}; supports clients {'2.1' if fetch >= KIP_896_FETCH else '0.10'} and newer"
 
 
 def _address(host: str, port: int) -> str:

@@ -15,7 +15,14 @@ from blumfeld.cli.session import access_by, bootstrap_option, command_config_opt
 @click.argument("servers", metavar="[HOST:PORT[,…]]", required=False)
 @bootstrap_option
 @command_config_option
-@click.option("--timeout", "timeout_s", type=click.FloatRange(0.1, 60), default=3.0, show_default=True, help="Seconds.")
+@click.option(
+    "--timeout",
+    "timeout_s",
+    type=click.FloatRange(0.1, 60),
+    default=3.0,
+    show_default=True,
+    help="Timeout of each check, in seconds.",
+)
 @json_option
 def command(servers: str | None, bootstrap: str, command_config: str | None, timeout_s: float, as_json: bool) -> None:
     """Check that clients can connect to a cluster and that its partitions are replicated.
