@@ -30,7 +30,7 @@ COLUMNS = ("principal", "permission", "operation", "resource", "name", "pattern"
 def command(context: click.Context, as_json: bool, bootstrap: str, command_config: str | None) -> None:
     """List, add and remove ACLs. Without a subcommand, list all ACLs.
 
-    \\b
+    \b
     Examples:
       blumfeld acls
       blumfeld acls add alice --producer --topic orders
@@ -50,7 +50,7 @@ def command(context: click.Context, as_json: bool, bootstrap: str, command_confi
 async def list_command(cluster: ClusterClient, as_json: bool, **options: Any) -> None:
     """List ACLs, optionally filtered by principal or resource.
 
-    \\b
+    \b
     Examples:
       blumfeld acls list alice
       blumfeld acls list --topic orders
@@ -75,7 +75,7 @@ async def list_command(cluster: ClusterClient, as_json: bool, **options: Any) ->
 async def add(cluster: ClusterClient, as_json: bool, **options: Any) -> None:
     """Add ACLs that allow or deny operations to a principal.
 
-    \\b
+    \b
     Examples:
       blumfeld acls add alice --producer --topic orders
       blumfeld acls add bob --consumer --topic orders --group billing
@@ -93,7 +93,7 @@ async def add(cluster: ClusterClient, as_json: bool, **options: Any) -> None:
 async def remove(cluster: ClusterClient, as_json: bool, **options: Any) -> None:
     """Remove the ACLs that match the options, and print them.
 
-    \\b
+    \b
     Example:
       blumfeld acls remove alice --topic orders
     """

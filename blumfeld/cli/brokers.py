@@ -48,7 +48,7 @@ all_option = click.option(
 def command(context: click.Context, as_json: bool, bootstrap: str, command_config: str | None) -> None:
     """List brokers, and show or change their dynamic configs.
 
-    \\b
+    \b
     Examples:
       blumfeld brokers
       blumfeld brokers describe 1
@@ -63,7 +63,7 @@ def command(context: click.Context, as_json: bool, bootstrap: str, command_confi
 async def list_brokers(cluster: ClusterClient, as_json: bool) -> None:
     """List the registered brokers with their replica and leader counts.
 
-    \\b
+    \b
     Example:
       blumfeld brokers list --json
     """
@@ -96,7 +96,7 @@ async def describe(
 ) -> None:
     """Show the configs of BROKER and the source of each value.
 
-    \\b
+    \b
     Example:
       blumfeld brokers describe 1 --all-configs
     """
@@ -128,7 +128,7 @@ async def alter(
 
     The cluster stores the values, and they override the properties that a broker starts with.
 
-    \\b
+    \b
     Example:
       blumfeld brokers alter --all --config log.retention.ms=86400000
     """

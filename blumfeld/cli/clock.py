@@ -19,7 +19,7 @@ def command() -> None:
 
     The cluster must have control ports enabled (blumfeld.control.port).
 
-    \\b
+    \b
     Example:
       blumfeld clock advance 3600 --data ./data
     """
@@ -31,7 +31,7 @@ def command() -> None:
 def freeze(nodes: Controls, as_json: bool) -> None:
     """Freeze the broker clocks at the current time.
 
-    \\b
+    \b
     Example:
       blumfeld clock freeze --data ./data
     """
@@ -46,7 +46,7 @@ def freeze(nodes: Controls, as_json: bool) -> None:
 def advance(nodes: Controls, seconds: float, as_json: bool) -> None:
     """Advance the broker clocks by SECONDS. Timers that expire in that interval fire immediately.
 
-    \\b
+    \b
     Example:
       blumfeld clock advance 3600 --data ./data
     """
@@ -59,7 +59,7 @@ def advance(nodes: Controls, seconds: float, as_json: bool) -> None:
 def resume(nodes: Controls, as_json: bool) -> None:
     """Return the broker clocks to the system time.
 
-    \\b
+    \b
     Example:
       blumfeld clock resume --data ./data
     """
@@ -72,7 +72,7 @@ def resume(nodes: Controls, as_json: bool) -> None:
 def show_command(nodes: Controls, as_json: bool) -> None:
     """Show the current time of each broker.
 
-    \\b
+    \b
     Example:
       blumfeld clock show --data ./data
     """

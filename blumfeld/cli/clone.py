@@ -60,7 +60,7 @@ def command(
 
     Accepts the options of `blumfeld up`. ACLs are copied only if the target cluster has authentication enabled.
 
-    \\b
+    \b
     Examples:
       blumfeld clone kafka.test:9092 --records 100 --port 0
       blumfeld clone kafka.test:9092 --to 127.0.0.1:9092

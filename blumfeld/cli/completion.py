@@ -31,7 +31,7 @@ SHELLS = {
 def command(context: click.Context, shell: str) -> None:
     """Print the SHELL script that completes commands, options, topics, groups and properties.
 
-    \\b
+    \b
     Example:
       blumfeld completion bash
     """

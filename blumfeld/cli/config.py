@@ -42,7 +42,7 @@ def command(
 
     With NAMES, show only those properties, with their descriptions.
 
-    \\b
+    \b
     Examples:
       blumfeld config --profile test
       blumfeld config num.partitions

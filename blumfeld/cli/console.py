@@ -99,7 +99,7 @@ def command(
 ) -> None:
     """Serve a web console for a cluster's topics, groups, brokers and configs. Press Ctrl-C to stop.
 
-    \\b
+    \b
     Examples:
       blumfeld console
       blumfeld console localhost:9092 --port 9080 --read-only

@@ -119,7 +119,7 @@ async def command(
 ) -> None:
     """Print the records of TOPIC. By default, wait for new records.
 
-    \\b
+    \b
     Examples:
       blumfeld consume orders --from-start
       blumfeld consume orders --group billing --count 10

@@ -74,7 +74,7 @@ async def command(
     Prints the plan; --execute applies it. A broker that is down is unregistered once its replicas are replaced. If the
     broker is running, stop it after the replicas have moved and run the same command again.
 
-    \\b
+    \b
     Examples:
       blumfeld decommission 4
       blumfeld decommission 4 --execute

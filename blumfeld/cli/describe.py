@@ -25,7 +25,7 @@ DYNAMIC_TOPIC_CONFIG = 1
 async def command(cluster: ClusterClient, topic: str, as_json: bool, all_configs: bool) -> None:
     """Show the ID and configs of TOPIC, and the leader, replicas and ISR of each partition.
 
-    \\b
+    \b
     Example:
       blumfeld describe orders
     """

@@ -31,7 +31,7 @@ def command(servers: str | None, bootstrap: str, command_config: str | None, tim
     reports dead brokers, offline and under-replicated partitions, and internal topics with one replica. Each problem is
     shown with its fix. The exit code is 1 if there is a problem.
 
-    \\b
+    \b
     Example:
       blumfeld doctor localhost:9092
     """
