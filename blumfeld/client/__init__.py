@@ -1,1 +1,1 @@
-"""A small client over the project's own link: what the command line and the fixture need, not a full client library."""
+"""A small Kafka client for the command line, the console and the test kit; it is not a full client library."""

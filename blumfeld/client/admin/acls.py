@@ -1,4 +1,4 @@
-"""Access control lists of a cluster: listed, made, removed."""
+"""List, create and delete access control lists (ACLs)."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ ACLS = "access control lists"
 
 
 async def list_acls(cluster: ClusterClient, wanted: Filter) -> list[Rule]:
-    """Those that match."""
+    """Return the ACLs that match the filter."""
     request = DescribeAclsRequest(
         resource_type_filter=wanted.resource_type,
         resource_name_filter=wanted.resource_name,
@@ -63,7 +63,7 @@ async def list_acls(cluster: ClusterClient, wanted: Filter) -> list[Rule]:
 
 
 async def create_acls(cluster: ClusterClient, rules: Sequence[Rule]) -> None:
-    """Make them; those that are there already stay."""
+    """Create the given ACLs. An ACL that already exists is not an error."""
     request = CreateAclsRequest(
         creations=[
             CreateAclsRequest.Creation(
@@ -87,7 +87,7 @@ async def create_acls(cluster: ClusterClient, rules: Sequence[Rule]) -> None:
 
 
 async def delete_acls(cluster: ClusterClient, filters: Iterable[Filter]) -> list[Rule]:
-    """Remove those that match any filter; what they were."""
+    """Delete the ACLs that match any of the filters and return the deleted ACLs."""
     request = DeleteAclsRequest(
         filters=[
             DeleteAclsRequest.Filter(

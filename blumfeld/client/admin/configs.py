@@ -1,4 +1,4 @@
-"""Configs of topics, brokers and groups, seen and changed from outside."""
+"""Describe and alter the configs of topics, brokers and groups."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 class Owner(IntEnum):
-    """What has configs, by its number on the wire."""
+    """The type of a config resource, with its protocol value."""
 
     TOPIC = 2
     BROKER = 4
@@ -29,7 +29,7 @@ class Owner(IntEnum):
 
 
 class Source(IntEnum):
-    """Where a value comes from, by its number on the wire. Those up to ALL_BROKERS, and GROUP, were set by requests."""
+    """The source of a config value, with its protocol value. TOPIC, BROKER, ALL_BROKERS and GROUP are dynamic."""
 
     TOPIC = 1
     BROKER = 2
@@ -59,7 +59,7 @@ class ConfigChange(NamedTuple):
 
 
 EVERY_BROKER: Final = ""
-"""The name of what all brokers have in common."""
+"""The resource name of the cluster-wide broker defaults."""
 _TOPICS_PER_REQUEST: Final = 250
 _OWN: Final = {
     Owner.TOPIC: Source.TOPIC,
@@ -71,13 +71,13 @@ _OWN: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Setting:
-    """One config of one owner. `value` None: a secret, or nothing."""
+    """One config of one resource. `value` is None if the config is sensitive or unset."""
 
     name: str
     value: str | None
     source: int
     is_own: bool
-    """Set for this owner, by a request."""
+    """Whether the value is a dynamic override on this resource."""
     is_read_only: bool
     is_secret: bool
     documentation: str
@@ -86,13 +86,13 @@ class Setting:
 
 
 class Configs:
-    """Requests about configs."""
+    """An admin client for DescribeConfigs and IncrementalAlterConfigs requests."""
 
     def __init__(self, cluster: ClusterClient) -> None:
         self._cluster = cluster
 
     async def of(self, owner: Owner, name: str) -> list[Setting]:
-        """All configs of a topic, a broker (its id, or EVERY_BROKER) or a group, by name."""
+        """Return all configs of a topic, a group or a broker (by ID, or EVERY_BROKER), sorted by name."""
         resource = DescribeConfigsRequest.Resource(resource_type=owner, resource_name=name, configuration_keys=None)
         request = DescribeConfigsRequest(resources=[resource], include_synonyms=True, include_documentation=True)
 
@@ -118,7 +118,7 @@ class Configs:
         return values
 
     async def change(self, owner: Owner, name: str, changes: Mapping[str, str | None]) -> None:
-        """Set some configs, and leave the others; None: no value of its own any more."""
+        """Set the given configs and leave the others unchanged. A value of None deletes the override."""
         operations = [
             ConfigChange(each, Operation.DELETE if value is None else Operation.SET, value)
             for each, value in changes.items()
@@ -145,7 +145,7 @@ class Configs:
         await self._cluster.retry(attempt)
 
     async def _ask(self, owner: Owner, name: str, request: Request) -> Any:
-        """A broker alone knows its configs; the others' all do."""
+        """Send a request about a specific broker to that broker, and any other request to any broker."""
         if owner in (Owner.BROKER, Owner.BROKER_LOGGER) and name != EVERY_BROKER:
             await self._cluster.metadata([])
             return await self._cluster.broker(int(name), request)

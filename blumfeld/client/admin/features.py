@@ -1,7 +1,4 @@
-"""Features of a cluster from outside: which levels are finalized, and moving them (KIP-584).
-
-Owns the two requests. Which level a release has is `cluster/metadata/features.py`'s.
-"""
+"""Describe and update the finalized feature levels of a cluster (KIP-584)."""
 
 from __future__ import annotations
 
@@ -18,7 +15,7 @@ RAISE, LOWER = 1, 2
 
 
 class Feature(NamedTuple):
-    """One feature: its level in the cluster, and what the broker that was asked knows of it."""
+    """A feature with its finalized level and the range of levels that the responding broker supports."""
 
     name: str
     level: int
@@ -27,7 +24,7 @@ class Feature(NamedTuple):
 
 
 async def features_of(cluster: ClusterClient) -> list[Feature]:
-    """All features, by name; 0 is off."""
+    """Return all features, sorted by name. Level 0 means that the feature is disabled."""
     asked = ApiVersionsRequest(client_software_name="blumfeld", client_software_version=blumfeld.__version__)
     answer: ApiVersionsResponse = await cluster.any_broker(asked)
     check(answer.error_code, "features")
@@ -39,7 +36,7 @@ async def features_of(cluster: ClusterClient) -> list[Feature]:
 
 
 async def move_features(cluster: ClusterClient, levels: Mapping[str, int], *, validate_only: bool) -> None:
-    """Have the cluster at these levels, all or none. Raises RequestFailed with the controller's reason."""
+    """Update the given feature levels atomically. Raise RequestFailed if the controller rejects the update."""
     present = {feature.name: feature.level for feature in await features_of(cluster)}
     update = UpdateFeaturesRequest.FeatureUpdate
     response: UpdateFeaturesResponse = await cluster.any_broker(

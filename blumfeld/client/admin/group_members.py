@@ -1,4 +1,4 @@
-"""Who is in a group, whatever its kind, and which partitions each member has; and how one is sent away."""
+"""Describe the members and assignments of a group of any type, and remove members."""
 
 from __future__ import annotations
 
@@ -20,35 +20,35 @@ if TYPE_CHECKING:
     from blumfeld.protocol.messages.streams_group_describe import StreamsGroupDescribeResponse
 
 CONSUMER: Final = "consumer"
-"""The type of groups whose partitions the broker assigns, and the protocol type of classic groups of consumers."""
+"""Both the group type of KIP-848 groups and the protocol type of classic consumer groups."""
 _NOT_HERE: Final = {ErrorCode.GROUP_ID_NOT_FOUND, ErrorCode.UNSUPPORTED_VERSION}
 
 Partition: TypeAlias = tuple[str, int]
 
 
 class Member(NamedTuple):
-    """One member."""
+    """A group member and its current assignment."""
 
     id: str
     instance_id: str | None
-    """The name that stays a static member's."""
+    """The `group.instance.id` of a static member."""
     client_id: str
     host: str
     has: tuple[Partition, ...]
-    """What it reads."""
+    """The partitions that are currently assigned to the member."""
     is_settled: bool = True
-    """Whether that is all that the group has for it, and nothing that another one waits for."""
+    """Whether the current assignment equals the target assignment."""
 
 
 class Group(NamedTuple):
-    """One group as its coordinator has it."""
+    """A group as described by its coordinator."""
 
     id: str
     kind: str
-    """Its type in a list of groups."""
+    """The group type, as reported by ListGroups."""
     state: str
     assignor: str
-    """Who gives out the partitions; of classic groups the name that their members agreed on."""
+    """The name of the partition assignor; for a classic group, the selected protocol."""
     coordinator: int
     members: tuple[Member, ...]
 
@@ -57,7 +57,7 @@ _Describe: TypeAlias = "Callable[[ClusterClient, int, str], Awaitable[Group | No
 
 
 async def group(cluster: ClusterClient, group_id: str) -> Group:
-    """One group with its members. Raises RequestFailed where there is none."""
+    """Describe a group and its members. Raise RequestFailed if the group does not exist."""
 
     async def attempt() -> Group:
         node = await cluster.coordinator(group_id)
@@ -74,7 +74,7 @@ async def group(cluster: ClusterClient, group_id: str) -> Group:
 
 
 async def remove_member(cluster: ClusterClient, group_id: str, member: Member) -> None:
-    """Have a classic group, or a consumer group, go on without that member. One that still lives joins again."""
+    """Remove a member from a classic or consumer group. A member that is still running rejoins."""
     leaver = LeaveGroupRequest.Member(
         member_id="" if member.instance_id else member.id,
         group_instance_id=member.instance_id,
@@ -92,7 +92,8 @@ async def remove_member(cluster: ClusterClient, group_id: str, member: Member) -
 
 async def _classic(cluster: ClusterClient, node: int, group_id: str) -> Group | None:
     found = (await cluster.broker(node, DescribeGroupsRequest(groups=[group_id]))).groups[0]
-    if not _is_here(found, group_id) or found.group_state == "Dead":  # this is how brokers up to 3.8 say "not here"
+    # Kafka 3.8 and older report a missing group as Dead.
+    if not _is_here(found, group_id) or found.group_state == "Dead":
         return None
 
     def has(assignment: bytes) -> tuple[Partition, ...]:
@@ -100,7 +101,7 @@ async def _classic(cluster: ClusterClient, node: int, group_id: str) -> Group | 
             return ()
         try:
             return tuple(sorted(assigned_in(assignment)))
-        except ProtocolError:  # members may tell each other anything
+        except ProtocolError:  # The assignment is opaque to the broker and may be malformed.
             return ()
 
     members = tuple(
@@ -136,7 +137,7 @@ async def _share(cluster: ClusterClient, node: int, group_id: str) -> Group | No
 
 
 async def _streams(cluster: ClusterClient, node: int, group_id: str) -> Group | None:
-    """What a member has is what its active tasks read."""
+    """Describe a streams group. A member's partitions are the source partitions of its active tasks."""
     found: StreamsGroupDescribeResponse.Group | None
     found = await _newer(cluster, node, group_id, StreamsGroupDescribeRequest)
     if found is None:
@@ -182,7 +183,7 @@ def _is_here(found: Any, group_id: str) -> bool:
 
 
 def _host(member: Any) -> str:
-    """Java writes addresses with a slash before them."""
+    """Return the member's host without the leading slash that Java adds to addresses."""
     return str(member.client_host).removeprefix("/")
 
 

@@ -1,4 +1,4 @@
-"""Who leads a partition, changed by the tools that Kafka has for it: reassignments and elections (KIP-455, KIP-460)."""
+"""Change partition leaders by means of reassignments and elections (KIP-455, KIP-460)."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ UNCLEAN: Final = 1
 
 
 class Leaders:
-    """Leaders of one cluster."""
+    """An admin client for inspecting and changing partition leaders."""
 
     def __init__(self, cluster: ClusterClient) -> None:
         self._cluster = cluster
 
     async def of(self, topic: str, partition: int) -> MetadataResponse.Topic.Partition:
-        """Leader, replicas in their order, and which of them are in sync. Raises RequestFailed."""
+        """Return the leader, replicas and ISR of a partition. Raise RequestFailed if the partition does not exist."""
         found = await self._cluster.topic(topic, leading=())
         for each in found.partitions:
             if each.partition_index == partition:
@@ -35,7 +35,7 @@ class Leaders:
         raise RequestFailed(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"{topic}-{partition}", f"partitions are 0 to {last}")
 
     async def arrange(self, topic: str, partition: int, replicas: Sequence[int]) -> None:
-        """Give the same replicas another order: the first is preferred as leader."""
+        """Reorder the replicas of a partition. The first replica becomes the preferred leader."""
         asked = AlterPartitionReassignmentsRequest.Topic.Partition(partition_index=partition, replicas=list(replicas))
         request = AlterPartitionReassignmentsRequest(
             topics=[AlterPartitionReassignmentsRequest.Topic(name=topic, partitions=[asked])]
@@ -50,7 +50,7 @@ class Leaders:
         await self._cluster.retry(attempt)
 
     async def move(self, topic: str, partition: int, to: int) -> None:
-        """Have one of the replicas in sync lead. Raises RequestFailed where it cannot."""
+        """Move leadership to an in-sync replica. Raise RequestFailed if the broker cannot become the leader."""
         now = await self.of(topic, partition)
         if now.leader_id == to:
             return
@@ -65,7 +65,7 @@ class Leaders:
         await self.elect(topic, partition, PREFERRED)
 
     async def elect(self, topic: str, partition: int, kind: int) -> None:
-        """Hold an election, PREFERRED or UNCLEAN; fine where the preferred one leads already."""
+        """Run a PREFERRED or UNCLEAN election. A preferred election succeeds if the preferred replica already leads."""
         asked = ElectLeadersRequest.TopicPartitions(topic=topic, partitions=[partition])
         request = ElectLeadersRequest(election_type=kind, topic_partitions=[asked])
 
@@ -83,7 +83,9 @@ class Leaders:
             raise RequestFailed(ErrorCode.ELECTION_NOT_NEEDED, f"{topic}-{partition}", why)
 
     async def began(self, topic: str, partition: int) -> int:
-        """The offset where the log of the present leader ended when it was elected: all below it is kept (KIP-320)."""
+        """Return the start offset of the current leader epoch. Records below this offset survived the election
+        (KIP-320).
+        """
         asked = OffsetForLeaderEpochRequest.Topic
 
         async def attempt() -> int:

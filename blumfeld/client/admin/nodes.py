@@ -1,4 +1,4 @@
-"""Nodes seen from outside: the raft quorum, and the volumes where brokers keep their logs."""
+"""Describe the metadata quorum and the log directories of brokers."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _METADATA: Final = "__cluster_metadata"
 
 @dataclass(frozen=True, slots=True)
 class Replica:
-    """One node's copy of the metadata log. `caught_up_ms`: when it last had all of it; -1: nobody knows."""
+    """A replica of the metadata log. `caught_up_ms` is the time when it was last caught up, or -1 if unknown."""
 
     node_id: int
     is_voter: bool
@@ -30,7 +30,7 @@ class Replica:
 
 @dataclass(frozen=True, slots=True)
 class Quorum:
-    """The quorum as its leader sees it; the leader comes first, then voters."""
+    """The metadata quorum as its leader reports it. `replicas` lists the leader, then voters, then observers."""
 
     epoch: int
     committed: int
@@ -38,7 +38,7 @@ class Quorum:
 
 
 async def quorum(cluster: ClusterClient) -> Quorum:
-    """The quorum. Raises UnsupportedByPeer where a cluster has none."""
+    """Describe the metadata quorum. Raise UnsupportedByPeer if the cluster does not support DescribeQuorum."""
     kind = DescribeQuorumRequest.Topic
     request = DescribeQuorumRequest(topics=[kind(topic_name=_METADATA, partitions=[kind.Partition(partition_index=0)])])
 
@@ -67,7 +67,7 @@ async def quorum(cluster: ClusterClient) -> Quorum:
 
 
 async def volumes(cluster: ClusterClient, broker: int) -> list[DescribeLogDirsResponse.Result]:
-    """The log directories of a broker, with the bytes of their volumes and without their partitions."""
+    """Return the online log directories of a broker with their volume sizes, but without their partitions."""
     answer = await cluster.broker(broker, DescribeLogDirsRequest(topics=[]))
     check(answer.error_code, f"directories of broker {broker}")
     return [each for each in answer.results if each.error_code == ErrorCode.NONE]

@@ -157,7 +157,7 @@ class _Planner:
         quotas = self._quotas()
         for existing, within_topic in passes:
             self._sweep(quotas, existing=existing, within_topic=within_topic)
-        # Racks can make the quotas unreachable. Each further move lowers the sum of squared counts, so this ends.
+        # Racks can make the quotas unreachable. Each further move lowers the sum of squared counts, so the loop ends.
         while any(self._sweep(None, existing=existing, within_topic=within) for existing, within in passes):
             pass
 

@@ -1,4 +1,4 @@
-"""Quotas of users, client ids and addresses: listed, set, removed (KIP-546)."""
+"""List, set and delete the quotas of users, client IDs and IP addresses (KIP-546)."""
 
 from __future__ import annotations
 
@@ -17,29 +17,29 @@ USER: Final = "user"
 CLIENT_ID: Final = "client-id"
 IP: Final = "ip"
 OF_CLIENTS: Final = ("producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate")
-"""What users and client ids can have."""
+"""The quota keys that apply to users and client IDs."""
 OF_ADDRESSES: Final = ("connection_creation_rate",)
 
 Entity: TypeAlias = Mapping[str, str | None]
-"""Whose quota it is: names by type, None for whoever has none of their own: `{"user": "alice", "client-id": None}`."""
+"""A quota entity as names by entity type, with None for the default: `{"user": "alice", "client-id": None}`."""
 
 
 class Quota(NamedTuple):
-    """What one entity has."""
+    """The quota values of one entity."""
 
     entity: Entity
     rates: Mapping[str, float]
 
 
 async def list_quotas(cluster: ClusterClient) -> list[Quota]:
-    """All of them."""
+    """Return the quotas of all entities."""
 
     async def attempt() -> list[Quota]:
         answer = await cluster.any_broker(DescribeClientQuotasRequest(components=[], strict=False))
         check(answer.error_code, "quotas", answer.error_message)
         return [
             Quota(
-                # users first: by chance the alphabet has it so, from its end
+                # Reverse alphabetical order puts "user" before "client-id".
                 dict(sorted(((part.entity_type, part.entity_name) for part in entry.entity), reverse=True)),
                 {value.key: value.value for value in entry.values},
             )
@@ -50,7 +50,7 @@ async def list_quotas(cluster: ClusterClient) -> list[Quota]:
 
 
 async def change_quotas(cluster: ClusterClient, entity: Entity, changes: Mapping[str, float | None]) -> None:
-    """Set some quotas of one entity, and leave its others; None: no such quota any more."""
+    """Set the given quotas of an entity and leave the others unchanged. A value of None deletes the quota."""
     kind = AlterClientQuotasRequest.Entry
     entry = kind(
         entity=[kind.Entity(entity_type=each, entity_name=name) for each, name in entity.items()],
@@ -66,12 +66,12 @@ async def change_quotas(cluster: ClusterClient, entity: Entity, changes: Mapping
 
 
 def rate(text: str) -> float:
-    """A quota as people write it. Raises ValueError."""
+    """Parse a quota value. Raise ValueError if the text is not a non-negative decimal number."""
     if not re.fullmatch(r"[0-9]{1,18}(\.[0-9]{1,9})?", text):
         raise ValueError(f"a quota is a number, not {text!r}")
     return float(text)
 
 
 def words(entity: Entity) -> str:
-    """An entity as people are told of it: `user alice, any client-id`."""
+    """Format an entity for display, such as `user alice, any client-id`."""
     return ", ".join(f"any {kind}" if name is None else f"{kind} {name}" for kind, name in entity.items())

@@ -1,4 +1,4 @@
-"""Where share groups stand in their partitions, seen from outside."""
+"""Describe the start offsets and lag of share groups."""
 
 from __future__ import annotations
 
@@ -17,19 +17,22 @@ if TYPE_CHECKING:
 
 
 class Position(NamedTuple):
-    """One group in one partition. `start` -1: it has not begun. `lag` and `delivering` -1: nobody knows."""
+    """The position of a share group in one partition.
+
+    `start` is -1 if the group has not started consuming. `lag` and `delivering` are -1 if unknown.
+    """
 
     topic: str
     partition: int
     start: int
     lag: int
-    """Records that are not done with."""
+    """The number of records whose delivery is not complete."""
     delivering: int
-    """How many of them members have now."""
+    """The number of records that members have currently acquired."""
 
 
 async def positions_of(cluster: ClusterClient, node: int, group_ids: list[str]) -> dict[str, list[Position]]:
-    """Where groups that one broker coordinates stand, without what only leaders know."""
+    """Return the positions of share groups that one broker coordinates, without the counts of acquired records."""
     groups = [DescribeShareGroupOffsetsRequest.Group(group_id=group_id, topics=None) for group_id in group_ids]
     response: DescribeShareGroupOffsetsResponse = await cluster.broker(
         node, DescribeShareGroupOffsetsRequest(groups=groups)
@@ -46,7 +49,7 @@ async def positions_of(cluster: ClusterClient, node: int, group_ids: list[str]) 
 
 
 async def positions(cluster: ClusterClient, group_id: str) -> list[Position]:
-    """Where one group stands, with what is in delivery: this the leaders of the partitions tell."""
+    """Return the positions of one share group, with the counts of acquired records from the partition leaders."""
 
     async def attempt() -> list[Position]:
         known = (await positions_of(cluster, await cluster.coordinator(group_id), [group_id]))[group_id]

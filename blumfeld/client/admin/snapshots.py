@@ -1,7 +1,8 @@
-"""What a cluster has, emptied, saved and there again, while its clients wait for some milliseconds: the steps.
+"""The steps that reset a cluster, save a snapshot or restore one while client requests are briefly paused.
 
-A step is a node, a verb of its control port, and arguments. Pure: who takes the steps asks, and sends the answers in;
-what goes wrong is thrown in, so that no client is left waiting.
+A step consists of a node, an endpoint of its control port, and arguments. The generators do no I/O: the caller performs
+each step and sends the result back in. The caller must throw errors into the generator, so that paused clients are
+always released.
 """
 
 from __future__ import annotations
@@ -10,13 +11,13 @@ from collections.abc import Generator, Sequence
 from typing import Any, TypeAlias, TypeVar
 
 N = TypeVar("N")
-"""Whatever stands for a node."""
+"""The caller's representation of a node."""
 Step: TypeAlias = tuple[N, str, dict[str, Any]]
 Steps: TypeAlias = Generator[Step[N], Any, None]
 
 
 class Impossible(ValueError):
-    """It cannot be done; the message says why."""
+    """A reset or snapshot operation cannot be performed; the message gives the reason."""
 
 
 def reset(nodes: Sequence[N]) -> Steps[N]:
@@ -28,7 +29,7 @@ def reset(nodes: Sequence[N]) -> Steps[N]:
 
 
 def save(nodes: Sequence[N], name: str) -> Steps[N]:
-    """Have every broker keep what it has."""
+    """Save a named snapshot on every broker."""
     if len(nodes) == 1:
         yield nodes[0], "snapshots/save", {"name": name}
         return
@@ -43,7 +44,7 @@ def save(nodes: Sequence[N], name: str) -> Steps[N]:
 
 
 def restore(nodes: Sequence[N], name: str) -> Steps[N]:
-    """Have again what was saved."""
+    """Restore a named snapshot on every broker."""
     for node in nodes:
         known = yield node, "snapshots", {}
         if all(saved["name"] != name for saved in known):
@@ -62,7 +63,7 @@ def restore(nodes: Sequence[N], name: str) -> Steps[N]:
 
 
 def _held(nodes: Sequence[N], work: Generator[Step[N], Any, int]) -> Steps[N]:
-    """No client's request begins; in the end brokers go by the metadata that the work has reached."""
+    """Run `work` with client requests paused; resume each broker at the metadata offset that `work` returns."""
     reached = -1
     try:
         for node in nodes:

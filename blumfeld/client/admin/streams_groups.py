@@ -1,4 +1,4 @@
-"""Tasks of Kafka Streams applications whose group the broker assigns (KIP-1071), seen from outside."""
+"""Describe the tasks and topics of streams groups (KIP-1071)."""
 
 from __future__ import annotations
 
@@ -15,29 +15,29 @@ if TYPE_CHECKING:
 
 
 class Task(NamedTuple):
-    """One task."""
+    """An active Kafka Streams task."""
 
     name: str
-    """As the application's log has it: sub-topology and partition, `1_0`."""
+    """The task ID as Kafka Streams logs it: subtopology and partition, such as `1_0`."""
     thread: str
-    """The client id of who has it; empty: nobody."""
+    """The client ID of the member that runs the task, or empty if the task is unassigned."""
     standbys: int
-    """How many copies of its state there are."""
+    """The number of standby replicas of the task."""
 
 
 NO_TASK = Task("", "", 0)
 
 
 class Topics(NamedTuple):
-    """The topics of an application, as its topology has them."""
+    """The topics in the topology of a Kafka Streams application."""
 
     sources: frozenset[str]
     internal: frozenset[str]
-    """Those of its own, that are named after it: between its steps, and for its state."""
+    """The repartition and changelog topics whose names start with the application ID."""
 
 
 async def topics_of(cluster: ClusterClient, group_id: str) -> Topics:
-    """What an application reads, and what it keeps."""
+    """Return the source topics and internal topics of a streams group."""
     topology = (await _described(cluster, group_id)).topology
     parts = (topology and topology.subtopologies) or ()
     sources = frozenset(topic for part in parts for topic in part.source_topics)
@@ -56,7 +56,7 @@ async def _described(cluster: ClusterClient, group_id: str) -> StreamsGroupDescr
 
 
 async def tasks(cluster: ClusterClient, group_id: str) -> dict[tuple[str, int], Task]:
-    """Who reads what: a task by each topic and partition that it reads."""
+    """Return the active task that consumes each topic partition of a streams group."""
     group = await _described(cluster, group_id)
     read = {
         found.subtopology_id: [*found.source_topics, *(info.name for info in found.repartition_source_topics)]

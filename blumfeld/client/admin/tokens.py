@@ -1,4 +1,4 @@
-"""Delegation tokens: who has one made for them, for how long, and until when it counts (KIP-48)."""
+"""Create, list, renew and expire delegation tokens (KIP-48)."""
 
 from __future__ import annotations
 
@@ -16,20 +16,20 @@ if TYPE_CHECKING:
     from blumfeld.protocol.schema import Request
 
 AS_LONG_AS_POSSIBLE: Final = -1
-"""By the cluster's properties."""
+"""The lifetime or renewal period that selects the maximum that the broker is configured with."""
 
 
 class Token(NamedTuple):
-    """One token. Whoever has its HMAC can act for its owner."""
+    """A delegation token. Any client that has the HMAC can authenticate as the token's owner."""
 
     id: str
     owner: str
     renewers: tuple[str, ...]
     made_ms: int
     ends_ms: int
-    """Unless it is renewed, …"""
+    """The time at which the token expires unless it is renewed (Unix ms)."""
     latest_ms: int
-    """… up to then."""
+    """The time beyond which the token cannot be renewed (Unix ms)."""
     hmac: bytes
 
     def __repr__(self) -> str:
@@ -37,7 +37,7 @@ class Token(NamedTuple):
 
 
 async def list_tokens(cluster: ClusterClient) -> list[Token]:
-    """Those that we may see, by id."""
+    """Return the tokens that the authenticated principal may describe, sorted by ID."""
     answer = await _ask(cluster, DescribeDelegationTokenRequest(owners=None))
     return sorted(
         Token(
@@ -54,7 +54,7 @@ async def list_tokens(cluster: ClusterClient) -> list[Token]:
 
 
 async def make_token(cluster: ClusterClient, renewers: Sequence[str], lifetime_ms: int = AS_LONG_AS_POSSIBLE) -> Token:
-    """One for whom we have logged in as. `renewers`: `User:alice`, who may renew it beside its owner."""
+    """Create a token owned by the authenticated principal. `renewers` are principals such as `User:alice`."""
     kind = CreateDelegationTokenRequest.Renewer
     pairs = [renewer.partition(":") for renewer in renewers]
     if wrong := [renewer for renewer, (_, colon, name) in zip(renewers, pairs, strict=True) if not colon or not name]:
@@ -76,13 +76,13 @@ async def make_token(cluster: ClusterClient, renewers: Sequence[str], lifetime_m
 
 
 async def renew_token(cluster: ClusterClient, token: Token) -> int:
-    """Have it count longer; until when (Unix ms)."""
+    """Renew a token and return its new expiry time (Unix ms)."""
     request = RenewDelegationTokenRequest(hmac=token.hmac, renew_period_ms=AS_LONG_AS_POSSIBLE)
     return int((await _ask(cluster, request)).expiry_timestamp_ms)
 
 
 async def end_token(cluster: ClusterClient, token: Token) -> None:
-    """Have it count no more."""
+    """Expire a token immediately."""
     await _ask(cluster, ExpireDelegationTokenRequest(hmac=token.hmac, expiry_time_period_ms=-1))
 
 

@@ -1,8 +1,8 @@
-"""Transactions seen from outside: which there are, what they hold up, and how to end one that hangs.
+"""List transactions, find the consumer groups that they block, and abort hanging transactions.
 
-A transaction *hangs* where a partition has one open that its coordinator does not know (any more): nobody will ever
-write the marker, and readers of committed records wait for it. Brokers that verify transactions (KIP-890) do not let
-that happen; what older ones have written may have it.
+A transaction is *hanging* if it is open in a partition but unknown to its coordinator. No marker will ever be written
+for it, so read_committed consumers are blocked. Transaction verification (KIP-890) prevents this, but logs written by
+older brokers can contain hanging transactions.
 """
 
 from __future__ import annotations
@@ -30,43 +30,43 @@ if TYPE_CHECKING:
 
 OFFSETS_TOPIC = "__consumer_offsets"
 PIECE = 200
-"""Transactional ids in one request."""
+"""The maximum number of transactional IDs per DescribeTransactions request."""
 HANGING = "Hanging"
-"""Our word for the state of a transaction that no coordinator has."""
+"""The state shown for a transaction that no coordinator knows. Apache Kafka has no such state."""
 OPEN = frozenset({"Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence", HANGING})
 
 
 @dataclass(frozen=True, slots=True)
 class Transaction:
-    """What a transactional id has done last, or does. One that hangs has no id, only a producer."""
+    """The current or last transaction of a transactional ID. A hanging transaction has only a producer ID."""
 
     transactional_id: str | None
     state: str
-    """As Apache Kafka says it: Empty, Ongoing, PrepareCommit, PrepareAbort, CompleteCommit, CompleteAbort, …"""
+    """Kafka's name of the state, such as Empty, Ongoing, PrepareCommit or CompleteAbort."""
     producer_id: int
     producer_epoch: int
     timeout_ms: int = -1
     started_ms: int = -1
-    """When its last transaction began (Unix ms); −1 where that is not known."""
+    """The start time of the transaction (Unix ms), or -1 if unknown."""
     partitions: tuple[tuple[str, int], ...] = field(default=())
 
     @property
     def name(self) -> str:
-        """Its id, or its producer's."""
+        """The transactional ID, or the producer ID if there is no transactional ID."""
         return str(self.producer_id) if self.transactional_id is None else self.transactional_id
 
     @property
     def is_open(self) -> bool:
-        """Whether there are records that neither count nor are aborted yet."""
+        """Whether the transaction has records that are not yet committed or aborted."""
         return self.state in OPEN
 
     def open_ms(self, now_ms: int) -> int | None:
-        """For how long it has been open; None where it is not."""
+        """Return how long the transaction has been open, or None if it is not open."""
         return max(now_ms - self.started_ms, 0) if self.is_open else None
 
 
 class Active(NamedTuple):
-    """A producer that the log of a partition knows: an idempotent one, or one of transactions."""
+    """The state of an idempotent or transactional producer in one partition."""
 
     topic: str
     partition: int
@@ -74,29 +74,29 @@ class Active(NamedTuple):
     producer_epoch: int
     coordinator_epoch: int
     first_offset: int
-    """Of the transaction that it has open there; −1: none."""
+    """The first offset of the producer's open transaction in the partition, or -1 if there is none."""
     last_ms: int
-    """When it wrote last (Unix ms)."""
+    """The timestamp of the producer's last write (Unix ms)."""
 
 
 class Held(NamedTuple):
-    """What a transaction does to one partition: readers of committed records get no further than `first_offset`."""
+    """A partition in which an open transaction stops read_committed consumers at `first_offset`."""
 
     topic: str
     partition: int
     first_offset: int
     groups: tuple[str, ...]
-    """Those that wait there."""
+    """The groups that the transaction blocks in this partition."""
 
 
 class Transactions:
-    """Requests about transactions."""
+    """An admin client for inspecting and aborting transactions."""
 
     def __init__(self, cluster: ClusterClient) -> None:
         self._cluster = cluster
 
     async def listed(self) -> list[Transaction]:
-        """All transactional ids that the cluster remembers, by name."""
+        """Return the transactions of all transactional IDs in the cluster, sorted by name."""
 
         async def attempt() -> list[Transaction]:
             found: list[Transaction] = []
@@ -111,7 +111,7 @@ class Transactions:
         return await self._cluster.retry(attempt)
 
     async def find(self, name: str, *, is_hanging: bool = True) -> Transaction | None:
-        """The transaction of an id, or one that hangs, by its producer's id: that has all partitions be asked."""
+        """Find a transaction by transactional ID, or a hanging one by producer ID, which queries every partition."""
 
         async def attempt() -> list[Transaction]:
             return await self._describe(await self._cluster.coordinator(name, of_transactions=True), [name])
@@ -122,9 +122,9 @@ class Transactions:
         return found[0] if found else None
 
     async def hanging(self, partitions: Collection[tuple[str, int]] | None = None) -> list[Transaction]:
-        """Transactions that are open in logs, by default of all partitions, but not for their coordinators."""
+        """Return the hanging transactions in the given partitions, or in all partitions by default."""
         suspects = await self._unknown(await self.open(partitions))
-        if suspects:  # those that ended, or began, while we asked
+        if suspects:  # Check again, to exclude transactions that started or ended during the first check.
             suspects &= await self._unknown(await self.open(partitions))
         by_producer: dict[int, list[Active]] = {}
         for found in sorted(suspects):
@@ -142,11 +142,11 @@ class Transactions:
         ]
 
     async def open(self, partitions: Collection[tuple[str, int]] | None = None) -> list[Active]:
-        """The transactions that are open in the logs of partitions, by default of all that there are."""
+        """Return the producers with an open transaction in the given partitions, or in all partitions by default."""
         return [found for found in await self.producers(partitions) if found.first_offset >= 0]
 
     async def producers(self, partitions: Collection[tuple[str, int]] | None = None) -> list[Active]:
-        """All producers that the logs of partitions know, by default of all that there are."""
+        """Return the producer states of the given partitions, or of all partitions by default."""
         wanted = None if partitions is None else set(partitions)
 
         async def attempt() -> list[Active]:
@@ -162,7 +162,7 @@ class Transactions:
         return await self._cluster.retry(attempt)
 
     async def names(self, producer_ids: Collection[int]) -> dict[int, str]:
-        """The transactional ids of those producers that have one."""
+        """Return the transactional ID of each given producer ID that has one."""
 
         async def attempt() -> dict[int, str]:
             found = {}
@@ -176,7 +176,7 @@ class Transactions:
         return await self._cluster.retry(attempt)
 
     async def held(self, transaction: Transaction) -> list[Held]:
-        """Where the transaction is open, and the groups that it keeps from going on."""
+        """Return the partitions in which the transaction is open, with the groups that it blocks in each."""
         opened = [o for o in await self.open(transaction.partitions) if o.producer_id == transaction.producer_id]
         if not opened:
             return []
@@ -185,7 +185,7 @@ class Transactions:
         return [Held(o.topic, o.partition, o.first_offset, who) for o, who in zip(opened, waiting, strict=True)]
 
     async def ended(self, transactional_id: str) -> None:
-        """Return once readers see how the last transaction ended: producers are told as soon as it is decided."""
+        """Wait until the markers of the last transaction are written. The EndTxn response is sent before that."""
 
         async def attempt() -> None:
             node = await self._cluster.coordinator(transactional_id, of_transactions=True)
@@ -195,7 +195,7 @@ class Transactions:
         await self._cluster.retry(attempt)
 
     async def abort(self, transaction: Transaction) -> None:
-        """End the transaction. Its producer, if it still lives, is fenced: it has to begin anew."""
+        """Abort a transaction. Unless the transaction is hanging, its producer is fenced and must be restarted."""
         if transaction.transactional_id is None:
             await self._write_abort_markers(transaction)
             return
@@ -232,7 +232,7 @@ class Transactions:
         return found
 
     async def _known_to(self, leader: int, topics: Mapping[str, list[int]]) -> list[Active]:
-        """The producers of partitions that `leader` leads."""
+        """Return the producer states of partitions that `leader` leads."""
         kind = DescribeProducersRequest.Topic
         known = []
         for piece in pieces([*topics.items()]):
@@ -258,7 +258,7 @@ class Transactions:
         return known
 
     async def _unknown(self, opened: list[Active]) -> set[Active]:
-        """Those of which no coordinator says that they are not over."""
+        """Return the open transactions that no coordinator lists for their partition."""
         if not opened:
             return set()
         known = {
@@ -267,7 +267,7 @@ class Transactions:
         return {found for found in opened if (found.producer_id, (found.topic, found.partition)) not in known}
 
     async def _waiting(self, place: Active, committed: Mapping[str, Mapping[tuple[str, int], int]]) -> tuple[str, ...]:
-        """The groups that have read all that is committed before the transaction, while there is more behind."""
+        """Return the groups that have consumed up to the last stable offset while more records follow."""
         at = place.topic, place.partition
         if place.topic == OFFSETS_TOPIC:
             return await self._without_positions(place.partition)
@@ -278,7 +278,7 @@ class Transactions:
         return tuple(sorted(g for g, offsets in committed.items() if offsets.get(at) == stable[place.partition]))
 
     async def _without_positions(self, partition: int) -> tuple[str, ...]:
-        """The groups of that partition of the offsets topic whose new members are not told yet where to go on."""
+        """Return the groups of a `__consumer_offsets` partition that have pending transactional offset commits."""
         topics = (await self._cluster.metadata()).topics
         count = next(len(topic.partitions) for topic in topics if topic.name == OFFSETS_TOPIC)
         places = {topic.name or "": [p.partition_index for p in topic.partitions] for topic in topics}
@@ -288,7 +288,7 @@ class Transactions:
         return tuple(sorted(group_id for group_id, is_unstable in zip(ids, unstable, strict=True) if is_unstable))
 
     async def _write_abort_markers(self, transaction: Transaction) -> None:
-        """Write what no coordinator will."""
+        """Write abort markers for a hanging transaction directly to the partition leaders."""
 
         async def attempt() -> None:
             opened = [o for o in await self.open(transaction.partitions) if o.producer_id == transaction.producer_id]

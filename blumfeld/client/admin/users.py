@@ -1,4 +1,4 @@
-"""Users with passwords for SCRAM: listed, made, changed, removed (KIP-554). No password leaves this process."""
+"""List, set and delete SCRAM credentials (KIP-554). Passwords are salted locally and never sent."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
 
 MECHANISMS: Final = tuple(sorted(KINDS, reverse=True))
-"""The usual one first."""
+"""The SCRAM mechanism names, with the default first."""
 _NAMES: Final = {kind.number: name for name, kind in KINDS.items()}
 _SALT_BYTES: Final = 18
 
@@ -23,15 +23,15 @@ _Upsertion = AlterUserScramCredentialsRequest.Upsertion
 
 
 class User(NamedTuple):
-    """One user."""
+    """A user with SCRAM credentials."""
 
     name: str
     mechanisms: Mapping[str, int]
-    """Those for which there is a password, with its iterations."""
+    """The iteration count of each mechanism for which the user has a credential."""
 
 
 async def list_users(cluster: ClusterClient) -> list[User]:
-    """All of them, by name."""
+    """Return all SCRAM users, sorted by name."""
 
     async def attempt() -> list[User]:
         answer = await cluster.any_broker(DescribeUserScramCredentialsRequest(users=None))
@@ -51,7 +51,7 @@ async def set_password(
     mechanism: str = MECHANISMS[0],
     iterations: int = FEWEST_ITERATIONS,
 ) -> None:
-    """Have a user log in by this password from now on, or make the user. Raises ValueError where that can't work."""
+    """Set a user's password, creating the user if necessary. Raise ValueError if an argument is invalid."""
     if not name or not name.isascii() or not name.isprintable():
         raise ValueError("a user's name is in ASCII, and not empty: others cannot log in by SCRAM")
     if not password:
@@ -70,7 +70,7 @@ async def set_password(
 
 
 async def remove_user(cluster: ClusterClient, name: str, mechanisms: Iterable[str]) -> None:
-    """Forget a user's passwords for these mechanisms. One request says one thing of a user."""
+    """Delete a user's credentials for the given mechanisms. A request may name a user only once, so each gets its own."""
     for mechanism in mechanisms:
         gone = _Deletion(name=name, mechanism=KINDS[mechanism].number)
         await _alter(cluster, AlterUserScramCredentialsRequest(deletions=[gone], upsertions=[]))

@@ -1,6 +1,6 @@
-"""Who of a group reads what: the assignors that a classic group's leader runs. Pure functions.
+"""The client-side partition assignors that the leader of a classic group runs.
 
-Each gives every partition of the topics that its members subscribe to, to one of those who subscribe to it.
+The assignors are pure functions. Each one assigns a partition only to a member that subscribes to its topic.
 """
 
 from __future__ import annotations
@@ -12,26 +12,26 @@ from typing import Final, NamedTuple
 from blumfeld.client.consumer.membership import Partition
 
 Assignment = dict[str, list[Partition]]
-"""What each member gets, by member id."""
+"""The assigned partitions by member ID."""
 
 
 class Subscription(NamedTuple):
-    """What a member has said of itself."""
+    """The subscription that a member sent in its JoinGroup request."""
 
     topics: Collection[str]
     owned: Collection[Partition] = ()
     generation: int = -1
-    """The one in which it was given what it owns."""
+    """The generation in which the member received its owned partitions."""
     instance_id: str | None = None
 
 
 Members = Mapping[str, Subscription]
 Counts = Mapping[str, int]
-"""How many partitions a topic has; one that does not exist is missing."""
+"""The partition count of each existing topic."""
 
 
 class Assignor(NamedTuple):
-    """One way to share out. `is_cooperative`: members keep what they have while the group rebalances (KIP-429)."""
+    """An assignment strategy. With a cooperative one, members keep their partitions during a rebalance (KIP-429)."""
 
     name: str
     assign: Callable[[Members, Counts], Assignment]
@@ -39,19 +39,19 @@ class Assignor(NamedTuple):
 
 
 def _in_order(members: Members) -> list[str]:
-    """Static members first, by the name that stays theirs; then the others."""
+    """Sort the member IDs: static members first by instance ID, then the others by member ID."""
     return sorted(members, key=lambda m: (members[m].instance_id is None, members[m].instance_id or m))
 
 
 def _by_topic(members: Members, counts: Counts) -> dict[str, list[str]]:
-    """The members that subscribe to each topic that exists."""
+    """Return the subscribers of each existing topic."""
     ordered = _in_order(members)
     topics = sorted({topic for member in members.values() for topic in member.topics} & counts.keys())
     return {topic: [m for m in ordered if topic in members[m].topics] for topic in topics}
 
 
 def assign_ranges(members: Members, counts: Counts) -> Assignment:
-    """Of each topic a range of partitions to each member; the first ones get one more where it does not divide."""
+    """Assign each member a contiguous range of each topic. The first members get any remaining partitions."""
     result: Assignment = {member: [] for member in members}
     for topic, subscribers in _by_topic(members, counts).items():
         each, more = divmod(counts[topic], len(subscribers))
@@ -64,7 +64,7 @@ def assign_ranges(members: Members, counts: Counts) -> Assignment:
 
 
 def assign_in_turn(members: Members, counts: Counts) -> Assignment:
-    """All partitions of all topics to the members in turn, past those who do not subscribe."""
+    """Assign all partitions round-robin, skipping members that do not subscribe to the topic."""
     result: Assignment = {member: [] for member in members}
     turns = cycle(_in_order(members))
     for topic, subscribers in _by_topic(members, counts).items():
@@ -75,7 +75,7 @@ def assign_in_turn(members: Members, counts: Counts) -> Assignment:
 
 
 def assign_stickily(members: Members, counts: Counts) -> Assignment:
-    """As evenly as subscriptions allow, and beyond that everybody keeps what they have."""
+    """Assign partitions as evenly as the subscriptions allow, keeping current owners where possible."""
     subscribers = _by_topic(members, counts)
     result: Assignment = {member: [] for member in members}
     owners = _owners(members, counts)
@@ -95,7 +95,7 @@ def assign_stickily(members: Members, counts: Counts) -> Assignment:
 
 
 def _owners(members: Members, counts: Counts) -> dict[Partition, str]:
-    """Who may keep what: the latest generation's word counts, and nobody's where two say the same of one partition."""
+    """Return the owner of each partition. The latest generation wins; a tie leaves the partition without an owner."""
     claims: dict[Partition, list[tuple[int, str]]] = {}
     for member, subscription in members.items():
         for topic, partition in subscription.owned:
@@ -111,7 +111,7 @@ def _owners(members: Members, counts: Counts) -> dict[Partition, str]:
 
 
 def _balance(result: Assignment, subscribers: Mapping[str, Sequence[str]]) -> None:
-    """Move partitions to members that have at least two less, until there are none."""
+    """Move partitions to subscribers that have at least two fewer partitions, until no such move remains."""
     moved = True
     while moved:
         moved = False
@@ -125,7 +125,7 @@ def _balance(result: Assignment, subscribers: Mapping[str, Sequence[str]]) -> No
 
 
 def assign_cooperatively(members: Members, counts: Counts) -> Assignment:
-    """As `assign_stickily`, but what moves is nobody's until its owner has given it back, and the group joins again."""
+    """Assign like `assign_sticky`, but leave a moving partition unassigned until its owner has revoked it."""
     holders: dict[Partition, set[str]] = {}
     for member, subscription in members.items():
         for place in subscription.owned:

@@ -1,9 +1,7 @@
-"""Membership by the classic protocol: members join, one of them shares the partitions out, all keep a heart beating.
+"""Group membership with the classic rebalance protocol.
 
-    join ──▶ sync ──▶ take ──▶ beat ──▶ join …
-
-Owns the connection on which that is said. What errors mean and what is said are `classic_state.py`'s; who gets what is
-`assignors.py`'s.
+A member repeats this cycle: JoinGroup, SyncGroup, apply the assignment, send heartbeats. Error handling and message
+encoding are in `classic_state`, and the assignment strategies are in `assignors`.
 """
 
 from __future__ import annotations
@@ -40,20 +38,20 @@ if TYPE_CHECKING:
 PROTOCOL_TYPE: Final = "consumer"
 RETRY_S: Final = 0.1
 TOPICS_AGE_S: Final = 30.0
-"""How old the leader's idea of how many partitions there are may be."""
+"""The interval at which the group leader refreshes the partition counts."""
 GRACE_MS: Final = 5_000
-"""How much later than allowed a coordinator may answer a member that waits for the others."""
+"""The time allowed for a JoinGroup response beyond the rebalance timeout; also the LeaveGroup timeout."""
 
 
 class ClassicMembership:
     """A member of a classic group.
 
     Args:
-        topics: what it subscribes to.
-        assignors: those that it can do, the best first. The group uses one that all its members can.
-        instance_id: of a static member, which comes back as itself (KIP-345) and is not missed when it leaves.
-        session_timeout_ms: how long it may be silent before it is expelled.
-        rebalance_timeout_ms: how long the others wait for it to join.
+        topics: The topics to subscribe to.
+        assignors: The supported assignors, in order of preference. The group selects one that all members support.
+        instance_id: The `group.instance.id` of a static member, which can restart without a rebalance (KIP-345).
+        session_timeout_ms: How long the coordinator waits for a heartbeat before it removes the member.
+        rebalance_timeout_ms: How long the coordinator waits for the member to rejoin during a rebalance.
     """
 
     def __init__(
@@ -69,10 +67,12 @@ class ClassicMembership:
         heartbeat_interval_ms: int = 3_000,
     ) -> None:
         self.member = Member(instance_id=instance_id)
-        """As whom positions are committed: as in the last generation joined, even if the group has expelled us since.
-        Brokers take a transaction's positions from nobody in particular without asking whose the partitions are."""
+        """The identity used for commits: that of the last generation joined, even if the member was removed since.
+
+        The identity is never cleared, because brokers accept a transactional commit without a member ID unchecked.
+        """
         self._joining = self.member
-        """As whom the next generation is joined."""
+        """The identity used for the next JoinGroup request."""
         self._cluster = cluster
         self._coordinator = GroupCoordinator(cluster, group_id)
         self._group_id = group_id
@@ -85,14 +85,14 @@ class ClassicMembership:
         self._given_in = -1
         """The generation of the last assignment."""
         self._led: dict[str, int] | None = None
-        """How many partitions were shared out, by topic, where this member did it."""
+        """The partition counts that the assignment was based on, or None if this member is not the leader."""
         self._watched: frozenset[str] = frozenset()
-        """The topics that the group subscribes to, where this member leads it."""
+        """The topics that the whole group subscribes to, if this member is the leader."""
         self._refusal: ErrorCode | None = None
         self._was_refused = asyncio.Event()
 
     async def run(self, owner: Owner) -> None:
-        """Be a member, until cancelled. Raises RequestFailed where the coordinator will not have it (any more)."""
+        """Take part in the group until cancelled. Raise RequestFailed if the coordinator returns a fatal error."""
         while True:
             try:
                 await self._give_back(owner)
@@ -113,7 +113,10 @@ class ClassicMembership:
                 await asyncio.sleep(RETRY_S)
 
     def refused(self, member: Member, code: ErrorCode) -> bool:
-        """A commit was refused. What that says of the group is heeded, unless the member has become another since."""
+        """Handle a failed commit and return whether the error indicates a rebalance.
+
+        The error triggers a rejoin only if the commit was sent with the current member ID and generation.
+        """
         has_gone_on = reaction_to(code) in (Reaction.JOIN, Reaction.JOIN_AGAIN, Reaction.JOIN_ANEW)
         if has_gone_on and member == self.member:
             self._refusal = code
@@ -121,18 +124,18 @@ class ClassicMembership:
         return has_gone_on
 
     async def leave(self) -> None:
-        """Leave the group; static members are expected back instead, until their session ends."""
+        """Leave the group. A static member sends no LeaveGroup and stays in the group until its session expires."""
         member, self._joining = self._joining, Member(instance_id=self._joining.instance_id)
         if member.member_id and member.instance_id is None:
             leaving = LeaveGroupRequest.Member(member_id=member.member_id, reason="the consumer was closed")
-            self._coordinator.forget()  # an answer may still be due there, to a request that waits for others
-            with suppress(NoBroker, RequestFailed):  # it will be missed when its session ends
+            self._coordinator.forget()  # A pending JoinGroup or SyncGroup may still block the connection.
+            with suppress(NoBroker, RequestFailed):  # On failure, the session timeout removes the member.
                 await self._coordinator.ask(
                     LeaveGroupRequest(group_id=self._group_id, members=[leaving]), timeout_ms=GRACE_MS
                 )
         self._coordinator.forget()
 
-    # --- a generation ------------------------------------------------------------------------------------------
+    # --- Rebalancing ---
 
     async def _give_back(self, owner: Owner) -> None:
         owned = owner.owned
@@ -192,7 +195,7 @@ class ClassicMembership:
         return assigned_in(answer.assignment)
 
     async def _take(self, owner: Owner, assigned: frozenset[Partition]) -> bool:
-        """Make the assignment true; returns whether to join again at once, so that others get what was given back."""
+        """Apply the assignment. Return whether partitions were revoked, which requires an immediate rejoin."""
         revoked, added = change(owner.owned, assigned)
         if revoked:
             await self._alive_during(owner.revoke(revoked))
@@ -201,14 +204,14 @@ class ClassicMembership:
         return bool(revoked)
 
     async def _counts(self, topics: Collection[str]) -> dict[str, int]:
-        """How many partitions each topic has; those that do not exist are left out."""
+        """Return the partition count of each given topic that exists."""
         found = await self._cluster.metadata(sorted(topics))
         return {topic.name or "": len(topic.partitions) for topic in found.topics if topic.partitions}
 
-    # --- staying alive -----------------------------------------------------------------------------------------
+    # --- Heartbeats ---
 
     async def _beat(self) -> None:
-        """Keep the member alive; returns when this leader sees that there are other partitions than it shared out."""
+        """Send heartbeats. If this member is the leader, return when the partition counts have changed."""
         clock = self._cluster.env.clock
         looked = clock.monotonic()
         while True:
@@ -224,7 +227,7 @@ class ClassicMembership:
                         return
 
     async def _pause(self) -> None:
-        """The time between two heartbeats; shorter where a commit was refused, which is raised then."""
+        """Wait for one heartbeat interval. If a commit fails in the meantime, raise its error immediately."""
         try:
             async with asyncio.timeout(self._interval_s):
                 await self._was_refused.wait()
@@ -235,7 +238,7 @@ class ClassicMembership:
         check(refusal or ErrorCode.NONE, f"committing for group {self._group_id}")
 
     async def _heartbeat(self) -> None:
-        """Say that we live. Raises RequestFailed where that is news to the coordinator, or not enough."""
+        """Send a heartbeat. Raise RequestFailed if the member must rejoin or the error is fatal."""
         request = HeartbeatRequest(
             group_id=self._group_id,
             generation_id=self.member.generation,
@@ -253,7 +256,7 @@ class ClassicMembership:
             check(answer.error_code, f"the heartbeat of group {self._group_id}")
 
     async def _alive_during(self, work: Awaitable[Any]) -> None:
-        """Wait for the owner, who may take their time, with a beating heart."""
+        """Await a rebalance callback, which may be slow, while continuing to send heartbeats."""
         task = asyncio.ensure_future(work)
         failure: RequestFailed | None = None
         try:
@@ -262,7 +265,7 @@ class ClassicMembership:
                     if failure is None:
                         await self._heartbeat()
                 except RequestFailed as error:
-                    if reaction_to(error.code) is not Reaction.JOIN:  # we know that the others are waiting
+                    if reaction_to(error.code) is not Reaction.JOIN:  # REBALANCE_IN_PROGRESS is expected here.
                         failure = error
             task.result()
         finally:

@@ -1,8 +1,7 @@
-"""A member of a classic group: what it says, what it is told, and what follows from an error. Pure.
+"""Pure helpers for a classic group member: error handling, and subscription and assignment encoding.
 
-A group rebalances eagerly, where members give everything back before they join, or cooperatively, where they keep what
-they have and give back only what the new assignment takes away (KIP-429). It does the latter where all of a member's
-assignors can.
+In an eager rebalance, a member revokes all partitions before it joins. In a cooperative rebalance (KIP-429), it revokes
+only the partitions that the new assignment removes. A member is cooperative if all its assignors are.
 """
 
 from __future__ import annotations
@@ -22,18 +21,18 @@ VERSION: Final = 3
 
 
 class Reaction(Enum):
-    """What a member does about an error."""
+    """The action that a member takes after an error."""
 
     WAIT = auto()
-    """Ask again after a pause."""
+    """Retry after a backoff."""
     LOOK_UP = auto()
-    """The same, and whoever coordinates now."""
+    """Find the coordinator again, then retry after a backoff."""
     JOIN = auto()
-    """Join the generation that begins."""
+    """Join the rebalance that is in progress."""
     JOIN_AGAIN = auto()
-    """Join with nothing but the member id: what was owned may be another's."""
+    """Rejoin with the same member ID but no generation; the owned partitions are lost."""
     JOIN_ANEW = auto()
-    """Join as a new member."""
+    """Rejoin as a new member."""
     GIVE_UP = auto()
 
 
@@ -49,19 +48,19 @@ _REACTIONS: Final[Mapping[ErrorCode, Reaction]] = {
 
 
 def reaction_to(code: ErrorCode) -> Reaction:
-    """What to do about an error in the answer to any of a member's requests."""
+    """Return the action to take for an error code in a response from the group coordinator."""
     return _REACTIONS.get(code, Reaction.WAIT if code.retriable else Reaction.GIVE_UP)
 
 
 def after(reaction: Reaction, member: Member) -> Member:
-    """Who the member is then."""
+    """Return the member's identity after the given action."""
     if reaction is Reaction.JOIN_ANEW:
         return Member(instance_id=member.instance_id)
     return member._replace(generation=-1) if reaction is Reaction.JOIN_AGAIN else member
 
 
 class Change(NamedTuple):
-    """How what a member reads becomes what it is to read."""
+    """The difference between a member's owned partitions and its new assignment."""
 
     revoked: frozenset[Partition]
     added: frozenset[Partition]
@@ -70,17 +69,17 @@ class Change(NamedTuple):
 def before_joining(
     owned: frozenset[Partition], topics: Collection[str], *, is_cooperative: bool
 ) -> frozenset[Partition]:
-    """What a member gives back before it joins."""
+    """Return the partitions that a member must revoke before it joins."""
     return frozenset(place for place in owned if not is_cooperative or place[0] not in topics)
 
 
 def change(owned: frozenset[Partition], assigned: Collection[Partition]) -> Change:
-    """What an assignment takes away and brings. Who gives something back joins again, so that another may have it."""
+    """Return the partitions that a new assignment revokes and adds."""
     return Change(owned - set(assigned), frozenset(assigned) - owned)
 
 
 def subscription_of(topics: Collection[str], owned: Collection[Partition], generation: int) -> bytes:
-    """What a member tells the leader. `generation`: the one in which it was given what it owns."""
+    """Encode a member's subscription. `generation` is the one in which the member received its owned partitions."""
     by_topic = ConsumerProtocolSubscription.TopicPartition
     return encode_versioned(
         ConsumerProtocolSubscription(
@@ -93,7 +92,7 @@ def subscription_of(topics: Collection[str], owned: Collection[Partition], gener
 
 
 def subscriptions_in(members: Sequence[JoinGroupResponse.Member]) -> dict[str, Subscription]:
-    """What the members have told the leader, by member id."""
+    """Decode the subscriptions in a JoinGroup response, by member ID."""
     found = {}
     for member in members:
         said = decode_versioned(ConsumerProtocolSubscription, _known(member.metadata))
@@ -103,7 +102,7 @@ def subscriptions_in(members: Sequence[JoinGroupResponse.Member]) -> dict[str, S
 
 
 def encoded(assignment: Assignment) -> dict[str, bytes]:
-    """What the leader gives to each member."""
+    """Encode each member's assignment for a SyncGroup request."""
     by_topic = ConsumerProtocolAssignment.TopicPartition
     return {
         member: encode_versioned(
@@ -117,7 +116,7 @@ def encoded(assignment: Assignment) -> dict[str, bytes]:
 
 
 def assigned_in(data: bytes) -> frozenset[Partition]:
-    """What a member is given; nothing where the leader did not know it."""
+    """Decode a member's assignment. Empty data means that no partitions are assigned."""
     if not data:
         return frozenset()
     given = decode_versioned(ConsumerProtocolAssignment, _known(data))
@@ -125,7 +124,7 @@ def assigned_in(data: bytes) -> frozenset[Partition]:
 
 
 def _known(data: bytes) -> bytes:
-    """A newer version is read as the newest that we know."""
+    """Lower a newer version prefix to the latest supported version, so that the data can be decoded."""
     version = int.from_bytes(data[:2], "big", signed=True)
     return data if version <= VERSION else VERSION.to_bytes(2, "big") + bytes(data[2:])
 

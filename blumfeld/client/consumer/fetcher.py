@@ -1,7 +1,7 @@
-"""Positions in partitions, and the records that follow them: fetched ahead, handed out in order.
+"""Track the consumer's positions, prefetch records, and return the records in order.
 
-Owns connections to the leaders, as others would wait there behind its fetches. Knows nothing of groups: it is told what
-to read, and from where.
+The fetcher has its own connections to the leaders, so that long polls do not delay other requests. It is independent of
+groups: the caller provides the partitions and their starting offsets.
 """
 
 from __future__ import annotations
@@ -25,29 +25,29 @@ if TYPE_CHECKING:
 RETRY_S: Final = 0.05
 
 Locate = Callable[[Collection["Partition"], bool], Awaitable[Mapping["Partition", int]]]
-"""Where to begin in partitions; True: where the position that there was is no longer in the log."""
+"""A callback that returns starting offsets for partitions. Its flag is true if the positions are out of range."""
 
 
 @dataclass(slots=True, eq=False)
 class _Reading:
-    """One partition that is read."""
+    """The fetch state of one assigned partition."""
 
     position: int | None = None
-    """The next record to hand out; None where that is to be found out."""
+    """The offset of the next record to return, or None if the position must be looked up."""
     fetched: deque[Consumed] = field(default_factory=deque)
     following: int = -1
-    """Where the next fetch begins."""
+    """The offset at which the next fetch starts."""
     is_asked: bool = False
     is_lost: bool = False
-    """Whether the log has no such position."""
+    """Whether the last fetch failed with OFFSET_OUT_OF_RANGE."""
 
 
 class Reader:
-    """Reads partitions.
+    """A prefetching reader for a changing set of partitions.
 
     Args:
-        locate: says where to begin.
-        on_news: called when there may be something to take.
+        locate: Returns the starting offsets of partitions.
+        on_progress: Called when records or an error may be available.
     """
 
     def __init__(
@@ -60,38 +60,38 @@ class Reader:
         self._readings: dict[Partition, _Reading] = {}
         self._leaders: dict[Partition, int] = {}
         self._epochs: dict[Partition, int] = {}
-        """In which they lead: who does not any more may have an empty log, and would call a position lost."""
+        """The leader epochs. Without them, a former leader with an empty log would report OFFSET_OUT_OF_RANGE."""
         self._connections: dict[int, Link] = {}
         self._topic_ids: dict[str, bytes] = {}
-        self._tasks: dict[asyncio.Task[None], None] = {}  # in order: cancelled so, too
+        self._tasks: dict[asyncio.Task[None], None] = {}  # An ordered set, for deterministic cancellation.
         self._failure: Exception | None = None
 
     @property
     def partitions(self) -> frozenset[Partition]:
-        """What is read."""
+        """The partitions that are being read."""
         return frozenset(self._readings)
 
     @property
     def positions(self) -> dict[Partition, int]:
-        """The next record of each partition, where it is known."""
+        """The offset of the next record in each partition whose position is known."""
         return {place: reading.position for place, reading in self._readings.items() if reading.position is not None}
 
     def add(self, partitions: Collection[Partition]) -> None:
-        """Read these, too."""
+        """Start reading the given partitions."""
         for place in sorted(partitions):
             self._readings.setdefault(place, _Reading())
 
     def remove(self, partitions: Collection[Partition]) -> None:
-        """Read these no longer; what was fetched of them is forgotten."""
+        """Stop reading the given partitions and discard their buffered records."""
         for place in partitions:
             self._readings.pop(place, None)
 
     def seek(self, place: Partition, position: int) -> None:
-        """Go on from there."""
+        """Set the position of a partition and discard its buffered records."""
         self._readings[place] = _Reading(position, following=position)
 
     def take(self, limit: int) -> list[Consumed]:
-        """The next records, at most so many; positions move behind them. Raises what ended the reading."""
+        """Return up to `limit` buffered records and advance the positions. Raise any error of a background fetch."""
         if self._failure is not None:
             failure, self._failure = self._failure, None
             raise failure
@@ -102,11 +102,11 @@ class Reader:
             if reading.position is not None:
                 reading.position = reading.fetched[0].offset if reading.fetched else reading.following
             if taken and taken[-1].partition == place[1] and taken[-1].topic == place[0]:
-                self._readings[place] = self._readings.pop(place)  # the others first, next time
+                self._readings[place] = self._readings.pop(place)  # Serve the other partitions first next time.
         return taken
 
     def fetch(self) -> None:
-        """Have fetched what there is nothing left of."""
+        """Start background requests for the partitions that have no buffered records."""
         idle = {place: reading for place, reading in self._readings.items() if not reading.is_asked}
         unplaced = [place for place, reading in idle.items() if reading.position is None]
         if unplaced:
@@ -123,7 +123,7 @@ class Reader:
             self._ask(unknown, partial(self._find, unknown))
 
     async def close(self) -> None:
-        """Let go of what is on its way."""
+        """Cancel the requests in flight and close the connections."""
         tasks = list(self._tasks)
         for task in tasks:
             task.cancel()
@@ -131,7 +131,7 @@ class Reader:
         for leader in list(self._connections):
             self._disconnect(leader)
 
-    # --- on its way --------------------------------------------------------------------------------------------
+    # --- Background requests ---
 
     def _ask(self, places: Collection[Partition], work: Callable[[], Awaitable[None]]) -> None:
         readings = [self._readings[place] for place in places]
@@ -182,7 +182,7 @@ class Reader:
                     reading.is_lost = False
 
     async def _find(self, places: list[Partition]) -> None:
-        """Learn who leads."""
+        """Look up the leaders of the given partitions."""
         wanted = set(places)
         for topic in (await self._cluster.metadata(sorted({topic for topic, _ in places}))).topics:
             self._topic_ids[topic.name or ""] = topic.topic_id
@@ -206,13 +206,13 @@ class Reader:
         try:
             answer = await self._consumer.fetch(leader, topic_ids, positions, connection, epochs)
         except LinkError:
-            self._disconnect(leader)  # it may be somewhere else when it is back
+            self._disconnect(leader)  # The broker may come back at another address.
             raise
         for found in answer:
             place = found.topic, found.partition
             reading = readings[place]
             if self._readings.get(place) is not reading:
-                continue  # taken away meanwhile
+                continue  # The partition was removed or repositioned during the fetch.
             if found.code == ErrorCode.NONE:
                 reading.fetched.extend(found.records)
                 reading.following = found.following
