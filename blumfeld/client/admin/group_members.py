@@ -78,7 +78,7 @@ async def remove_member(cluster: ClusterClient, group_id: str, member: Member) -
     leaver = LeaveGroupRequest.Member(
         member_id="" if member.instance_id else member.id,
         group_instance_id=member.instance_id,
-        reason="removed by hand",
+        reason="removed by an administrator",
     )
 
     async def attempt() -> None:

@@ -32,7 +32,9 @@ class Leaders:
             if each.partition_index == partition:
                 return each
         last = len(found.partitions) - 1
-        raise RequestFailed(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"{topic}-{partition}", f"partitions are 0 to {last}")
+        raise RequestFailed(
+            ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"{topic}-{partition}", f"the topic has partitions 0 to {last}"
+        )
 
     async def arrange(self, topic: str, partition: int, replicas: Sequence[int]) -> None:
         """Reorder the replicas of a partition. The first replica becomes the preferred leader."""
@@ -55,11 +57,11 @@ class Leaders:
         if now.leader_id == to:
             return
         if to not in now.isr_nodes:
-            state = "out of sync" if to in now.replica_nodes else "no replica"
+            state = "out of sync" if to in now.replica_nodes else "not a replica"
             raise RequestFailed(
                 ErrorCode.PREFERRED_LEADER_NOT_AVAILABLE,
                 f"{topic}-{partition}",
-                f"{to} is {state} of it; in sync are {', '.join(map(str, sorted(now.isr_nodes)))}",
+                f"broker {to} is {state}; the in-sync replicas are {', '.join(map(str, sorted(now.isr_nodes)))}",
             )
         await self.arrange(topic, partition, [to, *(each for each in now.replica_nodes if each != to)])
         await self.elect(topic, partition, PREFERRED)
@@ -79,7 +81,7 @@ class Leaders:
             return True
 
         if not await self._cluster.retry(attempt) and kind == UNCLEAN:
-            why = "an unclean election is for a partition that nobody leads, as those in sync are gone"
+            why = "the partition has a leader; an unclean election applies only when no in-sync replica is available"
             raise RequestFailed(ErrorCode.ELECTION_NOT_NEEDED, f"{topic}-{partition}", why)
 
     async def began(self, topic: str, partition: int) -> int:
@@ -94,7 +96,7 @@ class Leaders:
             before = asked.Partition(partition=partition, leader_epoch=now.leader_epoch - 1)
             request = OffsetForLeaderEpochRequest(topics=[asked(topic=topic, partitions=[before])])
             answer = (await self._cluster.broker(now.leader_id, request)).topics[0].partitions[0]
-            check(answer.error_code, f"the beginning of {topic}-{partition}'s leader")
+            check(answer.error_code, f"start offset of the leader epoch of {topic}-{partition}")
             return int(answer.end_offset)
 
         return await self._cluster.retry(attempt)

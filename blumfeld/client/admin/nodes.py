@@ -44,9 +44,9 @@ async def quorum(cluster: ClusterClient) -> Quorum:
 
     async def attempt() -> Quorum:
         answer: DescribeQuorumResponse = await cluster.any_broker(request)
-        check(answer.error_code, "the quorum", answer.error_message)
+        check(answer.error_code, "describing the metadata quorum", answer.error_message)
         found = answer.topics[0].partitions[0]
-        check(found.error_code, "the quorum", found.error_message)
+        check(found.error_code, "describing the metadata quorum", found.error_message)
         end = max((each.log_end_offset for each in found.current_voters), default=0)
         replicas = [
             Replica(
@@ -69,5 +69,5 @@ async def quorum(cluster: ClusterClient) -> Quorum:
 async def volumes(cluster: ClusterClient, broker: int) -> list[DescribeLogDirsResponse.Result]:
     """Return the online log directories of a broker with their volume sizes, but without their partitions."""
     answer = await cluster.broker(broker, DescribeLogDirsRequest(topics=[]))
-    check(answer.error_code, f"directories of broker {broker}")
+    check(answer.error_code, f"log directories of broker {broker}")
     return [each for each in answer.results if each.error_code == ErrorCode.NONE]

@@ -68,7 +68,7 @@ async def change_quotas(cluster: ClusterClient, entity: Entity, changes: Mapping
 def rate(text: str) -> float:
     """Parse a quota value. Raise ValueError if the text is not a non-negative decimal number."""
     if not re.fullmatch(r"[0-9]{1,18}(\.[0-9]{1,9})?", text):
-        raise ValueError(f"a quota is a number, not {text!r}")
+        raise ValueError(f"invalid quota {text!r}: expected a non-negative number")
     return float(text)
 
 

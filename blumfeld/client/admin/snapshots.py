@@ -48,7 +48,7 @@ def restore(nodes: Sequence[N], name: str) -> Steps[N]:
     for node in nodes:
         known = yield node, "snapshots", {}
         if all(saved["name"] != name for saved in known):
-            raise Impossible(f"there is no snapshot {name!r} (a broker that ended has forgotten its own)")
+            raise Impossible(f"snapshot {name!r} does not exist (a broker loses its snapshots when it stops)")
     if len(nodes) == 1:
         yield nodes[0], "snapshots/restore", {"name": name}
         return
@@ -79,4 +79,4 @@ def _of_controller(nodes: Sequence[N], verb: str, what: dict[str, Any]) -> Gener
         offset = yield node, verb, what
         if offset is not None:
             return int(offset)
-    raise Impossible("no controller is active here: every broker has to run, and one has to lead the quorum")
+    raise Impossible("no active controller: all brokers must be running and one of them must be the quorum leader")

@@ -58,7 +58,7 @@ async def make_token(cluster: ClusterClient, renewers: Sequence[str], lifetime_m
     kind = CreateDelegationTokenRequest.Renewer
     pairs = [renewer.partition(":") for renewer in renewers]
     if wrong := [renewer for renewer, (_, colon, name) in zip(renewers, pairs, strict=True) if not colon or not name]:
-        raise ValueError(f"{wrong[0]!r} is not written as User:NAME")
+        raise ValueError(f"invalid renewer {wrong[0]!r}: expected User:NAME")
     request = CreateDelegationTokenRequest(
         renewers=[kind(principal_type=each, principal_name=name) for each, _, name in pairs],
         max_lifetime_ms=lifetime_ms,

@@ -134,7 +134,9 @@ async def unregister_broker(cluster: ClusterClient, broker_id: int) -> None:
 
     async def is_gone() -> None:
         if broker_id in await describe_brokers(cluster):
-            raise RequestFailed(ErrorCode.REQUEST_TIMED_OUT, f"unregistering broker {broker_id}", "it is still listed")
+            raise RequestFailed(
+                ErrorCode.REQUEST_TIMED_OUT, f"unregistering broker {broker_id}", "the broker is still registered"
+            )
 
     await cluster.retry(attempt)
     await cluster.retry(is_gone)

@@ -190,7 +190,10 @@ class Transactions:
         async def attempt() -> None:
             node = await self._cluster.coordinator(transactional_id, of_transactions=True)
             is_open = any(found.is_open for found in await self._describe(node, [transactional_id]))
-            check(ErrorCode.CONCURRENT_TRANSACTIONS if is_open else 0, f"the end of transaction {transactional_id}")
+            check(
+                ErrorCode.CONCURRENT_TRANSACTIONS if is_open else 0,
+                f"waiting for transaction {transactional_id} to complete",
+            )
 
         await self._cluster.retry(attempt)
 

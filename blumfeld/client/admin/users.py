@@ -53,11 +53,11 @@ async def set_password(
 ) -> None:
     """Set a user's password, creating the user if necessary. Raise ValueError if an argument is invalid."""
     if not name or not name.isascii() or not name.isprintable():
-        raise ValueError("a user's name is in ASCII, and not empty: others cannot log in by SCRAM")
+        raise ValueError("a SCRAM user name must be non-empty printable ASCII")
     if not password:
-        raise ValueError(f"{name} needs a password")
+        raise ValueError(f"the password of user {name} must not be empty")
     if mechanism not in KINDS:
-        raise ValueError(f"{mechanism} is none of {', '.join(MECHANISMS)}")
+        raise ValueError(f"unknown mechanism {mechanism}: expected one of {', '.join(MECHANISMS)}")
     salt = cluster.env.entropy.token(_SALT_BYTES)
     change = _Upsertion(
         name=name,

@@ -235,7 +235,7 @@ class ClassicMembership:
             return
         refusal, self._refusal = self._refusal, None
         self._was_refused.clear()
-        check(refusal or ErrorCode.NONE, f"committing for group {self._group_id}")
+        check(refusal or ErrorCode.NONE, f"committing offsets of group {self._group_id}")
 
     async def _heartbeat(self) -> None:
         """Send a heartbeat. Raise RequestFailed if the member must rejoin or the error is fatal."""
@@ -253,7 +253,7 @@ class ClassicMembership:
         if reaction is Reaction.LOOK_UP:
             self._coordinator.forget()
         elif reaction is not Reaction.WAIT:
-            check(answer.error_code, f"the heartbeat of group {self._group_id}")
+            check(answer.error_code, f"heartbeat to group {self._group_id}")
 
     async def _alive_during(self, work: Awaitable[Any]) -> None:
         """Await a rebalance callback, which may be slow, while continuing to send heartbeats."""
