@@ -23,6 +23,21 @@ HEADER: Final = Struct(">qiibIhiqqqhii")
 """The whole header, for those who walk many: base offset, length, epoch, magic, CRC, attributes, …"""
 _PREFIX: Final = Struct(">qi")
 
+# Indexes into the tuple that `HEADER` unpacks. A named tuple would cost an extra object for every batch.
+BASE_OFFSET: Final = 0
+BATCH_LENGTH: Final = 1
+LEADER_EPOCH: Final = 2
+MAGIC_BYTE: Final = 3
+CRC: Final = 4
+ATTRIBUTES: Final = 5
+LAST_OFFSET_DELTA: Final = 6
+BASE_TIMESTAMP: Final = 7
+MAX_TIMESTAMP: Final = 8
+PRODUCER_ID: Final = 9
+PRODUCER_EPOCH: Final = 10
+BASE_SEQUENCE: Final = 11
+RECORD_COUNT: Final = 12
+
 HEADER_SIZE: Final = HEADER.size
 """Bytes before the records."""
 PREFIX_SIZE: Final = _PREFIX.size

@@ -6,6 +6,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
 from blumfeld.cluster.raft.io.integrity import CRC_COVERS_FROM, segment_files
+from blumfeld.protocol.batch import BASE_OFFSET, CRC, LAST_OFFSET_DELTA, LEADER_EPOCH
 from blumfeld.protocol.checksum import crc32c
 from blumfeld.storage.directories import checkpoint, strays
 from blumfeld.storage.directories.loading import METADATA_TOPIC
@@ -78,9 +79,12 @@ def _inspect(disk: Disk, path: str, topic: str, partition: int) -> PartitionLog:
         try:
             with suppress(BadBatch):
                 for _, header, data in scan(file, 0, file.size):
-                    if crc32c(data[CRC_COVERS_FROM:]) != header[4]:
+                    if crc32c(data[CRC_COVERS_FROM:]) != header[CRC]:
                         break
-                    last_epoch, end_offset = header[2], max(end_offset, header[0] + header[6] + 1)
+                    last_epoch, end_offset = (
+                        header[LEADER_EPOCH],
+                        max(end_offset, header[BASE_OFFSET] + header[LAST_OFFSET_DELTA] + 1),
+                    )
         finally:
             file.close()
         if last_epoch >= 0:
@@ -130,7 +134,7 @@ def reset_leader_epochs(disk: Disk, path: str) -> None:
         try:
             with suppress(BadBatch):
                 for position, header, _ in scan(file, 0, file.size):
-                    if header[2]:
+                    if header[LEADER_EPOCH]:
                         file.write_at(position + _EPOCH_AT, bytes(4))
             file.sync()
         finally:

@@ -15,7 +15,14 @@ import logging
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.protocol.batch import APPEND_TIME_FLAG, DELETE_HORIZON_FLAG, RecordBatch
+from blumfeld.protocol.batch import (
+    APPEND_TIME_FLAG,
+    ATTRIBUTES,
+    BASE_TIMESTAMP,
+    DELETE_HORIZON_FLAG,
+    MAX_TIMESTAMP,
+    RecordBatch,
+)
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.storage.log.log_config import FOREVER
 from blumfeld.storage.segment.scan import BadBatch, HeaderFields
@@ -45,7 +52,7 @@ def is_unset(attributes: int, base_timestamp: int, max_timestamp: int) -> bool:
 
 def is_unset_in(header: HeaderFields) -> bool:
     """Apply `is_unset` to a header that `scan` yielded."""
-    return is_unset(header[5], header[7], header[8])
+    return is_unset(header[ATTRIBUTES], header[BASE_TIMESTAMP], header[MAX_TIMESTAMP])
 
 
 def from_records(batch: RecordBatch, config: LogConfig) -> int:
@@ -68,7 +75,7 @@ def of_batch(batch: RecordBatch, config: LogConfig) -> int:
 
 def of_scanned(header: HeaderFields, data: Buffer, config: LogConfig) -> int:
     """Apply `of_batch` to a batch that `scan` yielded."""
-    return of_batch(RecordBatch(data), config) if is_unset_in(header) else header[8]
+    return of_batch(RecordBatch(data), config) if is_unset_in(header) else header[MAX_TIMESTAMP]
 
 
 def upgrade_time_indexes(directory: LogDirectory, logs: list[Log], *, has_all_logs: bool) -> None:

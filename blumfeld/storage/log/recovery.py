@@ -23,7 +23,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING
 
-from blumfeld.protocol.batch import RecordBatch
+from blumfeld.protocol.batch import BASE_OFFSET, LAST_OFFSET_DELTA, LEADER_EPOCH, PRODUCER_ID, RecordBatch
 from blumfeld.protocol.checksum import crc32c
 from blumfeld.storage.directories.checkpoint import (
     PARTITION_METADATA,
@@ -162,7 +162,7 @@ def _replaced_by(log: Log, swaps: list[str], names: list[str]) -> list[str]:
             file = log.home.disk.open(path, read_only=True)
             try:
                 for _, header, _ in scan(file, 0, file.size):
-                    end = max(end, header[0] + header[6] + 1)
+                    end = max(end, header[BASE_OFFSET] + header[LAST_OFFSET_DELTA] + 1)
             except BadBatch as error:
                 raise CorruptLog(f"{path} is damaged {error}") from error
             finally:
@@ -521,8 +521,8 @@ def _rebuild_epochs(log: Log) -> None:
     for segment in log.segments:
         try:
             for _, header, _ in segment.batches():
-                if header[2] > rebuilt.latest:
-                    rebuilt.assign(header[2], header[0])
+                if header[LEADER_EPOCH] > rebuilt.latest:
+                    rebuilt.assign(header[LEADER_EPOCH], header[BASE_OFFSET])
         except BadBatch as error:
             raise CorruptLog(f"{segment.data.path} is damaged {error}", intact_offset=segment.base_offset) from error
         segment.data.close()
@@ -553,9 +553,9 @@ def _replay_to(log: Log, end: int) -> None:
         try:
             position = segment.start_position(states.end_offset)[0]
             for _, header, data in segment.batches(position):
-                if header[0] >= end:
+                if header[BASE_OFFSET] >= end:
                     break
-                if header[0] + header[6] >= states.end_offset and header[9] >= 0:
+                if header[BASE_OFFSET] + header[LAST_OFFSET_DELTA] >= states.end_offset and header[PRODUCER_ID] >= 0:
                     replay(states, RecordBatch(data))
         except BadBatch as error:
             raise CorruptLog(f"{segment.data.path} is damaged {error}", intact_offset=segment.base_offset) from error

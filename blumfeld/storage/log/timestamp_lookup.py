@@ -22,7 +22,15 @@ import logging
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Protocol
 
-from blumfeld.protocol.batch import CODEC_MASK, RecordBatch
+from blumfeld.protocol.batch import (
+    ATTRIBUTES,
+    BASE_OFFSET,
+    CODEC_MASK,
+    LAST_OFFSET_DELTA,
+    MAX_TIMESTAMP,
+    RECORD_COUNT,
+    RecordBatch,
+)
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.storage.errors import WouldWait
 from blumfeld.storage.log.log_config import FOREVER
@@ -111,7 +119,8 @@ def _search(
     from blumfeld.protocol.records import read_times
 
     for position, header, data in scan(file, start, end, chunk_bytes=_CHUNK_BYTES):
-        if (header[8] < timestamp and not is_unset_in(header)) or header[0] + header[6] < earliest:
+        last_offset = header[BASE_OFFSET] + header[LAST_OFFSET_DELTA]
+        if (header[MAX_TIMESTAMP] < timestamp and not is_unset_in(header)) or last_offset < earliest:
             continue
         admit(header)
         batch = RecordBatch(data)
@@ -173,7 +182,7 @@ class _Loop:
 
 
 def _refuse_long_work(header: HeaderFields) -> None:
-    if header[5] & CODEC_MASK or header[12] > _AT_ONCE_RECORDS:
+    if header[ATTRIBUTES] & CODEC_MASK or header[RECORD_COUNT] > _AT_ONCE_RECORDS:
         raise WouldWait
 
 
@@ -238,7 +247,7 @@ class _Thread:
                 for _, header, batch in scan(file, 0, snapshot.size):
                     largest = of_scanned(header, batch, segment.config)
                     if largest > timestamp:
-                        timestamp, offset = largest, header[0] + header[6]
+                        timestamp, offset = largest, header[BASE_OFFSET] + header[LAST_OFFSET_DELTA]
         if segment is self._segments[-1]:
             snapshot.max_timestamp = timestamp
         else:

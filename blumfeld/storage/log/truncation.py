@@ -13,6 +13,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING
 
+from blumfeld.protocol.batch import BASE_OFFSET
 from blumfeld.storage.directories.strays import SavedTail
 from blumfeld.storage.log import new_logs
 from blumfeld.storage.log.recovery import DELETED, rebuild_producers
@@ -33,7 +34,8 @@ def truncate_and_save(log: Log, offset: int) -> str:
         holder = None if keeps_nothing else next(each for each in reversed(log.segments) if each.base_offset <= offset)
         found = None if holder is None else holder.find(offset)
         if holder is not None and found is not None:
-            saved.copy(holder, found[0], holder.size, found[1][0])
+            position, header = found
+            saved.copy(holder, position, holder.size, header[BASE_OFFSET])
     except (OSError, BadBatch) as error:
         failure = error if isinstance(error, OSError) else OSError(str(error))
         log.home.fail(failure, f"saving the committed records of {log.topic_partition}")

@@ -25,7 +25,16 @@ from contextlib import suppress
 from struct import Struct
 from typing import TYPE_CHECKING
 
-from blumfeld.protocol.batch import HEADER_SIZE, TRANSACTIONAL_FLAG
+from blumfeld.protocol.batch import (
+    ATTRIBUTES,
+    BASE_SEQUENCE,
+    HEADER_SIZE,
+    LAST_OFFSET_DELTA,
+    MAX_TIMESTAMP,
+    PRODUCER_EPOCH,
+    PRODUCER_ID,
+    TRANSACTIONAL_FLAG,
+)
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.directories.log_directory import LogDirectory
 from blumfeld.storage.log import (
@@ -287,20 +296,22 @@ class Log:
             header = log_validator.plain_header(view, self.config, now_ms)
             if header is not None:
                 producer = None
-                producer_id = header[9]
+                producer_id = header[PRODUCER_ID]
                 if producer_id >= 0:
                     states = self.producers
                     producer = states.by_id.get(producer_id)
                     plain = producer is not None and producer.continues(
-                        header[10], header[11], header[5] >= TRANSACTIONAL_FLAG
+                        header[PRODUCER_EPOCH], header[BASE_SEQUENCE], header[ATTRIBUTES] >= TRANSACTIONAL_FLAG
                     )
                     plain = plain and producer_id not in states.verifications
                 else:
-                    plain = header[5] < TRANSACTIONAL_FLAG
+                    plain = header[ATTRIBUTES] < TRANSACTIONAL_FLAG
                 if plain:
                     return self._append_plain(view, header, producer, leader_epoch, now_ms)
-                if verification is not None and header[5] >= TRANSACTIONAL_FLAG:
-                    producer = self.producers.who_begins(producer_id, header[10], header[11], verification)
+                if verification is not None and header[ATTRIBUTES] >= TRANSACTIONAL_FLAG:
+                    producer = self.producers.who_begins(
+                        producer_id, header[PRODUCER_EPOCH], header[BASE_SEQUENCE], verification
+                    )
                     if producer is not None:
                         result = self._append_plain(view, header, producer, leader_epoch, now_ms)
                         if result.error is _NONE:
@@ -309,7 +320,7 @@ class Log:
         elif origin == "coordinator" and self._plain_inside and self.home.error is None:
             view = memoryview(records)
             header = log_validator.plain_header(view, self.config, now_ms)
-            if header is not None and header[5] == 0 and header[9] < 0:
+            if header is not None and header[ATTRIBUTES] == 0 and header[PRODUCER_ID] < 0:
                 return self._append_plain(view, header, None, leader_epoch, now_ms, reserve=True)
         return appending.append_as_leader(
             self, records, leader_epoch, now_ms, origin, verification, transaction_version
@@ -332,7 +343,7 @@ class Log:
         if bound is not None and bound.refuses(size, reserve=reserve):
             return appending.no_room(self, bound)
         base = self.log_end_offset
-        delta, max_timestamp = header[6], header[8]
+        delta, max_timestamp = header[LAST_OFFSET_DELTA], header[MAX_TIMESTAMP]
         last = base + delta
         segment = self.segments[-1]
         before = segment.size
@@ -359,7 +370,9 @@ class Log:
             self.assign_epoch(leader_epoch, base)
         self.log_end_offset = self.producers.end_offset = end = last + 1
         if producer is not None:
-            producer.add(header[10], (header[11] + delta) & 0x7FFFFFFF, last, delta, max_timestamp)
+            producer.add(
+                header[PRODUCER_EPOCH], (header[BASE_SEQUENCE] + delta) & 0x7FFFFFFF, last, delta, max_timestamp
+            )
         if not self.unflushed:
             self.mark_unflushed(now_ms)
         must_flush = end - self.recovery_point >= self._flush_messages

@@ -9,7 +9,18 @@ from __future__ import annotations
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.protocol.batch import HEADER, HEADER_SIZE, MAGIC, PREFIX_SIZE
+from blumfeld.protocol.batch import (
+    BASE_OFFSET,
+    BATCH_LENGTH,
+    CRC,
+    HEADER,
+    HEADER_SIZE,
+    LAST_OFFSET_DELTA,
+    LEADER_EPOCH,
+    MAGIC,
+    PREFIX_SIZE,
+    RECORD_COUNT,
+)
 from blumfeld.protocol.checksum import crc32c
 from blumfeld.storage.errors import CorruptLog
 from blumfeld.storage.segment.index import MAX_RELATIVE_OFFSET
@@ -75,9 +86,9 @@ def check_last_batch(log: Log, leader_epoch: int, *, is_compacted: bool) -> None
         return
     try:
         position, header = segment.find(log.log_end_offset - 1) or (0, (segment.base_offset,))
-        expected = segment.end_below(header[0])
-        if header[0] != expected:
-            raise BadBatch(position, f"the base offset is {header[0]} instead of {expected}")
+        expected = segment.end_below(header[BASE_OFFSET])
+        if header[BASE_OFFSET] != expected:
+            raise BadBatch(position, f"the base offset is {header[BASE_OFFSET]} instead of {expected}")
     except BadBatch as error:
         raise _damaged(segment, error) from error
     finally:
@@ -112,16 +123,17 @@ def _check_segment(log: Log, segment: Segment, start: int, max_bytes: int) -> No
     expected, latest_epoch = segment.base_offset, -1
     chunk_bytes = min(max(max_bytes, _SMALLEST_READ_BYTES), CHUNK_BYTES)
     for position, header, data in scan(segment.data.use(), start, segment.size, chunk_bytes=chunk_bytes):
-        if crc32c(data[_ATTRIBUTES_AT:]) != header[4]:
+        if crc32c(data[_ATTRIBUTES_AT:]) != header[CRC]:
             raise BadBatch(position, "the CRC does not match")
-        if header[0] < expected or 0 <= header[2] < latest_epoch:  # the CRC does not cover these two fields
-            raise BadBatch(position, f"offset {header[0]} in leader epoch {header[2]} is out of order")
-        recorded = log.epochs.epoch_at(header[0])
-        if header[2] != recorded and -1 not in (header[2], recorded):
-            raise BadBatch(position, f"the leader epoch is {header[2]}, but the leader epoch file has {recorded}")
+        offset, epoch = header[BASE_OFFSET], header[LEADER_EPOCH]
+        if offset < expected or 0 <= epoch < latest_epoch:  # the CRC does not cover these two fields
+            raise BadBatch(position, f"offset {offset} in leader epoch {epoch} is out of order")
+        recorded = log.epochs.epoch_at(offset)
+        if epoch != recorded and -1 not in (epoch, recorded):
+            raise BadBatch(position, f"the leader epoch is {epoch}, but the leader epoch file has {recorded}")
         if position + len(data) - start > max_bytes:
             return
-        expected, latest_epoch = header[0] + header[6] + 1, header[2]
+        expected, latest_epoch = offset + header[LAST_OFFSET_DELTA] + 1, epoch
 
 
 def _damaged(segment: Segment, error: BadBatch) -> CorruptLog:
@@ -139,13 +151,13 @@ def find_intact_batch(segment: Segment, start: int) -> tuple[int, int] | None:
         at = chunk.find(MAGIC, _MAGIC_AT) - _MAGIC_AT
         while 0 <= at <= len(chunk) - HEADER_SIZE:
             header = HEADER.unpack_from(chunk, at)
-            position, size = chunk_start + at, header[1] + PREFIX_SIZE
+            position, size = chunk_start + at, header[BATCH_LENGTH] + PREFIX_SIZE
             is_plausible = (
-                0 <= header[0] - segment.base_offset <= MAX_RELATIVE_OFFSET
+                0 <= header[BASE_OFFSET] - segment.base_offset <= MAX_RELATIVE_OFFSET
                 and HEADER_SIZE <= size <= segment.size - position
-                and 0 <= header[12] <= header[6] + 1
+                and 0 <= header[RECORD_COUNT] <= header[LAST_OFFSET_DELTA] + 1
             )
-            if is_plausible and crc32c(file.read_at(position + _ATTRIBUTES_AT, size - _ATTRIBUTES_AT)) == header[4]:
-                return position, header[0]
+            if is_plausible and crc32c(file.read_at(position + _ATTRIBUTES_AT, size - _ATTRIBUTES_AT)) == header[CRC]:
+                return position, header[BASE_OFFSET]
             at = chunk.find(MAGIC, at + _MAGIC_AT + 1) - _MAGIC_AT
     return None

@@ -13,7 +13,16 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING
 
-from blumfeld.protocol.batch import CONTROL_FLAG
+from blumfeld.protocol.batch import (
+    ATTRIBUTES,
+    BASE_OFFSET,
+    BASE_SEQUENCE,
+    CONTROL_FLAG,
+    LAST_OFFSET_DELTA,
+    MAX_TIMESTAMP,
+    PRODUCER_EPOCH,
+    PRODUCER_ID,
+)
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.log.log_validator import Refused
 from blumfeld.storage.producer_state.state_manager import BATCHES_KEPT, MAX_SEQUENCE, Producer, WrittenBatch
@@ -67,9 +76,15 @@ def _position_of(segment: Segment, offset: int) -> int:
 
 
 def _is_of(header: HeaderFields, producer: Producer) -> bool:
-    return header[9] == producer.producer_id and header[10] == producer.epoch and not header[5] & CONTROL_FLAG
+    return (
+        header[PRODUCER_ID] == producer.producer_id
+        and header[PRODUCER_EPOCH] == producer.epoch
+        and not header[ATTRIBUTES] & CONTROL_FLAG
+    )
 
 
 def _written(header: HeaderFields) -> WrittenBatch:
-    delta, sequence = header[6], header[11]
-    return WrittenBatch(sequence, (sequence + delta) & MAX_SEQUENCE, header[0] + delta, delta, header[8])
+    delta, sequence = header[LAST_OFFSET_DELTA], header[BASE_SEQUENCE]
+    return WrittenBatch(
+        sequence, (sequence + delta) & MAX_SEQUENCE, header[BASE_OFFSET] + delta, delta, header[MAX_TIMESTAMP]
+    )

@@ -15,6 +15,7 @@ import logging
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
+from blumfeld.protocol.batch import BASE_OFFSET, LAST_OFFSET_DELTA
 from blumfeld.storage.log import max_timestamps
 from blumfeld.storage.segment.files import DataFile
 from blumfeld.storage.segment.index import MAX_RELATIVE_OFFSET, CorruptIndex, OffsetIndex, TimeIndex
@@ -239,7 +240,7 @@ class Segment:
         """Position and header of the batch that holds `offset` or is the first after it; None at the end."""
         start, _ = self.start_position(offset)
         for position, header, _ in scan(self.data.use(), start, self.size, chunk_bytes=16384):
-            if header[0] + header[6] >= offset:
+            if header[BASE_OFFSET] + header[LAST_OFFSET_DELTA] >= offset:
                 return position, header
         return None
 
@@ -248,7 +249,7 @@ class Segment:
         start, _ = self.start_position(offset - 1)  # of a batch that ends below `offset`, where one is indexed
         end = self.base_offset
         for _, header, _ in scan(self.data.use(), start, self.size, chunk_bytes=16384):
-            last = header[0] + header[6]
+            last = header[BASE_OFFSET] + header[LAST_OFFSET_DELTA]
             if last >= offset:
                 break
             end = last + 1
@@ -271,7 +272,7 @@ class Segment:
             start = self.offset_index.last_position()
         after = self.base_offset
         for _, header, _ in scan(self.data.use(), start, self.size, chunk_bytes=65536):
-            after = header[0] + header[6] + 1
+            after = header[BASE_OFFSET] + header[LAST_OFFSET_DELTA] + 1
         return after
 
     # Changing.
@@ -304,7 +305,7 @@ class Segment:
         for _, header, batch in scan(self.data.use(), start, self.size):
             largest = max_timestamps.of_scanned(header, batch, self.config)
             if largest > timestamp:
-                timestamp, offset = largest, header[0] + header[6]
+                timestamp, offset = largest, header[BASE_OFFSET] + header[LAST_OFFSET_DELTA]
         self.set_max_timestamp(timestamp, offset)
 
     def rebuild_indexes(self, reason: object) -> None:
@@ -317,7 +318,7 @@ class Segment:
         try:
             for position, header, batch in scan(self.data.use(), 0, self.size):
                 largest = max_timestamps.of_scanned(header, batch, self.config)
-                self.note(position, len(batch), header[0] + header[6], largest)
+                self.note(position, len(batch), header[BASE_OFFSET] + header[LAST_OFFSET_DELTA], largest)
         except BadBatch as error:
             _logger.error("%s is damaged %s", self.data.path, error)
         self.time_index.append(self.max_timestamp, self._offset_of_max_timestamp)

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Protocol
 
-from blumfeld.protocol.batch import HEADER, HEADER_SIZE, MAGIC, PREFIX_SIZE
+from blumfeld.protocol.batch import BATCH_LENGTH, HEADER, HEADER_SIZE, MAGIC, MAGIC_BYTE, PREFIX_SIZE
 
 if TYPE_CHECKING:
     from blumfeld.env.disk import Buffer
@@ -54,9 +54,9 @@ def scan(
         at = 0
         while available - at >= HEADER_SIZE:
             header = unpack(chunk, at)
-            size = header[1] + PREFIX_SIZE
-            if size < HEADER_SIZE or header[3] != MAGIC:
-                raise BadBatch(position + at, f"no batch (length {size}, magic {header[3]})")
+            size = header[BATCH_LENGTH] + PREFIX_SIZE
+            if size < HEADER_SIZE or header[MAGIC_BYTE] != MAGIC:
+                raise BadBatch(position + at, f"no batch (length {size}, magic {header[MAGIC_BYTE]})")
             if at + size > available:
                 break
             yield position + at, header, chunk[at : at + size]
@@ -66,7 +66,7 @@ def scan(
             continue
         if available < HEADER_SIZE:
             raise BadBatch(position, f"{available} bytes are too few for a batch")
-        size = unpack(chunk, 0)[1] + PREFIX_SIZE
+        size = unpack(chunk, 0)[BATCH_LENGTH] + PREFIX_SIZE
         if position + size > end or available < min(chunk_bytes, end - position):
             raise BadBatch(position, f"a batch of {size} bytes is cut off by the end of the file at {end}")
         whole = memoryview(file.read_at(position, size))

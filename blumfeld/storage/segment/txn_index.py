@@ -111,7 +111,7 @@ class TransactionIndex:
             return
         content = self._loaded()
         kept = len(content)
-        while kept and ENTRY.unpack_from(content, kept - ENTRY.size)[3] >= offset:
+        while kept and _last_offset_at(content, kept - ENTRY.size)[0] >= offset:
             kept -= ENTRY.size
         if kept < len(content):
             file = self._disk.open(self.path)
@@ -142,8 +142,8 @@ class TransactionIndex:
 def overlapping(copies: Iterable[bytes], start: int, end: int) -> list[AbortedTransaction]:
     """The transactions that overlap [start, end), from copies of the indexes of successive segments."""
     return [
-        AbortedTransaction(*fields[1:])
+        AbortedTransaction(producer_id, first_offset, last_offset, last_stable_offset)
         for copy in copies
-        for fields in ENTRY.iter_unpack(copy)
-        if fields[3] >= start and fields[2] < end
+        for _, producer_id, first_offset, last_offset, last_stable_offset in ENTRY.iter_unpack(copy)
+        if last_offset >= start and first_offset < end
     ]
