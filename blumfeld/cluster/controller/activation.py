@@ -1,8 +1,9 @@
-"""What a controller writes first when it becomes active.
+"""Builds the records that a controller writes when it becomes active.
 
-Owns the bootstrap records of an empty log (a new cluster has the latest of every feature; one of an earlier release
-keeps what it has until somebody raises it), and the abandoning of a metadata transaction that a former controller left
-open (KIP-868). Ours are one atomic batch: a transaction would be a second way to say the same.
+An empty log gets the bootstrap records. A new cluster starts with the latest level of every feature; an existing
+cluster keeps its levels until an operator upgrades them. A metadata transaction that a previous controller left open is
+aborted (KIP-868). This controller writes the activation records as one atomic batch, so it needs no transaction of its
+own.
 """
 
 from __future__ import annotations
@@ -29,14 +30,16 @@ if TYPE_CHECKING:
 def activation_records(
     image: MetadataImage, *, in_transaction: bool, first: Iterable[Record] = (), min_in_sync: int = 1
 ) -> list[Record]:
-    """The records that make the log fit to go on with; none as a rule.
+    """Return the records to append on activation. The list is usually empty.
 
     Args:
-        first: what else a new cluster begins with. Where that says metadata.version, it says all features.
-        min_in_sync: min.insync.replicas by this controller's properties, which eligible leader replicas make the
-            whole cluster's (KIP-966).
+        first: Additional bootstrap records for a new cluster. If they set metadata.version, no default feature levels
+            are added.
+        min_in_sync: This controller's static min.insync.replicas. It becomes the cluster-wide value if eligible leader
+            replicas are enabled (KIP-966).
 
-    Raises UnsupportedFeature where it shall begin with a level that is not known here.
+    Raises:
+        UnsupportedFeature: The bootstrap records contain a feature level that this controller does not support.
     """
     records: list[Record] = []
     if in_transaction:
@@ -64,5 +67,5 @@ def activation_records(
 
 
 def feature_records(levels: Mapping[str, int]) -> list[FeatureLevelRecord]:
-    """What finalizes these levels."""
+    """Return the records that finalize the given feature levels."""
     return [FeatureLevelRecord(name=name, feature_level=level) for name, level in levels.items()]

@@ -1,7 +1,6 @@
-"""What a controller listener serves, in key order, and who answers: a decider, the raft replica, or a plain reading.
+"""Lists the APIs that a controller listener serves, with their versions and handlers, in API key order.
 
-The row is the whole announcement. A decider is the function named in its row; its module is imported when first asked
-for.
+A decider is the function that handles a request on the active controller. Its module is imported on first use.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ Decider = Callable[[Turn, Any], Decision[Any]]
 
 
 class Answers(Enum):
-    """Who answers a request on a controller listener."""
+    """The component that handles a request on a controller listener."""
 
     DECIDER = "the active controller, from its speculative image; the answer waits for the records"
     RAFT = "this node's raft replica"
@@ -29,7 +28,7 @@ class Answers(Enum):
 
 
 class ControllerApi(NamedTuple):
-    """One row: versions served, who answers, and for deciders which function of `cluster/controller/`."""
+    """An API served by the controller listener. `decider` is "module:function", relative to the `api` package."""
 
     key: ApiKey
     first_version: int
@@ -37,7 +36,7 @@ class ControllerApi(NamedTuple):
     answers: Answers
     decider: str = ""
     forwardable: bool = False
-    """Whether brokers pass it on for clients (KIP-590)."""
+    """Whether brokers forward this request on behalf of clients (KIP-590)."""
 
 
 def _decided(key: ApiKey, first: int, last: int, decider: str, *, forwardable: bool = False) -> ControllerApi:
@@ -95,7 +94,7 @@ SERVED: Mapping[ApiKey, ControllerApi] = MappingProxyType({row.key: row for row 
 
 @cache
 def decider(key: ApiKey) -> Decider | None:
-    """The decider of an API; None if it has none."""
+    """Return the function that handles an API on the active controller, or None if another component handles it."""
     row = SERVED.get(key)
     if row is None or row.answers is not Answers.DECIDER:
         return None

@@ -1,10 +1,7 @@
-"""Replica assignments of new partitions, chosen or given by hand.
+"""Validates manual replica assignments and builds the initial state of new partitions.
 
-Owns what an assignment must satisfy and how a partition starts. Shared by CreateTopics, CreatePartitions and
-reassignments.
-
-Invariant: a partition starts with its active replicas in sync, in replica order, and the first of them leads, in
-leader epoch 0.
+Invariant: a new partition starts in leader epoch 0. Its ISR consists of the active replicas in assignment order, and
+the first of them is the leader.
 """
 
 from __future__ import annotations
@@ -23,7 +20,7 @@ if TYPE_CHECKING:
 def new_partition(
     cluster: ClusterImage, replicas: tuple[int, ...], directories: tuple[bytes, ...]
 ) -> PartitionRegistration:
-    """A partition at its start: the active replicas are in sync, the first of them leads."""
+    """Return the initial state of a partition: the active replicas form the ISR, and the first one is the leader."""
     isr = tuple(replica for replica in replicas if cluster.is_active(replica))
     return PartitionRegistration(replicas, isr, isr[0], 0, 0, directories)
 
@@ -31,7 +28,7 @@ def new_partition(
 def why_not_this_assignment(
     cluster: ClusterImage, replicas: Sequence[int], replication_factor: int | None
 ) -> ApiError | None:
-    """Why a manual assignment is refused: empty, a broker unknown or named twice, another replication factor."""
+    """Return an error if a manual assignment is empty, has an unknown or duplicate broker, or has the wrong size."""
     code = ErrorCode.INVALID_REPLICA_ASSIGNMENT
     if not replicas:
         return ApiError(code, "The manual partition assignment includes an empty replica list.")

@@ -1,6 +1,6 @@
-"""Why a config's value is refused, in Apache Kafka's words, which clients show and scripts look for.
+"""Validates config values against the options table.
 
-Owns the texts; what is allowed is said by the options table.
+The error messages match Apache Kafka's, because clients display them and scripts search for them.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ _NUMBERS = {Type.INT: 31, Type.SHORT: 15, Type.LONG: 63}
 
 
 def why_not(option: Option, text: str) -> str | None:
-    """Why `text` is no value of `option`; None if it is one."""
+    """Return an error message if `text` is not a valid value for `option`, and None otherwise."""
     stripped = text.strip()
     value: Value = stripped
     if option.type is Type.BOOLEAN:

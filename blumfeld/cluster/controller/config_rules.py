@@ -1,7 +1,6 @@
-"""What configs mean to the controller: effective values, and which may be set.
+"""Computes effective config values on the controller and validates dynamic configs.
 
-Owns the layering of dynamic configs over the static ones of this controller's node, and the validation
-of dynamic configs. Must never know how they are stored (`cluster/metadata/configs.py`), nor what an option does.
+Dynamic configs are layered over the static configuration of the controller's node.
 """
 
 from __future__ import annotations
@@ -36,16 +35,16 @@ _MIN_IN_SYNC = "min.insync.replicas"
 
 
 class ElectionRules(NamedTuple):
-    """What configs say of a topic's elections."""
+    """The topic configs that affect leader elections."""
 
     min_in_sync: int
-    """How many replicas must be in sync for anything to be committed."""
+    """The minimum ISR size that is required to commit records."""
     unclean: bool
-    """Whether a replica out of sync may lead when no other is left."""
+    """Whether an out-of-sync replica can be elected when no in-sync replica is available."""
 
 
 class _Effective:
-    """This node's configuration under some dynamic configs, and what follows from it."""
+    """The node's configuration with dynamic broker configs applied, and cached values derived from it."""
 
     __slots__ = ("config", "defaults", "elections", "layers")
 
@@ -57,21 +56,21 @@ class _Effective:
 
 
 class ConfigRules:
-    """One controller's view on configs.
+    """Resolves and validates configs for one controller.
 
     Args:
-        config: this node's static configuration.
-        node_id: whose dynamic configs count.
+        config: The node's static configuration.
+        node_id: The node whose per-broker dynamic configs apply.
     """
 
     def __init__(self, config: Config, node_id: int) -> None:
         self._static = config
         self._node_id = node_id
         self._seen: tuple[ConfigsImage, _Effective] | None = None
-        """Replaced as one: threads decide too (`precompute.py`), perhaps by an older image."""
+        """A cache that is replaced atomically, because worker threads also use it, possibly with an older image."""
 
     def for_elections(self, image: MetadataImage, topic: str) -> ElectionRules:
-        """By which rules the partitions of a topic change."""
+        """Return the effective election configs of a topic."""
         rules, own = self._effective(image).elections, image.configs.of_topic(topic)
         if _MIN_IN_SYNC in own:
             rules = rules._replace(min_in_sync=int(own[_MIN_IN_SYNC]))
@@ -81,11 +80,11 @@ class ConfigRules:
 
     @property
     def static_min_in_sync(self) -> int:
-        """The same by this node's own properties, for a cluster that has no value yet."""
+        """The min.insync.replicas value in this node's static configuration."""
         return self._static.int(_MIN_IN_SYNC)
 
     def describe_new_topic(self, image: MetadataImage, configs: Mapping[str, str]) -> list[ConfigEntry]:
-        """Every option of a topic with these configs of its own, by name."""
+        """Return all effective configs of a new topic with the given overrides, ordered by name."""
         effective = self._effective(image)
         if configs:
             return list(describe_topic(effective.config, configs))
@@ -94,7 +93,7 @@ class ConfigRules:
         return effective.defaults
 
     def default(self, image: MetadataImage, resource: ConfigResource, name: str) -> str | None:
-        """What a config is where nothing is set for the resource; lists are appended to and subtracted from it."""
+        """Return the value that a config has when it is not set on the resource."""
         option = option_of(resource, name)
         if option is None:
             return None
@@ -103,7 +102,7 @@ class ConfigRules:
         return format_value(option, option.default)
 
     def validate(self, image: MetadataImage, resource: ConfigResource, configs: Mapping[str, str]) -> ApiError:
-        """Whether the resource may have exactly these configs."""
+        """Validate the complete set of dynamic configs of a resource, and return an error or NO_ERROR."""
         for value in configs.values():
             if len(value) > MAX_VALUE_LENGTH:
                 return ApiError(
@@ -155,7 +154,7 @@ class ConfigRules:
         return ApiError(ErrorCode.INVALID_CONFIG, message)
 
     def _effective(self, image: MetadataImage) -> _Effective:
-        """What holds under the dynamic configs of `image`; made anew only when those of brokers change."""
+        """Return the effective configuration for `image`. It is rebuilt only when dynamic broker configs change."""
         seen, configs = self._seen, image.configs
         if seen is not None and seen[0] is configs:
             return seen[1]
@@ -169,7 +168,7 @@ class ConfigRules:
 
 
 def option_of(resource: ConfigResource, name: str) -> Option | None:
-    """The row of the options table that a resource's config belongs to."""
+    """Return the definition of a topic or broker config, or None if the config is unknown."""
     if resource.type == ConfigResourceType.TOPIC:
         return TOPIC_OPTIONS.get(name)
     if resource.type == ConfigResourceType.BROKER:

@@ -1,8 +1,7 @@
-"""Who asks the controller, and in which version of the request.
+"""Defines the context of a controller request: the API version and the client's identity.
 
-Owns one request's surroundings as the deciders may see them. Brokers ask on their own behalf; a client's request
-comes through a broker, in an Envelope or handed over within one process, with the client's version, principal and
-address.
+A broker forwards a client's request in an Envelope, or passes it directly if the controller is in the same process. In
+both cases the context describes the client, not the broker.
 """
 
 from __future__ import annotations
@@ -13,16 +12,17 @@ from blumfeld.security.principal import ANONYMOUS, Principal
 
 
 class ControllerContext(NamedTuple):
-    """One request's surroundings.
+    """The API version, identity and connection of a request to the controller.
 
     Args:
-        api_version: the version the asker used; it decides between error codes and between shapes of an answer.
-        principal: who the client is, as the broker knows it that passed the request on.
-        client_host: the client's address as text.
-        client_id: from its request header.
-        forwarded: a broker passed it on for a client.
-        listener: the controller listener it came in by; empty within one process.
-        connection_id: the connection it came in by; −1 within one process. Heartbeats tie brokers to connections by it.
+        api_version: The request version, which affects error codes and the shape of the response.
+        principal: The client's principal, as authenticated by the forwarding broker.
+        client_host: The client's IP address.
+        client_id: The client ID from the request header.
+        forwarded: Whether a broker forwarded the request on behalf of a client.
+        listener: The controller listener that received the request; empty for an in-process call.
+        connection_id: The connection that carried the request; -1 for an in-process call. Heartbeats use it to
+            associate a broker with a connection.
     """
 
     api_version: int

@@ -1,9 +1,7 @@
-"""What deciders are given and what they give back.
+"""Defines the input and output types of the controller's request handlers, which are called deciders.
 
-Owns `Turn` (all that a decider may know), `Decision` (records to append and the answer to release once they are
-committed) and `ApiError` (a refusal as data). Deciders are plain functions `(turn, request) → Decision`: they append
-nothing, wait for nothing, read no clock and change no state. State changes only when the records are replayed, by the
-same code on every node.
+A decider is a plain function `(state, request) -> Decision`. It does not append records, wait, read a clock or modify
+metadata. Metadata changes only when the returned records are replayed, by the same code on every node.
 """
 
 from __future__ import annotations
@@ -22,13 +20,13 @@ if TYPE_CHECKING:
     from blumfeld.protocol.schema import Record
 
 MAX_RECORDS_PER_OPERATION: Final = 10_000
-"""Kafka's bound on what one user request may write; also the bound on partitions in one CreateTopics."""
+"""Kafka's limit on the records written for one client request. It also limits the partitions in one CreateTopics."""
 
 _Response = TypeVar("_Response")
 
 
 class ApiError(NamedTuple):
-    """A refusal, or NONE. `message` None: the client shows the code's own text."""
+    """An error code with an optional message. If the message is None, the client shows the code's default text."""
 
     code: ErrorCode
     message: str | None = None
@@ -39,7 +37,7 @@ class ApiError(NamedTuple):
 
     @classmethod
     def of(cls, code: ErrorCode) -> ApiError:
-        """With the code's own text, as Kafka's exceptions carry it."""
+        """Return an error with the code's default message, as Kafka's exceptions have."""
         return cls(code, code.text)
 
 
@@ -47,32 +45,32 @@ NO_ERROR: Final = ApiError(ErrorCode.NONE)
 
 
 class Decision(NamedTuple, Generic[_Response]):
-    """Records to append, and the answer once they are committed.
+    """The records to append and the response to send once they are committed (Kafka's `ControllerResult`).
 
-    `atomic` records enter the log as one batch or not at all. The others may be split where they are many; they are
-    ordered so that any prefix of them makes sense.
+    If `atomic` is true, the records are appended as one batch. Otherwise they may be split into several batches, and
+    must be ordered so that every prefix leaves the metadata consistent.
     """
 
     records: list[Record]
     response: _Response
     atomic: bool = True
     upgrades_quorum: bool = False
-    """Whether kraft.version is to be raised, too, or, where there are no records, only whether it could be."""
+    """Whether to also upgrade kraft.version. If there are no records, the upgrade is only validated."""
 
 
 class Turn(NamedTuple):
-    """All that a decider may know.
+    """The controller state that a decider reads to make one decision.
 
     Args:
-        image: metadata with all that was appended so far (speculative, not yet committed).
-        sessions: which brokers are in touch; a heartbeat's decider is the only one that may note something there.
-        settings: this controller's configuration.
-        entropy: for topic ids and the start of placement.
-        context: who asks.
-        now: monotonic seconds.
-        next_offset: the offset of the first record of this decision; new broker epochs are taken from it.
-        time_ms: wall-clock time, for what is to be told or kept.
-        permits: how many partitions the client may still make and delete; None: any number. Taking some is noted.
+        image: The metadata, including records that are appended but not yet committed.
+        sessions: The brokers' heartbeat sessions. This is soft state, which deciders may update.
+        settings: The controller's configuration.
+        entropy: The source of randomness for IDs and replica placement.
+        context: The API version and client identity of the request.
+        now: Monotonic time in seconds.
+        next_offset: The offset that the decision's first record will get. Broker epochs are derived from it.
+        time_ms: Wall-clock time, for timestamps in records and responses.
+        mutation_quota: The client's quota for creating and deleting partitions, or None if it has none.
     """
 
     image: MetadataImage
@@ -86,5 +84,5 @@ class Turn(NamedTuple):
     permits: Permits | None = None
 
     def why_not_change(self, partitions: int) -> ApiError | None:
-        """Take permits to make or delete so many partitions, or say that there are none."""
+        """Charge created or deleted partitions to the client's mutation quota. Return an error if it is exceeded."""
         return None if self.permits is None else self.permits.take(partitions)

@@ -1,13 +1,13 @@
-"""Replication factors that nobody configured: they follow the number of brokers, up to three.
+"""Chooses default replication factors, which follow the number of brokers up to three.
 
-The number of brokers is often unknown when a topic is created. A topic that should get more replicas later carries two
-hidden topic configs, which are removed when they have been applied:
+The final number of brokers is often unknown when a topic is created. A topic that should get more replicas later
+carries two hidden topic configs, which are removed when they have been applied:
 
 - `TARGET_FACTOR`: the controller adds replicas as brokers join, until every partition has that many.
 - `TARGET_MIN_ISR`: the topic's `min.insync.replicas` once it has three replicas. It is 1 until then, so that a second
   replica that is still catching up, or is down, does not stop the writes that one replica accepted before.
 
-Invariants
+Invariants:
 - A topic without `TARGET_FACTOR` is never expanded. Replicas are only added, and only on active brokers.
 - An explicit change of the replication factor or of `min.insync.replicas` removes the matching target.
 """
@@ -40,12 +40,12 @@ def is_defaulted(config: Config, name: str) -> bool:
 
 
 def factor_for(cluster: ClusterImage, minimum: int) -> int:
-    """Return the defaulted replication factor of a new topic. Brokers that are down count."""
+    """Return the default replication factor of a new topic. Fenced brokers are counted too."""
     return max(minimum, min(FULL_FACTOR, len(usable_brokers(cluster))))
 
 
 class ReplicationDefaults(NamedTuple):
-    """The properties of a controller that decide defaulted replication factors."""
+    """The controller settings that determine default replication factors."""
 
     follows_brokers: bool = False
     """Whether `default.replication.factor` comes from a profile or a plan, and is therefore only a minimum."""

@@ -1,11 +1,10 @@
-"""Envelope (58): a client's request, passed on whole by a broker (KIP-590).
+"""Unwraps and wraps Envelope (58) messages, in which brokers forward client requests (KIP-590).
 
-Owns unwrapping and wrapping. The frame inside is a request as the client sent it, header included; the answer inside
-is a response as the client is to receive it. Must never know what the inner request means.
+An envelope contains the request as the client sent it, including the header. The envelope response contains the
+response as the client will receive it.
 
-Errors: what cannot be read inside is INVALID_REQUEST or PRINCIPAL_DESERIALIZATION_FAILURE in the envelope;
-NOT_CONTROLLER is an envelope's error too, so that the broker looks for the active controller and the client never
-sees it.
+Undecodable contents produce INVALID_REQUEST or PRINCIPAL_DESERIALIZATION_FAILURE on the envelope. NOT_CONTROLLER is
+also returned on the envelope, so that the broker finds the active controller and the client never sees that error.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ if TYPE_CHECKING:
 
 
 class Enclosed(NamedTuple):
-    """What was in an envelope."""
+    """A client request decoded from an envelope, with its header and context."""
 
     header: RequestHeader
     request: Request
@@ -34,7 +33,7 @@ class Enclosed(NamedTuple):
 
 
 def open_envelope(envelope: EnvelopeRequest) -> Enclosed | ErrorCode:
-    """The request inside and who asks."""
+    """Decode the request and the client identity in an envelope, or return an error code."""
     principal = _principal(envelope.request_principal)
     if principal is None:
         return ErrorCode.PRINCIPAL_DESERIALIZATION_FAILURE
@@ -55,7 +54,7 @@ def open_envelope(envelope: EnvelopeRequest) -> Enclosed | ErrorCode:
 
 
 def _principal(data: bytes | None) -> Principal | None:
-    """Of a serialized principal: int16 version, then DefaultPrincipalData. Without one: anonymous."""
+    """Decode a principal (an int16 version, then DefaultPrincipalData). Return None if it is malformed."""
     from blumfeld.protocol.messages.default_principal import DefaultPrincipalData
 
     if data is None:
@@ -68,6 +67,6 @@ def _principal(data: bytes | None) -> Principal | None:
 
 
 def seal(enclosed: Enclosed, response: Response) -> EnvelopeResponse:
-    """The answer, in the version the client asked in, as an envelope."""
+    """Encode a response in the client's API version and wrap it in an envelope response."""
     parts = encode_response(enclosed.header.correlation_id, enclosed.header.request_api_version, response)
     return EnvelopeResponse(response_data=b"".join(parts)[4:], error_code=ErrorCode.NONE)

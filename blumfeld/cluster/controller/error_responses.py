@@ -1,7 +1,6 @@
-"""Answers that refuse a whole request: NOT_CONTROLLER, REQUEST_TIMED_OUT and the like.
+"""Builds the responses that reject a whole controller request, for example with NOT_CONTROLLER.
 
-Owns where in each controller API's answer the error goes. Requests that name several things are answered for each of
-them, as clients expect.
+If a request lists several topics or resources, the error is repeated for each of them, as clients expect.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def refusal(request: Request, code: ErrorCode, message: str | None = None) -> Response:
-    """The answer to `request` that says `code` and nothing else."""
+    """Return a response that rejects the whole request with the given error."""
     key = type(request).KEY
     make = _PARTS.get(key)
     response_type: Any = response_class(key)
@@ -28,8 +27,7 @@ def refusal(request: Request, code: ErrorCode, message: str | None = None) -> Re
 
 
 def fitted(response: Response, version: int) -> Response:
-    """The response as a client of that version can be told: ElectLeaders 0 has no error of the whole request, only
-    those of its partitions."""
+    """Adapt a response to the client's API version. ElectLeaders version 0 has no top-level error code."""
     if version == 0 and isinstance(response, ElectLeadersResponse):
         response.error_code = ErrorCode.NONE
     return response

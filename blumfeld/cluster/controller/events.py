@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 _log = logging.getLogger(__name__)
 
 EXAMPLES: Final = 5
-"""How many partitions one line names."""
+"""The maximum number of partitions listed in one log line."""
 SUMMARY_INTERVAL_S: Final = 1.0
 OFFLINE_DELAY_S: Final = 2.0
 """How long offline partitions must stay unchanged before they are reported. Most get a leader sooner."""
@@ -146,7 +146,8 @@ class EventLog:
             elif after.fenced and not before.fenced:
                 cause = "it has shut down" if after.in_controlled_shutdown else "it has stopped or its session expired"
                 _log.log(self._level, "Broker %d is fenced: %s", broker_id, cause)
-            elif before.fenced and not after.fenced and self._image.topics.by_id:  # a new cluster starts quietly
+            # Not logged while a new cluster starts.
+            elif before.fenced and not after.fenced and self._image.topics.by_id:
                 _log.log(self._level, "Broker %d is unfenced", broker_id)
 
     def _record_partition(

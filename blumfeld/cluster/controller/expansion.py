@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 
 class Expansion:
-    """Tracks, for one active controller, whether the topics that have targets need another look."""
+    """Tracks whether the active controller needs to recheck topics that have a target replication factor."""
 
     def __init__(self) -> None:
         self._configs: ConfigsImage | None = None
@@ -56,7 +56,7 @@ class Expansion:
             topic = turn.image.topics.get(name)
             if topic is not None and len(records) < turn.settings.max_changes_per_turn:
                 records += _next_step(turn, topic)
-        return Decision(records, False, atomic=False)  # records change the state, so a remainder is due again
+        return Decision(records, False, atomic=False)  # Any remaining work becomes due after these records.
 
     def _state(self, image: MetadataImage) -> Sequence[object]:
         return [image.cluster, image.configs, *map(image.topics.get, self._with_targets(image.configs))]
@@ -77,7 +77,7 @@ def _next_step(turn: Turn, topic: TopicImage) -> list[Record]:
     settled = min(0 if partition.is_reassigning else len(partition.replicas) for partition in topic.partitions.values())
     if TARGET_MIN_ISR in configs:
         records = list(_min_isr_changes(turn, topic.name, configs, is_full=settled >= FULL_FACTOR))
-        if records:  # in a step of their own, so that the partition changes see the new value
+        if records:  # Use a separate step, so that the partition changes see the new value.
             return records + after_changes(turn, records)
     if TARGET_FACTOR not in configs:
         return []
@@ -132,7 +132,10 @@ def _choose_brokers(cluster: ClusterImage, replicas: Sequence[int], target: int,
 
 
 def after_reassignment(turn: Turn, name: str, index: int, replicas: Sequence[int] | None) -> dict[str, Record]:
-    """Return, by topic name, the record that ends an expansion because a user chose another factor or cancelled."""
+    """Return the record that ends a topic's automatic expansion, keyed by topic name.
+
+    Expansion ends when a user changes the replication factor, or changes or cancels an ongoing reassignment.
+    """
     topic = turn.image.topics.get(name)
     if topic is None or TARGET_FACTOR not in turn.image.configs.of_topic(name):
         return {}

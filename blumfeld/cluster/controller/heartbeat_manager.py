@@ -1,18 +1,17 @@
-"""Which brokers are in touch with the active controller: soft state, never written down.
+"""Tracks broker heartbeat sessions on the active controller, in memory only.
 
-Owns one session per broker that has sent heartbeats to this controller. Must never know the network: others report
-contact (`touch`), evidence that a process is gone (`shorten`) and time in which this process itself stood still
-(`forgive`).
+This module does no I/O. Callers report heartbeats (`touch`), evidence that a process has died (`mark_unreachable`) and
+pauses of the controller's own process (`extend_deadlines`).
 
-Invariants
-- A session belongs to one broker epoch; another incarnation of the broker starts without one.
-- There is one deadline to wait for, the earliest; no timer per broker.
-- The broker of this very process never times out: where it stands still, so do we. Nor does a former incarnation of
-  it keep it out after a restart: that one is gone for certain.
-- A shortened session is valid no more for keeping another incarnation out, since its process is known to be gone.
-- A broker is in touch only by its own heartbeats to this very controller, while the connection that carried the last
-  one stands: a session inherited from the controller before proves nothing but that the broker was alive then.
-- A process that has served as a broker is superseded once a later process has served under the same id.
+Invariants:
+- A session belongs to one broker epoch. A new incarnation of the broker starts without a session.
+- The controller waits only for the earliest deadline; there is no timer per broker.
+- The broker in the controller's own process never times out, because both pause together. After a restart, its previous
+  incarnation is known to be dead and does not block registration.
+- A session that is marked unreachable does not block the registration of a new incarnation.
+- A broker counts as connected only while the connection that carried its last heartbeat to this controller is open. A
+  session created at failover shows only that the broker was unfenced at that time.
+- A process that has served as a broker is superseded once a later process has served under the same ID.
 """
 
 from __future__ import annotations
@@ -28,18 +27,18 @@ if TYPE_CHECKING:
     from blumfeld.cluster.metadata.cluster import ClusterImage
 
 UNREACHABLE_TIMEOUT_S: Final = 0.1
-"""How long a broker whose process seems gone may take to show that it is not."""
+"""The time that an unreachable broker has to send a heartbeat before it is fenced."""
 
 
 OVER: Final = float("-inf")
-"""The deadline of a session that nothing prolongs."""
+"""A session deadline that stays in the past even when deadlines are extended."""
 
 REMEMBERED_INCARNATIONS: Final = 16
-"""How many processes are remembered for each broker id."""
+"""The number of incarnation IDs kept for each broker ID."""
 
 
 class BrokerSession:
-    """One broker in touch. `metadata_offset`: the last offset it has applied; offsets are -1 where nothing is known."""
+    """The heartbeat state of one broker. `metadata_offset` is the last offset it applied; unknown offsets are -1."""
 
     __slots__ = (
         "broker_epoch",
@@ -58,11 +57,11 @@ class BrokerSession:
         self.broker_epoch = broker_epoch
         self.deadline = deadline
         self.new_until: float | None = deadline
-        """The session is new for its first timeout. None once a heartbeat has arrived after that."""
+        """The end of the session's first timeout period, or None once a heartbeat has arrived after that time."""
         self.metadata_offset = -1
         self.controlled_shutdown_offset = -1
         self.stop_requested_at: float | None = None
-        """When the broker first asked to shut down."""
+        """The monotonic time of the broker's first shutdown request."""
         self.in_touch = False
         self.unreachable = False
         self.report: bytes | None = b""
@@ -76,11 +75,11 @@ class BrokerSession:
 
 
 class BrokerSessions:
-    """Sessions by broker id.
+    """The heartbeat sessions of all brokers, keyed by broker ID.
 
     Args:
-        timeout_s: how long a broker may be silent.
-        own_id: this node.
+        timeout_s: The time without a heartbeat after which a session expires.
+        own_id: The ID of the local node.
     """
 
     def __init__(self, timeout_s: float, own_id: int) -> None:
@@ -89,10 +88,10 @@ class BrokerSessions:
         self._sessions: dict[int, BrokerSession] = {}
         self._incarnations: dict[int, list[bytes]] = {}
         self.revision = 0
-        """Increases with every piece of news that may allow a partition to change although no broker has changed."""
+        """A counter that increases whenever an election may have become possible without a registration change."""
 
     def start(self, cluster: ClusterImage, now: float) -> None:
-        """A controller takes over: every unfenced broker gets a fresh session, but the one of this process."""
+        """Start a session for every unfenced broker except the local one. Called when the controller becomes active."""
         self._sessions = {
             broker.id: BrokerSession(broker.epoch, now + self._timeout_s)
             for broker in cluster.brokers.values()
@@ -109,7 +108,7 @@ class BrokerSessions:
         return self._sessions.get(broker_id)
 
     def touch(self, broker_id: int, broker_epoch: int, now: float) -> BrokerSession:
-        """The broker was heard of just now."""
+        """Record a heartbeat and return the broker's session, creating it if necessary."""
         session = self._sessions.get(broker_id)
         if session is None or session.broker_epoch != broker_epoch:
             session = self._sessions[broker_id] = BrokerSession(broker_epoch, now + self._timeout_s)
@@ -166,25 +165,25 @@ class BrokerSessions:
         )
 
     def out_of_touch(self, broker_id: int) -> None:
-        """The connection that carried the broker's heartbeats is gone. That shortens nothing."""
+        """Record that the broker's heartbeat connection has closed. The session deadline does not change."""
         session = self._sessions.get(broker_id)
         if session is not None:
             session.in_touch = False
 
     def is_in_touch(self, broker_id: int) -> bool:
-        """Whether the broker has been heard of over a connection that still stands."""
+        """Return whether the connection that carried the broker's last heartbeat is still open."""
         session = self._sessions.get(broker_id)
         return session is not None and session.in_touch
 
     def give_up(self, broker_id: int, broker_epoch: int) -> None:
-        """The broker is being fenced; only its own heartbeat can change that."""
+        """Expire the session of a broker that is being fenced. Only a new heartbeat can renew it."""
         self._sessions[broker_id] = BrokerSession(broker_epoch, OVER)
 
     def remove(self, broker_id: int) -> None:
         self._sessions.pop(broker_id, None)
 
     def is_valid(self, broker_id: int, broker_epoch: int, now: float) -> bool:
-        """Whether that incarnation of the broker must be taken for alive."""
+        """Return whether the broker has an unexpired session in the given epoch and is not marked unreachable."""
         session = self._sessions.get(broker_id)
         return (
             session is not None
@@ -194,7 +193,7 @@ class BrokerSessions:
         )
 
     def shorten(self, broker_id: int, now: float) -> bool:
-        """Positive evidence that the broker's process is gone: it has a tenth of a second left to be heard of."""
+        """Shorten the session of a broker that refuses connections to 100 ms. Return False if it has no session."""
         session = self._sessions.get(broker_id)
         if session is None:
             return False
@@ -203,12 +202,12 @@ class BrokerSessions:
         return True
 
     def forgive(self, seconds: float) -> None:
-        """This process did not run for so long: nobody could have been heard."""
+        """Extend all session deadlines, because the controller was paused and could not receive heartbeats."""
         for session in self._sessions.values():
             session.deadline += seconds
 
     def expired(self, now: float) -> list[int]:
-        """Brokers whose session has run out, the longest silent first."""
+        """Return the IDs of the brokers whose sessions have expired, earliest deadline first."""
         late = [
             (session.deadline, broker_id)
             for broker_id, session in self._sessions.items()
@@ -217,12 +216,12 @@ class BrokerSessions:
         return [broker_id for _, broker_id in sorted(late)]
 
     def next_deadline(self) -> float | None:
-        """When the next session runs out unless its broker is heard of; None without sessions."""
+        """Return the earliest session deadline, or None if no session can expire."""
         deadlines = (session.deadline for broker_id, session in self._sessions.items() if broker_id != self._own_id)
         return min(deadlines, default=None)
 
     def lowest_active_offset(self, cluster: ClusterImage) -> int | None:
-        """The lowest metadata offset applied by an active broker, as far as known; None without active brokers."""
+        """Return the lowest metadata offset that an active broker has applied, or None if no broker is active."""
         offsets = [
             -1 if (session := self._sessions.get(broker.id)) is None else session.metadata_offset
             for broker in cluster.brokers.values()

@@ -1,4 +1,4 @@
-"""The last two brokers of a cluster that stops as a whole leave the ISR together.
+"""Lets the last two brokers leave the ISR together when the whole cluster shuts down.
 
 If they left one after the other, the last one could commit records alone with `min.insync.replicas=1`. The loss of its
 disk would then need an unclean election. Leaving together makes both eligible leader replicas.

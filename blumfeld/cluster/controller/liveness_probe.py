@@ -1,10 +1,9 @@
-"""Looking for evidence that a broker's process is gone.
+"""Detects dead broker processes by probing a broker's listener when its heartbeat connection closes.
 
-Owns which connection carries whose heartbeats, and the probes. A broken connection alone proves nothing: only a
-refused new connection to the broker's listener does, since then the host answers and nobody listens. Must never know
-of sessions: it reports.
+A closed connection alone proves nothing. A refused connection does, because it shows that the host is up and no process
+is listening.
 
-Invariant: every probe is a task that is owned here and ends with its term.
+Invariant: every probe task is cancelled when the controller resigns.
 """
 
 from __future__ import annotations
@@ -22,17 +21,17 @@ _log = logging.getLogger("blumfeld.cluster.controller.watch")
 
 
 PAUSES_S: Final = (0.0, 0.05, 0.1, 0.25, 0.5)
-"""A process that is being killed may still take a connection or two: look again, unless its heartbeats are back."""
+"""The delay before each probe. A process that is being killed may still accept a few connections."""
 
 
 class BrokerWatch:
-    """Evidence about brokers, for one active controller.
+    """Tracks the brokers' heartbeat connections and probes brokers whose connection has closed.
 
     Args:
-        env: the network.
-        image: tells the present metadata.
-        disconnected: called with a broker's id when the connection of its heartbeats has ended.
-        unreachable: called with a broker's id when its listener refuses connections.
+        env: Provides the network.
+        image: Returns the current metadata image.
+        disconnected: Called with the broker ID when a broker's last heartbeat connection closes.
+        unreachable: Called with the broker ID when a broker's listener refuses a connection.
     """
 
     def __init__(
@@ -51,25 +50,25 @@ class BrokerWatch:
         self._probes: dict[int, asyncio.Task[None]] = {}
 
     def heard(self, broker_id: int, connection_id: int) -> None:
-        """A heartbeat of the broker came by that connection."""
+        """Record that the connection carries the broker's heartbeats."""
         self._connections[connection_id] = broker_id
 
     def lost(self, connection_id: int) -> None:
-        """That connection has ended."""
+        """Probe the broker if the closed connection was its last heartbeat connection."""
         broker_id = self._connections.pop(connection_id, None)
         if broker_id is not None and broker_id not in self._connections.values():
             self._disconnected(broker_id)
             self.probe(broker_id)
 
     def probe(self, broker_id: int) -> None:
-        """See whether anybody listens where the broker registered."""
+        """Start probing the broker's first registered listener, unless a probe is already running."""
         if broker_id not in self._probes:
             task = asyncio.get_running_loop().create_task(self._probe(broker_id))
             self._probes[broker_id] = task
             task.add_done_callback(lambda _: self._probes.pop(broker_id, None))
 
     def forget(self) -> None:
-        """The term is over."""
+        """Clear the tracked connections and cancel all probes."""
         self._connections.clear()
         for task in list(self._probes.values()):
             task.cancel()
@@ -80,7 +79,7 @@ class BrokerWatch:
             await asyncio.wait(list(self._probes.values()))
 
     async def _probe(self, broker_id: int) -> None:
-        from blumfeld.rpc.node_client import Refused, probe  # needed only where there are other nodes
+        from blumfeld.rpc.node_client import Refused, probe  # A single node never needs this import.
 
         for pause in PAUSES_S:
             await asyncio.sleep(pause)

@@ -1,10 +1,10 @@
-"""The cluster's min.insync.replicas, by which eligible leader replicas count (KIP-966).
+"""Maintains the cluster-wide min.insync.replicas that eligible leader replicas (ELR) depend on (KIP-966).
 
-Owns the records that keep it one value for the whole cluster, and those that follow from changing it. Controller and
-leaders must count by the same: so while eligible leader replicas are on, it is a dynamic config of all brokers, none
-has one of its own, and what their properties say has no effect.
+The controller and the partition leaders must use the same value. While ELR is enabled, it is therefore a cluster-wide
+dynamic config: per-broker overrides are rejected and static values are ignored.
 
-Invariants: nobody stays eligible past a change, unless the partition has no leader; then nothing was committed since.
+Invariant: changing min.insync.replicas clears the ELR of every affected partition that has a leader. A leaderless
+partition keeps its ELR, because it cannot commit records.
 """
 
 from __future__ import annotations
@@ -24,17 +24,17 @@ MIN_IN_SYNC = "min.insync.replicas"
 
 
 def _of(broker: str, value: str | None) -> ConfigRecord:
-    """What sets it for one broker, or for all."""
+    """Return the record that sets min.insync.replicas for one broker, or cluster-wide if `broker` is empty."""
     return ConfigRecord(resource_type=ConfigResourceType.BROKER, resource_name=broker, name=MIN_IN_SYNC, value=value)
 
 
 def as_configured(turn: Turn) -> ConfigRecord:
-    """What sets it for all brokers to what this controller's properties say."""
+    """Return the record that sets the cluster-wide min.insync.replicas to this controller's static value."""
     return _of("", str(turn.settings.configs.static_min_in_sync))
 
 
 def before_eligible_replicas(turn: Turn) -> Iterator[Record]:
-    """What eligible leader replicas need before they are turned on: one value, if there is none by our properties."""
+    """Yield the records that set a cluster-wide min.insync.replicas and remove per-broker values, as ELR requires."""
     configs = turn.image.configs
     if MIN_IN_SYNC not in configs.cluster_defaults:
         yield as_configured(turn)
@@ -44,9 +44,10 @@ def before_eligible_replicas(turn: Turn) -> Iterator[Record]:
 
 
 def min_in_sync_of_several(turn: Turn) -> list[Record]:
-    """What a cluster of one broker gets when it grows: what this controller's properties say, if that is more.
+    """Return the record that raises the cluster-wide min.insync.replicas to the static value when a second broker
+    joins.
 
-    It was set by itself at the first start, and had no meaning while no partition could have two replicas.
+    The lower value was set automatically at the first start, and had no effect while every partition had one replica.
     """
     standing = turn.image.configs.cluster_defaults.get(MIN_IN_SYNC)
     wanted = turn.settings.configs.static_min_in_sync
@@ -56,7 +57,7 @@ def min_in_sync_of_several(turn: Turn) -> list[Record]:
 
 
 def why_not(turn: Turn, resource: ConfigResource, changes: Mapping[str, str | None]) -> ApiError:
-    """Why a change of configs is refused while eligible leader replicas are on."""
+    """Return an error if the change would override or remove the cluster-wide min.insync.replicas that ELR needs."""
     is_set = turn.image.features.has_eligible_replicas and MIN_IN_SYNC in changes
     if not is_set or resource.type != ConfigResourceType.BROKER:
         return NO_ERROR
@@ -70,10 +71,10 @@ def why_not(turn: Turn, resource: ConfigResource, changes: Mapping[str, str | No
 
 
 def after_changes(turn: Turn, records: Sequence[Record]) -> list[Record]:
-    """What follows where these records set it: nobody is eligible in partitions that have a leader.
+    """Return the records that clear the ELRs affected by the min.insync.replicas changes in `records`.
 
-    Apache Kafka forgets those of leaderless partitions as well (ClearElrRecord), which then wait for an unclean
-    election.
+    Leaderless partitions keep their ELR. Apache Kafka clears theirs too (ClearElrRecord), after which they need an
+    unclean election.
     """
     changed = [record for record in records if isinstance(record, ConfigRecord) and record.name == MIN_IN_SYNC]
     if not changed:

@@ -1,11 +1,9 @@
-"""How many partitions clients may make and delete (`controller_mutation_rate`, KIP-599).
+"""Enforces `controller_mutation_rate`, the quota on creating and deleting partitions (KIP-599).
 
-Owns a token bucket for each allowance. The deciders of topics take from it: who finds it in debt is refused with
-THROTTLING_QUOTA_EXCEEDED or, in versions that do not know it, served all the same; either way the answer says how long
-to wait.
+Each quota has a token bucket. When the bucket is in debt, a request is rejected with THROTTLING_QUOTA_EXCEEDED; request
+versions that predate this error are served anyway. In both cases the response contains a throttle time.
 
-Held to it is what brokers pass on for clients. What brokers want themselves (internal topics, and those made because
-somebody asked about them) is not.
+The quota applies only to requests that brokers forward for clients, not to internal or auto-created topics.
 """
 
 from __future__ import annotations
@@ -27,11 +25,11 @@ if TYPE_CHECKING:
 
 KIND: Final = "controller_mutation_rate"
 REFUSED_FROM: Final = {ApiKey.CREATE_TOPICS: 6, ApiKey.DELETE_TOPICS: 5, ApiKey.CREATE_PARTITIONS: 3}
-"""The first versions that know the error."""
+"""The first version of each API that supports THROTTLING_QUOTA_EXCEEDED."""
 
 
 class Permits:
-    """What one request may still do."""
+    """The mutation quota as it applies to one request (Kafka's `ControllerMutationQuota`)."""
 
     __slots__ = ("_bucket", "_may_refuse", "_now_ms", "_rate", "throttle_ms")
 
@@ -41,10 +39,10 @@ class Permits:
         self._now_ms = now_ms
         self._may_refuse = may_refuse
         self.throttle_ms = 0
-        """How long the client has to wait."""
+        """The throttle time to return to the client."""
 
     def take(self, partitions: int) -> ApiError | None:
-        """Make or delete so many; or why not."""
+        """Charge the partitions to the quota, or return an error if the quota is already exceeded."""
         if self._may_refuse:
             self.throttle_ms = self._bucket.throttle_ms(self._rate, self._now_ms)
             if self.throttle_ms:
@@ -56,7 +54,7 @@ class Permits:
 
 
 class MutationQuotas:
-    """The quotas of one active controller's clients."""
+    """The mutation quotas and token buckets of all clients of the active controller."""
 
     def __init__(self, settings: ControllerSettings) -> None:
         window = Window(settings.mutation_samples, settings.mutation_sample_s * MS)
@@ -71,7 +69,7 @@ class MutationQuotas:
         quotas: Mapping[QuotaEntity, Mapping[str, float]],
         now: float,
     ) -> Permits | None:
-        """What a request may do; None: as much as it likes."""
+        """Return the mutation quota for a request, or None if no quota applies."""
         if key not in REFUSED_FROM or not context.forwarded:
             return None
         if quotas is not self._quotas:

@@ -1,8 +1,4 @@
-"""Configs of groups and of client metrics subscriptions: which there are, and what they may be.
-
-Owns their rules, with Apache Kafka's answers. Those of topics and brokers are rows of the options table; what any of
-them does is not known here.
-"""
+"""Validates the configs of groups and client metrics subscriptions, with Apache Kafka's error messages."""
 
 from __future__ import annotations
 
@@ -42,7 +38,7 @@ MATCHED: Final = frozenset(
 
 
 def validate_group(config: Config, name: str, configs: Mapping[str, str]) -> ApiError:
-    """Whether a group may have exactly these configs, on a broker configured so."""
+    """Validate a group's complete set of configs against the limits in the broker configuration."""
     if not name:
         return ApiError(ErrorCode.INVALID_REQUEST, "Default group resources are not allowed.")
     for key in configs:
@@ -89,7 +85,7 @@ def _why_not_for_group(option: Option, text: str) -> str | None:
 
 
 def validate_client_metrics(name: str, configs: Mapping[str, str]) -> ApiError:
-    """Whether a subscription may have exactly these configs."""
+    """Validate the complete set of configs of a client metrics subscription."""
     if not name:
         return _bad("Subscription name can't be empty")
     for key, text in configs.items():
@@ -112,7 +108,7 @@ def validate_client_metrics(name: str, configs: Mapping[str, str]) -> ApiError:
 
 
 def _is_match(pattern: str) -> bool:
-    """`property=expression`."""
+    """Return whether `pattern` has the form `selector=regex` with a known selector and a valid regex."""
     parts = pattern.split("=")
     if len(parts) != 2 or parts[0].strip() not in MATCHED:
         return False

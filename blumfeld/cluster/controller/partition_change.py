@@ -1,29 +1,29 @@
-"""One partition's next state as a PartitionChangeRecord: elections, ISR, replicas, reassignment, directories.
+"""Computes a partition's next leader, ISR, ELR, replicas and directories as a PartitionChangeRecord.
 
-Owns the rules by which a partition may change; every decider that touches a partition comes here. Must never know why
-it changes.
+An election considers only acceptable replicas, meaning that the broker is active and the log directory is online. It
+picks the first of:
+1. The preferred replica, if the election is PREFERRED and the replica is in sync.
+2. The current leader, if it is in the ISR.
+3. The first ISR member in assignment order or, if the ISR is empty, the first ELR member.
+4. The replica that `unclean_recovery.py` chooses by comparing logs. It becomes the only ISR member, in the RECOVERING
+   state.
+5. No leader (-1).
 
-Elections, in order, among replicas that are acceptable (active, directory online):
-  the sitting leader if it is in the ISR (for PREFERRED: the preferred replica before it) → first replica in the ISR,
-  in replica order → where the ISR is empty, first eligible replica → the replica that `unclean_recovery.py` chooses by
-  comparing logs → nobody: leader −1. A leader chosen by comparing logs is the whole ISR, and RECOVERING.
-
-Eligible leader replicas (KIP-966, eligible.leader.replicas.version 1) left the ISR when it fell below
-min.insync.replicas, or after that. Since then no leader has committed anything, so they have all that is committed: a
-broker that died uncleanly excepted.
+Eligible leader replicas (ELR; KIP-966) are replicas that left the ISR when or after it fell below min.insync.replicas.
+No records have been committed since then, so they have every committed record unless their broker shut down uncleanly.
 
 The last known ELR lists the other replicas that held every committed record when they left the ISR or ELR. It is
 cleared as soon as a live leader can commit without them. A leader that the controller has not heard from may have died
 together with them, so it does not clear the list. Without a leader, the list begins with the last leader, which is all
 that Apache Kafka stores there.
 
-Invariants
-- With them, a replica is in the ISR, or eligible, or neither; none is eligible while the ISR is large enough. The ISR
-  may be empty. Without them it never is: the last member stays, and the leader becomes −1.
-- The leader epoch rises wherever the record sets a leader, even to the same one; removing a replica does that (a
-  removed leader or follower must not go on in the old epoch). An ISR shrink does not, from metadata.version 12.
-- The partition epoch rises with every change.
-- A reassignment completes in the change by which the last adding replica is in the ISR.
+Invariants:
+- With ELR enabled, the ISR and the ELR are disjoint, the ELR is empty while the ISR is large enough, and the ISR may be
+  empty. With ELR disabled, the ISR keeps its last member and the leader becomes -1.
+- The leader epoch increases whenever the record sets a leader, even the same one. Removing a replica does so, because a
+  removed replica must not continue in the old epoch. Shrinking the ISR does not (from metadata.version 12).
+- The partition epoch increases with every change.
+- A reassignment completes in the first change that meets the conditions of `complete_reassignment`.
 """
 
 from __future__ import annotations
@@ -37,18 +37,18 @@ from blumfeld.protocol.messages.metadata_log import PartitionChangeRecord
 
 
 class Election(Enum):
-    """Who may become leader."""
+    """The type of a leader election."""
 
     ONLINE = "online"
-    """A member of the ISR; the sitting leader stays if it can."""
+    """Elect an ISR member, keeping the current leader if possible."""
     PREFERRED = "preferred"
-    """A member of the ISR; the preferred replica if it can."""
+    """Elect an ISR member, choosing the preferred replica if possible."""
     UNCLEAN = "unclean"
-    """The best active replica, if no member of the ISR can: acknowledged records may be lost."""
+    """Elect the best active replica if no ISR member can lead. Acknowledged records may be lost."""
 
 
 class Target(NamedTuple):
-    """What is asked of a partition; None leaves things as they are."""
+    """The requested state of a partition. A field that is None stays unchanged."""
 
     isr: Sequence[int] | None = None
     replicas: Sequence[int] | None = None
@@ -57,11 +57,11 @@ class Target(NamedTuple):
     recovery_state: int | None = None
     directories: Mapping[int, bytes] | None = None
     lost: int = NO_LEADER
-    """A replica whose broker died uncleanly: what it had may be gone. (It is not in `isr` either.)"""
+    """A replica that may have lost records, for example in an unclean shutdown. It must not be in `isr`."""
 
 
 Recovery = Callable[[Sequence[int], Sequence[int], Sequence[int]], int]
-"""(replicas, ISR or else ELR, last known ELR) → the leader chosen by comparing logs, or NO_LEADER."""
+"""Takes the replicas, the ISR (or else the ELR) and the last known ELR, and returns a leader or NO_LEADER."""
 
 
 def change_partition(
@@ -78,15 +78,15 @@ def change_partition(
     min_in_sync: int | None = None,
     election: Election = Election.ONLINE,
 ) -> PartitionChangeRecord | None:
-    """The record that takes `partition` to `target`, electing a leader where one is needed; None if nothing changes.
+    """Return the record that moves `partition` to `target`, electing a leader if needed, or None if nothing changes.
 
     Args:
-        acceptable: whether a replica in that directory may lead at all: active, and the directory online.
-        default_directory: where a broker puts a replica that is new to it.
-        recover: chooses the leader when no ISR or ELR member can lead.
-        is_alive: whether the controller currently receives heartbeats from a broker.
-        has_log: whether the log of a replica in that directory may still exist.
-        min_in_sync: the topic's min.insync.replicas; None: there are no eligible leader replicas.
+        acceptable: Returns whether a replica in the given directory can become leader.
+        default_directory: Returns the initial log directory of a new replica on a broker.
+        recover: Chooses the leader when no ISR or ELR member can lead.
+        is_alive: Returns whether the controller currently receives heartbeats from a broker.
+        has_log: Returns whether the log of a replica in the given directory may still exist.
+        min_in_sync: The topic's min.insync.replicas, or None if eligible leader replicas are disabled.
     """
     record = PartitionChangeRecord(topic_id=topic_id, partition_id=index)
     isr = partition.isr if target.isr is None else tuple(target.isr)
@@ -112,7 +112,7 @@ def change_partition(
         if unclean or leader in eligible:
             isr = (leader,)
     elif replicas != partition.replicas and not set(partition.replicas) <= set(replicas):
-        record.leader = leader  # a replica goes: the epoch must rise
+        record.leader = leader  # Removing a replica must increase the leader epoch.
 
     if isr != partition.isr and (isr or min_in_sync is not None):
         record.isr = list(isr)
@@ -141,9 +141,9 @@ def change_partition(
 
 
 def _may_commit(leader: int, isr: Sequence[int], replicas: Sequence[int], min_in_sync: int | None) -> bool:
-    """Whether records may be committed from here on, which only who is in sync then has.
+    """Return whether the partition can commit records in this state, leaving replicas outside the ISR behind.
 
-    The leader goes by the same rule: not while fewer are in sync than min.insync.replicas, and than there are replicas.
+    The leader applies the same rule: the ISR must have min.insync.replicas members or contain all replicas.
     """
     if min_in_sync is None:
         return leader != NO_LEADER
@@ -153,7 +153,7 @@ def _may_commit(leader: int, isr: Sequence[int], replicas: Sequence[int], min_in
 def _eligible(
     partition: PartitionRegistration, replicas: Sequence[int], isr: Sequence[int], lost: int, min_in_sync: int | None
 ) -> list[int]:
-    """Who is not in sync, and yet has all that is committed: it has left since nothing was committed any more."""
+    """Return the ELR: the replicas outside the ISR that still have every committed record."""
     if min_in_sync is not None and _may_commit(NO_LEADER, isr, replicas, min_in_sync):
         return []
     known = {*partition.elr, *(() if min_in_sync is None else partition.isr)}
@@ -235,10 +235,10 @@ def _changes_something(record: PartitionChangeRecord) -> bool:
 def complete_reassignment(
     replicas: Sequence[int], isr: Sequence[int], removing: Sequence[int], adding: Sequence[int]
 ) -> tuple[tuple[int, ...], tuple[int, ...]] | None:
-    """(replicas, ISR) once the reassignment can be completed; None while it cannot, or there is none.
+    """Return the final replicas and ISR if an ongoing reassignment can be completed, and None otherwise.
 
-    All that are being added must be in sync. Where the replication factor falls, all that stay must be, so that
-    completing never makes the ISR smaller than it need be.
+    Every added replica must be in sync. If the replication factor decreases, every remaining replica must be in sync
+    too, so that completion does not shrink the ISR unnecessarily.
     """
     if not removing and not adding:
         return None

@@ -1,15 +1,13 @@
-"""What the active controller does without being asked, and when.
+"""Schedules the periodic tasks of the active controller.
 
-Owns the due times of its periodic turns, behind one deadline: fencing of silent brokers, partitions that are yet to
-follow what became of brokers, NoOp records that move offsets on, preferred and unclean elections, the end of delegation
-tokens. Pure: time is an argument,
-`next_deadline()` says when to call `on_time(now)`, which yields deciders.
+The tasks fence brokers whose sessions have expired, reconcile partitions with broker states, add replicas to growing
+topics, write NoOp records, run preferred and unclean elections, and remove expired delegation tokens. This module does
+no I/O: `next_deadline` returns the time at which to call `due_tasks`, which yields the deciders to run.
 
-Invariants
-- A cluster of one node and one broker has no deadline at all: idle costs nothing.
+Invariants:
+- An idle cluster with one node and one broker has no deadline, unless it has delegation tokens.
 - There is no timer per broker or partition.
-- Time in which this process stood still is nobody's silence: a call that comes late pushes every session's deadline
-  back by as much.
+- A pause of the controller's process does not count against brokers: a late call extends every session by the delay.
 """
 
 from __future__ import annotations
@@ -39,21 +37,21 @@ if TYPE_CHECKING:
 PeriodicDecider = Callable[[Turn], Decision[Any]]
 
 AT_ONCE: Final = 0.0
-"""A deadline that is past."""
+"""A deadline that is always in the past."""
 STALL_S: Final = 0.05
-"""A timer may be this late without our having stood still."""
+"""The timer delay above which the controller assumes that its process was paused."""
 GRACE_S: Final = 0.25
-"""After a standstill what was sent meanwhile is still to be read: nobody's session ends before that."""
+"""Extra session time after a pause, for reading the heartbeats that arrived during it."""
 
 
 def write_no_op(turn: Turn) -> Decision[bool]:
-    """A record that says nothing, so that followers' offsets and heartbeats have something to reach (KIP-835)."""
+    """Write a NoOpRecord, so that the metadata offset advances in an idle cluster (KIP-835)."""
     del turn
     return Decision([NoOpRecord()], False)
 
 
 class Periodic:
-    """The periodic turns of one active controller."""
+    """The schedule of the active controller's periodic tasks."""
 
     def __init__(self, settings: ControllerSettings, sessions: BrokerSessions, now: float) -> None:
         self._settings = settings
@@ -63,22 +61,22 @@ class Periodic:
         self._unclean_at = now + settings.unclean_interval_s
         self._sweep_at = now + self._sweep_interval_s
         self._followed: ClusterImage | None = None
-        """The brokers that partitions have followed."""
+        """The broker states with which partitions were last reconciled."""
         self._followed_revision = sessions.revision
         self._follow_at = AT_ONCE
         self._places = Places()
         self._expansion = Expansion()
 
     def adopt(self, settings: ControllerSettings) -> None:
-        """The quorum has other members."""
+        """Replace the settings after the voter set or kraft.version has changed."""
         self._settings = settings
 
     def appended(self, now: float) -> None:
-        """Records were written: there is no need for a NoOp soon."""
+        """Postpone the next NoOpRecord, because other records were just appended."""
         self._no_op_at = now + self._settings.no_op_interval_s
 
     def next_deadline(self, image: MetadataImage) -> float | None:
-        """When to call `on_time`; None: never, as things are."""
+        """Return the time at which to call `due_tasks`, or None if no task is scheduled."""
         deadlines = []
         session = self._sessions.next_deadline()
         if session is not None:
@@ -99,7 +97,10 @@ class Periodic:
         return min(deadlines, default=None)
 
     def on_time(self, image: MetadataImage, now: float, deadline: float) -> Iterator[PeriodicDecider]:
-        """The deciders due now; run one before asking for the next. `deadline`: when this call should have come."""
+        """Yield the deciders that are due. The caller must run each one before requesting the next.
+
+        `deadline` is the time for which this call was scheduled; it is used to detect a pause of the process.
+        """
         late = now - deadline
         if late > STALL_S:
             self._sessions.forgive(late + GRACE_S)
@@ -108,15 +109,16 @@ class Periodic:
             yield self.fence
             session = self._sessions.next_deadline()
             if session is not None and session <= now:
-                return  # who is half fenced counts as active yet: others would have it lead again
+                return  # A broker that is being fenced still counts as active, so other tasks could elect it again.
         if self._is_behind(image):
             if now < self._follow_at:
                 return
             self._followed, self._followed_revision = image.cluster, self._sessions.revision
-            self._unclean_at = min(self._unclean_at, now)  # who is back may lead more than what it has all of
+            # A broker that has returned may be a candidate for an unclean election.
+            self._unclean_at = min(self._unclean_at, now)
             yield self.follow
             if self._is_behind(image):
-                return  # there is more to follow, at once
+                return  # Finish reconciling before running other tasks.
         if self._expansion.is_due(image):
             yield self._expansion.expand
         if self._writes_no_ops(image) and self._no_op_at <= now:
@@ -137,17 +139,16 @@ class Periodic:
             yield sweep_expired_tokens
 
     def fence(self, turn: Turn) -> Decision[bool]:
-        """See `fence_silent_broker`."""
         return fence_silent_broker(turn, self._places)
 
     def follow(self, turn: Turn) -> Decision[bool]:
-        """See `follow_brokers`."""
         return follow_brokers(turn, self._places)
 
     def again(self, decider: PeriodicDecider, now: float) -> None:
-        """That decider has more to do from `now` on. (A silent broker's session is overdue by itself.)"""
+        """Schedule a decider that has more work to run again at `now`. An expired session is already due."""
         if decider in (self.fence, self.follow):
-            self._followed = None  # a broker that is heard of while it is fenced may lead again what nobody leads
+            # Reconcile again: the broker may send a heartbeat while it is being fenced and become electable.
+            self._followed = None
             self._follow_at = now
         elif decider is balance_leaders:
             self._balance_at = now
@@ -162,7 +163,11 @@ class Periodic:
         return 0.0 if tokens is None else tokens.rules.sweep_interval_ms / 1000
 
     def _is_behind(self, image: MetadataImage) -> bool:
-        """Whether partitions may be yet to follow their brokers. Those of a lone one, unless many, change with it."""
+        """Return whether partitions may need to be reconciled with broker states.
+
+        This is not needed for a single broker with few partitions, because they change in the same decision as the
+        broker.
+        """
         if image.cluster is self._followed and self._sessions.revision == self._followed_revision:
             return False
         limit = self._settings.max_changes_per_turn

@@ -1,14 +1,14 @@
-"""Where new replicas go: striped over racks, then over the brokers of a rack.
+"""Places the replicas of new partitions, striping them across racks and then across the brokers of each rack.
 
-Owns the placing of replicas for new partitions. Must never know of topics, or of what brokers hold already.
+Racks are used in random order, and each partition starts one rack further. Within a rack, brokers are used in random
+order, unfenced before fenced, and each partition starts one broker further. This spreads leaders and replicas evenly,
+and puts consecutive replicas in different racks while there are enough racks. The orders are reshuffled after as many
+partitions as there are unfenced brokers, so that each leader's followers are spread too. Existing replicas are not
+considered.
 
-The stripe: racks in a random order, the next partition starting one rack further; within a rack its brokers in a
-random order, each partition starting one broker further, unfenced brokers before fenced ones. So leaders and replicas
-spread evenly, and consecutive replicas of a partition lie in different racks as long as there are enough. After as
-many partitions as there are unfenced brokers everything is shuffled again, so that followers of one leader spread
-too.
-
-Invariants: a broker holds at most one replica of a partition; the first replica, the preferred leader, is never fenced.
+Invariants:
+- A broker holds at most one replica of a partition.
+- The first replica, which is the preferred leader, is never on a fenced broker.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 
 class UsableBroker(NamedTuple):
-    """A broker that may be given replicas."""
+    """A broker that can receive new replicas."""
 
     id: int
     rack: str | None
@@ -33,7 +33,7 @@ class UsableBroker(NamedTuple):
 
 
 def usable_brokers(cluster: ClusterImage) -> list[UsableBroker]:
-    """Every registered broker but those that are on their way out, or have all their log directories cordoned."""
+    """Return the registered brokers, except those that are shutting down or have only cordoned log directories."""
     return [
         UsableBroker(broker.id, broker.rack, broker.fenced)
         for broker in cluster.brokers.values()
@@ -42,7 +42,7 @@ def usable_brokers(cluster: ClusterImage) -> list[UsableBroker]:
 
 
 class _Ring:
-    """Brokers of one rack and state, dealt out in turn; each partition starts one further than the one before."""
+    """A round-robin list of the fenced or unfenced brokers of a rack. Each partition starts one broker further."""
 
     __slots__ = ("_dealt", "_offset", "_partition", "ids")
 
@@ -53,7 +53,7 @@ class _Ring:
         self._dealt = 0
 
     def next(self, partition: int) -> int | None:
-        """The next broker that this partition has not had from this ring."""
+        """Return the next broker for the partition, or None if the partition has used every broker in the list."""
         if self._partition != partition:
             self._partition = partition
             self._offset += 1
@@ -78,7 +78,7 @@ class _Rack:
 
 
 class Placement:
-    """Deals out replicas for new partitions, one topic after the other."""
+    """Assigns replicas to new partitions (Kafka's `StripedReplicaPlacer`)."""
 
     def __init__(self, brokers: Iterable[UsableBroker], entropy: Entropy) -> None:
         self._entropy = entropy
@@ -93,7 +93,7 @@ class Placement:
         self._since_shuffle = 0
 
     def place(self, count: int, replication_factor: int) -> list[list[int]] | ApiError:
-        """Replicas of a topic's `count` new partitions, preferred leaders first; or why so many cannot be placed."""
+        """Return the replica lists of `count` new partitions, or an error if there are not enough brokers."""
         error = self._why_not(replication_factor)
         if error is not None:
             return error
@@ -129,7 +129,7 @@ class Placement:
                 replicas.append(leader)
             else:
                 leader_rack = (leader_rack + 1) % len(racks)
-        rack, skip = start, leader_rack  # the leader's rack is passed over once: it has had its turn
+        rack, skip = start, leader_rack  # Skip the leader's rack once, because it already has a replica.
         while len(replicas) < replication_factor:
             if rack == skip:
                 skip = -1

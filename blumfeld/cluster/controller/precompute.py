@@ -1,8 +1,8 @@
-"""Long decisions, worked out ahead in a thread: the loop of the controller is not held by a topic of 4,000 partitions.
+"""Computes expensive controller decisions in a worker thread, so that they do not block the event loop.
 
-Owns what is long, and what is worked out. Deciders and deltas are pure functions of an image that never changes, so it
-does not matter where they run. Nothing of it counts before the controller has appended it, and that only if it still
-knows the same image.
+Creating a topic with thousands of partitions is an example. Deciders and deltas are pure functions of an immutable
+image, so they can run in any thread. The controller appends the result only if its image has not changed in the
+meantime.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ if TYPE_CHECKING:
     from blumfeld.protocol.schema import Request
 
 LONG: Final = 250
-"""So many partitions of one topic take 5 ms."""
+"""The number of new partitions that take about 5 ms to compute."""
 
 
 class Ahead(NamedTuple):
-    """A decision with all that follows from it but the append."""
+    """A decision together with its encoded records and metadata delta, ready to append."""
 
     decision: Decision[Any]
     encoded: list[bytes]
@@ -32,9 +32,10 @@ class Ahead(NamedTuple):
 
 
 def is_long(request: Any) -> bool:
-    """Whether a CreateTopics or CreatePartitions wants very many partitions of one topic.
+    """Return whether a CreateTopics or CreatePartitions request asks for many partitions of a single topic.
 
-    (Brokers ask for many topics in parts.)"""
+    The number of topics is not checked, because brokers split requests for many topics.
+    """
     return any(
         len(topic.assignments or ()) > LONG or getattr(topic, "num_partitions", getattr(topic, "count", 0)) > LONG
         for topic in request.topics
@@ -42,7 +43,7 @@ def is_long(request: Any) -> bool:
 
 
 def work_out(decide: Callable[[Turn, Any], Decision[Any]], turn: Turn, request: Request) -> Ahead:
-    """Decide, encode the records, and replay them as they will be read."""
+    """Run a decider, encode its records, and build the metadata delta from the decoded records."""
     decision = decide(turn, request)
     version = turn.image.features.metadata_version
     encoded = [encode_record(record, version) for record in decision.records]

@@ -1,7 +1,4 @@
-"""What one controller is configured with.
-
-Owns the reading of its properties once; deciders take them from their turn.
-"""
+"""Defines the controller's settings, which are read once from the node's configuration."""
 
 from __future__ import annotations
 
@@ -29,11 +26,11 @@ SUPPORTED_FEATURES: Mapping[str, VersionRange] = {
     KRAFT_VERSION: VersionRange(0, 1),
     **{name: VersionRange(0, len(levels)) for name, levels in LEVELS.items()},
 }
-"""Feature levels that our brokers and controllers claim. What is not here is supported at level 0 only."""
+"""The feature levels that Blumfeld brokers and controllers support. Other features are supported only at level 0."""
 
 
 class ControllerSettings(NamedTuple):
-    """Values by property; seconds where a name says so."""
+    """The configuration of one controller."""
 
     node_id: int
     cluster_id: str
@@ -44,27 +41,27 @@ class ControllerSettings(NamedTuple):
     delete_topics_enabled: bool = True
     session_timeout_s: float = 9.0
     balance_interval_s: float = 300.0
-    """auto.leader.rebalance.enable and leader.imbalance.check.interval.seconds; 0: never."""
+    """The value of leader.imbalance.check.interval.seconds, or 0 if auto.leader.rebalance.enable is false."""
     unclean_interval_s: float = 300.0
-    """unclean.leader.election.interval.ms"""
+    """The interval between periodic unclean elections (Kafka's unclean.leader.election.interval.ms)."""
     no_op_interval_s: float = 0.5
-    """metadata.max.idle.interval.ms; 0: never."""
+    """The value of metadata.max.idle.interval.ms in seconds; 0 disables NoOp records."""
     max_changes_per_turn: int = 200
-    """Partitions that are changed before others have the loop; some 5 ms."""
+    """The number of partitions to change before yielding to the event loop, about 5 ms of work."""
     tokens: DelegationTokens | None = None
-    """None: no delegation.token.secret.key, no delegation tokens."""
+    """The delegation token settings, or None if delegation.token.secret.key is not set."""
     features: Mapping[str, VersionRange] = SUPPORTED_FEATURES
     first_records: tuple[Record, ...] = ()
-    """What a new cluster begins with, beside its features."""
+    """The bootstrap records of a new cluster, in addition to its feature levels."""
     has_authorizer: bool = False
-    """authorizer.class.name: whether access control lists are followed."""
+    """Whether authorizer.class.name is set, which enables ACLs."""
     mutation_samples: int = 11
     mutation_sample_s: int = 1
-    """How much can be saved up of a controller_mutation_rate."""
+    """The length of one quota window. With `mutation_samples`, it limits bursts above controller_mutation_rate."""
     voter_ids: frozenset[int] = frozenset()
-    """The metadata quorum's members, as the raft replica knows them."""
+    """The node IDs of the metadata quorum's voters, as known to the local Raft replica."""
     kraft_version: int = 1
-    """0: those stand in configurations."""
+    """The quorum's kraft.version. At level 0, the voters are configured statically."""
 
     @classmethod
     def from_config(cls, config: Config, *, node_id: int, cluster_id: str) -> ControllerSettings:

@@ -1,7 +1,6 @@
-"""Which names a topic may have.
+"""Identifies invalid, internal and colliding topic names.
 
-Owns which names are internal and which collide; what a name may consist of is `config/topics.py`'s. Names that differ
-only in '.' and '_' collide: metrics replace one by the other.
+Names that differ only in '.' and '_' collide, because metric names replace one character with the other.
 """
 
 from __future__ import annotations
@@ -16,7 +15,7 @@ INTERNAL_TOPICS: Final = frozenset({"__consumer_offsets", "__transaction_state",
 
 
 def invalid_topic_name(name: str) -> str | None:
-    """Why `name` may not be a topic's name, as Kafka tells clients; None if it may."""
+    """Return Kafka's error message for an invalid topic name, or None if the name is valid."""
     reason = topic_name_error(name)
     return None if reason is None else f"Topic name is invalid: {reason}"
 
@@ -30,12 +29,12 @@ def has_collision_characters(name: str) -> bool:
 
 
 def unified(name: str) -> str:
-    """The form in which colliding names are equal."""
+    """Return the topic name with '.' replaced by '_', so that colliding names compare equal."""
     return name.replace(".", "_")
 
 
 class CollisionIndex:
-    """Existing names by their unified form, made only when a new name could collide."""
+    """An index of existing topics by normalized name, built only when a new name could collide."""
 
     __slots__ = ("_by_unified", "_topics")
 
@@ -44,7 +43,7 @@ class CollisionIndex:
         self._by_unified: dict[str, str] | None = None
 
     def colliding(self, name: str) -> str | None:
-        """An existing topic whose name collides with `name`; None if there is none."""
+        """Return the name of an existing topic that collides with `name`, or None."""
         if not has_collision_characters(name):
             return None
         if self._by_unified is None:

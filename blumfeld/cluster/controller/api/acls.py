@@ -1,10 +1,10 @@
-"""CreateAcls (30) and DeleteAcls (31): access control lists change (KIP-140, KIP-290).
+"""Handles CreateAcls (30) and DeleteAcls (31) on the controller (KIP-140, KIP-290).
 
-Owns what an ACL must satisfy. What it then allows is `blumfeld/security/`'s.
+This module validates and stores ACLs; `blumfeld.security` enforces them.
 
-Invariants
-- No two ACLs are equal but for their ids: one that is there already is made again without a record.
-- A request changes all that it can in one batch.
+Invariants:
+- No two ACLs differ only in their IDs. Creating an existing ACL succeeds without writing a record.
+- All valid changes of a request are written in one batch.
 """
 
 from __future__ import annotations
@@ -33,11 +33,11 @@ _CONCRETE: Final = {
     "operation": (Operation, Operation.ALL),
     "permission type": (Permission, Permission.DENY),
 }
-"""The numbers of an ACL, each with the first that is not only for filters."""
+"""The enum fields of an ACL, each with its lowest value that is valid outside a filter."""
 
 
 def create_acls(turn: Turn, request: CreateAclsRequest) -> Decision[CreateAclsResponse]:
-    """Make each that can be; those that are there already are fine, too."""
+    """Create every valid ACL in the request. Creating an ACL that already exists is not an error."""
     if not turn.settings.has_authorizer:
         return Decision([], refusal(request, ErrorCode.SECURITY_DISABLED, WITHOUT_AUTHORIZER))  # type: ignore[arg-type]
     results, wanted = [], dict[_Rule, CreateAclsRequest.Creation]()
@@ -68,7 +68,7 @@ def create_acls(turn: Turn, request: CreateAclsRequest) -> Decision[CreateAclsRe
 
 
 def are_new(acls: Mapping[bytes, AccessControlEntryRecord], creations: Iterable[CreateAclsRequest.Creation]) -> bool:
-    """Whether any of these is not there yet."""
+    """Return whether at least one of the requested ACLs does not exist yet."""
     wanted = {_rule(creation): creation.principal for creation in creations}
     return not wanted.keys() <= set(_existing(acls, set(wanted.values())))
 
@@ -76,7 +76,7 @@ def are_new(acls: Mapping[bytes, AccessControlEntryRecord], creations: Iterable[
 def are_gone(
     acls: Mapping[bytes, AccessControlEntryRecord], deleted: Sequence[DeleteAclsResponse.FilterResult.MatchingAcl]
 ) -> bool:
-    """Whether none of these is there any more."""
+    """Return whether all of the deleted ACLs are absent from `acls`."""
     rules = {
         (a.resource_type, a.resource_name, a.pattern_type, a.principal, a.host, a.operation, a.permission_type)
         for a in deleted
@@ -128,7 +128,7 @@ def _existing(acls: Mapping[bytes, AccessControlEntryRecord], principals: set[st
 
 
 def delete_acls(turn: Turn, request: DeleteAclsRequest) -> Decision[DeleteAclsResponse]:
-    """Delete all that a filter matches; several may match the same."""
+    """Delete every ACL that matches a filter. Several filters may match the same ACL."""
     if not turn.settings.has_authorizer:
         return Decision([], refusal(request, ErrorCode.SECURITY_DISABLED, WITHOUT_AUTHORIZER))  # type: ignore[arg-type]
     acls = turn.image.security.acls
@@ -170,7 +170,7 @@ def _why_not_filter(wanted: DeleteAclsRequest.Filter) -> ApiError:
 
 
 def filter_of(wanted: DeleteAclsRequest.Filter | DescribeAclsRequest) -> Filter:
-    """The filter that a request has, or is."""
+    """Convert a DeleteAcls filter or a DescribeAcls request to an ACL filter."""
     return Filter(
         wanted.resource_type_filter,
         wanted.resource_name_filter,

@@ -1,8 +1,7 @@
-"""AlterClientQuotas (49): quotas of users, client ids and addresses (KIP-546, KIP-612).
+"""Handles AlterClientQuotas (49) for users, client IDs and IP addresses (KIP-546, KIP-612).
 
-Owns which entities may have which quotas. What they do is `security/quotas/`'s and the brokers'.
-
-Differs from Apache Kafka: an ip entity is an address; names are not looked up, but for localhost.
+This module validates and stores quotas; the brokers enforce them. Unlike in Apache Kafka, an `ip` entity must be an IP
+address: host names other than localhost are not resolved.
 """
 
 from __future__ import annotations
@@ -35,11 +34,11 @@ _OF_ADDRESSES: Final = MappingProxyType({"connection_creation_rate": _INT})
 _NEARLY_WHOLE: Final = 1e-6
 
 Kinds = Mapping[str, tuple[str, float] | None]
-"""Quotas by name: the integer type that they have to fit, or None for any number."""
+"""Maps a quota name to the name and maximum of its integer type, or to None if fractional values are allowed."""
 
 
 def alter_client_quotas(turn: Turn, request: AlterClientQuotasRequest) -> Decision[AlterClientQuotasResponse]:
-    """Set and remove what is asked for, entity by entity."""
+    """Set and remove the requested quotas. Each entity succeeds or fails independently."""
     results: dict[tuple[tuple[str, str | None], ...], ApiError] = {}
     records: list[Record] = []
     for entry in request.entries:
@@ -94,7 +93,7 @@ def _alter(
 
 
 def _kinds(entity: dict[str, str | None]) -> Kinds | ApiError:
-    """The quotas that an entity may have, or what is wrong with it."""
+    """Return the quota types that are valid for the entity, or an error if the entity is invalid."""
     if not entity:
         return _invalid("Invalid empty client quota entity")
     for kind, name in entity.items():

@@ -1,10 +1,12 @@
-"""AlterConfigs (33), IncrementalAlterConfigs (44): configs of topics, brokers, groups and client metrics.
+"""Handles AlterConfigs (33) and IncrementalAlterConfigs (44) for topics, brokers, groups and client metrics.
 
-Owns what a change amounts to. What may be set is `cluster/controller/config_rules.py`'s; values of broker configs were
-validated by the broker that passed the request on, since only it knows its own static configuration.
+`config_rules.py` validates the resulting configs. Broker config values are validated by the broker that forwards the
+request, because only that broker knows its static configuration.
 
-Invariants: each resource is changed whole or not at all, and answered by itself; for a broker resource a record is
-written even where the value stays (brokers reload what a path names, KAFKA-14136).
+Invariants:
+- Each resource is changed atomically and has its own result.
+- A broker config gets a record even if its value is unchanged, so that brokers reload the file at an unchanged path
+  (KAFKA-14136).
 """
 
 from __future__ import annotations
@@ -37,7 +39,7 @@ _NO_CORDONING = (
 
 
 class Operation(IntEnum):
-    """What is done to one config."""
+    """The operation that IncrementalAlterConfigs applies to one config."""
 
     SET = 0
     DELETE = 1
@@ -72,7 +74,7 @@ def incremental_alter_configs(
 
 
 def alter_configs(turn: Turn, request: AlterConfigsRequest) -> Decision[AlterConfigsResponse]:
-    """Replace all configs of each resource: what is not named goes."""
+    """Replace all configs of each resource. Configs that the request omits are deleted."""
     records: list[Record] = []
     responses: list[AlterConfigsResponse.Resource] = []
     counts = Counter((wanted.resource_type, wanted.resource_name) for wanted in request.resources)
@@ -111,7 +113,10 @@ def incremental_changes(
     configs: Sequence[IncrementalAlterConfigsRequest.Resource.Config],
     default: Callable[[str], str | None],
 ) -> dict[str, str | None] | ApiError:
-    """What the operations amount to: new values by name, None deletes. `default`: what lists grow and shrink from."""
+    """Return the new config values that result from incremental operations; a value of None deletes the config.
+
+    APPEND and SUBTRACT start from `default(name)` if the config is not set.
+    """
     changes: dict[str, str | None] = {}
     for config in configs:
         name, value = config.name, config.value
@@ -181,7 +186,7 @@ def _change(turn: Turn, resource: ConfigResource, changes: Mapping[str, str | No
 
 
 def _why_not_existing(turn: Turn, resource: ConfigResource) -> ApiError:
-    """A topic, or a broker where one is named, must exist; groups and metrics subscriptions may come later."""
+    """Return an error if the topic or broker does not exist. Groups and metrics subscriptions need not exist."""
     if resource.type == ConfigResourceType.TOPIC:
         if turn.image.topics.get(resource.name) is None:
             return ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"The topic '{resource.name}' does not exist.")

@@ -1,14 +1,17 @@
-"""AlterPartition (56): a leader proposes its partition's in-sync replicas.
+"""Handles AlterPartition (56), with which a partition leader proposes a new ISR.
 
-Owns the testing of such proposals. Error codes, and what the leader makes of them: NOT_CONTROLLER (we know less than
-the leader: try the controller again), FENCED_LEADER_EPOCH, INVALID_UPDATE_VERSION, INVALID_REQUEST, UNKNOWN_TOPIC_ID
-and UNKNOWN_TOPIC_OR_PARTITION (it knows less than we: wait for metadata), INELIGIBLE_REPLICA (fall back to the
-committed ISR), NEW_LEADER_ELECTED (done, and it leads no more).
+The error codes tell the leader how to proceed:
+- NOT_CONTROLLER: this controller's metadata is older than the leader's. The leader retries.
+- FENCED_LEADER_EPOCH, INVALID_UPDATE_VERSION, INVALID_REQUEST, UNKNOWN_TOPIC_ID, UNKNOWN_TOPIC_OR_PARTITION: the
+  leader's metadata is stale. The leader waits for a metadata update.
+- INELIGIBLE_REPLICA: the leader falls back to the committed ISR.
+- NEW_LEADER_ELECTED: the change was applied, and another broker is now the leader.
 
-Invariants
-- Only the leader of the present leader epoch changes the ISR, and only against the present partition epoch.
-- Who joins is registered, unfenced, not shutting down, with its log directory online (KIP-858; Apache Kafka leaves that
-  to the leader), and the same incarnation that the leader saw (KIP-903; broker epoch −1 skips that).
+Invariants:
+- Only the leader of the current leader epoch can change the ISR, and only at the current partition epoch.
+- Every proposed ISR member is registered, unfenced and not shutting down, and its log directory is online (KIP-858;
+  Apache Kafka leaves the directory check to the leader).
+- Every proposed ISR member has the broker epoch that the leader saw (KIP-903). A broker epoch of -1 skips this check.
 """
 
 from __future__ import annotations
@@ -35,7 +38,7 @@ _Answer = AlterPartitionResponse.Topic.Partition
 
 
 def alter_partition(turn: Turn, request: AlterPartitionRequest) -> Decision[AlterPartitionResponse]:
-    """Accept or refuse each proposal of the asking broker."""
+    """Accept or reject each ISR change that the broker proposes."""
     stale = check_broker_epoch(turn, request.broker_id, request.broker_epoch)
     if stale:
         return Decision([], AlterPartitionResponse(error_code=stale, topics=[]))
@@ -85,8 +88,8 @@ def _alter(
         records.append(altered)
         partition = partition.merge(altered)
         if altered.leader not in {broker_id, NO_LEADER_CHANGE}:
-            # Completing a reassignment may take leadership away: an error and a record at once, so that the asker waits
-            # for metadata.
+            # Completing a reassignment can change the leader. Write the record but return an error, so that the old
+            # leader waits for new metadata.
             return _refused(index, ErrorCode.NEW_LEADER_ELECTED)
     return _Answer(
         partition_index=index,
@@ -100,7 +103,7 @@ def _alter(
 
 
 def _members(proposal: _Proposal) -> Sequence[_Member]:
-    """The proposed ISR; version 2 names brokers without their epochs."""
+    """Return the members of the proposed ISR. Version 2 of the request has no broker epochs."""
     return proposal.new_isr_with_epochs or [_Member(broker_id=broker_id) for broker_id in proposal.new_isr]
 
 

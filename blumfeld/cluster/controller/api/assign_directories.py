@@ -1,6 +1,7 @@
-"""AssignReplicasToDirs (73): a broker says in which of its directories its replicas lie (KIP-858).
+"""Handles AssignReplicasToDirs (73), with which a broker reports the log directory of each replica (KIP-858).
 
-Invariant: a replica said to lie in a directory that is offline leaves ISR, ELR and leadership in the same record.
+Invariant: a replica that is assigned to an offline directory leaves the ISR and the ELR, and loses leadership, in the
+same record.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ _Partition = AssignReplicasToDirsResponse.Directory.Topic.Partition
 
 
 def assign_replicas_to_dirs(turn: Turn, request: AssignReplicasToDirsRequest) -> Decision[AssignReplicasToDirsResponse]:
-    """Note where the asking broker's replicas lie."""
+    """Record the log directory of each replica in the request."""
     stale = check_broker_epoch(turn, request.broker_id, request.broker_epoch)
     if stale:
         return Decision([], AssignReplicasToDirsResponse(error_code=stale, directories=[]))
@@ -68,7 +69,7 @@ def _assign(turn: Turn, placed: Placed, broker_id: int, directory: bytes, record
     is_online = turn.image.cluster.brokers[broker_id].has_online_directory(directory)
 
     def may_lead(replica: int, known: bytes) -> bool:
-        """From there, too, if nobody else does."""
+        """Return whether a replica can become leader, using the newly assigned directory for this broker."""
         return changes.may_lead(replica, directory if replica == broker_id else known)
 
     target = Target(directories={broker_id: directory})

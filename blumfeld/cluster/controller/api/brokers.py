@@ -1,23 +1,24 @@
-"""Brokers: registration, heartbeats, fencing, controlled shutdown, unregistration, directories that fail.
+"""Handles broker registration, heartbeats, fencing, controlled shutdown, unregistration and log directory failures.
 
-Owns the life of a broker as the controller sees it:
+A registered broker starts as FENCED and moves between FENCED and UNFENCED. To stop, an unfenced broker goes through
+CONTROLLED_SHUTDOWN to SHUTDOWN_NOW, which fences it again. A broker that is fenced or leads no partition goes to
+SHUTDOWN_NOW directly.
 
-    (register) → FENCED ⇄ UNFENCED → CONTROLLED_SHUTDOWN → SHUTDOWN_NOW (fenced again)
-                   └────────────────────────────────────────────┘ a fenced broker that wants to stop may do so at once
-
-Invariants
-- A broker's epoch is the offset of its registration record (KIP-631); every request of a broker carries it and is
-  refused with STALE_BROKER_EPOCH when it is not the present one.
-- While one incarnation of a broker is in touch, another is refused (DUPLICATE_BROKER_REGISTRATION). One that is not,
-  makes way for a successor that has its addresses and its log directories, which two live processes cannot share.
-- A superseded incarnation is refused, even while its successor is down.
-- A new incarnation loses what the former one led; its registration record is the last of its decision, so that a
-  controller that fails in between leaves nothing half done.
-- Who does not name the epoch of the former incarnation, which a clean stop writes down, may have lost records: it is no
-  eligible leader any more (KIP-966).
-- A broker that shuts down is let go once it leads nothing and every active broker has applied that.
-- Where very many partitions have to change with a broker, some do at once and the others in turns (`follow_brokers`).
-  Only for a new incarnation of a broker that was not fenced yet all of them change together.
+Invariants:
+- A broker's epoch is the offset of its registration record (KIP-631). A request with any other epoch is rejected with
+  STALE_BROKER_EPOCH.
+- While one incarnation of a broker is connected, another is rejected with DUPLICATE_BROKER_REGISTRATION. A disconnected
+  incarnation can be replaced before its session expires by one with the same address and log directories, because two
+  live processes cannot share those.
+- A superseded incarnation is rejected, even while its successor is down.
+- A new incarnation loses the leaderships of the previous one. The registration record is written last, so a controller
+  failure cannot leave a registered broker with stale leaderships.
+- A broker that does not present its previous epoch, which a clean shutdown stores, may have lost records. It is removed
+  from every ELR (KIP-966).
+- A controlled shutdown completes when the broker leads no partition and every active broker has applied the leader
+  changes.
+- If a broker change affects many partitions, some change immediately and `reconcile_partitions` changes the rest in
+  later steps. Only the registration of a new incarnation changes all of them at once.
 """
 
 from __future__ import annotations
@@ -60,11 +61,11 @@ if TYPE_CHECKING:
 
 
 MANY: Final = 250
-"""To change so many partitions takes 5 ms."""
+"""The number of partition changes that take about 5 ms to compute."""
 
 
 def check_broker_epoch(turn: Turn, broker_id: int, broker_epoch: int) -> ErrorCode:
-    """NONE, or STALE_BROKER_EPOCH for a broker that is not registered, or anew since."""
+    """Return STALE_BROKER_EPOCH if the broker is not registered with the given epoch, and NONE otherwise."""
     broker = turn.image.cluster.brokers.get(broker_id)
     fits = broker is not None and broker.epoch == broker_epoch
     return ErrorCode.NONE if fits else ErrorCode.STALE_BROKER_EPOCH
@@ -74,7 +75,7 @@ def check_broker_epoch(turn: Turn, broker_id: int, broker_epoch: int) -> ErrorCo
 
 
 def register_broker(turn: Turn, request: BrokerRegistrationRequest) -> Decision[BrokerRegistrationResponse]:
-    """Admit a broker, or a new incarnation; the same incarnation amends its registration, keeping epoch and state."""
+    """Register a broker. If the same incarnation registers again, it keeps its epoch and state."""
     refusal = _why_not_register(turn, request)
     if refusal is not None:
         return Decision([], BrokerRegistrationResponse(error_code=refusal.code))
@@ -125,7 +126,7 @@ def register_broker(turn: Turn, request: BrokerRegistrationRequest) -> Decision[
 
 
 def changes_many(image: MetadataImage, request: BrokerRegistrationRequest) -> bool:
-    """Whether it takes long to register that broker: its former incarnation is in very many ISRs."""
+    """Return whether a registration is slow to process because the previous incarnation is in many ISRs."""
     former = image.cluster.brokers.get(request.broker_id)
     if former is None or former.incarnation_id == request.incarnation_id:
         return False
@@ -157,9 +158,10 @@ def _why_not_register(turn: Turn, request: BrokerRegistrationRequest) -> ApiErro
 
 
 def _is_at_the_place_of(existing: BrokerRegistration, request: BrokerRegistrationRequest) -> bool:
-    """Whether the asker holds a port and the locked log directories of the registered incarnation.
+    """Return whether the registering broker has a listener and all log directories of the registered incarnation.
 
-    One port is enough, since two processes can't share it: others may be any free one, new at each start.
+    One matching listener is enough, because two processes cannot share a port. The other listeners may use ephemeral
+    ports that change at every start.
     """
     addresses = {(listener.name, listener.host, listener.port) for listener in request.listeners}
     return (
@@ -207,7 +209,7 @@ def _why_not_these_features(turn: Turn, request: BrokerRegistrationRequest) -> A
 
 
 class BrokerState(Enum):
-    """A broker as the controller sees it."""
+    """The lifecycle state of a broker, as tracked by the controller."""
 
     FENCED = "fenced"
     UNFENCED = "unfenced"
@@ -216,7 +218,7 @@ class BrokerState(Enum):
 
 
 def heartbeat(turn: Turn, request: BrokerHeartbeatRequest) -> Decision[BrokerHeartbeatResponse]:
-    """Note that the broker is in touch, and move it between its states as it asks and as is safe."""
+    """Renew the broker's session and apply the state transition that it requests, if that is safe."""
     stale = check_broker_epoch(turn, request.broker_id, request.broker_epoch)
     if stale:
         return Decision([], BrokerHeartbeatResponse(error_code=stale, should_shut_down=False))
@@ -261,7 +263,8 @@ def heartbeat(turn: Turn, request: BrokerHeartbeatRequest) -> Decision[BrokerHea
     else:
         session.controlled_shutdown_offset = -1
     if following is BrokerState.SHUTDOWN_NOW:
-        turn.sessions.remove(broker.id)  # it has said farewell: whoever comes next under this id is another process
+        # This process is stopping, so its session must not block the next registration.
+        turn.sessions.remove(broker.id)
     return Decision(
         records,
         BrokerHeartbeatResponse(
@@ -277,7 +280,7 @@ def heartbeat(turn: Turn, request: BrokerHeartbeatRequest) -> Decision[BrokerHea
 def _next_state(
     turn: Turn, broker: BrokerRegistration, session: BrokerSession, request: BrokerHeartbeatRequest
 ) -> tuple[BrokerState, BrokerState]:
-    """(present state, next state)."""
+    """Return the broker's current state and its state after this heartbeat."""
     if broker.fenced:
         present = following = BrokerState.FENCED
         if request.want_shut_down:
@@ -319,7 +322,10 @@ def _registration_change(
 
 
 def _directories_offline(turn: Turn, broker: BrokerRegistration, offline: list[bytes]) -> list[Record]:
-    """Replicas in directories that failed leave ISR and leadership; the registration keeps what is online (KIP-858)."""
+    """Return the records that remove failed log directories from a broker's registration (KIP-858).
+
+    The replicas in those directories leave the ISR and lose leadership.
+    """
     failed = set(offline).intersection(broker.directories)
     if not failed:
         return []
@@ -334,11 +340,11 @@ def _directories_offline(turn: Turn, broker: BrokerRegistration, offline: list[b
 
 
 def fencing_records(turn: Turn, broker: BrokerRegistration) -> list[Record]:
-    """Have others lead what the broker led, fence it, and take it out of the other ISRs, or out of some of them:
-    `follow_brokers` goes on.
+    """Return the records that move a broker's leaderships, fence it, and then remove it from the remaining ISRs.
 
-    Thousands of records are heard of in parts. Leaders would take a broker back into ISRs that it has left while they
-    know it as unfenced; one that is fenced, and in ISRs yet, would only lag.
+    The number of ISR changes is limited; `reconcile_partitions` makes the rest. The order matters because brokers may
+    receive a long sequence of records in parts: a leader would add the broker back to an ISR until it sees that the
+    broker is fenced, whereas a fenced broker that is still in an ISR only lags.
     """
     led = partitions_where(turn.image, _led_by(broker.id))
     others = partitions_where(turn.image, lambda p: p.leader != broker.id and broker.id in p.isr)
@@ -354,10 +360,10 @@ def _led_by(broker_id: int) -> Callable[[PartitionRegistration], bool]:
 
 
 def fence_silent_broker(turn: Turn, places: Places) -> Decision[bool]:
-    """Fence the broker that has been silent for longest past its session; True: look again.
+    """Fence the broker whose session expired first. The result is True if this function should run again.
 
-    One at a time, so that the next decision sees the effect of this one. Where it led very much, that goes to others
-    first, a part at a time. `places`: kept from one turn to the next.
+    Only one broker is fenced per call, so that the next decision sees the effect of this one. If the broker leads many
+    partitions, its leaderships are first moved over several calls; `scan` keeps the position between them.
     """
     for broker_id in turn.sessions.expired(turn.now):
         session = turn.sessions.get(broker_id)
@@ -378,7 +384,7 @@ def fence_silent_broker(turn: Turn, places: Places) -> Decision[bool]:
 
 
 def unregister_broker(turn: Turn, request: UnregisterBrokerRequest) -> Decision[UnregisterBrokerResponse]:
-    """Forget a broker for good; it leaves every ISR and leadership, but stays in replica lists until reassigned."""
+    """Unregister a broker. It leaves every ISR and loses all leaderships, but remains a replica until reassigned."""
     broker = turn.image.cluster.brokers.get(request.broker_id)
     if broker is None:
         return Decision(
@@ -390,7 +396,8 @@ def unregister_broker(turn: Turn, request: UnregisterBrokerRequest) -> Decision[
         )
     others = {other.id: other for other in turn.image.cluster.brokers.values() if other.id != broker.id}
     image = turn.image._replace(cluster=turn.image.cluster._replace(brokers=others))
-    records = updates_without(turn._replace(image=image), broker.id, lost=True)  # no election waits for its logs
+    # Elections must not wait for this broker.
+    records = updates_without(turn._replace(image=image), broker.id, lost=True)
     records.append(UnregisterBrokerRecord(broker_id=broker.id, broker_epoch=broker.epoch))
     turn.sessions.remove(broker.id)
     return Decision(records, UnregisterBrokerResponse(error_code=ErrorCode.NONE, error_message=None), atomic=False)

@@ -1,7 +1,4 @@
-"""Controllers that announce themselves, so that clients and UpdateFeatures know them (KIP-919).
-
-Owns ControllerRegistration (70).
-"""
+"""Handles ControllerRegistration (70), which makes controllers known to clients and to UpdateFeatures (KIP-919)."""
 
 from __future__ import annotations
 
@@ -15,7 +12,7 @@ from blumfeld.protocol.messages.metadata_log import RegisterControllerRecord
 
 
 def register_controller(turn: Turn, request: ControllerRegistrationRequest) -> Decision[ControllerRegistrationResponse]:
-    """Write a controller's endpoints and features down."""
+    """Record a controller's endpoints and supported features."""
     del turn
     record = RegisterControllerRecord(
         controller_id=request.controller_id,

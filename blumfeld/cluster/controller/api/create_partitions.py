@@ -1,7 +1,6 @@
-"""CreatePartitions (37).
+"""Handles CreatePartitions (37).
 
-Owns the growing of topics. Invariant: partitions are only ever added at the end, with the replication factor of
-partition 0.
+Invariant: new partitions are numbered after the existing ones and have the replication factor of partition 0.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ if TYPE_CHECKING:
 
 
 def create_partitions(turn: Turn, request: CreatePartitionsRequest) -> Decision[CreatePartitionsResponse]:
-    """Grow each topic to the count asked for; a topic that cannot grow is answered with its own error."""
+    """Increase the partition count of each topic. Each topic succeeds or fails independently."""
     records: list[Record] = []
     results: list[CreatePartitionsResponse.Result] = []
     counts = Counter(topic.name for topic in request.topics)

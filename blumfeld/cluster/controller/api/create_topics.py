@@ -1,15 +1,15 @@
-"""CreateTopics (19).
+"""Handles CreateTopics (19).
 
-Owns what a new topic must satisfy and the records that make it. Where replicas go is
-`cluster/controller/placement.py`'s, what configs mean is `cluster/metadata/configs.py`'s.
+`placement.py` chooses the replicas and `config_rules.py` validates the configs.
 
-Invariants
-- A topic is created whole or not at all: all topics of a request in one batch, records in the order Topic, Config,
-  Partition.
-- The initial ISR is the active replicas in replica order, and its first member leads; without an active replica the
-  topic is refused.
-- −1 takes this controller's defaults (KIP-464); a manual assignment requires both counts to be −1.
-- No request makes more than 10,000 partitions.
+Invariants:
+- Topic creation is atomic. All topics of a request are written in one batch, each as a TopicRecord followed by its
+  ConfigRecords and PartitionRecords.
+- The initial ISR consists of the active replicas in assignment order, and its first member is the leader. A topic is
+  rejected if a partition would have no active replica.
+- A partition count or replication factor of -1 selects this controller's default (KIP-464). A manual assignment
+  requires both to be -1.
+- One request creates at most 10,000 partitions.
 """
 
 from __future__ import annotations
@@ -38,17 +38,14 @@ if TYPE_CHECKING:
 
 
 class NewTopic(NamedTuple):
-    """A topic that passed every test."""
+    """The response entry and metadata records of a topic that passed validation."""
 
     result: CreateTopicsResponse.Topic
     records: list[Record]
 
 
-# CreateTopics (19)
-
-
 def create_topics(turn: Turn, request: CreateTopicsRequest) -> Decision[CreateTopicsResponse]:
-    """Create each topic that can be created; one that cannot is answered with its own error."""
+    """Create the requested topics. Each topic succeeds or fails independently."""
     if _wanted_partitions(request, turn.settings.default_partitions) > MAX_RECORDS_PER_OPERATION:
         message = "Excessively large number of partitions per request."
         return Decision([], _all_refused(request, ErrorCode.POLICY_VIOLATION, message))
@@ -93,7 +90,7 @@ def _refused(name: str, error: ApiError) -> CreateTopicsResponse.Topic:
 
 
 class _TopicCreator:
-    """Makes the records of several new topics; keeps what they share."""
+    """Builds the records of the new topics in one request, caching the objects that the topics can share."""
 
     def __init__(self, turn: Turn) -> None:
         self._turn = turn
@@ -141,7 +138,7 @@ class _TopicCreator:
         return NewTopic(result, records)
 
     def _described(self, configs: Mapping[str, str]) -> list[CreateTopicsResponse.Topic.Config]:
-        """All configs of the new topic, as they are answered; those of equal topics are one list."""
+        """Return a new topic's effective configs for the response. Topics with equal configs share one list."""
         key = tuple(sorted(configs.items()))
         found = self._descriptions.get(key)
         if found is None:
@@ -232,7 +229,7 @@ class _TopicCreator:
         return [partitions[index] for index in range(len(partitions))]
 
     def _registration(self, replicas: Iterable[int]) -> PartitionRegistration:
-        """The new partition with these replicas; equal ones are one object."""
+        """Return the initial state of a partition with the given replicas. Equal assignments share one object."""
         replicas = tuple(replicas)
         made = self._registrations.get(replicas)
         if made is None:

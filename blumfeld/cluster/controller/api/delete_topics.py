@@ -1,7 +1,7 @@
-"""DeleteTopics (20).
+"""Handles DeleteTopics (20).
 
-Owns the resolving of names and ids, each of which may be given once. A topic's partitions and configs go with its one
-record.
+Each topic may appear once in a request, by name or by ID. A single RemoveTopicRecord deletes a topic with its
+partitions and configs.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 def delete_topics(turn: Turn, request: DeleteTopicsRequest) -> Decision[DeleteTopicsResponse]:
-    """Delete topics by name, from version 6 on also by id (KIP-516)."""
+    """Delete topics by name or, from version 6, by ID (KIP-516)."""
     wanted = [DeleteTopicsRequest.Topic(name=name, topic_id=ZERO_UUID) for name in request.topic_names]
     wanted.extend(request.topics)
     if not turn.settings.delete_topics_enabled:
@@ -49,7 +49,7 @@ def _answer(name: str | None, topic_id: bytes, error: ApiError) -> DeleteTopicsR
 
 
 class _Resolver:
-    """Sorts what was asked for into topics to delete and refusals."""
+    """Resolves the names and IDs in a DeleteTopics request into topics to delete and error results."""
 
     def __init__(self, turn: Turn, wanted: list[DeleteTopicsRequest.Topic]) -> None:
         self._topics = turn.image.topics

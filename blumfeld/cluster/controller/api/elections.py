@@ -1,10 +1,10 @@
-"""Who leads: after a broker is lost or comes back, on request, and in the periodic turns.
+"""Elects partition leaders after broker changes, on ElectLeaders requests, and periodically.
 
-Owns every election that is not part of an ISR change or a reassignment. The rules for one partition are
-`cluster/controller/partition_change.py`'s.
+`partition_change.py` contains the election rules for a single partition.
 
-Invariants: a broker that is being removed is no leader even where an election is unclean; one that is being unfenced
-counts as active although the image does not say so yet.
+Invariants:
+- A broker that is being removed never becomes leader, even in an unclean election.
+- A broker that is being unfenced counts as active, although the metadata image does not show that yet.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ PREFERRED, UNCLEAN = 0, 1
 
 
 class Placed(NamedTuple):
-    """A partition and where it belongs."""
+    """A partition's state together with its topic and partition number."""
 
     topic: TopicImage
     partition_id: int
@@ -40,7 +40,7 @@ class Placed(NamedTuple):
 
 
 def partitions_where(image: MetadataImage, condition: Callable[[PartitionRegistration], bool]) -> Iterator[Placed]:
-    """All partitions that meet a condition. A scan: 10,000 partitions take milliseconds, and it is rare."""
+    """Yield every partition that satisfies `condition`. This full scan takes milliseconds for 10,000 partitions."""
     for topic in image.topics.by_id.values():
         for index, partition in topic.partitions.items():
             if condition(partition):
@@ -48,9 +48,9 @@ def partitions_where(image: MetadataImage, condition: Callable[[PartitionRegistr
 
 
 class Places:
-    """Partitions that meet a condition: a few at a time, in as many turns as it takes to look at all that there were.
+    """A resumable scan that returns the partitions that satisfy a condition, in batches.
 
-    Those that came to meet the condition behind our back are found when one begins anew.
+    A partition that starts to satisfy the condition after the scan has passed it is found by the next scan.
     """
 
     def __init__(self) -> None:
@@ -58,16 +58,18 @@ class Places:
         self._topics: Mapping[bytes, TopicImage] = {}
         self._left: Iterator[Placed] = iter(())
         self.is_more_left = False
-        """Whether some were not looked at yet."""
+        """Whether the current scan may have more partitions to return."""
         self.has_changed_some = False
-        """Said by who takes them, since one began anew: some that were changed may meet the condition again."""
+        """Set by the caller if it changed a partition during this scan. That partition may need another scan."""
 
     def take(
         self, image: MetadataImage, purpose: object, condition: Callable[[PartitionRegistration], bool], at_most: int
     ) -> list[Placed]:
-        """The next ones. Another `purpose` than the last one begins anew, and so does who has looked at all.
+        """Return the next batch of matching partitions.
 
-        `condition`: the same as long as the purpose is."""
+        A new scan starts if the previous one has finished or `scan_key` has changed. The caller must pass an equivalent
+        `condition` for as long as `scan_key` is unchanged.
+        """
         self._topics = image.topics.by_id
         if purpose != self._purpose or not self.is_more_left:
             self._purpose, self._left = purpose, self._look(condition)
@@ -87,7 +89,7 @@ class Places:
                 partition = topic.partitions[index]
                 if condition(partition):
                     yield Placed(topic, index, partition)
-                    topic = self._topics.get(topic_id)  # this may be a later turn
+                    topic = self._topics.get(topic_id)  # The image may have changed since the yield.
                     if topic is None:
                         break
 
@@ -101,7 +103,10 @@ def leads_anything(image: MetadataImage, broker_id: int) -> bool:
 
 
 def default_directory(cluster: ClusterImage) -> Callable[[int], bytes]:
-    """Where a broker puts a new replica, as far as is known: its only directory, or it says so later (KIP-858)."""
+    """Return a function that gives the initial log directory of a new replica on a broker (KIP-858).
+
+    If the broker has several directories, the replica is unassigned until the broker reports its choice.
+    """
 
     def directory(broker_id: int) -> bytes:
         broker = cluster.brokers.get(broker_id)
@@ -115,11 +120,11 @@ def default_directory(cluster: ClusterImage) -> Callable[[int], bytes]:
 
 
 class Changes:
-    """The changes of partitions in one decision, by the rules of the cluster and of each topic.
+    """Builds the partition changes of one decision, applying the cluster's and each topic's election rules.
 
     Args:
-        gone: a broker that may lead no more.
-        back: one that may, though the image does not say so yet.
+        removed_broker: A broker that must not become or remain leader.
+        unfenced_broker: A broker that can become leader although the image still shows it as fenced.
     """
 
     __slots__ = (
@@ -153,9 +158,9 @@ class Changes:
         acceptable: Callable[[int, bytes], bool] | None = None,
         election: Election | None = None,
     ) -> PartitionChangeRecord | None:
-        """The record that takes a partition to `target`; None if nothing changes.
+        """Return the record that moves a partition to the `target` state, or None if nothing changes.
 
-        `acceptable`: see `may_lead`. `election`: as the topic's configs have it, if nobody asks for more.
+        `acceptable` replaces the `may_lead` check. `election` defaults to the type that the topic's configs allow.
         """
         topic, index, partition = placed
         rules = self._configs.for_elections(self._image, topic.name)
@@ -198,7 +203,7 @@ class Changes:
         return broker is not None and broker.has_online_directory(directory)
 
     def may_lead(self, replica: int, directory: bytes) -> bool:
-        """Whether a replica that lies in that directory may lead: its broker is active, and the directory online."""
+        """Return whether a replica can become leader: its broker must be active and its log directory online."""
         broker = self._brokers.get(replica)
         return (
             broker is not None
@@ -209,7 +214,7 @@ class Changes:
 
 
 def allows_unclean_election(turn: Turn, topic: TopicImage) -> bool:
-    """Whether a replica out of sync may lead when no other is left."""
+    """Return whether `unclean.leader.election.enable` is in effect for the topic."""
     return turn.settings.configs.for_elections(turn.image, topic.name).unclean
 
 
@@ -222,9 +227,10 @@ def leader_and_isr_updates(
     lost: bool = False,
     at_most: int | None = None,
 ) -> list[Record]:
-    """Take broker `gone` out of ISRs and leadership; let broker `back` lead what has no leader.
+    """Return the records that update leaders and ISRs after a broker is removed or unfenced.
 
-    `lost`: the one that is gone may have lost records, so it is no eligible leader either. `at_most`: so many records.
+    `removed_broker` leaves the ISRs and loses its leaderships. If `lost` is true, it may have lost records and also
+    leaves the ELRs. `unfenced_broker` can be elected for leaderless partitions. At most `limit` records are returned.
     """
     changes = Changes(turn, gone=gone, back=back)
     records: list[Record] = []
@@ -239,7 +245,7 @@ def leader_and_isr_updates(
 
 
 def updates_without(turn: Turn, broker_id: int, *, lost: bool = False, at_most: int | None = None) -> list[Record]:
-    """Take a broker out of every ISR and leadership; one that may have `lost` records, also as an eligible leader."""
+    """Return the records that remove a broker from ISRs and leaderships, and also from ELRs if `lost` is true."""
     affected = partitions_where(
         turn.image, lambda partition: broker_id in partition.isr or (lost and broker_id in partition.elr)
     )
@@ -247,9 +253,10 @@ def updates_without(turn: Turn, broker_id: int, *, lost: bool = False, at_most: 
 
 
 def updates_with(turn: Turn, broker_id: int, failed: Collection[bytes]) -> list[Record]:
-    """Let a broker that comes back lead what nobody leads, but nothing in directories that have `failed`.
+    """Return the records that elect leaders for leaderless partitions when a broker is unfenced.
 
-    Some of it: `follow_brokers` goes on where that is much.
+    Partitions whose replica is in one of the broker's `failed` directories are skipped. The number of records is
+    limited; `reconcile_partitions` makes the remaining changes.
     """
     leaderless = partitions_where(
         turn.image, lambda partition: not partition.has_leader and partition.directory(broker_id) not in failed
@@ -261,7 +268,7 @@ def updates_with(turn: Turn, broker_id: int, failed: Collection[bytes]) -> list[
 
 
 def elect_leaders(turn: Turn, request: ElectLeadersRequest) -> Decision[ElectLeadersResponse]:
-    """Preferred or unclean election of the named partitions, of all if none is named (KIP-183, KIP-460)."""
+    """Run a preferred or unclean election for the listed partitions, or for all if the list is null (KIP-183, KIP-460)."""
     if request.election_type not in {PREFERRED, UNCLEAN}:
         message = f"Unknown election type {request.election_type}"
         return Decision([], cast("ElectLeadersResponse", refusal(request, ErrorCode.INVALID_REQUEST, message)))
@@ -349,17 +356,17 @@ def _recreate(cluster: ClusterImage, placed: Placed) -> PartitionChangeRecord | 
     )
 
 
-# Periodic turns
+# Periodic tasks
 
 
 def follow_brokers(turn: Turn, places: Places) -> Decision[bool]:
-    """Brokers have changed: who is fenced or leaves, leads nothing and is in no ISR of others; what nobody leads, a
-    broker that is back may. A bounded number at a time; True: there may be more.
+    """Update a batch of partitions to match the broker states. The result is True if more work may remain.
 
-    `places`: kept from one turn to the next.
+    Brokers that are fenced or shutting down lose their leaderships and leave the ISRs, and leaderless partitions get a
+    leader if a replica is active again. `scan` keeps the position between calls.
 
-    Few partitions have been changed with the brokers already. Of the rest nobody else would take care: to its leader an
-    idle partition has no replica that lags.
+    The decision that changes a broker's state updates only a limited number of partitions. Leaders cannot be relied on
+    to shrink the remaining ISRs, because a follower of an idle partition never appears to lag.
     """
     active = {broker.id for broker in turn.image.cluster.brokers.values() if broker.active}
     inactive = turn.image.cluster.brokers.keys() - active
@@ -382,19 +389,22 @@ def follow_brokers(turn: Turn, places: Places) -> Decision[bool]:
     for broker_id in inactive if records else ():
         session = turn.sessions.get(broker_id)
         if session is not None and turn.image.cluster.brokers[broker_id].in_controlled_shutdown:
-            # All others have to know of this, too.
+            # The shutdown must also wait until the other brokers have applied these records.
             session.controlled_shutdown_offset = turn.next_offset + len(records) - 1
     places.has_changed_some |= bool(records)
     return Decision(records, places.has_changed_some or places.is_more_left, atomic=False)
 
 
 def balance_leaders(turn: Turn) -> Decision[bool]:
-    """Elect the preferred leader of partitions led by another, a bounded number at a time; True: there may be more."""
+    """Elect the preferred leader for a batch of partitions. The result is True if more work may remain."""
     return _elect_some(turn, lambda partition: not partition.has_preferred_leader, Election.PREFERRED)
 
 
 def elect_unclean_leaders(turn: Turn) -> Decision[bool]:
-    """Elect leaders of leaderless partitions whose topic allows unclean elections; True: there may be more."""
+    """Run unclean elections for a batch of leaderless partitions whose topics allow them.
+
+    The result is True if more work may remain.
+    """
     return _elect_some(turn, lambda partition: not partition.has_leader, Election.UNCLEAN)
 
 
@@ -414,10 +424,10 @@ def _elect_some(turn: Turn, condition: Callable[[PartitionRegistration], bool], 
 
 
 def needs_balancing(image: MetadataImage) -> bool:
-    """Whether any partition is led by another than its preferred replica."""
+    """Return whether any partition is not led by its preferred replica."""
     return next(partitions_where(image, lambda partition: not partition.has_preferred_leader), None) is not None
 
 
 def needs_unclean_election(image: MetadataImage) -> bool:
-    """Whether any partition has no leader."""
+    """Return whether any partition has no leader."""
     return next(partitions_where(image, lambda partition: not partition.has_leader), None) is not None

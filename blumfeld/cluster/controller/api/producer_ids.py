@@ -1,7 +1,6 @@
-"""Producer ids in blocks: AllocateProducerIds (67).
+"""Handles AllocateProducerIds (67), which gives brokers blocks of producer IDs.
 
-Owns the block size. Invariant: a producer id is given to one broker, once: the next block's start is in the metadata
-log.
+Invariant: each producer ID is allocated once, because the start of the next block is stored in the metadata log.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ _LAST_PRODUCER_ID: Final = 2**63 - 1
 
 
 def allocate_producer_ids(turn: Turn, request: AllocateProducerIdsRequest) -> Decision[AllocateProducerIdsResponse]:
-    """Give the asking broker the next thousand ids."""
+    """Allocate the next block of producer IDs to the requesting broker."""
     error = check_broker_epoch(turn, request.broker_id, request.broker_epoch)
     first = turn.image.next_producer_id
     if not error and first > _LAST_PRODUCER_ID - BLOCK_SIZE:

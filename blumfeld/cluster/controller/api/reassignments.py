@@ -1,14 +1,13 @@
-"""AlterPartitionReassignments (45), ListPartitionReassignments (46): replicas move to other brokers (KIP-455).
+"""Handles AlterPartitionReassignments (45) and ListPartitionReassignments (46), as specified by KIP-455.
 
-A reassignment is part of the partition itself: while it lasts, `replicas` are the target's followed by those that go,
-`adding` and `removing` say which are which. It completes inside an ISR change
-(`cluster/controller/partition_change.py`).
+A reassignment is stored in the partition's state. While it is in progress, `replicas` lists the target replicas
+followed by those being removed. `partition_change.py` completes the reassignment as part of an ISR change.
 
-Invariant: cancelling goes back to the replicas before; where none of them is in sync it needs unclean elections to be
-allowed.
+Invariant: cancelling a reassignment restores the original replicas. If none of them is in sync, the topic must allow
+unclean elections.
 
-Difference to Apache Kafka: a partition that one request wants in two places is refused; Kafka decides both times on
-what was before, and leaves a reassignment of brokers that are no replicas.
+A request that gives one partition two different targets is rejected for that partition. Apache Kafka evaluates both
+against the old state, which can leave a reassignment that lists brokers that are not replicas.
 """
 
 from __future__ import annotations
@@ -40,7 +39,7 @@ if TYPE_CHECKING:
 def alter_partition_reassignments(
     turn: Turn, request: AlterPartitionReassignmentsRequest
 ) -> Decision[AlterPartitionReassignmentsResponse]:
-    """Start, change or (replicas null) cancel reassignments; each partition has its own answer."""
+    """Start or change reassignments, or cancel those whose replica list is null. Each partition has its own result."""
     records: list[Record] = []
     endings: dict[str, Record] = {}
     responses: list[AlterPartitionReassignmentsResponse.Topic] = []
@@ -112,7 +111,7 @@ def _alter(
 
 
 def _why_not_this_factor(partition: PartitionRegistration, replicas: Sequence[int]) -> ApiError | None:
-    """KIP-860: a tool that means to move replicas must not change their number by accident."""
+    """Return an error if the new replica list would change the replication factor (KIP-860)."""
     present = len({*partition.replicas, *partition.adding_replicas}.difference(partition.removing_replicas))
     if present == len(replicas):
         return None
@@ -151,7 +150,7 @@ def _change(turn: Turn, placed: Placed, target: Target, election: Election, reco
 def list_partition_reassignments(
     turn: Turn, request: ListPartitionReassignmentsRequest
 ) -> Decision[ListPartitionReassignmentsResponse]:
-    """Reassignments that are going on, of the partitions named or of all."""
+    """List the ongoing reassignments of the requested partitions, or of all partitions if the topic list is null."""
     found: list[tuple[TopicImage, Sequence[int]]] = []
     if request.topics is None:
         found = [(topic, list(topic.partitions)) for topic in turn.image.topics.by_id.values()]

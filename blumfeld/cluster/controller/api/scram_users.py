@@ -1,7 +1,8 @@
-"""AlterUserScramCredentials (51): users get passwords, other ones, or none (KIP-554).
+"""Handles AlterUserScramCredentials (51), which sets and deletes SCRAM credentials (KIP-554).
 
-Clients send what they have made of a password; kept are the keys that prove it. Invariant: one request says one thing
-of a user, or nothing of them is done.
+Clients send a salted password, and only the keys derived from it are stored.
+
+Invariant: a request may change each user once. If a user appears twice, none of that user's changes are applied.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ _TWICE: Final = ApiError(ErrorCode.DUPLICATE_RESOURCE, "A user credential cannot
 def alter_user_scram_credentials(
     turn: Turn, request: AlterUserScramCredentialsRequest
 ) -> Decision[AlterUserScramCredentialsResponse]:
-    """Remove credentials, and insert or replace others."""
+    """Delete and upsert the SCRAM credentials in the request."""
     records: dict[str, Record] = {}
     refused: dict[str, ApiError] = {}
     changes: list[_Change] = [*request.deletions, *request.upsertions]

@@ -1,9 +1,10 @@
-"""UpdateFeatures (57): finalized feature levels move (KIP-584, KIP-778, KIP-1022).
+"""Handles UpdateFeatures (57), which changes finalized feature levels (KIP-584, KIP-778, KIP-1022).
 
-Owns which moves are allowed. Invariants: a level is finalized only if this controller, every registered broker and
-every registered controller support it, no voter is missing among the registered ones, and metadata.version is high
-enough for it; metadata.version goes down only as far as the format of records stays the same; one refusal refuses the
-whole request.
+Invariants:
+- A level is finalized only if this controller and all registered brokers and controllers support it, every voter is
+  registered, and metadata.version is high enough.
+- metadata.version can be downgraded only to a level with the same record formats.
+- If one update is invalid, the whole request is rejected.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ _OFF: Final = VersionRange(0, 0)
 
 
 class UpgradeType(IntEnum):
-    """What the asker says it wants to do."""
+    """The kind of feature level change that the client requests."""
 
     UPGRADE = 1
     SAFE_DOWNGRADE = 2
@@ -41,7 +42,7 @@ class UpgradeType(IntEnum):
 
 
 def update_features(turn: Turn, request: UpdateFeaturesRequest) -> Decision[UpdateFeaturesResponse]:
-    """Move all the features named, or none. Of one that is named twice, the last counts."""
+    """Apply all requested feature updates, or none. If a feature is listed twice, the last entry is used."""
     records: list[Record] = []
     updates = {update.feature: update for update in request.feature_updates}
     metadata_version = turn.image.features.metadata_version
@@ -72,7 +73,7 @@ def update_features(turn: Turn, request: UpdateFeaturesRequest) -> Decision[Upda
 def _update(
     turn: Turn, feature: str, level: int, upgrade_type: int, metadata_version: int, records: list[Record]
 ) -> ApiError:
-    """`metadata_version`: as it will be."""
+    """Validate one feature update and add its record. `metadata_version` is the level after the whole request."""
 
     def refused(reason: str) -> ApiError:
         message = f"Invalid update version {level} for feature {feature}. {reason}"
@@ -97,7 +98,7 @@ def _update(
         if level < present:
             return refused("Can't downgrade the version of this feature.")
         if level > present:
-            records.append(NoOpRecord())  # the quorum's own record is before it (`upgrades_quorum`)
+            records.append(NoOpRecord())  # Follows the control record that `upgrades_quorum` causes.
         return NO_ERROR
     if feature == METADATA_VERSION and level < present:
         error = _why_not_downgrade(present, level, upgrade_type)
