@@ -21,10 +21,10 @@ Decider = Callable[[Turn, Any], Decision[Any]]
 class Answers(Enum):
     """The component that handles a request on a controller listener."""
 
-    DECIDER = "the active controller, from its speculative image; the answer waits for the records"
-    RAFT = "this node's raft replica"
-    READING = "this node, from committed metadata"
-    LISTENER = "the listener itself: negotiation, and requests inside requests"
+    DECIDER = "the active controller, which responds once its records are committed"
+    RAFT = "the local Raft replica"
+    READING = "the local node, using committed metadata"
+    LISTENER = "the listener, for version negotiation and envelopes"
 
 
 class ControllerApi(NamedTuple):

@@ -19,9 +19,9 @@ if TYPE_CHECKING:
 INTERVAL: Final = "interval.ms"
 MATCH: Final = "match"
 CLIENT_METRICS_CONFIGS: Final = {
-    INTERVAL: Option(INTERVAL, Type.INT, None, "how often metrics are pushed"),
-    MATCH: Option(MATCH, Type.LIST, None, "whose metrics are wanted"),
-    "metrics": Option("metrics", Type.LIST, None, "which metrics are wanted"),
+    INTERVAL: Option(INTERVAL, Type.INT, None, "The interval at which clients push metrics"),
+    MATCH: Option(MATCH, Type.LIST, None, "Patterns that select the subscribed clients"),
+    "metrics": Option("metrics", Type.LIST, None, "Name prefixes of the requested metrics"),
 }
 SHORTEST_INTERVAL_MS: Final = 100
 LONGEST_INTERVAL_MS: Final = 3_600_000

@@ -49,7 +49,7 @@ def create_acls(turn: Turn, request: CreateAclsRequest) -> Decision[CreateAclsRe
     for rule in _existing(turn.image.security.acls, {creation.principal for creation in wanted.values()}):
         wanted.pop(rule, None)
     if len(wanted) > MAX_RECORDS_PER_OPERATION:
-        message = f"No request makes more than {MAX_RECORDS_PER_OPERATION} ACLs."
+        message = f"Cannot create more than {MAX_RECORDS_PER_OPERATION} ACLs in one request. Split the request."
         return Decision([], refusal(request, ErrorCode.INVALID_REQUEST, message))  # type: ignore[arg-type]
     records: list[Record] = [
         AccessControlEntryRecord(
@@ -99,7 +99,7 @@ def _why_not(creation: CreateAclsRequest.Creation) -> ApiError:
     if not creation.resource_name:
         return _invalid("Invalid empty resource name")
     if ":" not in creation.principal:
-        return _invalid(f"{creation.principal!r} is no principal: these are written as User:name")
+        return _invalid(f"Invalid principal {creation.principal!r}: expected the form User:name")
     return NO_ERROR
 
 
@@ -151,7 +151,7 @@ def delete_acls(turn: Turn, request: DeleteAclsRequest) -> Decision[DeleteAclsRe
             )
         )
     if len(gone) > MAX_RECORDS_PER_OPERATION:
-        message = f"No request removes more than {MAX_RECORDS_PER_OPERATION} ACLs."
+        message = f"Cannot delete more than {MAX_RECORDS_PER_OPERATION} ACLs in one request. Use narrower filters."
         return Decision([], refusal(request, ErrorCode.INVALID_REQUEST, message))  # type: ignore[arg-type]
     return Decision([RemoveAccessControlEntryRecord(id=i) for i in gone], DeleteAclsResponse(filter_results=results))
 

@@ -107,7 +107,7 @@ def _kinds(entity: dict[str, str | None]) -> Kinds | ApiError:
         return _invalid("Invalid quota entity combination, IP entity shouldnot be combined with User or ClientId")
     name = entity[IP]
     if name is not None and address(name) is None:
-        return _invalid(f"{name} is not a valid IP: an address is wanted, names are not looked up.")
+        return _invalid(f"{name} is not a valid IP address. Host names are not resolved; specify an address.")
     return _OF_ADDRESSES
 
 

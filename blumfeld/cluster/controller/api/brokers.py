@@ -151,7 +151,10 @@ def _why_not_register(turn: Turn, request: BrokerRegistrationRequest) -> ApiErro
             ErrorCode.DUPLICATE_BROKER_REGISTRATION, "Another broker is registered with that broker id and is alive."
         )
     if turn.sessions.is_superseded(request.broker_id, request.incarnation_id):
-        return ApiError(ErrorCode.DUPLICATE_BROKER_REGISTRATION, "A later process has served under that broker id.")
+        return ApiError(
+            ErrorCode.DUPLICATE_BROKER_REGISTRATION,
+            "This broker process has been replaced by a newer process with the same broker id.",
+        )
     if request.is_migrating_zk_broker:
         return ApiError(ErrorCode.BROKER_ID_NOT_REGISTERED, "Controller does not support registering ZK brokers.")
     return _why_not_these_directories(turn, request) or _why_not_these_features(turn, request)

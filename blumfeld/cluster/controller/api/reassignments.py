@@ -52,7 +52,10 @@ def alter_partition_reassignments(
         answers: list[AlterPartitionReassignmentsResponse.Topic.Partition] = []
         for wanted in topic.partitions:
             if len(targets[topic.name, wanted.partition_index]) > 1:
-                message = f"{topic.name}:{wanted.partition_index} cannot move to several places."
+                message = (
+                    "The request contains conflicting reassignments for partition "
+                    f"{topic.name}:{wanted.partition_index}."
+                )
                 error = ApiError(ErrorCode.INVALID_REQUEST, message)
             else:
                 factor_may_change = request.allow_replication_factor_change
