@@ -1,4 +1,4 @@
-# A broker image: slim, not root, configured by KAFKA_* variables as the images of Apache Kafka are (docs/containers.md).
+# A broker image: slim, not root, configured by KAFKA_* variables as the images of Apache Kafka are (docs/guides/containers.md).
 FROM python:3.13-slim AS build
 WORKDIR /src
 COPY pyproject.toml README.md LICENSE ./

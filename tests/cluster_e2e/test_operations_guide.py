@@ -1,4 +1,4 @@
-"""Run docs/operations.md from top to bottom in one bash process. Only the port numbers differ from the page."""
+"""Run docs/guides/operations.md from top to bottom in one bash process. Only the port numbers differ from the page."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ import pytest
 
 from blumfeld.launch.ports import free_port
 
-PAGE = Path(__file__).parents[2] / "docs" / "operations.md"
+PAGE = Path(__file__).parents[2] / "docs" / "guides" / "operations.md"
 TIMEOUT_S = 600
 
 

@@ -7,11 +7,11 @@ from pathlib import Path
 from blumfeld.config.document import describe_option, markdown
 from blumfeld.config.options import BROKER_OPTIONS, TOPIC_OPTIONS
 
-_PAGE = Path(__file__).parents[2] / "docs" / "configuration.md"
+_PAGE = Path(__file__).parents[2] / "docs" / "reference" / "configuration.md"
 
 
 def test_the_page_is_up_to_date() -> None:
-    assert _PAGE.read_text() == markdown(), "write it again: python -m blumfeld.config.document > docs/configuration.md"
+    assert _PAGE.read_text() == markdown(), "write it again: python -m blumfeld.config.document > docs/reference/configuration.md"
 
 
 def test_the_page_has_every_option() -> None:

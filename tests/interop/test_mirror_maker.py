@@ -1,6 +1,6 @@
 """Apache Kafka's MirrorMaker 2 copies topics and groups between a cluster of ours and one of Apache Kafka, both ways.
 
-As docs/migration.md says it is done, with its very properties; one process of MirrorMaker has both directions.
+As docs/guides/migration.md says it is done, with its very properties; one process of MirrorMaker has both directions.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from tests.interop.kafka import ApacheKafka
 
 pytestmark = [pytest.mark.java, pytest.mark.slow]
 
-PAGE = Path(__file__).parents[2] / "docs" / "migration.md"
+PAGE = Path(__file__).parents[2] / "docs" / "guides" / "migration.md"
 MAIN = "org.apache.kafka.connect.mirror.MirrorMaker"
 PATIENCE_S = 60
 SOON = """

@@ -1,4 +1,4 @@
-"""The recipes of docs/testing.md in other languages, run exactly as printed."""
+"""The recipes of docs/guides/testing.md in other languages, run exactly as printed."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.cli.shell import blumfeld
 from tests.interop.java import class_path, require_java
 from tests.interop.node import require_kafkajs
 
-PAGE = Path(__file__).parents[2] / "docs" / "testing.md"
+PAGE = Path(__file__).parents[2] / "docs" / "guides" / "testing.md"
 GO = Path(__file__).parent / "go"
 AND_THEN = f"{sys.executable} -m blumfeld consume orders --from-start && {sys.executable} -m blumfeld fault list --json"
 

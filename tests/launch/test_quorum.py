@@ -1,4 +1,4 @@
-"""One broker grows to three controllers, as docs/quorum.md says; the first one goes; disks are lost and replaced."""
+"""One broker grows to three controllers, as docs/guides/quorum.md says; the first one goes; disks are lost and replaced."""
 
 from __future__ import annotations
 

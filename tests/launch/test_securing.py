@@ -1,4 +1,4 @@
-"""A cluster goes from plain text to SASL_SSL while it is used: three rolling restarts, as docs/security.md says."""
+"""A cluster goes from plain text to SASL_SSL while it is used: three rolling restarts, as docs/guides/security.md says."""
 
 from __future__ import annotations
 

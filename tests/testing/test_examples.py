@@ -12,7 +12,7 @@ from tests.own_network import in_own_network, is_possible
 from tests.testing.examples import PATIENCE_S, examples
 
 ROOT = Path(__file__).parents[2]
-PAGES = [ROOT / "README.md", ROOT / "docs" / "testing.md"]
+PAGES = [ROOT / "README.md", ROOT / "docs" / "guides" / "testing.md"]
 
 
 @pytest.mark.skipif(not is_possible(), reason="the examples want port 9092: needs a network namespace")

@@ -93,7 +93,7 @@ class Confluent(TransactionalProducer):
         _insist(self._producer.commit_transaction, 10)
 
     def abort(self) -> None:
-        self._producer.flush(10)  # as docs/migration.md says
+        self._producer.flush(10)  # as docs/guides/migration.md says
         _insist(self._producer.abort_transaction, 10)
 
     def close(self) -> None:

@@ -1,7 +1,7 @@
 """The transcript of one broker, or of two and their differences.
 
 python -m tests.interop.differential HOST:PORT                 what it answers, as JSON
-python -m tests.interop.differential KAFKA:PORT OURS:PORT      where they differ, as rows for docs/compatibility.md
+python -m tests.interop.differential KAFKA:PORT OURS:PORT      where they differ, as rows for docs/reference/compatibility.md
 """
 
 from __future__ import annotations

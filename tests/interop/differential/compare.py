@@ -1,4 +1,4 @@
-"""Two transcripts side by side: where they differ, and whether `docs/compatibility.md` says so.
+"""Two transcripts side by side: where they differ, and whether `docs/reference/compatibility.md` says so.
 
 Owns the table's format: rows of `| step | field | Apache Kafka | Blumfeld | why |` between two markers. Step and field
 may have `*`; a value may be `*` where it does not matter. Every difference has a row, and every row a difference.
@@ -12,7 +12,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Any, NamedTuple
 
-TABLE = Path(__file__).parents[3] / "docs" / "compatibility.md"
+TABLE = Path(__file__).parents[3] / "docs" / "reference" / "compatibility.md"
 BEGIN, END = "<!-- differences: begin -->", "<!-- differences: end -->"
 MISSING, HERE = "(nothing)", "(something)"
 IDENTIFYING = (

@@ -1,4 +1,4 @@
-"""Apache Kafka and Blumfeld asked the same: they differ where `docs/compatibility.md` says so, and nowhere else."""
+"""Apache Kafka and Blumfeld asked the same: they differ where `docs/reference/compatibility.md` says so, and nowhere else."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def test_the_differences_are_exactly_those_that_are_listed(apache_kafka: str, bl
     kafka, ours = play(apache_kafka), play(blumfeld)
     assert len(kafka) > 900
     new, stale = unexplained(differences(kafka, ours), rows())
-    assert not new, "not in docs/compatibility.md:\n" + "\n".join(map(str, new))
+    assert not new, "not in docs/reference/compatibility.md:\n" + "\n".join(map(str, new))
     assert not stale, "no longer different:\n" + "\n".join(map(str, stale))
 
 

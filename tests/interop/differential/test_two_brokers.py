@@ -49,4 +49,4 @@ def test_two_brokers_differ_where_one_does(tmp_path: Path, astray: bool) -> None
     assert len(kafka) > 300
     known = [*rows(), *ONLY_OF_TWO, *([A_FOLLOWERS] if astray else [])]
     new, _ = unexplained(differences(kafka, ours), known)
-    assert not new, "not in docs/compatibility.md:\n" + "\n".join(map(str, new))
+    assert not new, "not in docs/reference/compatibility.md:\n" + "\n".join(map(str, new))

@@ -1,4 +1,4 @@
-"""docs/migration.md, followed step by step: its files are written, and its commands run by bash, as they stand there.
+"""docs/guides/migration.md, followed step by step: its files are written, and its commands run by bash, as they stand there.
 
 Only the ports and directories are others, and Apache Kafka's scripts are functions that ask this process: it has the
 tools in one virtual machine that is there already, and the nodes end with the test. So it is with `blumfeld up`, and
@@ -28,7 +28,7 @@ from tests.interop.java import require_java
 from tests.interop.java_tools import JavaTools, ToolFailed
 from tests.interop.kafka import KafkaServer
 
-PAGE = Path(__file__).parents[3] / "docs" / "migration.md"
+PAGE = Path(__file__).parents[3] / "docs" / "guides" / "migration.md"
 READY_S = 300.0
 STEP_S = 900.0
 OLD, NEW = 1, 4

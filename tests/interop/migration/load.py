@@ -39,7 +39,7 @@ BEHIND_S = 30.0
 """A coordinator of Apache Kafka that has just begun answers with what is below its high watermark, which is behind
 until its followers have fetched: a group's last commit may not be among that."""
 ONCE = {"max.in.flight": 1}
-"""What has librdkafka write each record once though leaders move (docs/failover.md); with `haste=0`, even where the old
+"""What has librdkafka write each record once though leaders move (docs/reference/failover.md); with `haste=0`, even where the old
 leader is slow to refuse."""
 SESSION = {"session.timeout.ms": 45_000}
 """librdkafka's default: a coordinator that moves between busy brokers takes no partitions away."""

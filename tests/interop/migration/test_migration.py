@@ -1,4 +1,4 @@
-"""A cluster of ours becomes one of Apache Kafka and ours again, as docs/migration.md says, while clients work."""
+"""A cluster of ours becomes one of Apache Kafka and ours again, as docs/guides/migration.md says, while clients work."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """What happens to machines: a fault is a coroutine that begins something, waits, and ends it.
 
-Two may be under way at once, on different nodes. None of them breaks what is promised (docs/failover.md): the power
+Two may be under way at once, on different nodes. None of them breaks what is promised (docs/reference/failover.md): the power
 goes where every replica is in sync, and until that is so again nobody else dies.
 """
 

@@ -15,7 +15,7 @@ import pytest
 
 from tests.testing.examples import examples
 
-PAGE = Path(__file__).parents[3] / "docs" / "simulation.md"
+PAGE = Path(__file__).parents[3] / "docs" / "guides" / "simulation.md"
 CPU_S = 30.0
 PATIENCE_S = 900.0
 """Of real time, where others use the machine, too."""
