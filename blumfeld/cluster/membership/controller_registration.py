@@ -1,9 +1,10 @@
-"""How a controller that is not active announces itself to the one that is (KIP-919).
+"""Registration of a standby controller with the active controller (KIP-919).
 
-Owns one node's registration: endpoints, features and the incarnation of this process. The active controller registers
-itself.
+A registration holds the node's endpoints, its supported features and the incarnation id of the process. The active
+controller registers itself directly.
 
-Invariant: it is sent until the metadata shows it, one request at a time, and never again for the same incarnation.
+Invariant: the registration is sent, one request at a time, only while the metadata does not contain it for this
+incarnation.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ TIMEOUT_MS: Final = 30_000
 
 
 class Channel(Protocol):
-    """The way to the active controller: `cluster.controller_channel.ControllerChannel`."""
+    """The channel to the active controller; implemented by `ControllerChannel`."""
 
     async def send(self, request: Any, *, timeout_ms: float) -> Any: ...
 
@@ -36,7 +37,7 @@ class Channel(Protocol):
 def controller_registration(
     node_id: int, incarnation_id: bytes, listeners: Iterable[Endpoint], features: Mapping[str, VersionRange]
 ) -> ControllerRegistrationRequest:
-    """What a controller registers with."""
+    """Build the ControllerRegistration request for a controller."""
     return ControllerRegistrationRequest(
         controller_id=node_id,
         incarnation_id=incarnation_id,
@@ -60,12 +61,12 @@ def controller_registration(
 
 
 class ControllerRegistrar:
-    """Sends one controller's registration until the metadata has it. A publisher of the loader.
+    """A metadata publisher that sends a controller's registration until it appears in the metadata.
 
     Args:
-        channel: the way to the active controller.
-        registration: what to send.
-        is_active: whether this node's own controller is the active one, which needs no sending.
+        channel: the channel to the active controller.
+        registration: the request to send.
+        is_active: returns whether this node's controller is the active one, in which case nothing is sent.
     """
 
     def __init__(self, channel: Channel, registration: ControllerRegistrationRequest, *, is_active: Any) -> None:
@@ -76,7 +77,7 @@ class ControllerRegistrar:
         self._sending: asyncio.Task[None] | None = None
 
     def __call__(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """Metadata moved: look whether we are in it."""
+        """Start sending the registration if the new metadata image does not contain it."""
         del delta
         known = image.cluster.controllers.get(self._registration.controller_id)
         self._registered = known is not None and known.incarnation_id == self._registration.incarnation_id

@@ -1,7 +1,6 @@
-"""Envelopes: a client's request on its way to the controller, and the answer's way back (KIP-590).
+"""Envelope requests, which forward a client's request from a broker to the controller (KIP-590).
 
-Owns the contents of Envelope v0: the whole inner request with its header, the serialized principal, the client's
-address.
+An Envelope v0 request contains the client's request with its header, the serialized principal and the client's address.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ UNKNOWN_ADDRESS: Final = bytes(4)
 
 
 class EnvelopeRefused(Exception):
-    """The controller does not take what this broker passes on; `code` is what it says."""
+    """The controller rejected an Envelope request. `code` is the error that it returned."""
 
     def __init__(self, code: int) -> None:
         self.code = ErrorCode(code)
@@ -33,7 +32,7 @@ class EnvelopeRefused(Exception):
 
 
 def wrap(request: Request, header: RequestHeader, *, client_host: str, principal: Principal) -> EnvelopeRequest:
-    """Put a client's decoded request into an envelope, in the version the client used."""
+    """Wrap a client's decoded request in an Envelope request, keeping the client's API version."""
     parts = encode_request(
         type(request).KEY, header.request_api_version, header.correlation_id, header.client_id, request
     )
@@ -45,7 +44,11 @@ def wrap(request: Request, header: RequestHeader, *, client_host: str, principal
 
 
 def unwrap(response: EnvelopeResponse, key: ApiKey, version: int) -> Any:
-    """The inner response. Raises EnvelopeRefused, and ProtocolError where it can't be read."""
+    """Decode the response inside an Envelope response.
+
+    Raises EnvelopeRejected if the envelope has an error, and ProtocolError if the inner response is missing or
+    malformed.
+    """
     if response.error_code != ErrorCode.NONE:
         raise EnvelopeRefused(response.error_code)
     if response.response_data is None:
@@ -54,7 +57,7 @@ def unwrap(response: EnvelopeResponse, key: ApiKey, version: int) -> Any:
 
 
 def serialize_principal(principal: Principal) -> bytes:
-    """Apache Kafka's DefaultPrincipalData v0: type, name, whether a delegation token was used."""
+    """Serialize a principal as Kafka's DefaultPrincipalData v0: type, name and whether a delegation token was used."""
     texts = (principal.kind.encode(), principal.name.encode())
     fields = b"".join(encode_unsigned_varint(len(raw) + 1) + raw for raw in texts)
     return PRINCIPAL_VERSION + fields + (b"\x01" if principal.by_token else b"\x00") + b"\x00"

@@ -1,8 +1,8 @@
-"""Producer ids for idempotent producers, in blocks from the controller (KIP-730).
+"""Producer ids for idempotent producers, allocated in blocks from the controller (KIP-730).
 
-Owns the block that this broker draws from. Invariant: an id is handed out once, here and in the cluster; what is left
-of a block when the broker stops is lost, never used again. One block is asked for at a time; who waits for it in vain
-is told so with the one who asked.
+Invariants:
+- Each id is handed out at most once in the cluster. Ids left in a block when the broker stops are never used.
+- At most one block is requested at a time. If that request raises an exception, all waiting callers receive it.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ from blumfeld.protocol.messages.allocate_producer_ids import AllocateProducerIds
 
 
 class ProducerIds:
-    """One broker's supply.
+    """Hands out producer ids from one broker's current block.
 
     Args:
-        allocate: asks the controller for a block (AllocateProducerIds).
+        allocate: requests a new block from the controller (AllocateProducerIds).
     """
 
     def __init__(self, allocate: Callable[[], Awaitable[AllocateProducerIdsResponse]]) -> None:
@@ -27,10 +27,10 @@ class ProducerIds:
         self._end = 0
         self._refill = asyncio.Lock()
         self._failure: Exception | None = None
-        """What came of the last try to have a block."""
+        """The exception raised by the last attempt to allocate a block, if it failed."""
 
     def take(self) -> int | None:
-        """The next id of the block at hand, None when it is used up."""
+        """Return the next id of the current block, or None if the block is exhausted."""
         if self._next == self._end:
             return None
         self._next += 1
@@ -45,12 +45,12 @@ class ProducerIds:
             raise
 
     async def next(self) -> int | ErrorCode:
-        """An id nobody had before; an error code where the controller refuses a block."""
+        """Return an unused producer id, allocating a new block if needed, or the controller's error code."""
         while (taken := self.take()) is None:
             waits_for_another = self._refill.locked()
             async with self._refill:
                 if self._next < self._end:
-                    continue  # somebody who waited before us has brought a block
+                    continue  # an earlier waiter has allocated a block
                 if waits_for_another and self._failure is not None:
                     raise self._failure
                 block = await self._try_to_allocate()

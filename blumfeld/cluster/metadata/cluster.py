@@ -1,7 +1,8 @@
-"""Brokers and controllers as the metadata log tells them.
+"""Broker and controller registrations in the metadata image, and the delta that changes them.
 
-Owns the registrations and their delta. Must never know of sessions or heartbeats: those are the active controller's
-own, never written down. Invariant: a broker's epoch is the offset of its RegisterBrokerRecord, so it never goes back.
+Sessions and heartbeats are not part of the image: only the active controller tracks them, in memory.
+
+Invariant: a broker's epoch is the offset of its RegisterBrokerRecord, so it never decreases.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ _Node = TypeVar("_Node")
 
 
 class Endpoint(NamedTuple):
-    """Where a node listens. `security_protocol`: 0 PLAINTEXT, 1 SSL, 2 SASL_PLAINTEXT, 3 SASL_SSL."""
+    """A listener endpoint of a node. `security_protocol` is 0 (PLAINTEXT), 1 (SSL), 2 (SASL_PLAINTEXT) or 3 (SASL_SSL)."""
 
     name: str
     host: str
@@ -30,7 +31,7 @@ class Endpoint(NamedTuple):
 
 
 class VersionRange(NamedTuple):
-    """Feature levels a node supports, both ends included."""
+    """The inclusive range of feature levels that a node supports."""
 
     low: int
     high: int
@@ -40,7 +41,7 @@ class VersionRange(NamedTuple):
 
 
 class BrokerRegistration(NamedTuple):
-    """One broker: endpoints by listener name, supported features by name."""
+    """The registration of one broker, with its endpoints by listener name and its supported features by name."""
 
     id: int
     epoch: int
@@ -52,20 +53,22 @@ class BrokerRegistration(NamedTuple):
     in_controlled_shutdown: bool = False
     directories: tuple[bytes, ...] = ()
     cordoned_directories: tuple[bytes, ...] | None = None
-    """Those that take no new replicas (KIP-1066); None until the broker has said which."""
+    """The log directories that accept no new replicas (KIP-1066), or None until the broker has reported them."""
 
     @property
     def active(self) -> bool:
-        """Neither fenced nor shutting down: fit to lead and to join an ISR."""
+        """Whether the broker is neither fenced nor shutting down, and may therefore lead partitions and join an ISR."""
         return not self.fenced and not self.in_controlled_shutdown
 
     @property
     def takes_replicas(self) -> bool:
-        """Whether it has a log directory that is not cordoned, or does not say which it has."""
+        """Whether new replicas may be placed on the broker: it has an uncordoned log directory or reports no
+        directories.
+        """
         return not self.directories or not set(self.directories) <= set(self.cordoned_directories or ())
 
     def has_online_directory(self, directory: bytes) -> bool:
-        """Whether a replica said to lie in `directory` is readable there (KIP-858)."""
+        """Return whether a replica assigned to `directory` is in an online log directory of this broker (KIP-858)."""
         if directory in self.directories or directory in (UNASSIGNED_DIRECTORY, MIGRATING_DIRECTORY):
             return True
         return not self.directories and directory != LOST_DIRECTORY
@@ -109,7 +112,7 @@ class BrokerRegistration(NamedTuple):
 
 
 class ControllerRegistration(NamedTuple):
-    """One controller that announced itself (KIP-919)."""
+    """The registration of one controller (KIP-919)."""
 
     id: int
     incarnation_id: bytes
@@ -146,7 +149,7 @@ class ControllerRegistration(NamedTuple):
 
 
 class ClusterImage(NamedTuple):
-    """Every registered broker and controller, by id."""
+    """All registered brokers and controllers, by node id."""
 
     brokers: Mapping[int, BrokerRegistration] = {}
     controllers: Mapping[int, ControllerRegistration] = {}
@@ -155,12 +158,12 @@ class ClusterImage(NamedTuple):
         return self.brokers.get(broker_id)
 
     def is_active(self, broker_id: int) -> bool:
-        """Registered, unfenced and not shutting down."""
+        """Return whether the broker is registered, unfenced and not shutting down."""
         broker = self.brokers.get(broker_id)
         return broker is not None and broker.active
 
     def is_alive(self, broker_id: int) -> bool:
-        """Registered and unfenced: what clients are shown."""
+        """Return whether the broker is registered and unfenced, and therefore visible to clients."""
         broker = self.brokers.get(broker_id)
         return broker is not None and not broker.fenced
 
@@ -172,7 +175,10 @@ class ClusterImage(NamedTuple):
 
 
 class ClusterDelta:
-    """Replays registrations over `image`. `changed_brokers`: an id's new registration, None when it is gone."""
+    """Registration changes on top of `image`.
+
+    `changed_brokers` maps a broker id to its new registration, or to None if the broker was unregistered.
+    """
 
     __slots__ = ("changed_brokers", "changed_controllers", "image")
 
@@ -194,7 +200,7 @@ class ClusterDelta:
         self.changed_brokers[broker_id] = None
 
     def replay_fencing(self, broker_id: int, broker_epoch: int, fenced: bool) -> None:
-        """FenceBrokerRecord and UnfenceBrokerRecord, which only old logs hold."""
+        """Replay a FenceBrokerRecord or UnfenceBrokerRecord, which occur only in old metadata logs."""
         self.changed_brokers[broker_id] = self._known(broker_id, broker_epoch)._replace(fenced=fenced)
 
     def replay_registration_change(self, record: BrokerRegistrationChangeRecord) -> None:

@@ -1,6 +1,6 @@
-"""Dynamic configs by resource, exactly as set: no defaults, no validation.
+"""Dynamic configs in the metadata image, stored by resource exactly as set, without defaults or validation.
 
-Must never know what an option means (`config/options.py` does). Invariant: a resource without configs is not kept.
+Invariant: a resource without configs has no entry.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from blumfeld.protocol.schema import Record
 
 
 class ConfigResourceType(IntEnum):
-    """Kafka's resource types."""
+    """The type of a config resource, with Kafka's numeric ids."""
 
     UNKNOWN = 0
     TOPIC = 2
@@ -25,7 +25,10 @@ class ConfigResourceType(IntEnum):
 
 
 class ConfigResource(NamedTuple):
-    """What a config belongs to. A broker resource with an empty name is the cluster-wide default."""
+    """The topic, broker or other resource that a config belongs to.
+
+    A broker resource with an empty name holds the cluster-wide defaults.
+    """
 
     type: int
     name: str
@@ -44,7 +47,7 @@ _TOPIC: Final = ConfigResourceType.TOPIC
 
 
 class ConfigsImage(NamedTuple):
-    """Configs by resource."""
+    """All dynamic configs, by resource."""
 
     resources: Mapping[ConfigResource, Mapping[str, str]] = {}
 
@@ -53,15 +56,15 @@ class ConfigsImage(NamedTuple):
 
     def of_topic(self, name: str) -> Mapping[str, str]:
         resources: Mapping[Any, Mapping[str, str]] = self.resources
-        return resources.get((_TOPIC, name), _NONE)  # as good as a ConfigResource, and made in no time
+        return resources.get((_TOPIC, name), _NONE)  # a plain tuple equals a ConfigResource and is faster to build
 
     def of_broker(self, broker_id: int) -> Mapping[str, str]:
-        """What is set for this broker alone, without the cluster-wide defaults."""
+        """Return the dynamic configs of one broker, excluding the cluster-wide defaults."""
         return self.resources.get(ConfigResource(ConfigResourceType.BROKER, str(broker_id)), _NONE)
 
     @property
     def cluster_defaults(self) -> Mapping[str, str]:
-        """What is set for all brokers."""
+        """The dynamic configs that apply to all brokers."""
         return self.resources.get(ConfigResource(ConfigResourceType.BROKER, ""), _NONE)
 
     def to_records(self) -> Iterator[Record]:
@@ -71,7 +74,7 @@ class ConfigsImage(NamedTuple):
 
 
 class ConfigsDelta:
-    """Replays config records over `image`. `changed` maps a resource to its changes; None deletes a config."""
+    """Config changes on top of `image`. `changed` maps a resource to its changed configs; None marks a deletion."""
 
     __slots__ = ("changed", "image")
 
@@ -84,7 +87,7 @@ class ConfigsDelta:
         self.changed.setdefault(resource, {})[record.name] = record.value
 
     def replay_topic_removed(self, name: str) -> None:
-        """A removed topic's configs go with it, without records of their own."""
+        """Delete the configs of a removed topic. The metadata log has no separate records for that."""
         resource = ConfigResource.topic(name)
         standing: dict[str, str | None] = dict.fromkeys(self.image.of(resource))
         if standing:

@@ -1,8 +1,12 @@
-"""What a run of metadata records changes: one `replay(record)`, the same on brokers, on controllers and for snapshots.
+"""The metadata delta, which replays metadata records in the same way for brokers, controllers and snapshots.
 
-Owns the mapping from record type to aspect. Must never know where records come from. Invariants: the base image is
-never touched; an unknown record is fatal (the feature levels we claim protect us); NoOp changes nothing; Begin, End
-and Abort of a metadata transaction are the loader's and never come here.
+This module maps each record type to the section of the image that it changes.
+
+Invariants:
+- The base image is never modified.
+- An unknown record type is fatal. The supported feature levels ensure that no such record is written.
+- A NoOpRecord changes nothing.
+- The loader handles the Begin, End and Abort records of metadata transactions, so they never reach a delta.
 """
 
 from __future__ import annotations
@@ -21,13 +25,13 @@ from blumfeld.protocol.schema import Record
 
 
 class UnknownMetadataRecordError(AssertionError):
-    """A record that this version cannot replay: going on would fork the cluster's truth, so the node stops."""
+    """A metadata record that this version cannot replay. The node stops, because its metadata would otherwise diverge."""
 
 
 class MetadataDelta:
-    """Changes on top of `image`. An aspect's delta is None while nothing in it has changed: act on what is there.
+    """Metadata changes on top of `image`.
 
-    delta.topics.changed_partitions(), delta.topics.deleted, delta.cluster.changed_brokers, delta.configs.changed, …
+    The delta of a section (`topics`, `cluster`, `configs` and so on) is None if nothing in that section has changed.
     """
 
     __slots__ = ("cluster", "configs", "features", "image", "next_producer_id", "security", "topics")
@@ -42,7 +46,11 @@ class MetadataDelta:
         self.next_producer_id = image.next_producer_id
 
     def replay(self, record: Record) -> None:
-        """Take one record in. UnknownMetadataRecordError, AssertionError where it contradicts the image: both fatal."""
+        """Apply one metadata record to the delta.
+
+        Raises UnknownMetadataRecordError for an unknown record type, and AssertionError if the record contradicts the
+        image. Both errors are fatal.
+        """
         replay = _REPLAY.get(type(record))
         if replay is None:
             raise UnknownMetadataRecordError(f"metadata record {type(record).__name__} cannot be replayed")
@@ -54,7 +62,7 @@ class MetadataDelta:
         return self
 
     def apply(self, offset: int, epoch: int) -> MetadataImage:
-        """The image after these changes, whose last record has this offset and epoch."""
+        """Return the image with these changes applied. `offset` and `epoch` are those of the last replayed record."""
         image = self.image
         return MetadataImage(
             offset,
@@ -67,7 +75,7 @@ class MetadataDelta:
             self.security.apply() if self.security else image.security,
         )
 
-    # Each aspect's delta comes into being with its first change.
+    # The delta of each section is created on its first change.
 
     def touch_features(self) -> FeaturesDelta:
         if self.features is None:
@@ -137,7 +145,7 @@ _REPLAY: Final[dict[type[Record], Callable[[MetadataDelta, Any], None]]] = {
 
 
 def difference(old: MetadataImage, new: MetadataImage) -> MetadataDelta:
-    """The delta that leads from `old` to `new`, for consumers when a snapshot has replaced the log."""
+    """Compute the delta from image `old` to image `new`, for publishers after a snapshot has been loaded."""
     delta = MetadataDelta(old)
     delta.next_producer_id = new.next_producer_id
     if new.features != old.features:

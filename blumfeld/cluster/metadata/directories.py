@@ -1,13 +1,16 @@
-"""Directory ids with a meaning of their own (KIP-858). No directory is given an id below RESERVED_DIRECTORIES."""
+"""Reserved log directory ids (KIP-858).
+
+No real directory is given an id below RESERVED_DIRECTORIES.
+"""
 
 from __future__ import annotations
 
 from typing import Final
 
 UNASSIGNED_DIRECTORY: Final = bytes(16)
-"""It is not known yet in which directory the replica lies."""
+"""The directory id of a replica whose log directory is not known yet."""
 LOST_DIRECTORY: Final = bytes(15) + b"\x01"
-"""The replica's directory is offline; which one it was does not matter."""
+"""The directory id of a replica in an unspecified offline log directory."""
 MIGRATING_DIRECTORY: Final = bytes(15) + b"\x02"
-"""The broker registered before brokers named their directories."""
+"""The directory id of a replica on a broker that registered before registrations included directory ids."""
 RESERVED_DIRECTORIES: Final = 100

@@ -1,8 +1,8 @@
-"""Finalized feature levels, and which levels there are (KIP-584, KIP-1022).
+"""Finalized feature levels and the table of known features (KIP-584, KIP-1022).
 
-Owns the table of features: from which metadata.version on new clusters have a level, as Apache Kafka's `Feature` says.
-Must never know of brokers. `metadata.version` is a feature like any other; level 0 means that a feature is off, and off
-features are not kept.
+Like Apache Kafka's `Feature`, the table gives the metadata.version from which each level is the default for new
+clusters. `metadata.version` is itself a feature. Level 0 means that a feature is disabled, and disabled features are
+not stored.
 """
 
 from __future__ import annotations
@@ -16,23 +16,26 @@ from blumfeld.protocol.schema import Record
 METADATA_VERSION: Final = "metadata.version"
 KRAFT_VERSION: Final = "kraft.version"
 ELIGIBLE_LEADER_REPLICAS_VERSION: Final = "eligible.leader.replicas.version"
-"""KIP-966: who is out of sync and has all that is committed may lead."""
+"""The feature that allows electing a replica outside the ISR if it has all committed records (KIP-966)."""
 TRANSACTION_VERSION: Final = "transaction.version"
-"""KIP-890: at 2 the producer's epoch rises with each transaction, and leaders add partitions to it."""
+"""The transaction protocol feature (KIP-890).
+
+At level 2, the producer epoch is bumped with every transaction and leaders add partitions to transactions.
+"""
 GROUP_VERSION: Final = "group.version"
-"""KIP-848: consumer groups."""
+"""The feature that enables the consumer group protocol of KIP-848."""
 SHARE_VERSION: Final = "share.version"
-"""KIP-932: share groups."""
+"""The feature that enables share groups (KIP-932)."""
 STREAMS_VERSION: Final = "streams.version"
-"""KIP-1071: streams groups."""
+"""The feature that enables streams groups (KIP-1071)."""
 
 MINIMUM_METADATA_VERSION: Final = 17
-"""3.7-IV2: directories in registrations and partitions, which this project always writes."""
+"""The lowest supported metadata.version, 3.7-IV2. It added the directory ids that Blumfeld always writes."""
 LATEST_METADATA_VERSION: Final = 30
-"""4.3-IV0: the highest this project knows, and what new clusters have."""
+"""The highest supported metadata.version, 4.3-IV0, which is the default for new clusters."""
 
 CHANGED_RECORDS: Final = (17, 23, 30)
-"""Metadata versions, from our lowest on, at which records changed: no way back past them."""
+"""The supported metadata versions that changed a record format. A downgrade cannot cross these versions."""
 
 LEVELS: Final[Mapping[str, tuple[int, ...]]] = {
     ELIGIBLE_LEADER_REPLICAS_VERSION: (26,),
@@ -41,23 +44,26 @@ LEVELS: Final[Mapping[str, tuple[int, ...]]] = {
     STREAMS_VERSION: (29,),
     TRANSACTION_VERSION: (24, 24),
 }
-"""Each feature's levels from 1 on: the metadata.version from which new clusters have it."""
+"""For each feature and each of its levels from 1, the metadata.version from which new clusters use that level."""
 NEEDS: Final[Mapping[tuple[str, int], int]] = {(ELIGIBLE_LEADER_REPLICAS_VERSION, 1): 23}
-"""The metadata.version without which a level cannot be."""
+"""The minimum metadata.version that a (feature, level) pair requires."""
 
 
 def first_levels(metadata_version: int = LATEST_METADATA_VERSION) -> dict[str, int]:
-    """What a new cluster at `metadata_version` has, that one included: first, since it says how others are written."""
+    """Return the feature levels of a new cluster at `metadata_version`.
+
+    metadata.version comes first in the result, because it determines how the other records are written.
+    """
     since = {name: sum(first <= metadata_version for first in levels) for name, levels in LEVELS.items()}
     return {METADATA_VERSION: metadata_version, **{name: level for name, level in since.items() if level}}
 
 
 class UnsupportedFeature(Exception):
-    """A feature is finalized at a level that this version does not know. The text says what to do."""
+    """A feature is finalized at a level that this version does not support. The message states the fix."""
 
 
 def refuse_unsupported(record: FeatureLevelRecord, supported: Mapping[str, Container[object]]) -> None:
-    """Raise UnsupportedFeature unless that level may be finalized here; 0 is "off" and always may."""
+    """Raise UnsupportedFeature if the record sets an unsupported feature level. Level 0 is always supported."""
     name, level = record.name, record.feature_level
     if level == 0 or level in supported.get(name, ()):
         return
@@ -74,7 +80,7 @@ def refuse_unsupported(record: FeatureLevelRecord, supported: Mapping[str, Conta
 
 
 class FeaturesImage(NamedTuple):
-    """Finalized levels by feature name; `zk_migration_state` only so that a record is not lost."""
+    """The finalized feature levels by name. `zk_migration_state` is kept only so that snapshots preserve its record."""
 
     levels: Mapping[str, int] = {}
     zk_migration_state: int = 0
@@ -88,12 +94,12 @@ class FeaturesImage(NamedTuple):
 
     @property
     def has_eligible_replicas(self) -> bool:
-        """Whether replicas out of sync may be eligible leaders (KIP-966)."""
+        """Whether eligible leader replicas (KIP-966) are enabled."""
         return bool(self.level(ELIGIBLE_LEADER_REPLICAS_VERSION))
 
     @property
     def has_cordoned_directories(self) -> bool:
-        """Whether the metadata can say which log directories take no new replicas (KIP-1066): since 4.3."""
+        """Whether the metadata version supports cordoned log directories (KIP-1066), which Kafka 4.3 added."""
         return self.metadata_version >= 30
 
     def to_records(self) -> Iterator[Record]:
@@ -107,7 +113,7 @@ class FeaturesImage(NamedTuple):
 
 
 class FeaturesDelta:
-    """Replays feature levels over `image`. `changed` maps a feature to its new level."""
+    """Feature level changes on top of `image`. `changed` maps a feature to its new level."""
 
     __slots__ = ("changed", "image", "zk_migration_state")
 
@@ -117,7 +123,8 @@ class FeaturesDelta:
         self.zk_migration_state = image.zk_migration_state
 
     def replay_feature_level(self, record: FeatureLevelRecord) -> None:
-        if record.name != KRAFT_VERSION:  # the quorum's own; some controllers of Apache Kafka 4.0 wrote it here, too
+        # the Raft layer owns kraft.version, but some Kafka 4.0 controllers also wrote it here
+        if record.name != KRAFT_VERSION:
             self.changed[record.name] = record.feature_level
 
     def apply(self) -> FeaturesImage:

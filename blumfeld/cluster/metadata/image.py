@@ -1,7 +1,7 @@
-"""The whole of the metadata at one offset of the metadata log, immutable.
+"""The immutable image of all cluster metadata at one offset of the metadata log.
 
-Owns the composition of the aspects. Must never know who publishes or reads it. Law: replaying `to_records()` onto the
-empty image gives an equal image (offset and epoch aside), so that writer is the snapshot.
+Invariant: replaying `to_records()` onto the empty image gives an equal image, apart from offset and epoch. Snapshots
+rely on this.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from blumfeld.protocol.schema import Record
 
 
 class MetadataImage(NamedTuple):
-    """Metadata up to `offset` (inclusive; -1: nothing), which was written in raft epoch `epoch`."""
+    """The cluster metadata up to and including `offset` (-1 if empty). `epoch` is the Raft epoch of that offset."""
 
     offset: int = -1
     epoch: int = -1
@@ -31,7 +31,7 @@ class MetadataImage(NamedTuple):
     security: SecurityImage = SecurityImage()
 
     def to_records(self) -> Iterator[Record]:
-        """The records of a snapshot: features first, since they say how the rest is to be read."""
+        """Yield the records of a snapshot. Features come first, because they determine how the other records are read."""
         yield from self.features.to_records()
         yield from self.cluster.to_records()
         yield from self.topics.to_records()
@@ -41,7 +41,7 @@ class MetadataImage(NamedTuple):
             yield ProducerIdsRecord(broker_id=-1, broker_epoch=-1, next_producer_id=self.next_producer_id)
 
     def same_content(self, other: MetadataImage) -> bool:
-        """Equal but for the position in the log."""
+        """Return whether two images are equal apart from their offset and epoch."""
         return self[2:] == other[2:]
 
 

@@ -1,14 +1,13 @@
-"""From committed metadata to published images: one loader a node.
+"""The metadata loader, which replays committed metadata records and publishes the resulting images.
 
-Owns the newest published image and a metadata transaction that has begun (KIP-868). Knows nothing of what publishers
-do with an image.
+Each node has one loader. It holds the latest published image and any open metadata transaction (KIP-868).
 
-Invariants
-- Publishers see whole batches only, and nothing of a metadata transaction before its end; an aborted one never was.
-- Each delta starts from the image published before it; offsets ascend without a gap.
-- A record that cannot be replayed is fatal: the node stops rather than go on with another truth than the cluster's.
-- So is a feature finalized at a level that this version does not support: the cluster has moved on, or the directory
-  comes from a newer one.
+Invariants:
+- Publishers see only whole batches. They see a metadata transaction only after it ends, and never an aborted one.
+- Each delta is based on the previously published image, and offsets increase without gaps.
+- A record that cannot be replayed is fatal: the node stops so that its metadata cannot diverge from the cluster's.
+- An unsupported feature level is also fatal. It means that the cluster was upgraded, or that a newer version wrote the
+  data directory.
 """
 
 from __future__ import annotations
@@ -40,23 +39,23 @@ _log = logging.getLogger("blumfeld.cluster.loader")
 _LOOKED_AT: Final = frozenset(
     (BeginTransactionRecord, EndTransactionRecord, AbortTransactionRecord, FeatureLevelRecord)
 )
-"""What is more to the loader than something to replay."""
+"""The record types that the loader handles or validates itself before replay."""
 
 
 class Publisher(Protocol):
-    """Somebody who acts on metadata."""
+    """A callback that receives metadata changes, like Kafka's `MetadataPublisher`."""
 
     def __call__(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """Metadata moved by `delta` to `image`. Must not raise."""
+        """Handle a metadata change: `delta` leads to the new `image`. Implementations must not raise."""
         ...
 
 
 class MetadataLoader:
-    """A raft listener that replays what is committed and publishes images.
+    """A Raft listener that replays committed metadata records and publishes images.
 
     Args:
-        on_fault: called with what happened when metadata cannot be replayed; the node stops.
-        supported: levels by feature that this version knows; None: any will do.
+        on_fault: called with an error message when the metadata cannot be replayed; it must stop the node.
+        supported: the supported levels of each feature, or None to accept every level.
     """
 
     def __init__(self, on_fault: Callable[[str], None], supported: Mapping[str, VersionRange] | None = None) -> None:
@@ -71,28 +70,34 @@ class MetadataLoader:
 
     @property
     def in_transaction(self) -> bool:
-        """Whether a metadata transaction has begun and not ended; a controller that takes over then aborts it."""
+        """Whether a metadata transaction is open. A newly elected controller aborts an open transaction."""
         return self._transaction is not None
 
     @property
     def has_failed(self) -> bool:
-        """Whether metadata could not be replayed: then `image` is not the cluster's, and nobody may decide by it."""
+        """Whether replay has failed. If so, `image` is out of date and must not be used for decisions."""
         return self._failed
 
     def publish_to(self, publisher: Publisher) -> None:
-        """Call `publisher` with every delta from now on, in the order of these calls; first with all there is."""
+        """Register a publisher, which first receives the current image and then every later delta.
+
+        Publishers are called in registration order.
+        """
         self._publishers.append(publisher)
         if self.image is not EMPTY_IMAGE:
             publisher(difference(EMPTY_IMAGE, self.image), self.image)
 
     def foresee(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """The controller of this node has replayed a batch that it appended, and this is the image then.
+        """Store the delta and image that the local controller computed for a batch that it appended.
 
-        When that is committed, on top of the same image, it need not be read again."""
+        If the batch is committed on top of the same image, the loader publishes them without replaying the batch.
+        """
         self._foreseen.append((delta, image))
 
     def _tell_foreseen(self, batches: Sequence[CommittedBatch]) -> Sequence[CommittedBatch]:
-        """Publish the batches that come as they were foreseen; the others are still to be read."""
+        """Publish the leading batches that match precomputed images, and return the batches that must still be
+        replayed.
+        """
         foreseen, taken = self._foreseen, 0
         while foreseen and taken < len(batches) and self._transaction is None:
             (delta, image), batch = foreseen[0], batches[taken]
@@ -107,7 +112,7 @@ class MetadataLoader:
         return batches[taken:]
 
     def on_commit(self, batches: Sequence[CommittedBatch]) -> None:
-        """Replay, and publish where no metadata transaction is open."""
+        """Replay committed batches, and publish the new image unless a metadata transaction is open."""
         if self._failed or not batches:
             return
         if self._foreseen:
@@ -121,7 +126,7 @@ class MetadataLoader:
         except UnsupportedFeature as error:
             self._fail(str(error))
             return
-        except Exception as error:  # noqa: BLE001  whatever it is, this node's metadata would be wrong from here on
+        except Exception as error:  # noqa: BLE001  after any error, this node's metadata would be wrong
             self._fail(f"metadata batch at offset {batch.base_offset} cannot be replayed: {error}")
             return
         if self._transaction is None:
@@ -132,7 +137,7 @@ class MetadataLoader:
             self._delta = delta
 
     def on_load_snapshot(self, snapshot: Snapshot) -> None:
-        """Replace everything; publishers get the difference."""
+        """Replace the image with the snapshot's contents and publish the difference."""
         self._delta, self._transaction = None, None
         self._foreseen.clear()
         delta = MetadataDelta(EMPTY_IMAGE)
@@ -143,17 +148,17 @@ class MetadataLoader:
         except UnsupportedFeature as error:
             self._fail(str(error))
             return
-        except Exception as error:  # noqa: BLE001  as above
+        except Exception as error:  # noqa: BLE001  after any error, this node's metadata would be wrong
             self._fail(f"metadata snapshot {snapshot.id} cannot be replayed: {error}")
             return
         image = delta.apply(snapshot.id.offset - 1, snapshot.id.epoch)
         self._tell(difference(self.image, image), image)
 
     def on_leader_change(self, leader: LeaderAndEpoch) -> None:
-        """Nothing: metadata is the same whoever leads."""
+        """Ignore the leader change, which does not affect the metadata."""
 
     def _effective(self, records: Iterable[Record]) -> Iterator[Record]:
-        """What is to be replayed now: records of a metadata transaction when that ends."""
+        """Yield the records to replay now, holding back those of a metadata transaction until it ends."""
         for record in records:
             if self._transaction is None and type(record) not in _LOOKED_AT:
                 yield record

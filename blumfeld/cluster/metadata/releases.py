@@ -1,6 +1,6 @@
-"""Apache Kafka's releases and their metadata versions, both ways: 4.0-IV2 is 24.
+"""Conversion between Apache Kafka release names and metadata.version levels; for example, 4.0-IV2 is level 24.
 
-Owns that table. Nothing is decided by it: people say releases, metadata says levels.
+Release names are used only for user input and output. All decisions are based on levels.
 """
 
 from __future__ import annotations
@@ -20,17 +20,20 @@ FIRST: Final = {
     "3.4": 8,
     "3.3": 7,
 }
-"""Releases, the newest first, by the first metadata.version of each."""
+"""The first metadata.version of each Kafka release, newest release first."""
 LAST: Final = 30
 
 
 def release_of(level: int) -> str:
-    """The release that a metadata.version belongs to; the oldest or newest known where it is beyond."""
+    """Return the Kafka release of a metadata.version, or the nearest known release if the level is out of range."""
     return next((release for release, first in FIRST.items() if level >= first), "3.3")
 
 
 def level_of(name: str) -> int | None:
-    """The metadata.version of `4.0-IV2`, or the last one of `4.0` (and 4.0.1); None where there is none."""
+    """Return the metadata.version for a name such as `4.0-IV2`, or None if the name is unknown.
+
+    A plain release such as `4.0` or `4.0.1` maps to the last metadata.version of that release.
+    """
     release, dash, internal = name.partition("-IV")
     release = ".".join(release.split(".")[:2])
     if release not in FIRST:

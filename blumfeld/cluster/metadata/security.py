@@ -1,7 +1,8 @@
-"""SCRAM credentials, access control entries, delegation tokens and client quotas, kept as they were written.
+"""SCRAM credentials, ACLs, delegation tokens and client quotas in the metadata image.
 
-What they mean is said elsewhere (`blumfeld/security/`).
-Invariant: what `to_records()` writes is what was replayed, less what later records removed.
+This module only stores the records; `blumfeld.security` interprets them.
+
+Invariant: `to_records()` yields the replayed records, except for those that later records replaced or removed.
 """
 
 from __future__ import annotations
@@ -18,11 +19,11 @@ from blumfeld.protocol.messages.metadata_log import (
 from blumfeld.protocol.schema import Record
 
 QuotaEntity = frozenset[tuple[str, str | None]]
-"""(entity type, entity name or None for the default) pairs."""
+"""A client quota entity: a set of (entity type, entity name) pairs, where the name None means the default."""
 
 
 class SecurityImage(NamedTuple):
-    """Credentials by (user, mechanism), ACLs by id, tokens by id, quotas by entity and key."""
+    """SCRAM credentials by (user, mechanism), ACLs and delegation tokens by id, and quotas by entity and key."""
 
     scram: Mapping[tuple[str, int], UserScramCredentialRecord] = {}
     acls: Mapping[bytes, AccessControlEntryRecord] = {}
@@ -47,7 +48,7 @@ class SecurityImage(NamedTuple):
 
 
 class SecurityDelta:
-    """Replays credentials, ACLs, tokens and quotas. Rare and small: whole dictionaries are copied."""
+    """Changes to credentials, ACLs, tokens and quotas. They are rare and small, so the delta copies whole dictionaries."""
 
     __slots__ = ("acls", "quotas", "scram", "tokens")
 

@@ -1,10 +1,12 @@
-"""When this node's metadata log gets a snapshot: the image, written as records (`image.to_records()`).
+"""The snapshot generator, which writes the metadata image to a snapshot when one is due.
 
-Owns the one snapshot that is being written. Every node with a copy of the log has one of these; the log cleans itself
-behind it. Must never know the file: the raft replica writes it. A raft listener, to be registered after the loader.
+Every node with a copy of the metadata log has a generator. It is a Raft listener and must be registered after the
+loader. The Raft driver writes the file and then cleans the log.
 
-Invariants: a snapshot ends where a committed batch ends and no metadata transaction is open; one is written at a
-time; nothing is looked at while nothing is committed.
+Invariants:
+- A snapshot ends at the end of a committed batch and outside any metadata transaction.
+- At most one snapshot is written at a time.
+- The generator checks whether a snapshot is due only when records are committed.
 """
 
 from __future__ import annotations
@@ -26,7 +28,7 @@ _log = logging.getLogger("blumfeld.cluster.snapshots")
 
 
 class SnapshotWriter(Protocol):
-    """What is needed of the raft replica: `cluster.raft.driver.RaftDriver`."""
+    """The part of `RaftDriver` that the snapshot generator uses."""
 
     @property
     def snapshot_due(self) -> bool: ...
@@ -37,11 +39,11 @@ class SnapshotWriter(Protocol):
 
 
 class Snapshots:
-    """Has snapshots written when they are due.
+    """A Raft listener that writes metadata snapshots when they are due.
 
     Args:
-        writer: the raft replica.
-        loader: committed metadata.
+        writer: the Raft driver, which writes the file.
+        loader: provides the committed metadata image.
     """
 
     def __init__(self, writer: SnapshotWriter, loader: MetadataLoader) -> None:
@@ -50,7 +52,7 @@ class Snapshots:
         self._writing: asyncio.Task[None] | None = None
 
     def on_commit(self, batches: Sequence[CommittedBatch]) -> None:
-        """Begin a snapshot if one is due."""
+        """Start writing a snapshot if one is due."""
         if not batches or self._writing is not None or self._loader.in_transaction or not self._writer.snapshot_due:
             return
         image = self._loader.image
@@ -58,15 +60,15 @@ class Snapshots:
             self._writing = asyncio.get_running_loop().create_task(self._write(image, batches[-1].timestamp_ms))
 
     def on_load_snapshot(self, snapshot: Snapshot) -> None:
-        """Nothing: it is there already."""
+        """Ignore a loaded snapshot, which is already on disk."""
         del snapshot
 
     def on_leader_change(self, leader: LeaderAndEpoch) -> None:
-        """Nothing: every node keeps its own snapshots."""
+        """Ignore the leader change, because every node writes its own snapshots."""
         del leader
 
     async def stop(self) -> None:
-        """Let the one that is being written be finished."""
+        """Wait for the snapshot in progress, if there is one."""
         if self._writing is not None:
             await self._writing
 

@@ -1,11 +1,10 @@
-"""Topics and partitions as the metadata log tells them.
+"""Topics and partitions in the metadata image, and the delta that replays topic records onto it.
 
-Owns `PartitionRegistration` (the controller's truth about one partition), `TopicImage`, `TopicsImage`, and
-`TopicsDelta`, which replays topic records onto an image. Must never know of logs, replicas on disk or the network.
-
-Invariants: images never change once made; a delta touches only what its records name, so its cost follows the change
-and not the number of topics (but for one flat copy of the two dictionaries); `replicas` and `directories` have equal
-length.
+Invariants:
+- Images are immutable.
+- A delta touches only the topics that its records name. Apart from one shallow copy of the two topic dictionaries, its
+  cost depends on the size of the change and not on the number of topics.
+- A partition's `replicas` and `directories` have the same length.
 """
 
 from __future__ import annotations
@@ -32,7 +31,7 @@ RECOVERING: Final = 1
 
 
 class PartitionRegistration(NamedTuple):
-    """What the metadata log says of one partition. Replicas in preferred order; `directories` runs parallel to them."""
+    """The metadata of one partition. `replicas` is in preference order, and `directories` is parallel to it."""
 
     replicas: tuple[int, ...]
     isr: tuple[int, ...]
@@ -81,7 +80,10 @@ class PartitionRegistration(NamedTuple):
         )
 
     def merge(self, change: PartitionChangeRecord) -> PartitionRegistration:
-        """The partition after `change`: its epoch rises always, its leader epoch where the record sets a leader."""
+        """Return the partition with `change` applied.
+
+        The partition epoch always increases. The leader epoch increases only if the record sets a leader.
+        """
         replicas, isr, leader, leader_epoch, epoch, directories, removing, adding, recovery, elr, last_known_elr = self
         if change.isr is not None:
             isr = _shared(tuple(change.isr))
@@ -107,7 +109,7 @@ class PartitionRegistration(NamedTuple):
         )
 
     def directory(self, replica: int) -> bytes:
-        """The directory that holds `replica`'s log, UNASSIGNED_DIRECTORY if it is no replica or not known."""
+        """Return the id of the log directory of `replica`, or UNASSIGNED_DIRECTORY if it is unknown or not a replica."""
         try:
             return self.directories[self.replicas.index(replica)]
         except ValueError:
@@ -132,12 +134,12 @@ class PartitionRegistration(NamedTuple):
 
 @lru_cache(1024)
 def _shared(values: _Values) -> _Values:
-    """One object for equal tuples: thousands of partitions have the same few."""
+    """Intern a tuple to save memory, because thousands of partitions share a few distinct values."""
     return values
 
 
 class TopicImage(NamedTuple):
-    """One topic: partitions by index."""
+    """The metadata of one topic, with its partitions by index."""
 
     name: str
     id: bytes
@@ -150,7 +152,7 @@ class TopicImage(NamedTuple):
 
 
 class TopicsImage(NamedTuple):
-    """Every topic by its id, and ids by name: the same mapping in all images between which no topic came or went."""
+    """All topics by id, and topic ids by name. Images share the `ids` object until a topic is created or deleted."""
 
     ids: Mapping[str, bytes] = {}
     by_id: Mapping[bytes, TopicImage] = {}
@@ -176,7 +178,7 @@ class TopicsImage(NamedTuple):
 
 
 class TopicDelta:
-    """One topic that a delta creates or changes. `partitions`: only those that changed, in their new form."""
+    """The changes to one new or modified topic. `partitions` holds the new state of only the changed partitions."""
 
     __slots__ = ("created", "id", "name", "partitions", "previous")
 
@@ -188,12 +190,12 @@ class TopicDelta:
         self.partitions: dict[int, PartitionRegistration] = {}
 
     def partition(self, index: int) -> PartitionRegistration | None:
-        """The partition as it is after the records replayed so far."""
+        """Return the partition's state after the records replayed so far."""
         found = self.partitions.get(index)
         return self.previous_partition(index) if found is None else found
 
     def previous_partition(self, index: int) -> PartitionRegistration | None:
-        """The partition as it was before this delta; None if the delta creates it."""
+        """Return the partition's state before this delta, or None if the delta creates it."""
         return None if self.previous is None else self.previous.partitions.get(index)
 
     def apply(self) -> TopicImage:
@@ -203,10 +205,10 @@ class TopicDelta:
 
 
 class TopicsDelta:
-    """Replays topic records over `image`.
+    """Topic changes on top of `image`.
 
-    `changed`: created or changed topics by id. `deleted`: topics of the base image that are gone, by id, as they
-    were. A topic created and deleted within one delta is in neither.
+    `changed` holds the created and modified topics by id. `deleted` holds the deleted topics of the base image by id. A
+    topic that is created and deleted within one delta is in neither.
     """
 
     __slots__ = ("_new_ids", "changed", "deleted", "image", "placement_changes", "removed_ids")
@@ -243,7 +245,7 @@ class TopicsDelta:
             self.placement_changes.append((record.topic_id, index, partition, after))
 
     def replay_remove_topic(self, record: RemoveTopicRecord) -> str:
-        """Forget the topic; returns its name, whose configs go with it."""
+        """Remove the topic and return its name, so that the caller can delete its configs."""
         topic_id = record.topic_id
         self.removed_ids.append(topic_id)
         changed = self.changed.pop(topic_id, None)
@@ -257,9 +259,10 @@ class TopicsDelta:
         return previous.name
 
     def replay_clear_elr(self, topic_name: str) -> None:
-        """Clear the eligible leader replicas of one topic, of all if the name is empty (KIP-966).
+        """Clear the eligible leader replicas of one topic, or of all topics if the name is empty (KIP-966).
 
-        That is a change of each partition that has any, whose epoch rises."""
+        This increases the partition epoch of every partition that had an ELR or a last known ELR.
+        """
         names: Iterable[str] = [topic_name] if topic_name else [*self.image.ids, *self._new_ids]
         for name in names:
             topic_id = self._new_ids.get(name) or self.image.ids[name]
@@ -305,7 +308,7 @@ class TopicsDelta:
         return TopicsImage(ids, by_id)
 
     def changed_partitions(self) -> Iterator[tuple[TopicDelta, int, PartitionRegistration]]:
-        """(topic, index, new registration) for each partition that was created or changed."""
+        """Yield (topic, index, new registration) for each partition that was created or changed."""
         for topic in self.changed.values():
             for index, partition in topic.partitions.items():
                 yield topic, index, partition

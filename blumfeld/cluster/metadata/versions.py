@@ -1,7 +1,6 @@
-"""In which version a metadata record is written, by metadata.version.
+"""Selects the version in which a metadata record is written, based on metadata.version.
 
-Owns that table, as Apache Kafka's `MetadataVersion` has it: a record is written in the version that every node at this
-metadata.version can read.
+As in Apache Kafka's `MetadataVersion`, a record uses the version that every node at that metadata.version can read.
 """
 
 from __future__ import annotations
@@ -20,15 +19,17 @@ _VERSIONS: dict[type[Record], tuple[tuple[int, int], ...]] = {
     PartitionRecord: ((23, 2), (17, 1)),
     PartitionChangeRecord: ((23, 2), (17, 1)),
 }
-"""Per record (lowest metadata.version, record version), highest first; records not named have version 0 only."""
+"""The (minimum metadata.version, record version) pairs of each record type, highest first. Other types use version 0.
+"""
 
 
 def record_version(record: Record, metadata_version: int) -> int:
-    """The version to write `record` in."""
+    """Return the version in which to write `record` at `metadata_version`."""
     if isinstance(record, BrokerRegistrationChangeRecord):
         if record.cordoned_log_dirs is not None:
             return 3
-        return 2 if record.log_dirs else 1 if record.in_controlled_shutdown else 0  # the lowest that can say it
+        # the lowest version that has the changed fields
+        return 2 if record.log_dirs else 1 if record.in_controlled_shutdown else 0
     for lowest, version in _VERSIONS.get(type(record), ()):
         if metadata_version >= lowest:
             return version
@@ -36,5 +37,5 @@ def record_version(record: Record, metadata_version: int) -> int:
 
 
 def encode_record(record: Record, metadata_version: int) -> bytes:
-    """The record's value in the metadata log, at this metadata.version."""
+    """Encode a record as a metadata log value, in the version that `metadata_version` requires."""
     return encode_metadata_record(record, record_version(record, metadata_version))
