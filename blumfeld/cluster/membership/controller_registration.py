@@ -98,9 +98,12 @@ class ControllerRegistrar:
                     response = await self._channel.send(self._registration, timeout_ms=TIMEOUT_MS)
                     if response.error_code == ErrorCode.NONE:
                         return
-                    _log.warning("controller registration refused: %s", ErrorCode(response.error_code).name)
+                    _log.warning(
+                        "The active controller rejected this controller's registration: %s",
+                        ErrorCode(response.error_code).name,
+                    )
                 except ControllerUnavailable as error:
-                    _log.info("controller not registered yet: %s", error)
+                    _log.info("This controller is not registered yet: %s", error)
                 await asyncio.sleep(RETRY_S)
         finally:
             self._sending = None

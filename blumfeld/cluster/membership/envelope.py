@@ -28,7 +28,7 @@ class EnvelopeRefused(Exception):
 
     def __init__(self, code: int) -> None:
         self.code = ErrorCode(code)
-        super().__init__(f"the controller refuses what this node passes on for clients: {self.code.text}")
+        super().__init__(f"the controller rejected a request that this broker forwarded: {self.code.text}")
 
 
 def wrap(request: Request, header: RequestHeader, *, client_host: str, principal: Principal) -> EnvelopeRequest:
@@ -52,7 +52,7 @@ def unwrap(response: EnvelopeResponse, key: ApiKey, version: int) -> Any:
     if response.error_code != ErrorCode.NONE:
         raise EnvelopeRefused(response.error_code)
     if response.response_data is None:
-        raise ProtocolError("the controller sends an empty envelope")
+        raise ProtocolError("the controller's Envelope response contains no data")
     return decode_response(response.response_data, key, version)[1]
 
 

@@ -205,7 +205,7 @@ class ClusterDelta:
 
     def replay_registration_change(self, record: BrokerRegistrationChangeRecord) -> None:
         broker = self._known(record.broker_id, record.broker_epoch)
-        assert record.fenced in (-1, 0, 1), f"fencing change {record.fenced}"
+        assert record.fenced in (-1, 0, 1), f"invalid fencing change {record.fenced}"
         if record.fenced:
             broker = broker._replace(fenced=record.fenced == 1)
         if record.in_controlled_shutdown:
@@ -224,8 +224,10 @@ class ClusterDelta:
 
     def _known(self, broker_id: int, broker_epoch: int) -> BrokerRegistration:
         broker = self.broker(broker_id)
-        assert broker is not None, f"broker {broker_id} is changed but not registered"
-        assert broker.epoch == broker_epoch, f"broker {broker_id}: epoch {broker_epoch}, registered {broker.epoch}"
+        assert broker is not None, f"a record changes broker {broker_id}, which is not registered"
+        assert broker.epoch == broker_epoch, (
+            f"a record has epoch {broker_epoch} for broker {broker_id}, which is registered with epoch {broker.epoch}"
+        )
         return broker
 
     def apply(self) -> ClusterImage:

@@ -74,8 +74,9 @@ def refuse_unsupported(record: FeatureLevelRecord, supported: Mapping[str, Conta
         known = "other levels" if name in supported else "no level"
         lower = f"--feature {name}=0"
     raise UnsupportedFeature(
-        f"this cluster has {name} at level {level}, and this version supports {known} of it. Lower it with the version"
-        f" that wrote it (kafka-features.sh downgrade {lower}), or start a version that knows it"
+        f"This cluster has {name} at level {level}, but this version supports {known} of that feature. "
+        f"Downgrade the feature with the version that set it (kafka-features.sh downgrade {lower}), or run "
+        "a version that supports it"
     )
 
 

@@ -144,7 +144,7 @@ class MetadataLoader:
         try:
             for records in snapshot.batches():
                 delta.replay_all(self._effective(map(decode_metadata_record, records)))
-            assert self._transaction is None, "a metadata transaction that does not end"
+            assert self._transaction is None, "the snapshot ends inside a metadata transaction"
         except UnsupportedFeature as error:
             self._fail(str(error))
             return
@@ -163,14 +163,14 @@ class MetadataLoader:
             if self._transaction is None and type(record) not in _LOOKED_AT:
                 yield record
             elif isinstance(record, BeginTransactionRecord):
-                assert self._transaction is None, "a metadata transaction within another"
+                assert self._transaction is None, "a metadata transaction begins inside another one"
                 self._transaction = []
             elif isinstance(record, EndTransactionRecord):
-                assert self._transaction is not None, "the end of a metadata transaction that did not begin"
+                assert self._transaction is not None, "EndTransactionRecord without an open metadata transaction"
                 held, self._transaction = self._transaction, None
                 yield from self._effective(held)
             elif isinstance(record, AbortTransactionRecord):
-                assert self._transaction is not None, "the abort of a metadata transaction that did not begin"
+                assert self._transaction is not None, "AbortTransactionRecord without an open metadata transaction"
                 self._transaction = None
             elif self._transaction is not None:
                 self._transaction.append(record)

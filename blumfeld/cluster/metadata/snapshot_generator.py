@@ -80,6 +80,6 @@ class Snapshots:
                 snapshot_id, timestamp_ms, (encode_record(record, version) for record in image.to_records())
             )
         except OSError as error:
-            _log.warning("no snapshot of the metadata at %d: %s", snapshot_id.offset, error)
+            _log.warning("Could not write a metadata snapshot at offset %d: %s", snapshot_id.offset, error)
         finally:
             self._writing = None

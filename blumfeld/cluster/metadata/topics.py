@@ -226,7 +226,7 @@ class TopicsDelta:
     def replay_topic(self, record: TopicRecord) -> None:
         name, topic_id = record.name, record.topic_id
         standing = self.image.ids.get(name)
-        assert standing is None or standing in self.deleted, f"topic {name!r} exists and is created again"
+        assert standing is None or standing in self.deleted, f"a record creates topic {name!r}, which already exists"
         assert name not in self._new_ids, f"topic {name!r} is created twice"
         assert topic_id not in self.image.by_id, f"topic id of {name!r} is used twice"
         assert topic_id not in self.changed, f"topic id of {name!r} is used twice"
@@ -239,7 +239,7 @@ class TopicsDelta:
     def replay_partition_change(self, record: PartitionChangeRecord) -> None:
         topic, index = self._topic(record.topic_id), record.partition_id
         partition = topic.partition(index)
-        assert partition is not None, f"partition {topic.name}-{index} is changed but does not exist"
+        assert partition is not None, f"a record changes partition {topic.name}-{index}, which does not exist"
         after = topic.partitions[index] = partition.merge(record)
         if record.replicas is not None or record.directories is not None:
             self.placement_changes.append((record.topic_id, index, partition, after))
@@ -253,7 +253,7 @@ class TopicsDelta:
             del self._new_ids[changed.name]
             return changed.name
         previous = self.image.by_id.get(topic_id)
-        assert previous is not None, "a topic is removed that does not exist"
+        assert previous is not None, "a record removes a topic that does not exist"
         assert topic_id not in self.deleted, "a topic is removed twice"
         self.deleted[topic_id] = previous
         return previous.name
@@ -290,7 +290,7 @@ class TopicsDelta:
         if topic is None:
             previous = self.image.by_id.get(topic_id)
             assert previous is not None, f"unknown topic id {topic_id.hex()}"
-            assert topic_id not in self.deleted, f"removed topic id {topic_id.hex()}"
+            assert topic_id not in self.deleted, f"a record refers to the removed topic id {topic_id.hex()}"
             topic = self.changed[topic_id] = TopicDelta(previous.name, topic_id, previous)
         return topic
 
