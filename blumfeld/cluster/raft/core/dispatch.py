@@ -1,7 +1,6 @@
-"""Which function sees to which event, request and answer; and the small ones among them.
+"""Dispatch tables that map Raft events, requests, responses and roles to their handlers.
 
-Owns the tables that `state_machine.py` steps by. What a table names is looked up at each step, so a test can put
-something else there.
+The small handlers are defined here too. The state machine looks handlers up at every step, so tests can replace them.
 """
 
 from __future__ import annotations
@@ -98,13 +97,13 @@ def _on_failed(core: RaftCore, event: Failed) -> None:
 
 
 def _note_gone(core: RaftCore, in_flight: InFlight) -> None:
-    """A node that is gone, or going, need not be told that this one resigned: whole clusters stop, too."""
+    """Stop sending EndQuorumEpoch to a node that is down or stopping, so that a full cluster shutdown does not wait."""
     if isinstance(core.role, Resigned) and isinstance(in_flight.peer, int):
         core.role.unacknowledged.discard(in_flight.peer)
 
 
 def _on_peer_unreachable(core: RaftCore, event: PeerUnreachable) -> None:
-    """Only a follower's fetch timer is shortened. A leader's check-quorum timer never is."""
+    """Shorten a follower's fetch timeout if its leader is down. A leader's check-quorum timeout is never shortened."""
     role = core.role
     if isinstance(role, Follower) and role.leader_id == event.node_id:
         core.give_up_on_leader(role)

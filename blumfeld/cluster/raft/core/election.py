@@ -1,10 +1,9 @@
-"""Elections: asking for votes, giving them, and telling of their outcome.
+"""Raft leader election: Vote with pre-vote (KIP-996), BeginQuorumEpoch and EndQuorumEpoch.
 
-Owns Vote (with pre-vote, KIP-996), BeginQuorumEpoch and EndQuorumEpoch on both sides, and the timers of the roles that
-seek or leave leadership. Knows nothing of what is in the log but its end.
+This module implements both sides of these RPCs and the timeouts of the roles that seek or give up leadership.
 
-A pre-vote binds nobody: it is granted where the asker's log is up to date and no leader is known to be alive. A vote is
-given once an epoch, to an up-to-date log, and persisted before it is told.
+A pre-vote is not binding. It is granted if the candidate's log is up to date and no leader is known to be alive. A vote
+is granted at most once per epoch, only to an up-to-date log, and is persisted before the response is sent.
 """
 
 from __future__ import annotations
@@ -40,11 +39,13 @@ if TYPE_CHECKING:
 LOST_ELECTION_BACKOFF_MS = 50
 
 
-# ---------------------------------------------------------------- giving votes
+# --- Granting votes ---
 
 
 def on_vote_request(core: RaftCore, request: VoteRequest, token: Any) -> None:
-    """Answers FENCED_LEADER_EPOCH, INVALID_REQUEST, INVALID_VOTER_KEY, or whether the vote is granted."""
+    """Handle a Vote request: grant or deny the vote, or return FENCED_LEADER_EPOCH, INVALID_REQUEST or
+    INVALID_VOTER_KEY.
+    """
 
     def reply(error: ErrorCode, granted: bool = False) -> None:
         leader_id, endpoints = core.known_leader
@@ -68,14 +69,14 @@ def on_vote_request(core: RaftCore, request: VoteRequest, token: Any) -> None:
 
 
 def refusal_by_epoch(core: RaftCore, node_id: int, epoch: int) -> ErrorCode | None:
-    """Whether a request that claims something about `epoch` comes too late, or from nobody."""
+    """Return the error for a request with a stale epoch or a negative sender id, or None if both are valid."""
     if epoch < core.epoch:
         return ErrorCode.FENCED_LEADER_EPOCH
     return ErrorCode.INVALID_REQUEST if node_id < 0 else None
 
 
 def is_meant_for(core: RaftCore, voter: ReplicaKey | None) -> bool:
-    """Whether the voter key of a request is this replica's; older versions name none."""
+    """Return whether a request's voter key matches this replica. Older request versions have no key and always match."""
     return voter is None or core.is_me(voter)
 
 
@@ -92,7 +93,7 @@ def _may_grant(core: RaftCore, request: VoteRequest) -> bool:
     if request.pre_vote:
         if not isinstance(role, Follower) or not role.has_fetched or role.suspected:
             return True
-        # An observer follows on whatever happens, but may be a voter to those who know more.
+        # An observer never leaves the Follower role on a timeout, but it may be a voter in a newer voter set.
         return not core.may_stand and core.now >= role.fetch_deadline
     if not isinstance(role, Unattached | Prospective):
         return False
@@ -110,7 +111,7 @@ def _vote_for(core: RaftCore, candidate: ReplicaKey) -> None:
         role.election_deadline = core.now + core.random_election_timeout_ms()
 
 
-# ---------------------------------------------------------------- asking for votes
+# --- Requesting votes ---
 
 
 def poll_unattached(core: RaftCore, role: Unattached) -> None:
@@ -157,12 +158,12 @@ def _ask_for_votes(core: RaftCore, role: Prospective | Candidate, *, pre_vote: b
 
 
 def on_vote_response(core: RaftCore, response: VoteResponse, in_flight: InFlight) -> bool:
-    """Count a vote; whether the peer may be asked again at once."""
+    """Count a vote, and return whether the next request to that peer may be sent without backoff."""
     handled = core.absorb(response)
     if handled is not None:
         return handled
     if response.error == ErrorCode.INVALID_VOTER_KEY:
-        response = response._replace(granted=False)  # its disk was replaced: the voter is gone
+        response = response._replace(granted=False)  # the node's disk was replaced, so that voter no longer exists
     elif response.error:
         return core.unexpected(response, in_flight)
     role = core.role
@@ -175,7 +176,7 @@ def on_vote_response(core: RaftCore, response: VoteResponse, in_flight: InFlight
 
 
 def on_vote_failed(core: RaftCore, failure: Failure, in_flight: InFlight) -> None:
-    """A voter is gone, or knows no pre-votes: then go on as before KIP-996."""
+    """Handle a failed Vote request: skip the pre-vote if the voter lacks KIP-996, or mark the voter as unreachable."""
     role = core.role
     if failure is Failure.UNSUPPORTED and isinstance(role, Prospective):
         core.become_candidate()
@@ -184,7 +185,7 @@ def on_vote_failed(core: RaftCore, failure: Failure, in_flight: InFlight) -> Non
         role.ballots.unreachable.add(in_flight.peer)
 
 
-# ---------------------------------------------------------------- a leader's beginning
+# --- BeginQuorumEpoch ---
 
 
 def on_begin_quorum_epoch_request(core: RaftCore, request: BeginQuorumEpochRequest, token: Any) -> None:
@@ -193,7 +194,8 @@ def on_begin_quorum_epoch_request(core: RaftCore, request: BeginQuorumEpochReque
         error = ErrorCode.INVALID_REQUEST
     role = core.role
     endpoints = request.endpoints or (role.endpoints if isinstance(role, Prospective) else ())
-    if error is None and isinstance(role, Prospective) and endpoints:  # it knew of that leader, and took it for dead
+    # the leader that this replica presumed dead is alive
+    if error is None and isinstance(role, Prospective) and endpoints:
         core.become_follower(request.epoch, request.leader_id, endpoints)
     if error is None and not is_meant_for(core, request.voter):
         error = ErrorCode.INVALID_VOTER_KEY
@@ -202,7 +204,7 @@ def on_begin_quorum_epoch_request(core: RaftCore, request: BeginQuorumEpochReque
 
 
 def tell_of_leadership(core: RaftCore, role: Leader) -> None:
-    """Send BeginQuorumEpoch to voters that have not been heard of lately, now and then."""
+    """Periodically send BeginQuorumEpoch to the voters that have not fetched recently."""
     removed, core.removed_leader = core.removed_leader, None
     if removed is not None:
         core.send_to_voter(removed, BeginQuorumEpochRequest(role.epoch, core.key.id, core.own_endpoints, removed.key))
@@ -223,7 +225,7 @@ def on_begin_quorum_epoch_response(core: RaftCore, response: BeginQuorumEpochRes
     if handled is not None:
         return handled
     if response.error == ErrorCode.INVALID_VOTER_KEY:
-        return True  # as above
+        return True  # the node's disk was replaced, so that voter no longer exists
     if response.error:
         return core.unexpected(response, in_flight)
     if isinstance(core.role, Leader) and isinstance(in_flight.peer, int):
@@ -233,12 +235,12 @@ def on_begin_quorum_epoch_response(core: RaftCore, response: BeginQuorumEpochRes
     return True
 
 
-# ---------------------------------------------------------------- a leader's end
+# --- EndQuorumEpoch ---
 
 
 def poll_resigned(core: RaftCore, role: Resigned) -> None:
     if not core.shutting_down and core.now >= role.election_deadline:
-        # The epoch has to rise: in this one the replica has been leader, and others would still name it.
+        # Move to the next epoch, because other replicas still regard this one as the leader of the current epoch.
         return core.become_unattached(role.epoch + 1)
     for voter in core.log.voters:
         if voter.id in role.unacknowledged and core.peers.is_ready(voter.id, core.now):
@@ -246,7 +248,8 @@ def poll_resigned(core: RaftCore, role: Resigned) -> None:
                 voter, EndQuorumEpochRequest(role.epoch, core.key.id, core.own_endpoints, role.preferred)
             )
     if not core.is_voter and not role.unacknowledged and not core.shutting_down:
-        # Nobody may tell it who leads next. Not in a later epoch: whoever stands would have to begin again.
+        # A removed voter may receive no BeginQuorumEpoch, so it looks for the new leader itself. It stays in this
+        # epoch, because a higher one would make the candidates restart their election.
         core.fetch_from_anybody()
     return None
 
@@ -266,7 +269,10 @@ def on_end_quorum_epoch_request(core: RaftCore, request: EndQuorumEpochRequest, 
 
 
 def _turn_ms(core: RaftCore, preferred: tuple[ReplicaKey, ...]) -> float:
-    """How long to wait for better successors: nothing for the first, then exponentially more up to the maximum."""
+    """Return this replica's election backoff after the leader resigned.
+
+    The first preferred successor does not wait. Later ones wait exponentially longer, up to the maximum backoff.
+    """
     if not preferred:
         return core.random() * core.options.startup_election_timeout_ms
     longest = core.options.election_backoff_max_ms

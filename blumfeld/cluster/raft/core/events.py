@@ -1,7 +1,7 @@
-"""What happens to a replica, and what it wants done: the two alphabets of `core.step(now, event) → effects`.
+"""The events and effects of the Raft state machine: `core.step(now, event)` returns a list of effects.
 
-Owns the data types and nothing else. Time is in milliseconds of a monotonic clock. Effects are to be carried out in
-their order; none may overtake a `PersistElection` before it is durable.
+Times are milliseconds of a monotonic clock. Effects must be executed in order, and no effect that follows a
+`PersistElection` may run until the election state is durable.
 """
 
 from __future__ import annotations
@@ -14,29 +14,29 @@ from blumfeld.cluster.raft.core.voters import Endpoint, VoterSet
 from blumfeld.cluster.raft.listener import LeaderAndEpoch, OffsetAndEpoch
 from blumfeld.cluster.raft.quorum_state import ElectionState
 
-# ---------------------------------------------------------------- events
+# --- Events ---
 
 
 class Tick(NamedTuple):
-    """The time of `core.next_deadline` has come. Harmless at any other time."""
+    """A timer event, due at `core.next_deadline`. It is harmless at any other time."""
 
 
 class Received(NamedTuple):
-    """A request of another replica; `token` comes back in the `Reply`."""
+    """A request from another node. `token` is passed back in the `Reply` effect."""
 
     request: Request
     token: Any
 
 
 class Answered(NamedTuple):
-    """The answer to the `Send` of that correlation id."""
+    """The response to the `Send` effect with this correlation id."""
 
     correlation_id: int
     response: Response
 
 
 class Failure(Enum):
-    """Why a request got no answer."""
+    """The reason why a request received no response."""
 
     LOST = "the connection broke, or no answer came in time"
     REFUSED = "nobody listens there: the process is gone, or not there yet"
@@ -44,14 +44,14 @@ class Failure(Enum):
 
 
 class Failed(NamedTuple):
-    """No answer will come to the `Send` of that correlation id."""
+    """The failure of the `Send` effect with this correlation id. No response will follow."""
 
     correlation_id: int
     failure: Failure
 
 
 class Append(NamedTuple):
-    """The state machine of the leader of `epoch` appends so many records as one batch."""
+    """A request by the leader of `epoch` to append `record_count` records as one batch."""
 
     epoch: int
     record_count: int
@@ -59,20 +59,20 @@ class Append(NamedTuple):
 
 
 class Flushed(NamedTuple):
-    """A `Flush` is done."""
+    """The completion of a `Flush` effect."""
 
     generation: int
     up_to: int
 
 
 class SnapshotTaken(NamedTuple):
-    """The state machine's own snapshot is durable."""
+    """A notification that a locally generated snapshot is durable."""
 
     id: OffsetAndEpoch
 
 
 class SnapshotInstalled(NamedTuple):
-    """A downloaded snapshot is complete, checked and durable; what it says of voters and kraft.version."""
+    """A notification that a downloaded snapshot is validated and durable, with its voter set and kraft.version."""
 
     id: OffsetAndEpoch
     voters: VoterSet | None
@@ -80,44 +80,44 @@ class SnapshotInstalled(NamedTuple):
 
 
 class SnapshotRejected(NamedTuple):
-    """A downloaded snapshot did not read as one."""
+    """A notification that a downloaded snapshot failed validation."""
 
     id: OffsetAndEpoch
 
 
 class Clean(NamedTuple):
-    """Retention wants the log to start at this snapshot, and older snapshots gone."""
+    """A request by log retention to advance the log start offset to this snapshot and delete older snapshots."""
 
     id: OffsetAndEpoch
 
 
 class PeerUnreachable(NamedTuple):
-    """Positive evidence that a node's process is gone: its connection broke *and* a new one was refused."""
+    """Evidence that a node's process is down: its connection was lost and a new connection was refused."""
 
     node_id: int
     evidence: str = ""
 
 
 class Stalled(NamedTuple):
-    """Our own loop stood still: that time counts against nobody."""
+    """A notification that the local event loop was blocked. Timeouts are extended by `duration_ms`."""
 
     duration_ms: float
 
 
 class Resign(NamedTuple):
-    """The state machine cannot go on leading `epoch`."""
+    """A request by the controller to give up the leadership of `epoch`."""
 
     epoch: int
 
 
 class Upgrade(NamedTuple):
-    """The state machine of the leader of `epoch` has kraft.version raised from 0."""
+    """A request by the leader of `epoch` to upgrade kraft.version from 0 to 1."""
 
     epoch: int
 
 
 class Shutdown(NamedTuple):
-    """Leave gracefully."""
+    """A request to shut the replica down gracefully."""
 
 
 Event: TypeAlias = (
@@ -138,24 +138,26 @@ Event: TypeAlias = (
     | Shutdown
 )
 
-# ---------------------------------------------------------------- effects
+# --- Effects ---
 
 
 class PersistElection(NamedTuple):
-    """Make epoch, vote and leader durable before any effect that follows."""
+    """Make the epoch, vote and leader durable before executing any later effect."""
 
     state: ElectionState
 
 
 class AppendRecords(NamedTuple):
-    """Append the payload of an `Append` as one batch at this place."""
+    """Append the payload of an `Append` event as one batch with the given offsets and epoch."""
 
     batch: BatchInfo
     payload: Any
 
 
 class AppendEpochStart(NamedTuple):
-    """Append the control batch that opens an epoch: LeaderChange, and KRaftVersion and Voters where they are due."""
+    """Append the first control batch of an epoch: a LeaderChange record, plus KRaftVersion and Voters records if
+    needed.
+    """
 
     batch: BatchInfo
     leader_id: int
@@ -164,46 +166,46 @@ class AppendEpochStart(NamedTuple):
 
 
 class AppendVoters(NamedTuple):
-    """Append the control batch of a voter set that changes within an epoch. It counts from now on."""
+    """Append a control batch that changes the voter set within an epoch. The new set takes effect immediately."""
 
     batch: BatchInfo
 
 
 class AppendFetched(NamedTuple):
-    """Append these batches, the first ones of a fetch response's records, as they are."""
+    """Append the given leading batches of a fetch response's records unchanged."""
 
     batches: tuple[BatchInfo, ...]
     records: Any
 
 
 class Truncate(NamedTuple):
-    """Drop everything at and above `offset`."""
+    """Remove all records at and above `offset` from the log."""
 
     offset: int
 
 
 class ResetLog(NamedTuple):
-    """Drop the whole log: it starts and ends at this snapshot's end, and older snapshots go."""
+    """Empty the log, restart it at the end offset of this snapshot, and delete older snapshots."""
 
     id: OffsetAndEpoch
 
 
 class AdvanceLogStart(NamedTuple):
-    """Drop what lies below `offset`, and these snapshots."""
+    """Advance the log start offset to `offset` and delete the `obsolete` snapshots."""
 
     offset: int
     obsolete: tuple[OffsetAndEpoch, ...]
 
 
 class Flush(NamedTuple):
-    """Make the log durable; answer with `Flushed`. There is never more than one under way."""
+    """Flush the log to disk, then post a `Flushed` event. At most one flush is in progress at a time."""
 
     generation: int
     up_to: int
 
 
 class Send(NamedTuple):
-    """Send a request; answer with `Answered` or `Failed`."""
+    """Send a request to a peer, then post a `ResponseReceived` or `RequestFailed` event."""
 
     correlation_id: int
     node_id: int | None
@@ -213,14 +215,14 @@ class Send(NamedTuple):
 
 
 class Reply(NamedTuple):
-    """Answer a `Received` request."""
+    """Send the response to the request of a `RequestReceived` event."""
 
     token: Any
     response: Response
 
 
 class ReplyWithRecords(NamedTuple):
-    """Answer a fetch with up to `max_bytes` of the log from `offset` on, as it is now."""
+    """Respond to a Fetch request with up to `max_bytes` of the current log, starting at `offset`."""
 
     token: Any
     response: FetchResponse
@@ -229,7 +231,10 @@ class ReplyWithRecords(NamedTuple):
 
 
 class ReplyWithSnapshot(NamedTuple):
-    """Answer with up to `max_bytes` of a snapshot from `position` on; POSITION_OUT_OF_RANGE beyond its end."""
+    """Respond to a FetchSnapshot request with up to `max_bytes` of a snapshot, starting at `position`.
+
+    A position beyond the end of the snapshot gives POSITION_OUT_OF_RANGE.
+    """
 
     token: Any
     response: FetchSnapshotResponse
@@ -239,7 +244,7 @@ class ReplyWithSnapshot(NamedTuple):
 
 
 class WriteSnapshotPart(NamedTuple):
-    """Append bytes to the snapshot being downloaded, whose size is `position` (0: begin anew)."""
+    """Append bytes to the snapshot being downloaded. `position` is its current size; 0 starts a new download."""
 
     id: OffsetAndEpoch
     position: int
@@ -247,38 +252,38 @@ class WriteSnapshotPart(NamedTuple):
 
 
 class InstallSnapshot(NamedTuple):
-    """The download is complete: check it, make it durable; answer `SnapshotInstalled` or `SnapshotRejected`."""
+    """Validate a downloaded snapshot and make it durable, then post `SnapshotInstalled` or `SnapshotRejected`."""
 
     id: OffsetAndEpoch
 
 
 class AbandonSnapshot(NamedTuple):
-    """Throw the incomplete download away."""
+    """Discard a downloaded or partially downloaded snapshot."""
 
     id: OffsetAndEpoch
 
 
 class HighWatermark(NamedTuple):
-    """Everything below `offset` is committed."""
+    """A notification that the high watermark has advanced: all records below `offset` are committed."""
 
     offset: int
 
 
 class LeaderChanged(NamedTuple):
-    """There is another leader, or none; `epoch_start_offset` only where this replica leads."""
+    """A notification that the leader or epoch has changed. `epoch_start_offset` is set only if this replica leads."""
 
     leader: LeaderAndEpoch
     epoch_start_offset: int = -1
 
 
 class Complaint(NamedTuple):
-    """A peer said something that cannot be: worth a line in the log."""
+    """Log a warning about an invalid or unexpected message from a peer."""
 
     text: str
 
 
 class ShutdownComplete(NamedTuple):
-    """Nothing is left to do before the process ends."""
+    """A notification that the graceful shutdown has finished and the process may exit."""
 
 
 Effect: TypeAlias = (

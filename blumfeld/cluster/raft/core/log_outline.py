@@ -1,13 +1,13 @@
-"""The log as the core sees it: offsets, epochs, snapshots and voter sets, but not one record.
+"""The Raft core's view of the log: offsets, epochs, snapshots and voter sets, without the records.
 
-Owns the shape of one replica's log, which decides everything in Raft; the records lie in `storage/`, and the driver
-keeps the two in step by carrying effects out in order.
+All Raft decisions are based on this outline. The driver keeps the stored log consistent with it by executing effects in
+order.
 
-Invariants
-- start_offset ≤ durable_offset ≤ end_offset; a snapshot ends at start_offset wherever that is above 0.
-- Epochs ascend, and so do their start offsets. An entry (epoch, start) holds until the next one's start.
-- `generation` rises with each truncation, so that a flush begun before it proves nothing afterwards.
-- The voter history has the set in force at every offset from start_offset on.
+Invariants:
+- start_offset ≤ durable_offset ≤ end_offset. If start_offset is above 0, a snapshot ends there.
+- Epochs and their start offsets increase. An entry (epoch, start) applies up to the start of the next entry.
+- `generation` increases with every truncation, so that a flush begun before a truncation is ignored.
+- The voter history contains the voter set in effect at every offset from start_offset on.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ from blumfeld.cluster.raft.core.voters import NO_VOTERS, VoterSet
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
 
 BOOTSTRAP_SNAPSHOT = OffsetAndEpoch(0, 0)
-"""Made by formatting; never replicated. What it says goes into the log with the first epoch."""
+"""The id of the snapshot written by formatting. It is never replicated; the first leader copies it into the log."""
 
 NOT_IN_THE_LOG = -1
 
 
 class Position(Enum):
-    """How a fetch position relates to the leader's log."""
+    """The result of validating a fetch offset and epoch against the leader's log."""
 
     VALID = "in the log"
     DIVERGING = "the logs part before it"
@@ -41,7 +41,7 @@ class _Voters(NamedTuple):
 
 
 class LogOutline:
-    """The mutable shape of the log. All positions are offsets; ends are exclusive."""
+    """The offsets, epochs, snapshots and voter sets of one replica's log. End offsets are exclusive."""
 
     __slots__ = (
         "_history",
@@ -63,7 +63,10 @@ class LogOutline:
         voters: VoterSet = NO_VOTERS,
         kraft_version: int = 0,
     ) -> None:
-        """A log as it was opened: all of it durable. `voters` come from formatting or configuration; see `note`."""
+        """Create the outline of a newly opened log, all of which is durable.
+
+        `voters` is the initial set from formatting or configuration. Later sets are added with `apply_control_batch`.
+        """
         assert start_offset == 0 or any(snapshot.offset == start_offset for snapshot in snapshots)
         self.start_offset = start_offset
         self.end_offset = end_offset
@@ -73,11 +76,11 @@ class LogOutline:
         self.snapshots: list[OffsetAndEpoch] = sorted(snapshots)
         self._history = [_Voters(NOT_IN_THE_LOG, voters, kraft_version)]
 
-    # ------------------------------------------------------------ what it says
+    # --- Queries ---
 
     @property
     def last_epoch(self) -> int:
-        """The epoch of the last record; of the snapshot where the log is empty; 0 where there is nothing."""
+        """The epoch of the last record, or that of the latest snapshot if the log is empty, or 0 if there is neither."""
         if self.epochs:
             return self.epochs[-1][0]
         return self.snapshots[-1].epoch if self.snapshots else 0
@@ -92,17 +95,17 @@ class LogOutline:
 
     @property
     def voters(self) -> VoterSet:
-        """The set in force."""
+        """The current voter set."""
         return self._history[-1].voters
 
     @property
     def earlier_voters(self) -> VoterSet:
-        """The set before the one in force, as far as the log goes back."""
+        """The previous voter set, or the current one if the history has no other."""
         return self._history[-2 if len(self._history) > 1 else -1].voters
 
     @property
     def voters_offset(self) -> int:
-        """Where the set in force was written; NOT_IN_THE_LOG for the one from formatting or configuration."""
+        """The offset of the current voter set, or NOT_IN_THE_LOG if it comes from formatting or configuration."""
         return self._history[-1].offset
 
     @property
@@ -110,14 +113,14 @@ class LogOutline:
         return self._history[-1].kraft_version
 
     def voters_at(self, offset: int) -> tuple[VoterSet, int]:
-        """Voters and kraft.version as they were once `offset` was written."""
+        """Return the voter set and kraft.version in effect after the record at `offset`."""
         for entry in reversed(self._history):
             if entry.offset <= offset:
                 return entry.voters, entry.kraft_version
         return self._history[0].voters, self._history[0].kraft_version
 
     def end_offset_for_epoch(self, epoch: int) -> OffsetAndEpoch:
-        """The largest epoch not above `epoch`, and where it ends."""
+        """Return the largest epoch that is not above `epoch`, together with its end offset."""
         end = self.end_offset
         for entry_epoch, start in reversed(self.epochs):
             if entry_epoch <= epoch:
@@ -126,7 +129,10 @@ class LogOutline:
         return self.snapshots[0] if self.start_offset > 0 else BOOTSTRAP_SNAPSHOT
 
     def locate(self, offset: int, epoch: int) -> tuple[Position, OffsetAndEpoch]:
-        """Whether a log that ends at `offset` with a record of `epoch` is a prefix of this one; else what to do."""
+        """Check whether a follower's log that ends at `offset` in `epoch` is a prefix of this log.
+
+        If it is not, the result includes the diverging epoch or the snapshot that the follower must fetch.
+        """
         if offset == 0:
             latest = self.latest_snapshot
             if latest is not None and latest != BOOTSTRAP_SNAPSHOT:
@@ -142,7 +148,7 @@ class LogOutline:
         return Position.VALID, OffsetAndEpoch(offset, epoch)
 
     def truncation_point(self, diverging: OffsetAndEpoch) -> int:
-        """Where to cut, when the leader says that the logs part after `diverging`."""
+        """Return the offset to truncate the log to, given the diverging epoch from the leader's fetch response."""
         if diverging.epoch == 0:
             return min(diverging.offset, self.end_offset)
         local = self.end_offset_for_epoch(diverging.epoch)
@@ -150,10 +156,10 @@ class LogOutline:
             return min(local.offset, diverging.offset)
         return local.offset
 
-    # ------------------------------------------------------------ what happens to it
+    # --- Updates ---
 
     def note(self, batch: BatchInfo) -> None:
-        """Take voters and kraft.version from a batch that is in the log (or, at an offset below it, in a snapshot)."""
+        """Add the voter set and kraft.version of a control batch from the log or a snapshot to the voter history."""
         last = self._history[-1]
         voters = last.voters if batch.voters is None else batch.voters
         version = last.kraft_version if batch.kraft_version is None else batch.kraft_version
@@ -169,14 +175,14 @@ class LogOutline:
             self.note(batch)
 
     def flushed(self, generation: int, up_to: int) -> bool:
-        """A flush is done; whether it counts."""
+        """Record a completed flush. Return False if it is outdated or covers no new records."""
         if generation != self.generation or up_to <= self.durable_offset:
             return False
         self.durable_offset = min(up_to, self.end_offset)
         return True
 
     def truncate(self, offset: int) -> None:
-        """Drop everything at and above `offset`."""
+        """Remove all records at and above `offset` from the outline."""
         assert self.start_offset <= offset
         if offset >= self.end_offset:
             return
@@ -193,7 +199,7 @@ class LogOutline:
         self.snapshots.append(snapshot)
 
     def reset(self, snapshot: OffsetAndEpoch, voters: VoterSet | None, kraft_version: int) -> None:
-        """Start anew at a snapshot's end."""
+        """Empty the log and restart it at the end offset of `snapshot`."""
         static = self._history[0]
         if voters is None:
             self._history = [_Voters(NOT_IN_THE_LOG, static.voters, static.kraft_version)]
@@ -205,7 +211,7 @@ class LogOutline:
         self.generation += 1
 
     def advance_start(self, snapshot: OffsetAndEpoch) -> tuple[OffsetAndEpoch, ...]:
-        """Start at one of the snapshots' ends; returns the snapshots that are obsolete now."""
+        """Advance the log start offset to the end of `snapshot`, and return the snapshots that are now obsolete."""
         assert snapshot in self.snapshots
         assert self.start_offset <= snapshot.offset <= self.end_offset
         self.start_offset = snapshot.offset

@@ -1,8 +1,7 @@
-"""The quorum's messages as the core sees them: flat, for the one partition there is.
+"""The Raft core's requests and responses, flattened for the single metadata partition.
 
-Owns the vocabulary of requests and responses between replicas. Kafka's nested messages of the same names are translated
-at the edge (`cluster/raft/rpc/apis.py`); endpoints, cluster id and topic checks live there too. `records` and `data`
-are opaque.
+`cluster/raft/rpc/apis.py` converts them to and from the Kafka messages of the same names, and validates the endpoints,
+cluster id and topic. The core treats `records` and `data` as opaque.
 """
 
 from __future__ import annotations
@@ -15,11 +14,14 @@ from blumfeld.protocol.errors import ErrorCode
 
 UNKNOWN_HIGH_WATERMARK = -1
 NO_HIGH_WATERMARK_SUPPORT = 0x7FFF_FFFF_FFFF_FFFF
-"""What a fetch says that is older than version 18 (KIP-1166): it never waits for a high watermark."""
+"""The high watermark of a Fetch request older than version 18 (KIP-1166).
+
+A change of the leader's high watermark alone never completes such a fetch.
+"""
 
 
 class BatchInfo(NamedTuple):
-    """What the core must know of a batch: its place, and whether it changes the voters or kraft.version."""
+    """The offsets and epoch of a record batch, and the voter set or kraft.version that it sets, if any."""
 
     base_offset: int
     last_offset: int
@@ -30,7 +32,9 @@ class BatchInfo(NamedTuple):
 
 
 class VoteRequest(NamedTuple):
-    """Asks for a vote in `epoch`; a pre-vote (KIP-996) only asks whether one would be given in the next."""
+    """A request for a vote in `epoch`. A pre-vote (KIP-996) only asks whether a vote would be granted in the next
+    epoch.
+    """
 
     epoch: int
     candidate: ReplicaKey
@@ -41,7 +45,7 @@ class VoteRequest(NamedTuple):
 
 
 class BeginQuorumEpochRequest(NamedTuple):
-    """The leader of `epoch` makes itself known."""
+    """A leader's announcement that it was elected for `epoch`."""
 
     epoch: int
     leader_id: int
@@ -50,7 +54,7 @@ class BeginQuorumEpochRequest(NamedTuple):
 
 
 class EndQuorumEpochRequest(NamedTuple):
-    """The leader of `epoch` resigns and names its successors, best first."""
+    """A leader's announcement that it resigns from `epoch`, with its preferred successors, best first."""
 
     epoch: int
     leader_id: int
@@ -59,7 +63,10 @@ class EndQuorumEpochRequest(NamedTuple):
 
 
 class FetchRequest(NamedTuple):
-    """Asks for what follows `offset`, whose predecessor is of `last_epoch`: an acknowledgement at the same time."""
+    """A request for the records from `offset` on, which also acknowledges all earlier records.
+
+    `last_epoch` is the epoch of the record before `offset`.
+    """
 
     epoch: int
     replica: ReplicaKey
@@ -71,7 +78,7 @@ class FetchRequest(NamedTuple):
 
 
 class FetchSnapshotRequest(NamedTuple):
-    """Asks for the bytes of a snapshot from `position` on."""
+    """A request for the bytes of a snapshot, starting at `position`."""
 
     epoch: int
     replica: ReplicaKey
@@ -81,27 +88,30 @@ class FetchSnapshotRequest(NamedTuple):
 
 
 class UpdateVoterRequest(NamedTuple):
-    """A voter of `epoch`'s leader says where it listens now, and which kraft.version it knows."""
+    """A voter's report to the leader of its current endpoints and supported kraft.version range."""
 
     epoch: int
     voter: Voter
 
 
 class AddVoterRequest(NamedTuple):
-    """That replica is to vote, too. The answer comes when this is committed, or else as soon as it is written."""
+    """A request to add a voter.
+
+    The response is sent when the change is committed or, without `ack_when_committed`, as soon as it is appended.
+    """
 
     voter: Voter
     ack_when_committed: bool = True
 
 
 class RemoveVoterRequest(NamedTuple):
-    """That very replica is to vote no more."""
+    """A request to remove the voter with this node id and directory id."""
 
     voter: ReplicaKey
 
 
 class VersionsRequest(NamedTuple):
-    """Asks a node that is to vote which kraft.version it knows. Its listener answers, not its core (ApiVersions)."""
+    """An ApiVersions request for the kraft.version range of a new voter. Its listener responds, not its Raft core."""
 
 
 class VoteResponse(NamedTuple):
@@ -127,7 +137,7 @@ class EndQuorumEpochResponse(NamedTuple):
 
 
 class FetchResponse(NamedTuple):
-    """Records, or where the logs part (`diverging`), or the snapshot to be fetched instead."""
+    """A fetch response with records, a diverging epoch, or the id of a snapshot to fetch instead."""
 
     error: ErrorCode
     epoch: int
@@ -160,7 +170,7 @@ class UpdateVoterResponse(NamedTuple):
 
 
 class ChangeVotersResponse(NamedTuple):
-    """To AddVoterRequest and RemoveVoterRequest: says nothing of epoch and leader."""
+    """The response to AddVoterRequest and RemoveVoterRequest. Its epoch and leader fields are unused."""
 
     error: ErrorCode
     epoch: int = 0
@@ -170,7 +180,7 @@ class ChangeVotersResponse(NamedTuple):
 
 
 class VersionsResponse(NamedTuple):
-    """Says nothing of epoch and leader."""
+    """The kraft.version range that a node supports. The epoch and leader fields are unused."""
 
     error: ErrorCode
     epoch: int = 0
@@ -204,7 +214,7 @@ Response: TypeAlias = (
 
 
 def sender_of(request: Request) -> int:
-    """The node that a request comes from; -1 where it may be anybody."""
+    """Return the id of the node that sent a request, or -1 if the request does not identify its sender."""
     if isinstance(request, VoteRequest):
         return request.candidate.id
     if isinstance(request, FetchRequest | FetchSnapshotRequest):

@@ -1,7 +1,4 @@
-"""The quorum's timeouts and limits, under the names of Kafka's properties.
-
-Owns the values one replica runs with; where they come from is `config/`'s business.
-"""
+"""Timeouts and limits of the metadata quorum."""
 
 from __future__ import annotations
 
@@ -9,12 +6,14 @@ from typing import NamedTuple
 
 
 class RaftOptions(NamedTuple):
-    """Milliseconds and bytes. Each field names its property."""
+    """The settings of one Raft replica, in milliseconds and bytes."""
 
     election_timeout_ms: int = 1000
-    """controller.quorum.election.timeout.ms; timeouts are drawn from [t, 2t)."""
+    """controller.quorum.election.timeout.ms. Each election timeout is random, between this value and twice this value.
+    """
     fetch_timeout_ms: int = 2000
-    """controller.quorum.fetch.timeout.ms; the leader resigns after 1.5 times this without a majority's fetches."""
+    """controller.quorum.fetch.timeout.ms. A leader resigns if no majority has fetched within 1.5 times this timeout.
+    """
     election_backoff_max_ms: int = 1000
     """controller.quorum.election.backoff.max.ms"""
     request_timeout_ms: int = 2000
@@ -22,23 +21,25 @@ class RaftOptions(NamedTuple):
     retry_backoff_ms: int = 20
     """controller.quorum.retry.backoff.ms"""
     unreachable_timeout_ms: int = 250
-    """How long a follower goes on waiting for a leader whose process is known to be gone."""
+    """The maximum time that a follower keeps waiting for a leader whose process is known to be down."""
     startup_election_timeout_ms: int = 150
-    """A voter that starts knows of no leader: it asks around within this time (pre-votes disturb nobody)."""
+    """The maximum delay before a starting voter without a leader sends pre-votes, which do not disrupt a leader."""
     auto_join: bool = False
-    """controller.quorum.auto.join.enable: a replica that could vote and does not asks to be a voter."""
+    """controller.quorum.auto.join.enable: whether a controller that is not a voter asks to be added as one."""
     replaces_itself: bool = False
-    """A replica whose node votes with another directory, which is lost, takes its place."""
+    """Whether this replica replaces a voter that has the same node id but a different, lost directory."""
     joins_once: bool = False
     """Like `auto_join`, but only until the replica has been a voter, so that it can be removed again."""
     joins_rebuilt_quorum: bool = False
     """A replica that starts with an empty log asks to be a voter if the quorum was rebuilt
     (`cluster/raft/history.py`)."""
     blank_voter_wait_ms: float = 0
-    """How long a voter with an empty log waits for the other voters (`cluster/raft/eligibility.py`); 0: it votes at
-    once."""
+    """The time that a voter with an empty log waits for the other voters before it votes; 0 disables the wait.
+
+    See `cluster/raft/eligibility.py`.
+    """
     loses_log_on_stop: bool = False
-    """Voters run in memory, so one that is still silent after `blank_voter_wait_ms` has no log worth waiting for."""
+    """Whether voters keep their logs in memory, so that one still silent after `blank_voter_wait_ms` has no log."""
     checks_history: bool = False
     """Whether to compare logs with each leader before following it (`cluster/raft/history.py`)."""
     fetch_max_wait_ms: int = 500
@@ -47,7 +48,7 @@ class RaftOptions(NamedTuple):
     snapshot_bytes: int = 20 << 20
     """metadata.log.max.record.bytes.between.snapshots"""
     snapshot_interval_ms: int = 3_600_000
-    """metadata.log.max.snapshot.interval.ms; 0 turns the timer off."""
+    """metadata.log.max.snapshot.interval.ms; 0 disables time-based snapshots."""
     segment_bytes: int = 1 << 30
     """metadata.log.segment.bytes"""
     segment_ms: int = 604_800_000

@@ -1,9 +1,8 @@
-"""Requests under way to other nodes: one at a time to each, and a pause after a failure.
+"""Tracking of in-flight Raft requests: at most one per peer, with backoff after a failure.
 
-Owns correlation ids, request deadlines and back-off. Knows nothing of what is asked. A node is its id, or, for a
-bootstrap server whose id is unknown, its endpoint.
+A peer is identified by its node id or, for a bootstrap server with an unknown id, by its endpoint.
 
-Invariant: an answer is expected once, by its correlation id; `reset` makes every answer under way unexpected.
+Invariant: each correlation id accepts at most one response. After `reset`, responses to earlier requests are ignored.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ MAX_BACKOFF_FACTOR = 5
 
 
 class InFlight(NamedTuple):
-    """A request whose answer is awaited."""
+    """A request that is waiting for its response."""
 
     peer: PeerKey
     request: Request
@@ -27,7 +26,7 @@ class InFlight(NamedTuple):
 
 
 class Peers:
-    """The bookkeeping of one replica's outgoing requests."""
+    """The correlation ids, deadlines and backoffs of one replica's outgoing requests."""
 
     __slots__ = ("_busy", "_correlation_id", "_failures", "_in_flight", "_pauses", "_retry_backoff_ms")
 
@@ -44,21 +43,21 @@ class Peers:
         return bool(self._in_flight)
 
     def is_ready(self, peer: PeerKey, now: float) -> bool:
-        """Whether a request may be sent: none is under way, and it is not pausing."""
+        """Return whether a request may be sent to `peer`: none is in flight and no backoff is active."""
         return peer not in self._busy and self._pauses.get(peer, 0) <= now
 
     def is_pausing(self, peer: PeerKey, now: float) -> bool:
         return self._pauses.get(peer, 0) > now
 
     def sent(self, peer: PeerKey, request: Request, deadline: float) -> int:
-        """Note a request that leaves now; returns its correlation id."""
+        """Record a request as in flight and return its correlation id."""
         self._correlation_id += 1
         self._in_flight[self._correlation_id] = InFlight(peer, request, deadline)
         self._busy[peer] = self._correlation_id
         return self._correlation_id
 
     def answered(self, correlation_id: int) -> InFlight | None:
-        """What the answer belongs to; None where it is not awaited any more."""
+        """Remove and return the in-flight request with this correlation id, or None if it is no longer tracked."""
         in_flight = self._in_flight.pop(correlation_id, None)
         if in_flight is not None:
             del self._busy[in_flight.peer]
@@ -68,26 +67,26 @@ class Peers:
         self._failures.pop(peer, None)
 
     def failed(self, peer: PeerKey, now: float) -> None:
-        """Pause: 20, 40, 60, … 100 ms with the default back-off."""
+        """Start a linearly increasing backoff for `peer`: 20, 40 and so on up to 100 ms by default."""
         failures = self._failures[peer] = min(self._failures.get(peer, 0) + 1, MAX_BACKOFF_FACTOR)
         self._pauses[peer] = now + self._retry_backoff_ms * failures
 
     def expire(self, now: float) -> None:
-        """Give up on requests past their deadline."""
+        """Fail the requests that are past their deadline."""
         for correlation_id, in_flight in list(self._in_flight.items()):
             if in_flight.deadline <= now:
                 self.answered(correlation_id)
                 self.failed(in_flight.peer, now)
 
     def reset(self) -> None:
-        """The role changed: forget what is under way, and all pauses."""
+        """Discard all in-flight requests and backoffs after a role change."""
         self._in_flight.clear()
         self._busy.clear()
         self._pauses.clear()
         self._failures.clear()
 
     def next_deadline(self, now: float) -> float:
-        """When a request expires or a pause ends."""
+        """Return the earliest time at which a request expires or a backoff ends."""
         deadline = float("inf")
         for in_flight in self._in_flight.values():
             deadline = min(deadline, in_flight.deadline)
@@ -97,6 +96,6 @@ class Peers:
         return deadline
 
     def shift(self, duration: float) -> None:
-        """Our loop stood still for so long: nobody had a chance to answer."""
+        """Extend the deadlines of in-flight requests by the time for which the event loop was blocked."""
         for correlation_id, in_flight in self._in_flight.items():
             self._in_flight[correlation_id] = in_flight._replace(deadline=in_flight.deadline + duration)

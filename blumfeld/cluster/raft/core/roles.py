@@ -1,20 +1,21 @@
-"""The roles a replica can be in, each with the state that lives as long as the role does.
+"""The roles of a Raft replica, each with the state that is kept while the replica has that role.
 
-Owns the data; what moves a replica from one role to another is in `election.py`, `replication.py` and
-`state_machine.py`.
+The transitions are implemented in `election.py`, `replication.py` and `state_machine.py`:
 
-    Unattached ──election timeout──▶ Prospective ──majority of pre-votes──▶ Candidate ──majority of votes──▶ Leader
-        ▲  ▲                          │   ▲                                   │                               │
-        │  └──lost, no known leader───┘   └────lost, or timed out─────────────┘        shutdown, resign, or no majority
-        │                             │                                                of fetches in time     │
-        │      lost, leader known     ▼                                                                       ▼
-        │                          Follower ──fetch timeout──▶ Prospective                                 Resigned
-        └───────────────────────────── a higher epoch without a known leader, from any role ◀─────────────────┘
+- Unattached or Follower to Prospective: the election timeout or fetch timeout expires.
+- Prospective to Candidate: a majority grants pre-votes.
+- Prospective to Follower, or to Unattached if no leader is known: the pre-vote is lost or times out.
+- Candidate to Leader: a majority grants votes.
+- Candidate to Prospective: the election is lost or times out.
+- Leader to Resigned: the leader shuts down, resigns, or receives no fetches from a majority in time.
+- Resigned to Unattached in the next epoch: the election timeout expires.
+- Any role to Unattached: the replica learns of a higher epoch without a known leader.
+- Any role to Follower: the replica learns of another leader in a higher epoch or, unless it is Leader or Resigned, in
+  the same epoch.
 
-A leader heard of, in the same epoch or a higher one, makes a Follower of any role but Leader and Resigned in that
-epoch. Observers are Unattached or Follower only.
+Observers are only ever Unattached or Follower.
 
-Invariant: one vote an epoch. `voted` survives every change of role within the epoch.
+Invariant: a replica votes at most once per epoch. `voted` is preserved across role changes within an epoch.
 """
 
 from __future__ import annotations
@@ -32,13 +33,14 @@ NEVER = float("inf")
 
 @dataclass(slots=True)
 class Ballots:
-    """The votes of one (pre-)election, among the voters at its beginning."""
+    """The votes of one election or pre-vote round, counted against the voter set at its start."""
 
     voters: VoterSet
     granted: set[int] = field(default_factory=set)
     rejected: set[int] = field(default_factory=set)
     unreachable: set[int] = field(default_factory=set)
-    """Nobody listens there. They are asked again, but once somebody has said no, there is no waiting for them."""
+    """The voters that refused the connection. They are retried, but count as rejections once any voter has rejected.
+    """
 
     @property
     def is_won(self) -> bool:
@@ -46,23 +48,23 @@ class Ballots:
 
     @property
     def is_lost(self) -> bool:
-        """Whether too few voters are left to win."""
+        """Whether too few voters remain to reach a majority."""
         out_of_reach = len(self.rejected) + (len(self.unreachable) if self.rejected else 0)
         return len(self.voters) - out_of_reach < self.voters.majority
 
     def count(self, voter_id: int, granted: bool) -> None:
-        """That voter has answered."""
+        """Record a voter's response."""
         self.unreachable.discard(voter_id)
         (self.granted if granted else self.rejected).add(voter_id)
 
     def is_open(self, voter_id: int) -> bool:
-        """Whether that voter has not answered."""
+        """Return whether the voter has not responded yet."""
         return voter_id not in self.granted and voter_id not in self.rejected
 
 
 @dataclass(slots=True)
 class Unattached:
-    """Knows of no leader that it could follow: one of a higher epoch is being elected, or its address is unknown."""
+    """The role of a replica that has no leader to follow, because none is elected or its endpoints are unknown."""
 
     epoch: int
     election_deadline: float
@@ -72,7 +74,7 @@ class Unattached:
 
 @dataclass(slots=True)
 class Prospective:
-    """Asks whether an election would be won, before disturbing anybody with a new epoch (KIP-996)."""
+    """The role of a replica that collects pre-votes to learn whether it could win before it bumps the epoch (KIP-996)."""
 
     epoch: int
     election_deadline: float
@@ -84,7 +86,7 @@ class Prospective:
 
 @dataclass(slots=True)
 class Candidate:
-    """Voted for itself in a new epoch and asks for the others' votes."""
+    """The role of a replica that has voted for itself in a new epoch and is requesting votes."""
 
     epoch: int
     election_deadline: float
@@ -96,7 +98,7 @@ class Candidate:
 
 @dataclass(slots=True)
 class Download:
-    """A snapshot on its way here: so many bytes have come."""
+    """A snapshot download in progress. `position` is the number of bytes received."""
 
     id: OffsetAndEpoch
     position: int = 0
@@ -104,11 +106,13 @@ class Download:
 
 @dataclass(slots=True)
 class Follower:
-    """Fetches from the epoch's leader.
+    """The role of a replica that fetches from the leader of its epoch.
 
-    `has_fetched`: the leader answered in this epoch, so pre-votes against it are refused; `suspected`: there is
-    evidence, or its own word, that it is gone, so they are not. `update_deadline`: when to see whether the voter set
-    has this replica right. `has_told`: the leader of a static quorum knows its directory.
+    Attributes:
+        has_fetched: whether a fetch from the leader has succeeded in this epoch. If so, pre-votes are rejected.
+        suspected: whether the leader has resigned or appears to be down. If so, pre-votes are granted again.
+        update_deadline: the next time to check this replica's entry in the voter set.
+        has_updated_leader: whether the leader of a static quorum has received this replica's directory id.
     """
 
     epoch: int
@@ -125,7 +129,7 @@ class Follower:
 
 @dataclass(slots=True)
 class Progress:
-    """What a leader knows of another replica. Times are the leader's; −1: never."""
+    """The leader's view of another replica's progress. Times are on the leader's clock, and -1 means never."""
 
     key: ReplicaKey
     end_offset: int = -1
@@ -137,7 +141,7 @@ class Progress:
 
 @dataclass(slots=True)
 class Parked:
-    """A fetch that found nothing new and waits."""
+    """A fetch that is waiting for new records or a new high watermark."""
 
     request: FetchRequest
     deadline: float
@@ -145,9 +149,10 @@ class Parked:
 
 @dataclass(slots=True)
 class VoterChange:
-    """A voter that joins or goes. Whoever asked for it is answered in the end, unless that has happened before.
+    """An addition or removal of a voter that is in progress. Its request receives exactly one response.
 
-    `joining`: whose versions are awaited; then `offset` is where the new set was written.
+    `joining` is set while the leader waits for the new voter's ApiVersions response. `offset` is set once the new voter
+    set has been appended.
     """
 
     token: Any
@@ -159,7 +164,7 @@ class VoterChange:
 
 @dataclass(slots=True)
 class Leader:
-    """Won its epoch. `high_watermark` is None until a record of its own epoch is committed."""
+    """The role of the elected leader. `high_watermark` is None until a record of its own epoch is committed."""
 
     epoch: int
     leader_id: int
@@ -175,11 +180,11 @@ class Leader:
     high_watermark: int | None = None
     change: VoterChange | None = None
     told: dict[int, Voter] = field(default_factory=dict)
-    """In a static quorum: what voters have said of themselves."""
+    """The directory ids, endpoints and versions that the voters of a static quorum have reported."""
 
     def regroup(self, voters: VoterSet) -> None:
-        """These are the voters from now on; what is known of each replica stays known."""
-        for voter in voters:  # of a static set only the id was known
+        """Reclassify the tracked replicas as voters or observers for a new voter set, keeping their progress."""
+        for voter in voters:  # a static voter set has no directory ids
             if voter.id in self.voters and self.voters[voter.id].key.directory_id == ZERO_UUID:
                 self.voters[voter.id].key = voter.key
         known = {**self.observers, **{progress.key: progress for progress in self.voters.values()}}
@@ -187,7 +192,7 @@ class Leader:
         self.observers = known
 
     def progress_of(self, key: ReplicaKey, voters: VoterSet) -> Progress:
-        """The progress of a replica, remembered among the voters if it is one."""
+        """Return the tracked state of a voter or observer, creating it if needed."""
         if key in voters:
             progress = self.voters.get(key.id)
             if progress is None:
@@ -201,7 +206,7 @@ class Leader:
 
 @dataclass(slots=True)
 class Resigned:
-    """Led this epoch and gave up: tells the voters, and votes for nobody in it."""
+    """The role of a leader that has resigned. It sends EndQuorumEpoch to the voters and grants no vote in this epoch."""
 
     epoch: int
     leader_id: int

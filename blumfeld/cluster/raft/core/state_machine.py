@@ -1,15 +1,15 @@
-"""The raft core: one replica of the metadata quorum as a pure state machine, `step(now, event) → effects`.
+"""The Raft core: one replica of the metadata quorum as a pure state machine that turns events into effects.
 
-Owns the replica's role, what it knows of its peers, and the shape of its log; decides everything and does nothing. It
-must never know sockets, clocks, files, records, or a source of chance but the one it was given. What happens is in
-`election.py`, `replication.py` and `snapshot.py`; here are the dispatch and the changes of role.
+The core holds the replica's role, its peer state and the outline of its log. It performs no I/O, and receives time and
+randomness as arguments. This module implements stepping and role changes; the handlers are in `election.py`,
+`replication.py`, `snapshot.py` and `voter_changes.py`.
 
-Invariants
-- At most one leader an epoch: one vote an epoch, durable before it is told (`PersistElection` comes first among a
-  step's effects).
-- A replica that was leader or candidate when it stopped has had its epoch: what it writes next is in a higher one, and
-  cannot be mistaken for what it may have lost.
-- Nothing assumes that the voter set stays as it is: it is read from the log's shape wherever it matters.
+Invariants:
+- Each epoch has at most one leader, because a replica votes once per epoch and persists its vote before responding.
+  `PersistElection` is always the first effect of a step.
+- A replica that stopped as leader or candidate never leads that epoch after a restart. Its next writes have a higher
+  epoch and cannot be confused with records that it may have lost.
+- The voter set can change at any time, so it is always read from the log outline.
 """
 
 from __future__ import annotations
@@ -62,16 +62,16 @@ from blumfeld.protocol.primitives import ZERO_UUID
 
 
 class RaftCore:
-    """One replica. Feed it events in order; carry out every effect in order.
+    """The state machine of one Raft replica. The caller passes events in order and executes all effects in order.
 
     Args:
-        key: this replica: node id and directory id.
-        endpoints: where it serves its peers.
-        listener: the name of the listener by which peers are called; that of the first of `endpoints` by default.
-        log: the shape of its log, as opened.
-        persisted: the election state as read from disk; None on the first start.
-        random: uniform in [0, 1): the only chance there is.
-        bootstrap: endpoints to ask for the leader while no voter is known, or none can be reached.
+        key: the node id and directory id of this replica.
+        endpoints: the endpoints on which this replica serves its peers.
+        listener: the name of the listener used to connect to peers. Defaults to that of the first endpoint.
+        log: the outline of the opened log.
+        persisted: the election state read from disk, or None on the first start.
+        random: returns a uniform random number in [0, 1). It is the only source of randomness.
+        bootstrap: the endpoints used to discover the leader while no voter is known or reachable.
         vote_floor: the end of a damaged log that this replica discarded.
     """
 
@@ -103,24 +103,27 @@ class RaftCore:
         self.installing: OffsetAndEpoch | None = None
         self.lost_elections = 0
         self.joins = options.auto_join or options.joins_once
-        """Whether it asks to be a voter."""
+        """Whether this replica asks the leader to add it as a voter."""
         self.joins_rebuilt_quorum = options.joins_rebuilt_quorum and log.end_offset == 0
         knows_its_past = persisted is not None and (vote_floor != START or persisted.voted is not None)
         is_blank = options.blank_voter_wait_ms > 0 and log.end_offset == 0 and not knows_its_past
         self.eligibility = Eligibility(vote_floor, is_blank=is_blank, always_gives_up=options.loses_log_on_stop)
         self.removed_leader: Voter | None = None
-        """It has handed over, and votes no more. Whoever leads next tells it so: Apache Kafka's asks none but bootstrap
-        servers, and those of its properties may all be gone."""
+        """The previous leader, if it resigned because it was removed from the voter set.
+
+        The next leader sends it BeginQuorumEpoch. A removed Apache Kafka controller looks for the leader only among its
+        bootstrap servers, which may all have been removed too.
+        """
         self.role: Role = Unattached(0, NEVER)
         self._persisted = persisted
         self._announced: LeaderAndEpoch | None = None
         self._shutdown_told = False
         self._effects: list[Effect] = []
 
-    # ------------------------------------------------------------ the outside
+    # --- Public interface ---
 
     def start(self, now: float) -> list[Effect]:
-        """Take up the role that the persisted state leaves open. To be called once, before any `step`."""
+        """Choose the initial role from the persisted election state. Call this once, before the first `step`."""
         self.now = now
         self.eligibility.give_up_at = now + self.options.blank_voter_wait_ms
         state = self._persisted or ElectionState()
@@ -131,7 +134,7 @@ class RaftCore:
         if state.epoch < self.log.last_epoch:
             self.role = Unattached(self.log.last_epoch, deadline)
         elif state.leader_id == self.key.id or (state.voted is not None and self.is_me(state.voted)):
-            # It stands in no epoch twice, and leads none again: the next one it can lead is a higher one.
+            # A restarted leader or candidate must not run again in the same epoch; it can only lead a higher one.
             self.role = Unattached(state.epoch, deadline, None, self.key)
         elif state.leader_id is not None and self._endpoints_of(state.leader_id):
             endpoints = self._endpoints_of(state.leader_id)
@@ -145,7 +148,7 @@ class RaftCore:
         return self._finish()
 
     def step(self, now: float, event: Event) -> list[Effect]:
-        """Take note of `event` at `now` (milliseconds, never descending); what is to be done, in order."""
+        """Process `event` at the monotonic time `now`, in milliseconds, and return the effects to execute in order."""
         if now > self.now:
             self.now = now
         EVENT_HANDLERS[type(event)](self, event)
@@ -153,7 +156,7 @@ class RaftCore:
 
     @property
     def next_deadline(self) -> float:
-        """When a `Tick` is due at the latest; infinite where only events matter."""
+        """The time by which the next `Tick` is due, or infinity if no timer is active."""
         role = self.role
         deadline = self.peers.next_deadline(self.now)
         if isinstance(role, Leader):
@@ -181,9 +184,10 @@ class RaftCore:
 
     @property
     def may_stand(self) -> bool:
-        """Whether it can be elected: it votes, or it may be the only one that knows that it is to go.
+        """Whether this replica may become a candidate: it is a voter, or its removal is not yet committed.
 
-        Then nobody else might win: it leads once more, until its going is committed.
+        A removed voter may be the only replica that has the removal record, in which case no other replica can win. It
+        then leads again until the removal is committed. In both cases its log must reach the vote floor.
         """
         log = self.log
         if self.eligibility.floor is not START and not self.eligibility.reaches_floor(log.end):
@@ -204,22 +208,22 @@ class RaftCore:
 
     @property
     def may_vote(self) -> bool:
-        """Whether it votes, or can be made a voter: then what it fetches on has to be on its disk."""
+        """Whether this replica is a voter or could be added as one, and must therefore flush its log before fetching."""
         return self.is_voter or bool(self.endpoints)
 
     def is_me(self, voter: ReplicaKey) -> bool:
-        """Whether that is this replica; in a static set only the id is known."""
+        """Return whether `voter` identifies this replica. A key without a directory id is matched by node id."""
         return voter.id == self.key.id and voter.directory_id in (ZERO_UUID, self.key.directory_id)
 
     @property
     def leader_and_epoch(self) -> LeaderAndEpoch:
-        """The leader, as others should hear of it: one that resigned is none."""
+        """The current leader and epoch as reported to others. A leader that has resigned is reported as None."""
         role = self.role
         return LeaderAndEpoch(None if isinstance(role, Resigned) else role.leader_id, role.epoch)
 
     @property
     def known_leader(self) -> tuple[int | None, tuple[Endpoint, ...]]:
-        """The leader and its endpoints, for answers."""
+        """The leader id and endpoints to include in responses."""
         role = self.role
         if isinstance(role, Leader):
             return role.leader_id, self.own_endpoints
@@ -229,10 +233,10 @@ class RaftCore:
 
     @property
     def own_endpoints(self) -> tuple[Endpoint, ...]:
-        """Where peers reach this replica: as configured, or else as the voter set has it."""
+        """The endpoints at which peers reach this replica, from the configuration or else from the voter set."""
         return self.endpoints or self._endpoints_of(self.key.id)
 
-    # ------------------------------------------------------------ effects
+    # --- Effects ---
 
     def emit(self, effect: Effect) -> None:
         self._effects.append(effect)
@@ -244,7 +248,7 @@ class RaftCore:
         self._effects.append(Complaint(text))
 
     def _finish(self) -> list[Effect]:
-        """Let timers and gates act, then collect the effects with what must be durable in front."""
+        """Poll the role until it stops changing, then return the step's effects with any `PersistElection` first."""
         if self.eligibility.is_blank or self.eligibility.floor is not START:
             self.eligibility.note_own_log(self.log.end)
         while True:
@@ -273,7 +277,7 @@ class RaftCore:
             isinstance(self.role, Resigned) and not self.role.unacknowledged
         )
 
-    # ------------------------------------------------------------ requests to others
+    # --- Outgoing requests ---
 
     def send(self, peer: PeerKey, node_id: int | None, endpoint: Endpoint, request: Request) -> None:
         timeout_ms = self.options.request_timeout_ms
@@ -286,11 +290,14 @@ class RaftCore:
         self.send(voter.id, voter.id, self.pick_endpoint(voter.endpoints), request)
 
     def pick_endpoint(self, endpoints: tuple[Endpoint, ...]) -> Endpoint:
-        """The endpoint of the listener by which peers are called, else the first."""
+        """Return the endpoint of the listener used to connect to peers, or the first endpoint if none matches."""
         return next((end for end in endpoints if end.name == self.listener), endpoints[0])
 
     def fetch_from_anybody(self) -> None:
-        """Ask somebody at random; whoever does not lead says who does, and who does takes the fetch for what it is."""
+        """Send a fetch to a random voter or bootstrap server to discover the leader.
+
+        The leader serves the fetch normally. Any other node responds with the leader that it knows.
+        """
         if self.peers.any_in_flight or not replication.may_fetch(self):
             return
         now = self.now
@@ -300,7 +307,7 @@ class RaftCore:
             for voter in voters
             if self.peers.is_ready(voter.id, now)
         ]
-        if not ready:  # none is known, or all have moved while this one was not there
+        if not ready:  # no voter is known, or all may have changed address while this replica was down
             known = {(end.host, end.port) for voter in self.log.voters for end in voter.endpoints}
             known.update((end.host, end.port) for end in self.endpoints)
             others = [end for end in self.bootstrap if not voters or (end.host, end.port) not in known]
@@ -316,13 +323,17 @@ class RaftCore:
     def random_election_timeout_ms(self) -> float:
         return self.options.election_timeout_ms * (1 + self.random())
 
-    # ------------------------------------------------------------ what answers say of the leader
+    # --- Leader information in responses ---
 
     def absorb(self, response: Response) -> bool | None:
-        """Learn epoch and leader from an answer. None: it is for us to go on with; else whether it was any good."""
+        """Update the epoch and leader from a response, like Kafka's `maybeHandleCommonResponse`.
+
+        Returns None if the caller must continue handling the response. Otherwise returns whether the response was
+        valid.
+        """
         error, epoch, leader_id, endpoints = response[:4]
         if leader_id == self.key.id and not isinstance(self.role, Leader):
-            leader_id = None  # it led, before it resigned or restarted, and not all have heard
+            leader_id = None  # the peer does not yet know that this replica resigned or restarted
         if epoch < self.epoch or error == ErrorCode.UNKNOWN_LEADER_EPOCH:
             return True
         if epoch > self.epoch or error in (ErrorCode.FENCED_LEADER_EPOCH, ErrorCode.NOT_LEADER_OR_FOLLOWER):
@@ -341,7 +352,10 @@ class RaftCore:
         return True
 
     def accept_leader(self, epoch: int, leader_id: int, endpoints: tuple[Endpoint, ...]) -> bool:
-        """Somebody says who leads `epoch`, which is not below ours. Follow, if need be; False: it cannot be true."""
+        """Accept `leader_id` as the leader of `epoch`, and become its follower if needed.
+
+        `epoch` must not be below the current epoch. Returns False if the claim contradicts the local election state.
+        """
         role = self.role
         endpoints = endpoints or self._endpoints_of(leader_id)
         if leader_id == self.key.id and epoch == role.epoch and isinstance(role, Leader):
@@ -351,7 +365,7 @@ class RaftCore:
             return False
         if epoch == role.epoch and role.leader_id is not None and not isinstance(role, Unattached):
             if isinstance(role, Follower) and endpoints and self.pick_endpoint(endpoints) not in role.endpoints:
-                role.endpoints = endpoints  # it has moved, and still leads
+                role.endpoints = endpoints  # the leader's address has changed
             return True
         if endpoints:
             self.become_follower(epoch, leader_id, endpoints)
@@ -363,10 +377,10 @@ class RaftCore:
         self.complain(f"{response.error.name} from {in_flight.peer} to {type(in_flight.request).__name__}")
         return False
 
-    # ------------------------------------------------------------ changes of role
+    # --- Role transitions ---
 
     def _become(self, role: Role) -> None:
-        """The one place where the role changes."""
+        """Switch to `role` and clean up the previous role. Every transition after `start` uses this method."""
         before = self.role
         assert role.epoch >= before.epoch
         self.role = role
@@ -386,9 +400,10 @@ class RaftCore:
             role.download = None
 
     def give_up_on_leader(self, role: Follower) -> None:
-        """The leader is gone, as far as evidence goes: wait for it no longer than a moment, and grant pre-votes.
+        """Mark the leader as suspected, so that this follower grants pre-votes and starts an election soon.
 
-        The moment is a random one, so that not all stand at once; an answer of the leader ends the suspicion.
+        The shortened timeout is random, so that followers do not all run at once. A successful fetch clears the
+        suspicion.
         """
         role.suspected = True
         patience_ms = self.options.unreachable_timeout_ms * (0.2 + 0.8 * self.random())
@@ -416,7 +431,7 @@ class RaftCore:
         self._become(Follower(epoch, leader_id, endpoints, deadline, self._voted_in(epoch), update_deadline=deadline))
 
     def _ballots(self) -> Ballots:
-        """With its own vote, where that counts."""
+        """Create the vote tally for a new election, including this replica's own vote if it is a voter."""
         return Ballots(self.log.voters, {self.key.id} if self.is_voter else set())
 
     def become_prospective(self) -> None:
@@ -434,7 +449,10 @@ class RaftCore:
         self._become(Candidate(self.epoch + 1, deadline, ballots, voted=self.key))
 
     def become_leader(self) -> None:
-        """Open the epoch with its control batch; without a committed record of its own it commits nothing."""
+        """Become the leader and append the epoch's first control batch.
+
+        A leader cannot commit earlier records until a record of its own epoch is committed.
+        """
         role = self.role
         assert isinstance(role, Candidate)
         assert role.ballots.is_won
@@ -458,7 +476,7 @@ class RaftCore:
         replication.appended(self, leader)
 
     def become_resigned(self) -> None:
-        """Stop leading; the voter whose log is longest is to go first."""
+        """Resign the leadership, and rank the other voters as successors by their log end offsets."""
         role = self.role
         assert isinstance(role, Leader)
         voters = self.log.voters

@@ -1,11 +1,11 @@
-"""Who may vote: replicas by id and directory, their endpoints, and the set they form.
+"""Replica keys, voters and voter sets.
 
-Owns the voter set and its history along the log. Knows nothing of elections. A replica is its node id *and* the id of
-the directory that holds its log (KIP-853): a node whose disk was replaced is a different replica, and its votes and
-fetches do not count as the old one's. In a static set (kraft.version 0) directory ids are unknown and match any.
+A replica is identified by its node id and the id of the directory that holds its log (KIP-853). A node whose disk was
+replaced is a different replica, so its votes and fetches do not count for the old one. In a static voter set
+(kraft.version 0), directory ids are unknown and match any directory.
 
-Invariant: a voter set is never changed, only replaced; the set in force is the last one written to the log, committed
-or not, so every change of it follows the log's appends and truncations.
+Invariant: voter sets are immutable. The current set is the last one in the log, whether or not it is committed, so it
+changes with appends and truncations.
 """
 
 from __future__ import annotations
@@ -17,14 +17,14 @@ from blumfeld.protocol.primitives import ZERO_UUID
 
 
 class ReplicaKey(NamedTuple):
-    """A replica: node id and directory id; ZERO_UUID where the directory is unknown."""
+    """The node id and directory id of a replica. The directory id is ZERO_UUID if it is unknown."""
 
     id: int
     directory_id: bytes = ZERO_UUID
 
 
 class Endpoint(NamedTuple):
-    """Where a node listens, under the listener's name."""
+    """The listener name, host and port of a node."""
 
     name: str
     host: str
@@ -59,7 +59,7 @@ class VoterSet:
         return len(self._voters)
 
     def __contains__(self, key: ReplicaKey) -> bool:
-        """Whether that very replica votes; a directory unknown on the voter's side matches any."""
+        """Return whether the replica is a voter. A voter with an unknown directory id matches any directory."""
         voter = self._voters.get(key.id)
         return voter is not None and voter.key.directory_id in (ZERO_UUID, key.directory_id)
 
@@ -78,27 +78,27 @@ class VoterSet:
 
     @property
     def text(self) -> str:
-        """For people: who, and where."""
+        """The voters' ids and addresses, formatted for log messages."""
         return ", ".join(f"{voter.id} at {end.host}:{end.port}" for voter in self for end in voter.endpoints[:1])
 
     @property
     def majority(self) -> int:
-        """How many voters decide."""
+        """The number of voters that form a majority."""
         return len(self._voters) // 2 + 1
 
     def get(self, node_id: int) -> Voter | None:
         return self._voters.get(node_id)
 
     def is_only(self, key: ReplicaKey) -> bool:
-        """Whether that replica votes alone."""
+        """Return whether the replica is the only voter."""
         return len(self._voters) == 1 and key in self
 
     def with_voter(self, voter: Voter) -> VoterSet:
-        """The set in which `voter` replaces the one of its id, or joins."""
+        """Return a copy of the set with `voter` added, replacing any voter with the same node id."""
         return VoterSet({**self._voters, voter.key.id: voter}.values())
 
     def without(self, node_id: int) -> VoterSet:
-        """The set that is left when the voter of that id goes."""
+        """Return a copy of the set without the voter that has this node id."""
         return VoterSet(voter for voter in self if voter.id != node_id)
 
 
