@@ -38,9 +38,9 @@ class Answered(NamedTuple):
 class Failure(Enum):
     """The reason why a request received no response."""
 
-    LOST = "the connection broke, or no answer came in time"
-    REFUSED = "nobody listens there: the process is gone, or not there yet"
-    UNSUPPORTED = "the other side does not know this request, or not in a version that can say it"
+    LOST = "the connection was lost or the request timed out"
+    REFUSED = "the connection was refused; the process is not running"
+    UNSUPPORTED = "the peer does not support the required version of this request"
 
 
 class Failed(NamedTuple):

@@ -30,8 +30,8 @@ class Position(Enum):
     """The result of validating a fetch offset and epoch against the leader's log."""
 
     VALID = "in the log"
-    DIVERGING = "the logs part before it"
-    SNAPSHOT = "before the log's start"
+    DIVERGING = "the logs diverge before this offset"
+    SNAPSHOT = "before the log start offset"
 
 
 class _Voters(NamedTuple):

@@ -361,7 +361,10 @@ class RaftCore:
         if leader_id == self.key.id and epoch == role.epoch and isinstance(role, Leader):
             return True
         if leader_id == self.key.id or (epoch == role.epoch and role.leader_id not in (None, leader_id)):
-            self.complain(f"node {leader_id} is said to lead epoch {epoch}, but here it is {self.leader_and_epoch}")
+            self.complain(
+                f"a peer reported node {leader_id} as the leader of epoch {epoch}, but the local state is "
+                f"{self.leader_and_epoch}"
+            )
             return False
         if epoch == role.epoch and role.leader_id is not None and not isinstance(role, Unattached):
             if isinstance(role, Follower) and endpoints and self.pick_endpoint(endpoints) not in role.endpoints:
@@ -374,7 +377,10 @@ class RaftCore:
         return True
 
     def unexpected(self, response: Response, in_flight: InFlight) -> bool:
-        self.complain(f"{response.error.name} from {in_flight.peer} to {type(in_flight.request).__name__}")
+        self.complain(
+            f"unexpected error {response.error.name} from {in_flight.peer} in response to "
+            f"{type(in_flight.request).__name__}"
+        )
         return False
 
     # --- Role transitions ---
