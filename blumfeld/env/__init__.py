@@ -1,6 +1,5 @@
-"""The only door to the world: clock, chance, disk and network.
+"""The I/O boundary: interfaces for the clock, randomness, the disk and the network.
 
-Everything below `launch/` reaches the outside through an `Env` that it was given; nothing else imports
-`time`, `random`, `os`, `socket` or opens a file. Each seam is a small Protocol with a real implementation and
-one that tests own.
+Code below `launch/` does all I/O through the `Env` passed to it. No other package there imports `time`, `random`, `os`
+or `socket`, or opens files. Each interface is a small Protocol with a real implementation and a test implementation.
 """

@@ -1,10 +1,9 @@
-"""Large blocks of memory go back to the system when they are freed.
+"""Make glibc return large memory blocks to the operating system when they are freed.
 
-The C library of Linux (glibc) maps large blocks one by one and gives them back. But each one that is freed raises the
-size from which on it does so, up to 32 MiB, and lets it keep twice as much: a few requests of many megabytes, or
-batches that unpack to them, would cost as much memory from then on.
-
-Owns the call, which Python does not have. With other libraries nothing happens.
+glibc allocates large blocks with mmap and unmaps them when they are freed. However, each such free raises the mmap
+threshold, up to 32 MiB, and lets glibc retain twice that amount. A few very large requests or decompressed batches
+would therefore raise memory use permanently. This module fixes the threshold with `mallopt`, which Python does not
+expose. It has no effect with other C libraries.
 """
 
 from __future__ import annotations
@@ -13,18 +12,18 @@ import sys
 from typing import Final
 
 LARGE_BYTES: Final = 4 << 20
-"""To map a block costs a fault for each of its pages: requests of usual sizes are spared that."""
+"""The mmap threshold. A mapped block costs one page fault per page, so requests of normal size stay below it."""
 _MAPPED_FROM: Final = -3
-"""M_MMAP_THRESHOLD of <malloc.h>."""
+"""The value of M_MMAP_THRESHOLD in <malloc.h>."""
 
 
 def give_back_large_blocks() -> bool:
-    """From now on, in the whole process. False where that cannot be chosen."""
+    """Set the mmap threshold for the whole process. Return False if the platform does not support this."""
     if sys.platform != "linux":
         return False
     try:
         import ctypes
 
         return bool(ctypes.CDLL(None).mallopt(_MAPPED_FROM, LARGE_BYTES))
-    except (ImportError, OSError, AttributeError):  # a Python without foreign functions, or another library
+    except (ImportError, OSError, AttributeError):  # Python lacks ctypes, or the C library is not glibc
         return False

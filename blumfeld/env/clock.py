@@ -1,8 +1,9 @@
-"""Time: the wall clock that records carry, and the monotonic clock that timers use.
+"""Clocks: wall-clock time for record timestamps and monotonic time for timers.
 
-Owns the readings and nothing else: no timers, no sleeping (those belong to the event loop). A test may own the wall
-clock, and with it `elapsed()`, by which clients' sessions, locks and quotas go; what nodes have among themselves goes
-by `monotonic()`. Invariant: `monotonic()` and `elapsed()` never go back; `time_ms()` may, as wall clocks do.
+This module only reads the time; timers and sleeping belong to the event loop. Tests can control the wall clock and
+`elapsed()`, which drives client sessions, record locks and quotas. Timeouts between nodes use `monotonic()`.
+
+Invariant: `monotonic()` and `elapsed()` never decrease; `time_ms()` can.
 """
 
 from __future__ import annotations
@@ -13,35 +14,35 @@ from typing import Protocol
 
 
 class Clock(Protocol):
-    """The readings of time."""
+    """A source of wall-clock and monotonic time."""
 
     def time_ms(self) -> int:
-        """Wall-clock time in milliseconds since 1970, UTC."""
+        """Return the wall-clock time in milliseconds since the Unix epoch."""
         ...
 
     def monotonic(self) -> float:
-        """Seconds since an arbitrary moment; never goes back."""
+        """Return the seconds since an arbitrary starting point. The value never decreases."""
         ...
 
     def elapsed(self) -> float:
-        """As `monotonic`, but a test may hold it and set it forward, with the wall clock."""
+        """Return monotonic seconds that a test can freeze and advance together with the wall clock."""
         ...
 
 
 class SystemClock:
-    """The machine's clocks."""
+    """The operating system's clocks."""
 
     __slots__ = ()
 
     def time_ms(self) -> int:
         return time.time_ns() // 1_000_000
 
-    monotonic = staticmethod(time.monotonic)  # read several times for each request: no call in between
+    monotonic = staticmethod(time.monotonic)  # bound directly because each request calls it several times
     elapsed = monotonic
 
 
 class ManualClock:
-    """A clock that stands still until it is advanced."""
+    """A test clock that moves only when `advance` is called."""
 
     __slots__ = ("_monotonic", "_time_ms")
 
@@ -58,7 +59,7 @@ class ManualClock:
     elapsed = monotonic
 
     def advance(self, seconds: float = 0.0, *, ms: int = 0) -> None:
-        """Move both readings forward by `seconds` plus `ms`; a negative sum is refused."""
+        """Advance both clocks by `seconds` plus `ms`. Raise ValueError if the sum is negative."""
         total_ms = round(seconds * 1000) + ms
         if total_ms < 0:
             raise ValueError(f"time only advances, not by {total_ms} ms")
@@ -66,12 +67,12 @@ class ManualClock:
         self._monotonic += total_ms / 1000
 
     def set_wall(self, time_ms: int) -> None:
-        """Set the wall clock, back too, as an administrator or NTP might; the monotonic reading stays."""
+        """Set the wall clock to any time, as NTP or an administrator might. The monotonic clock is unaffected."""
         self._time_ms = time_ms
 
 
 class AdjustableClock:
-    """A clock that can be set forward, and held: that of a broker whose test owns time. `monotonic()` goes on."""
+    """A broker clock that a test can freeze and advance. `monotonic()` keeps running normally."""
 
     __slots__ = ("_ahead_ms", "_base", "_elapsed_ahead", "_held", "monotonic")
 
@@ -84,7 +85,7 @@ class AdjustableClock:
 
     @property
     def ahead_ms(self) -> int:
-        """How far the wall clock is ahead of its base."""
+        """The offset of the wall clock from the base clock, in milliseconds."""
         return self.time_ms() - self._base.time_ms() if self._held else self._ahead_ms
 
     @property
@@ -98,11 +99,11 @@ class AdjustableClock:
         return self.monotonic() + self._elapsed_ahead if self._held is None else self._held[1]
 
     def hold(self, at_ms: int | None = None) -> None:
-        """Stand still, at a time of the wall clock if one is given."""
+        """Freeze the clock, at the wall-clock time `at_ms` if given."""
         self._held = (self.time_ms() if at_ms is None else at_ms, self.elapsed())
 
     def advance(self, seconds: float = 0.0, *, ms: int = 0) -> None:
-        """Jump forward by `seconds` plus `ms`; a negative sum is refused."""
+        """Advance the clock by `seconds` plus `ms`. Raise ValueError if the sum is negative."""
         total_ms = round(seconds * 1000) + ms
         if total_ms < 0:
             raise ValueError(f"time only advances, not by {total_ms} ms")
@@ -113,6 +114,6 @@ class AdjustableClock:
             self._elapsed_ahead += total_ms / 1000
 
     def release(self) -> None:
-        """Show the time of the base again, and run with it."""
+        """Unfreeze the clock and reset the wall-clock time to that of the base clock."""
         self._elapsed_ahead = self.elapsed() - self.monotonic()
         self._held, self._ahead_ms = None, 0

@@ -1,6 +1,6 @@
-"""The last descriptors of the process are kept for files.
+"""Reserve the last file descriptors of the process for files.
 
-Connections come and go, but a log that cannot open a file is out of service, and with it its whole directory.
+A rejected connection can be retried, but a log that cannot open a file takes its whole log directory offline.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ KEPT: Final = 64
 
 
 def are_scarce(descriptor: int) -> bool:
-    """Whether a new descriptor of this number is one of the last: systems give the lowest that is free."""
+    """Return whether a new descriptor is in the reserved range. The OS always assigns the lowest free number."""
     try:
         import resource
     except ImportError:  # Windows
@@ -23,9 +23,10 @@ def are_scarce(descriptor: int) -> bool:
 
 
 def another_descriptor(transport: asyncio.BaseTransport) -> int:
-    """One more of the plain socket below a transport. Its number stays its own when the transport has closed.
+    """Duplicate the descriptor of a transport's plaintext socket. The duplicate outlives the transport.
 
-    -1 where there is no such socket, or two thirds of the descriptors are taken: the others are for who has none yet.
+    Return -1 if the transport has no plaintext socket or two thirds of the descriptor limit are in use. The remaining
+    descriptors are left for new connections and files.
     """
     socket = transport.get_extra_info("socket")
     if socket is None or transport.get_extra_info("sslcontext") is not None:

@@ -1,8 +1,8 @@
-"""The socket below a transport, written to past it: how bytes of files leave without passing through this process.
+"""Write directly to a transport's socket, so that file contents can be sent with zero-copy `sendfile`.
 
-Owns a second descriptor of the socket: an event loop lets nobody wait for the one that its transport has. A connection
-ends only when both are closed. Knows no order of answers; who writes here sees to it that the transport has nothing to
-write itself.
+The socket's descriptor is duplicated because the event loop does not allow watching a descriptor that a transport uses.
+The connection closes only when both descriptors are closed. To keep responses in order, the caller must write only
+while the transport's write buffer is empty.
 """
 
 from __future__ import annotations
@@ -23,17 +23,20 @@ _HAS_SENDFILE = hasattr(os, "sendfile")
 _MORE = getattr(socket, "MSG_MORE", 0)
 _MOST_UNSENT: Final[int] = getattr(socket, "TCP_NOTSENT_LOWAT", 0)
 MOST_UNSENT_BYTES: Final = 256 << 10
-"""What the system takes for a peer beyond what is on its way to it. For one that reads nothing it would take megabytes:
-work that others wait for."""
+"""The limit on unsent bytes that the kernel buffers per socket (TCP_NOTSENT_LOWAT). Without it, a client that does not
+read would have megabytes queued, which delays other clients.
+"""
 
 MOST_WITHIN_HOST_BYTES: Final = 256 << 10
-"""What the system holds for a peer on this host, sent or not (Linux takes twice as much as it is told). What a peer's
-system does with a packet it does there while we send and while the peer reads: up to 4 MiB in one piece, by itself,
-during which nobody else gets that processor. On a network that much may have to be on its way."""
+"""The send buffer size for a peer on the same host (Linux doubles the value).
+
+For a local peer, the kernel does the receive-side work inside our send call or the peer's read call. With default
+buffers it processes up to 4 MiB at a time and monopolizes the CPU. Remote peers may need that much data in flight.
+"""
 
 
 class DirectSocket:
-    """One socket, by a descriptor of its own, which does not block."""
+    """A non-blocking socket with its own duplicate of the transport's descriptor."""
 
     __slots__ = ("_expects_much", "_loop", "_socket", "_waits", "descriptor")
 
@@ -43,42 +46,44 @@ class DirectSocket:
         self._loop = loop
         self._waits = self._expects_much = False
         if _MOST_UNSENT:
-            with suppress(OSError):  # it is no TCP, or not every system's
+            with suppress(OSError):  # not a TCP socket, or the option is unsupported
                 self._socket.setsockopt(socket.IPPROTO_TCP, _MOST_UNSENT, MOST_UNSENT_BYTES)
 
     def send(self, data: Buffer, *, more: bool) -> int:
-        """Write; how many bytes were taken. `more` follows at once. BlockingIOError where none are taken now."""
+        """Send data and return the number of bytes accepted. Raise BlockingIOError if the send buffer is full.
+
+        `more` tells the kernel that more data follows immediately (MSG_MORE).
+        """
         return self._socket.send(data, _MORE if more else 0)
 
     def expect_much(self) -> None:
-        """More than a turn's worth is to come: within a host, little of it is to be on its way at once."""
+        """Prepare for a large response by limiting the send buffer if the peer is on the same host."""
         if not self._expects_much:
             self._expects_much = True
-            with suppress(OSError):  # the peer has gone
+            with suppress(OSError):  # the peer has disconnected
                 if self._socket.getpeername()[:1] == self._socket.getsockname()[:1]:
                     self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, MOST_WITHIN_HOST_BYTES)
 
     def wait(self, callback: Callable[[], None]) -> None:
-        """Have `callback` called in every turn of the loop in which the socket takes something, until `rest`."""
+        """Call `callback` in every event loop iteration in which the socket is writable, until `unwatch` is called."""
         if not self._waits:
             self._waits = True
             self._loop.add_writer(self.descriptor, callback)
 
     def rest(self) -> None:
-        """Wait no longer."""
+        """Stop calling the callback passed to `watch`."""
         if self._waits:
             self._waits = False
             self._loop.remove_writer(self.descriptor)
 
     def close(self) -> None:
-        """Give the descriptor back; the connection stays."""
+        """Close the duplicate descriptor. The connection stays open."""
         self.rest()
         self._socket.close()
 
 
 def direct_socket(transport: asyncio.BaseTransport, loop: asyncio.AbstractEventLoop) -> DirectSocket | None:
-    """The plain TCP socket of a transport; None where there is none (TLS), no way to send from files, or hardly a
-    descriptor left."""
+    """Return a `DirectSocket` for the transport, or None with TLS, without sendfile, or if descriptors are scarce."""
     if not _HAS_SENDFILE or transport.get_extra_info("sslcontext") is not None:
         return None
     original = transport.get_extra_info("socket")

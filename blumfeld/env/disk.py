@@ -1,13 +1,13 @@
-"""The disk: files and directories behind two small Protocols, and the real ones.
+"""The `Disk` and `File` interfaces and their implementations on the real file system.
 
-Owns all file access of the package. Knows nothing of logs and their formats. Files are sequences of bytes
-addressed by position; there is no shared cursor, so a reader needs no lock against the one writer. Errors are
-`OSError` with their usual errno: ENOENT, EEXIST, ENOSPC, EIO …, on every disk alike; a lock that another
-process holds is `DiskBusy`.
+Files are read and written by position. There is no shared cursor, so readers need no lock against the single writer.
+Every implementation raises `OSError` with the usual errno (ENOENT, EEXIST, ENOSPC, EIO and so on), and `DiskBusy` if
+another process holds a lock.
 
-Invariants: an `append` either wrote everything or left the size as it was; nothing is durable before `sync()`
-(contents and size of the file) and `sync_directory()` (that a name exists, is gone, or is another's)
-returned.
+Invariants:
+- An `append` either writes all of its data or leaves the file size unchanged.
+- A file's contents and size are durable only after `sync()` returns.
+- A creation, removal or rename is durable only after `sync_directory()` returns.
 """
 
 from __future__ import annotations
@@ -31,55 +31,56 @@ class DiskBusy(OSError):
 
 
 class File(Protocol):
-    """One open file. Methods may be called from several threads as long as only one writes."""
+    """An open file. Several threads may use it concurrently if only one of them writes."""
 
     path: str
 
     @property
     def size(self) -> int:
-        """The file's length in bytes, preallocated zeros included."""
+        """The file's length in bytes, including preallocated zeros."""
         ...
 
     def append(self, parts: Buffer | Sequence[Buffer]) -> int:
-        """Write `parts` one after the other at the end; returns the position of the first byte."""
+        """Append `parts` in order and return the position of the first byte written."""
         ...
 
     def write_at(self, position: int, data: Buffer) -> None:
-        """Overwrite bytes at `position`, growing the file where needed."""
+        """Overwrite bytes at `position`, extending the file if necessary."""
         ...
 
     def read_at(self, position: int, size: int) -> Buffer:
-        """Up to `size` bytes from `position`; fewer at the end of the file. May wait for the device."""
+        """Read up to `size` bytes at `position`; fewer at the end of the file. May block on disk I/O."""
         ...
 
     def read_cached(self, position: int, size: int) -> Buffer | None:
-        """As `read_at`, but None where not all of it can be had without waiting."""
+        """Read like `read_at`, but return None if any of the bytes are not in the page cache."""
         ...
 
     def is_cached(self, position: int, size: int) -> bool:
-        """Whether these bytes are, by all signs, to be had without waiting for the device."""
+        """Return whether this byte range appears to be in the page cache."""
         ...
 
     def send_to(self, socket: int, position: int, size: int) -> int:
-        """Hand up to `size` bytes on to a socket that does not block, by its descriptor; how many it took.
+        """Send up to `size` bytes to a non-blocking socket descriptor and return the number of bytes sent.
 
-        BlockingIOError where it takes none now."""
+        Raise BlockingIOError if the socket's send buffer is full.
+        """
         ...
 
     def truncate(self, size: int) -> None:
-        """Cut the file to `size` bytes; a `size` beyond the end changes nothing."""
+        """Truncate the file to `size` bytes. Do nothing if the file is already that small."""
         ...
 
     def preallocate(self, size: int) -> None:
-        """Grow the file to `size` bytes with zeros that take no room until written; never shrinks it."""
+        """Extend the file to `size` bytes with sparse zeros. Never shrink the file."""
         ...
 
     def sync(self) -> None:
-        """Return when contents and size would survive a power cut. Waits for the device: use a thread."""
+        """Flush the file's contents and size to disk. This blocks, so call it from a worker thread."""
         ...
 
     def close(self) -> None:
-        """Give the handle back; doing so twice is harmless. Does not sync."""
+        """Close the file without syncing it. Closing twice is harmless."""
         ...
 
 
@@ -87,7 +88,7 @@ class Lock(Protocol):
     """A lock file held by this process."""
 
     def release(self) -> None:
-        """Let others have it; doing so twice is harmless."""
+        """Release the lock. Releasing twice is harmless."""
         ...
 
 
@@ -95,75 +96,75 @@ class Disk(Protocol):
     """A file system. Paths are plain strings; `blumfeld.env.paths` joins and splits them."""
 
     def open(self, path: str, *, create: bool = False, exclusive: bool = False, read_only: bool = False) -> File:
-        """Open a file. `create` makes it if missing; `exclusive` (with `create`) refuses an existing one."""
+        """Open a file. With `create`, create it if it is missing; with `exclusive` as well, fail if it exists."""
         ...
 
     def exists(self, path: str) -> bool:
-        """Whether there is a file or directory of that name."""
+        """Return whether a file or directory exists at `path`."""
         ...
 
     def is_directory(self, path: str) -> bool:
-        """Whether there is a directory of that name."""
+        """Return whether `path` is a directory."""
         ...
 
     def size(self, path: str) -> int:
-        """The length of a file in bytes."""
+        """Return the length of a file in bytes."""
         ...
 
     def modified_ms(self, path: str) -> int:
-        """When the file was last written to, in milliseconds since 1970."""
+        """Return a file's modification time in milliseconds since the Unix epoch."""
         ...
 
     def list(self, path: str) -> list[str]:
-        """The names in a directory, sorted."""
+        """Return the sorted names of a directory's entries."""
         ...
 
     def make_directories(self, path: str) -> None:
-        """Make a directory and those above it; existing ones are fine."""
+        """Create a directory and its missing parents. Do nothing if the directory exists."""
         ...
 
     def remove(self, path: str) -> None:
-        """Remove a file. Open handles go on working."""
+        """Remove a file. Open handles remain usable."""
         ...
 
     def remove_tree(self, path: str) -> None:
-        """Remove a directory with everything in it; one that is missing is fine."""
+        """Remove a directory recursively. Do nothing if the directory is missing."""
         ...
 
     def rename(self, source: str, target: str) -> None:
-        """Give a file or directory another name, replacing a file that has it."""
+        """Rename a file or directory, replacing any file at `target`."""
         ...
 
     def sync_directory(self, path: str) -> None:
-        """Return when creations, removals and renames of names in the directory would survive a power cut."""
+        """Make all creations, removals and renames in a directory durable."""
         ...
 
     def lock(self, path: str) -> Lock:
-        """Take the lock file at `path` (made if missing) for this process, or raise `DiskBusy`."""
+        """Lock the file at `path`, creating it if necessary. Raise `DiskBusy` if another process holds the lock."""
         ...
 
     def read_file(self, path: str) -> bytes:
-        """A small file's contents."""
+        """Return the whole contents of a small file."""
         ...
 
     def write_file_atomically(self, path: str, data: Buffer, sync: bool = True) -> None:
-        """Replace a small file so that a crash leaves the old or the new contents, never a mixture.
+        """Replace a small file atomically, so that a crash leaves either the old or the new contents.
 
-        With `sync` (the default) the new contents are durable on return.
+        With `sync` (the default), the new contents are durable on return.
         """
         ...
 
     def free_bytes(self, path: str) -> int:
-        """How many bytes can still be written to the file system that holds `path`."""
+        """Return the free space, in bytes, of the file system that contains `path`."""
         ...
 
     def total_bytes(self, path: str) -> int:
-        """The size of the file system that holds `path`."""
+        """Return the capacity, in bytes, of the file system that contains `path`."""
         ...
 
 
 def write_file_atomically(disk: Disk, path: str, data: Buffer, sync: bool) -> None:
-    """`Disk.write_file_atomically` in terms of the other methods."""
+    """Implement `Disk.write_file_atomically` by writing a temporary file and renaming it."""
     temporary = path + ".tmp"
     file = disk.open(temporary, create=True)
     try:
@@ -179,7 +180,7 @@ def write_file_atomically(disk: Disk, path: str, data: Buffer, sync: bool) -> No
 
 
 def make_durable_directories(disk: Disk, path: str) -> None:
-    """Make a directory and those above it, such that the new ones would survive a power cut."""
+    """Create a directory and its missing parents, and make the new entries durable."""
     made: list[str] = []
     level = path
     while not disk.exists(level):
@@ -193,28 +194,28 @@ def make_durable_directories(disk: Disk, path: str) -> None:
 _buffers = ReadBuffers()
 _probe = bytearray(1)
 PROBE_BYTES = 256 << 10
-"""How far apart `is_cached` looks: the kernel reads ahead, and forgets, many pages in a row."""
+"""The distance between the bytes that `is_cached` probes. The kernel loads and evicts runs of adjacent pages."""
 _NOWAIT: int | None = getattr(os, "RWF_NOWAIT", None) if hasattr(os, "preadv") else None
 _BINARY: int = getattr(os, "O_BINARY", 0)
 _CLOEXEC: int = getattr(os, "O_CLOEXEC", 0)
-_MAX_PARTS = 1024  # IOV_MAX of every system in use
+_MAX_PARTS = 1024  # IOV_MAX on all supported platforms
 _WOULD_WAIT = frozenset({errno.EAGAIN, errno.EOPNOTSUPP, errno.ENOSYS, errno.EINVAL})
 
 
 def _named(error: OSError, path: str) -> OSError:
-    """The error with the file that it is about: of a file that is open, the system does not say it."""
+    """Return a copy of `error` that includes the path, which the OS omits for operations on an open file."""
     return OSError(error.errno, error.strerror, path)
 
 
 class RealFile:
-    """A file of the operating system, read and written by position (`pread`, `pwritev`)."""
+    """An operating system file that is read and written by position (`pread`, `pwritev`)."""
 
     __slots__ = ("_fd", "path", "size")
 
     def __init__(self, path: str, fd: int) -> None:
         self.path = path
         self._fd = fd
-        self.size = os.lseek(fd, 0, os.SEEK_END)  # for a third of what fstat takes
+        self.size = os.lseek(fd, 0, os.SEEK_END)  # three times faster than fstat
 
     def append(self, parts: Buffer | Sequence[Buffer]) -> int:
         position = self.size
@@ -228,7 +229,7 @@ class RealFile:
             raise _named(error, self.path) from None
         finally:
             if end == position and os.fstat(self._fd).st_size != position:
-                os.ftruncate(self._fd, position)  # a write that failed half way leaves nothing behind
+                os.ftruncate(self._fd, position)  # discard a partial write
         self.size = end
         return position
 
@@ -267,7 +268,7 @@ class RealFile:
         data = _pread(self._fd, size, position)
         if len(data) == size or position + len(data) >= self.size:
             return data
-        parts = [data]  # a short read before the end: rare (a signal, or more than 2 GiB)
+        parts = [data]  # a rare short read before EOF (a signal, or more than 2 GiB)
         while (missing := size - sum(map(len, parts))) > 0:
             more = _pread(self._fd, missing, position + size - missing)
             if not more:
@@ -335,7 +336,7 @@ class RealFile:
 
 
 class RealLock:
-    """An exclusive lock on a file, given back by the system when the process ends in whatever way."""
+    """An exclusive file lock, which the OS releases when the process exits for any reason."""
 
     __slots__ = ("_fd",)
 
@@ -378,7 +379,7 @@ class RealDisk:
     def make_directories(self, path: str) -> None:
         try:
             os.mkdir(path)
-        except OSError:  # it exists, or those above it do not, or it can't be made
+        except OSError:  # the directory exists, a parent is missing, or creation failed
             os.makedirs(path, exist_ok=True)
 
     def remove(self, path: str) -> None:
@@ -401,7 +402,7 @@ class RealDisk:
 
     def sync_directory(self, path: str) -> None:
         if sys.platform == "win32":
-            return  # directories cannot be opened there; NTFS journals names by itself
+            return  # Windows cannot open directories, and NTFS journals directory entries
         fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | _CLOEXEC)
         try:
             os.fsync(fd)
@@ -455,7 +456,7 @@ if sys.platform == "win32":
     import msvcrt
     import threading
 
-    _seek_lock = threading.Lock()  # no positional I/O there: seek and read or write as one step
+    _seek_lock = threading.Lock()  # Windows has no positional I/O, so seek and transfer under a lock
 
     def _pread(fd: int, size: int, position: int) -> bytes:
         with _seek_lock:
@@ -483,21 +484,21 @@ else:
             _lock_record(fd)
 
     if sys.platform == "linux":
-        _OFD_SETLK = getattr(fcntl, "F_OFD_SETLK", 37)  # Pythons built against old headers lack the name
+        _OFD_SETLK = getattr(fcntl, "F_OFD_SETLK", 37)  # Python builds with old headers lack this constant
         _WHOLE_FILE = struct.pack("hhqqi4x", fcntl.F_WRLCK, os.SEEK_SET, 0, 0, 0)
 
         def _lock_record(fd: int) -> None:
-            """The kind of lock that Java takes (Apache Kafka's `.lock`); there it knows nothing of `flock`."""
+            """Take a record lock, as Java does for Apache Kafka's `.lock` file. Linux keeps these apart from `flock`."""
             try:
                 fcntl.fcntl(fd, _OFD_SETLK, _WHOLE_FILE)
             except OSError as error:
-                if error.errno not in (errno.EINVAL, errno.ENOSYS, errno.ENOLCK):  # neither kernel nor network has it
+                if error.errno not in (errno.EINVAL, errno.ENOSYS, errno.ENOLCK):  # unsupported by the kernel or NFS
                     raise
 
     if sys.platform == "darwin":
 
         def _sync(fd: int) -> None:
-            fcntl.fcntl(fd, fcntl.F_FULLFSYNC)  # fsync alone leaves the data in the drive's cache there
+            fcntl.fcntl(fd, fcntl.F_FULLFSYNC)  # on macOS, fsync leaves the data in the drive's cache
 
     else:
         _sync = getattr(os, "fdatasync", os.fsync)

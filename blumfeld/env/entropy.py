@@ -1,8 +1,7 @@
-"""Chance: identifiers, jitter and choices.
+"""Sources of randomness for identifiers, jitter and random choices.
 
-Owns the source of randomness; knows nothing of what it is used for. Invariant: `uuid()` is never one that
-Kafka reserves (the first hundred, and those whose text begins with a dash, which command lines would take for
-an option).
+Invariant: `uuid()` never returns one of the first hundred UUIDs, which Kafka reserves, or one whose text form starts
+with a dash, which a command line would parse as an option.
 """
 
 from __future__ import annotations
@@ -24,42 +23,42 @@ class Entropy(Protocol):
     """A source of randomness."""
 
     def token(self, size: int) -> bytes:
-        """`size` random bytes, fit for secrets where the source is."""
+        """Return `size` random bytes. They are cryptographically secure if the source is."""
         ...
 
     def uuid(self) -> bytes:
-        """A random UUID (version 4) as 16 raw bytes, never a reserved one."""
+        """Return a random version 4 UUID as 16 bytes, excluding the values that Kafka reserves."""
         ...
 
     def random(self) -> float:
-        """A number in [0, 1)."""
+        """Return a random number in [0, 1)."""
         ...
 
     def randrange(self, n: int) -> int:
-        """An integer in [0, n)."""
+        """Return a random integer in [0, n)."""
         ...
 
     def choice(self, items: Sequence[T]) -> T:
-        """One of `items`, which must not be empty."""
+        """Return a random element of `items`, which must not be empty."""
         ...
 
     def shuffle(self, items: MutableSequence[T]) -> None:
-        """Put `items` into a random order, in place."""
+        """Shuffle `items` in place."""
         ...
 
 
 def uuid_of(raw: bytes) -> bytes | None:
-    """The version 4 UUID made of 16 random bytes, or None where its text would begin with a dash."""
+    """Build a version 4 UUID from 16 random bytes. Return None if its text form would start with a dash."""
     if raw[0] >> 2 == _DASH_IN_BASE64URL:
         return None
     uuid = bytearray(raw)
     uuid[_VERSION_BYTE] = uuid[_VERSION_BYTE] & 0x0F | 0x40
     uuid[_VARIANT_BYTE] = uuid[_VARIANT_BYTE] & 0x3F | 0x80
-    return bytes(uuid)  # the version bits are set, so it lies far above the hundred reserved ones
+    return bytes(uuid)  # the version bits put it far above the reserved range
 
 
 class SystemEntropy:
-    """The operating system's randomness, fit for secrets."""
+    """The operating system's cryptographically secure randomness."""
 
     __slots__ = ()
 
@@ -77,7 +76,7 @@ class SystemEntropy:
     def randrange(self, n: int) -> int:
         if n <= 0:
             raise ValueError(f"randrange needs a positive bound, not {n}")
-        size = (n.bit_length() + 7) // 8 + 8  # eight spare bytes: the bias is below 2**-64
+        size = (n.bit_length() + 7) // 8 + 8  # eight extra bytes keep the modulo bias below 2**-64
         return int.from_bytes(os.urandom(size), "big") % n
 
     def choice(self, items: Sequence[T]) -> T:
@@ -90,7 +89,7 @@ class SystemEntropy:
 
 
 class SeededEntropy:
-    """The same choices for the same seed: for simulation and tests."""
+    """Deterministic randomness from a seed, for simulations and tests."""
 
     __slots__ = ("_random",)
 

@@ -1,7 +1,4 @@
-"""The environment: one clock, one source of chance, one disk, one network, handed down from `launch/`.
-
-Owns nothing itself. Whoever is given an `Env` reaches the world through it alone.
-"""
+"""The `Env` object, which bundles the I/O interfaces and is passed down from `launch/`."""
 
 from __future__ import annotations
 
@@ -16,7 +13,7 @@ from blumfeld.env.threads import RealThreads, Threads
 
 @dataclass(frozen=True, slots=True)
 class Env:
-    """The doors to the world."""
+    """The clock, randomness, disk, network and threads through which a component does all of its I/O."""
 
     clock: Clock
     entropy: Entropy
@@ -26,12 +23,12 @@ class Env:
 
     @staticmethod
     def real() -> Env:
-        """The machine's clock, entropy, file system and network."""
+        """Return an environment with the real clock, randomness, file system and network."""
         return Env(SystemClock(), SystemEntropy(), RealDisk(), RealNetwork())
 
     @staticmethod
     def in_memory(max_bytes: int | None = None) -> Env:
-        """As `real`, but nothing touches a file system: data are gone with the process."""
+        """Return a real environment with an in-memory disk, whose data is lost when the process exits."""
         from blumfeld.env.memory_disk import MemoryDisk
 
         return Env(SystemClock(), SystemEntropy(), MemoryDisk(max_bytes=max_bytes), RealNetwork())

@@ -1,20 +1,17 @@
-"""The faulty disk: a seeded model of a page cache, a machine that loses power, and a device that fails.
+"""A seeded in-memory disk that simulates a page cache, power loss and I/O errors.
 
-Owns, for every file, what is durable and the changes made since its last `sync()`; for the tree, the changes
-of names since their directory's last `sync_directory()`. `crash()` decides by the seed which of them survive:
+For each file, the disk tracks the durable contents and the changes since the last `sync()`. For each directory, it
+tracks the changed entries since the last `sync_directory()`. `crash()` uses the seed to decide which changes survive:
 
-- contents: each sector of 512 bytes is what it was at some moment since the last sync, independently of the
-  others; a write may be torn between sectors, a later one may survive an earlier one;
-- size: what it was at some moment since the last sync; sectors within it that were never written back read as
-  zeros;
-- a truncation is one step: what it cut does not come back beside what was written after it;
-- names: creations, removals and renames may be undone, in an order that keeps changes of one name in
-  sequence; a rename happens wholly or not at all. Half of the seeds order all changes as a journal does, half
-  do not.
+- Contents: each 512-byte sector independently reverts to a state it had since the last sync. A write can be torn
+  between sectors, and a later write can survive while an earlier one is lost.
+- Size: the size reverts to a value it had since the last sync. Sectors that were never written back read as zeros.
+- Truncation is atomic: truncated data never reappears next to data written after the truncation.
+- Directory entries: creations, removals and renames can be undone, but changes to one name keep their order and a
+  rename is atomic. Half of the seeds order all changes, as a journaling file system does.
 
-`kill()` is the end of the process alone: everything written stays. Both make every handle and lock stale.
-ENOSPC, EIO and silence ("yes, synced") can be injected into any call. Open handles are counted, so that a
-test can look for leaks.
+`kill()` simulates a process crash, which keeps all written data. Both methods invalidate every handle and lock. ENOSPC,
+EIO or a silent no-op can be injected into any call. Open handles are tracked so that tests can detect leaks.
 """
 
 from __future__ import annotations
@@ -33,17 +30,17 @@ SECTOR = 512
 _UNLIMITED = 1 << 62
 
 _Write = tuple[int, bytes | None]
-"""(position, bytes) of a write, or (size, None) of a truncation (to less) or a preallocation (to more)."""
+"""A pending change: (position, data) for a write, or (new size, None) for a truncation or preallocation."""
 
 
 class FaultyNode(Node):
-    """A file: what readers see, what is durable, and the changes between the two."""
+    """A file's visible contents, its durable contents, and the pending changes between the two."""
 
     __slots__ = ("content", "durable", "durable_size", "pending")
 
     def __init__(self) -> None:
         super().__init__()
-        self.content = bytearray()  # may be shorter than `size`: the rest are zeros
+        self.content = bytearray()  # may be shorter than `size`; the remainder reads as zeros
         self.durable = bytearray()
         self.durable_size = 0
         self.pending: list[_Write] = []
@@ -68,7 +65,7 @@ class FaultyNode(Node):
         self.pending.clear()
 
     def settle(self, random: Random) -> None:
-        """Become what the device holds after the power came back."""
+        """Reset the file to a state that the disk could hold after a power loss."""
         if self.pending:
             count = len(self.pending)
             mode = random.randrange(4)
@@ -85,7 +82,7 @@ class FaultyNode(Node):
         self.size = self.durable_size
 
     def _survive(self, random: Random, until: int, *, ordered: bool) -> None:
-        """Apply the first `until` changes; unless `ordered`, every sector stops at a moment of its own."""
+        """Persist the first `until` changes. Unless `ordered` is set, each sector gets its own random cutoff."""
         pending, size = self.pending, self.durable_size
         for position, data in pending[:until]:
             size = position if data is None else max(size, position + len(data))
@@ -111,7 +108,7 @@ class FaultyNode(Node):
         moments: dict[int, int],
         until: int | None,
     ) -> None:
-        """Write those sectors of one write that had reached the device; in order, only the last is torn."""
+        """Persist the sectors of one write that reached the disk. In ordered mode, only the last write is torn."""
         start = position
         end = position + len(data)
         while start < end:
@@ -132,7 +129,7 @@ def _put(content: bytearray, position: int, data: bytes) -> None:
 
 
 def _next_cut(pending: list[_Write], start: int, size: int) -> int:
-    """The index of the first truncation at or after `start`: no later change can survive without it."""
+    """Return the index of the first truncation at or after `start`. Later changes cannot survive without it."""
     for index, (position, data) in enumerate(pending):
         if data is None:
             if position < size and index >= start:
@@ -144,7 +141,7 @@ def _next_cut(pending: list[_Write], start: int, size: int) -> int:
 
 
 class FaultyDirectory(Directory[FaultyNode]):
-    """A directory: the names that are seen, and those that are durable."""
+    """A directory with separate visible and durable entries."""
 
     __slots__ = ("durable",)
 
@@ -157,7 +154,7 @@ _Name = tuple[Directory[FaultyNode], str]
 
 
 class _Change:
-    """One change of the tree: `node` came to `target`, and left `source`; either may be None."""
+    """A directory change that moves `node` from `source` to `target`. Either end may be None."""
 
     __slots__ = ("node", "source", "target")
 
@@ -182,11 +179,10 @@ def _durable(directory: Directory[FaultyNode]) -> dict[str, Directory[FaultyNode
 
 
 class Fault:
-    """One rule: calls of `operation` on a path that contains `path` fail with `code` (None: silently do
-    nothing).
+    """A rule that makes calls of `operation` fail with errno `code` if their path contains `path`.
 
-    The first `after` matching calls pass, the next `times` ones fail (None: all of them). `hits` counts
-    failures.
+    If `code` is None, the calls silently do nothing. The first `after` matching calls succeed and the next `times`
+    calls fail (all of them if `times` is None). `hits` counts the failures.
     """
 
     __slots__ = ("after", "code", "hits", "operation", "path", "times")
@@ -212,14 +208,14 @@ class Fault:
 
 
 class PowerCut(BaseException):
-    """The power went, in the middle of a call; every further call raises it too, until `crash()`.
+    """A simulated power loss during a call. Every later call raises it too, until `crash()` is called.
 
-    Not an `Exception`: nothing that handles errors shall take it for one.
+    It derives from `BaseException` so that ordinary error handlers do not catch it.
     """
 
 
 class FaultyFile:
-    """A handle on a faulty file. After a crash it is stale: every use but `close` raises EBADF."""
+    """A handle to a file on a `FaultyDisk`. After a crash, every operation except `close` raises EBADF."""
 
     __slots__ = ("_disk", "_node", "_open", "path")
 
@@ -230,7 +226,7 @@ class FaultyFile:
         self._open = True
 
     def _check(self, operation: str) -> bool:
-        """Raise what was injected; False where the call shall silently do nothing."""
+        """Raise any injected error. Return False if the call must silently do nothing."""
         if self not in self._disk.handles:
             raise failure(errno.EBADF, self.path)
         return self._disk.check(operation, self.path)
@@ -289,9 +285,9 @@ class FaultyFile:
 
 
 class FaultyDisk(TreeDisk[FaultyNode]):
-    """A file system that forgets what was not flushed and fails on command; the same seed fails the same way.
+    """A file system that loses unflushed data and fails on demand, deterministically for a given seed.
 
-    `cold` is the chance that `read_cached` would have to wait; `clock` gives modification times.
+    `cold` is the probability that `read_cached` misses the page cache. `clock` provides modification times.
     """
 
     def __init__(self, seed: int, *, cold: float = 0.0, clock: Clock | None = None) -> None:
@@ -303,16 +299,16 @@ class FaultyDisk(TreeDisk[FaultyNode]):
         self._cold = cold
         self._faults: list[Fault] = []
         self._changes: list[_Change] = []
-        self._dirty: dict[FaultyNode, None] = {}  # in the order of their first change, so that a seed replays
+        self._dirty: dict[FaultyNode, None] = {}  # kept in insertion order, so that a seed replays exactly
         self.handles: set[FaultyFile] = set()
         self.max_free_bytes = _UNLIMITED
         self.calls = 0
-        """How many calls there were that could fail."""
+        """The number of calls so far that could have failed."""
         self._power_until: int | None = None
 
-    # What tests do to it.
+    # Test controls.
     def open_handles(self) -> list[str]:
-        """The paths of the files that are open."""
+        """Return the paths of the open files."""
         return sorted(handle.path for handle in self.handles)
 
     def inject(
@@ -324,29 +320,29 @@ class FaultyDisk(TreeDisk[FaultyNode]):
         after: int = 0,
         times: int | None = 1,
     ) -> Fault:
-        """Let calls fail with errno `code`; None makes them silently do nothing, as a forgotten fsync would.
+        """Make matching calls fail with errno `code`, or silently do nothing (like a missing fsync) if it is None.
 
-        `operation` is a method's name of `File` or `Disk` (None: any); `path` a part of the path. Reads
-        cannot be silenced. `recover` takes the rule back.
+        `operation` is a method name of `File` or `Disk`, or None for any method. `path` is a substring of the path.
+        Reads cannot be made no-ops. `recover` removes the rule.
         """
         fault = Fault(code, operation, path, after, times)
         self._faults.append(fault)
         return fault
 
     def recover(self, fault: Fault | None = None) -> None:
-        """Take one injected fault back, or all."""
+        """Remove one injected fault, or all of them if `fault` is None."""
         if fault is None:
             self._faults.clear()
         elif fault in self._faults:
             self._faults.remove(fault)
 
     def cut_power_after(self, calls: int) -> None:
-        """Raise `PowerCut` instead of the call after the next `calls` ones, and from then on."""
+        """Let the next `calls` calls succeed, then raise `PowerCut` from every later call."""
         self._power_until = self.calls + calls
 
     @contextmanager
     def calm(self) -> Iterator[None]:
-        """Nothing fails meanwhile: for looking at what there is."""
+        """Suspend all faults within the context, so that a test can inspect the disk."""
         faults, power = self._faults, self._power_until
         self._faults, self._power_until = [], None
         try:
@@ -356,12 +352,12 @@ class FaultyDisk(TreeDisk[FaultyNode]):
             self._power_until = None if power is None else max(power, self.calls)
 
     def kill(self) -> None:
-        """The process ends: handles and locks are gone, everything written stays."""
+        """Simulate a process crash: drop all handles and locks, but keep all written data."""
         self.handles.clear()
         self._locks.clear()
 
     def crash(self) -> None:
-        """The machine loses power: of what was not flushed, the seed decides what survives."""
+        """Simulate a power loss. The seed decides which unflushed changes survive."""
         self.kill()
         self._power_until = None
         for node in self._dirty:
@@ -370,9 +366,9 @@ class FaultyDisk(TreeDisk[FaultyNode]):
         self._settle_names()
         self._restore(self._root)
 
-    # What handles ask.
+    # Methods used by file handles.
     def check(self, operation: str, path: str) -> bool:
-        """Raise what was injected for this call; False where it shall silently do nothing."""
+        """Raise any error injected for this call. Return False if the call must silently do nothing."""
         self.calls += 1
         if self._power_until is not None and self.calls > self._power_until:
             raise PowerCut
@@ -384,22 +380,22 @@ class FaultyDisk(TreeDisk[FaultyNode]):
         return True
 
     def touch(self, node: FaultyNode) -> None:
-        """A file is about to change."""
+        """Mark a file as dirty and update its modification time."""
         node.modified_ms = self._clock.time_ms()
         self._dirty[node] = None
 
     def charge(self, size: int, path: str) -> None:
-        """Take room for `size` bytes, or raise ENOSPC."""
+        """Reserve space for `size` bytes, or raise ENOSPC."""
         if size > self.max_free_bytes:
             raise failure(errno.ENOSPC, path)
         if self.max_free_bytes != _UNLIMITED:
             self.max_free_bytes -= size
 
     def is_cold(self) -> bool:
-        """Whether the next cached read would have to wait."""
+        """Return whether the next cached read misses the page cache."""
         return self._cold > 0 and self._random.random() < self._cold
 
-    # Names, journalled.
+    # Journaled directory changes.
     def _new_node(self) -> FaultyNode:
         node = FaultyNode()
         node.modified_ms = self._clock.time_ms()
@@ -433,7 +429,7 @@ class FaultyDisk(TreeDisk[FaultyNode]):
                 change.apply()
             return
         undone: set[_Name] = set()
-        for change in changes:  # a change of a name survives only if the earlier ones of that name did
+        for change in changes:  # a change survives only if all earlier changes to the same name did
             names = change.names()
             if self._random.random() < 0.5 or any(name in undone for name in names):
                 undone.update(names)
@@ -453,7 +449,7 @@ class FaultyDisk(TreeDisk[FaultyNode]):
         wanted: set[_Name] = set()
         kept: list[_Change] = []
         flushed: list[_Change] = []
-        for change in reversed(self._changes):  # with each change go the earlier ones of the names it touches
+        for change in reversed(self._changes):  # flushing a change also flushes earlier changes to the same names
             names = change.names()
             if any(name[0] is directory or name in wanted for name in names):
                 wanted.update(names)
@@ -464,7 +460,7 @@ class FaultyDisk(TreeDisk[FaultyNode]):
             change.apply()
         self._changes = kept[::-1]
 
-    # The rest of `Disk`: each call may fail.
+    # The remaining `Disk` methods, each of which can fail.
     def open(self, path: str, *, create: bool = False, exclusive: bool = False, read_only: bool = False) -> File:
         del read_only
         self.check("open", path)

@@ -1,6 +1,6 @@
-"""The machine's file system for data that nobody wants after a power cut: never waits for the device.
+"""The real file system without fsync, for data that need not survive a power loss.
 
-What a killed process has written is there all the same: the system has it.
+Written data still survives a process crash because it is in the OS page cache.
 """
 
 from __future__ import annotations
@@ -11,19 +11,19 @@ from blumfeld.env.disk import RealDisk, RealFile
 
 
 class HastyFile(RealFile):
-    """A file that is as durable as the system."""
+    """A real file whose `sync` does nothing."""
 
     __slots__ = ()
 
     def sync(self) -> None:
-        """Nothing waits for that."""
+        """Skip the fsync."""
 
 
 class HastyDisk(RealDisk):
-    """`RealDisk` without syncs."""
+    """A `RealDisk` that never calls fsync."""
 
     __slots__ = ()
     kind: ClassVar[type[RealFile]] = HastyFile
 
     def sync_directory(self, path: str) -> None:
-        """Nothing waits for that."""
+        """Skip the fsync."""

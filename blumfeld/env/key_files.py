@@ -1,9 +1,8 @@
-"""Files with keys and certificates: read, seen to change, and lent to libraries that take only paths.
+"""Read key and certificate files, detect changes to them, and expose key data to libraries that need a path.
 
-Owns no content. Unlike logs, such files are the machine's wherever the data are, also where a broker keeps its data in
-memory.
+These files are always read from the real file system, even if the broker keeps its logs in memory.
 
-Invariant: what is lent can be read by this user alone, and is gone when it is given back.
+Invariant: a temporary key file is readable only by the current user and is removed when its context exits.
 """
 
 from __future__ import annotations
@@ -14,13 +13,13 @@ from contextlib import contextmanager, suppress
 from typing import TypeAlias
 
 LARGEST_BYTES = 16 << 20
-"""More than any store of keys; a device that never ends is none."""
+"""The size limit for a key file. It exceeds any real key store and stops reads from endless device files."""
 
 Stamp: TypeAlias = tuple[int, int, int]
 
 
 def read_key_file(path: str) -> bytes:
-    """The content. Raises OSError."""
+    """Return the contents of a key file. Raise OSError if it is unreadable or too large."""
     with open(path, "rb") as file:
         data = file.read(LARGEST_BYTES + 1)
     if len(data) > LARGEST_BYTES:
@@ -29,7 +28,7 @@ def read_key_file(path: str) -> bytes:
 
 
 def path_of(url: str) -> str | None:
-    """The path that a file: address names; None where it is another address."""
+    """Return the path of a `file:` URL, or None for any other URL."""
     if not url.lower().startswith("file:"):
         return None
     from urllib.parse import unquote
@@ -38,7 +37,7 @@ def path_of(url: str) -> str | None:
 
 
 def stamp_of(path: str) -> Stamp | None:
-    """What is another once a file was written or replaced; None where there is none."""
+    """Return a fingerprint that changes when the file is written or replaced, or None if the file is missing."""
     try:
         found = os.stat(path)
     except OSError:
@@ -57,7 +56,7 @@ def _memory_file() -> int | None:
 
 @contextmanager
 def lent(data: bytes) -> Iterator[str]:
-    """A path at which `data` can be read meanwhile: in memory where systems have such files, else a private one."""
+    """Yield a temporary path that contains `data`: an in-memory file if supported, otherwise a private file."""
     descriptor = _memory_file()
     if descriptor is not None:
         try:

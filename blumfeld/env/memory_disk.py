@@ -1,12 +1,13 @@
-"""The memory disk: the same files for brokers without a data directory.
+"""An in-memory disk for brokers that run without a data directory.
 
-Owns the bytes of every file, in chunks that are never moved or resized: a read inside one chunk is a view,
-not a copy, and stays what it was after the file is truncated, removed or written on. Thousands of files are
-cheap: a chunk starts small and doubles with its file, and preallocated zeros take no memory at all.
+File contents are stored in chunks that are never moved or resized. A read within one chunk returns a view instead of a
+copy, and the view stays valid after the file is truncated, removed or appended to. Thousands of files are cheap because
+chunks start small and double as the file grows, and preallocated zeros use no memory.
 
-Invariants: bytes of a chunk beyond what was written are zero; a chunk that a truncation cut is replaced, not
-reused. The bytes written to all files never exceed `max_bytes`: an append past it raises ENOSPC and changes
-nothing.
+Invariants:
+- The unwritten bytes of a chunk are zero.
+- A chunk that is cut by a truncation is replaced, never reused.
+- The bytes written to all files never exceed `max_bytes`. An append past the limit raises ENOSPC and changes nothing.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ from blumfeld.env.tree import Node, TreeDisk, failure
 
 _SMALLEST_CHUNK = 256
 _LARGEST_CHUNK = 16 << 20
-_MAPPED_FROM = 256 << 10  # from here on chunks are anonymous maps: pages come into being when they are written
+_MAPPED_FROM = 256 << 10  # larger chunks are anonymous mmaps, whose pages are allocated on first write
 _UNLIMITED = 1 << 62
 
 
@@ -39,7 +40,7 @@ def _new_chunk(size: int) -> memoryview:
 
 
 class MemoryNode(Node):
-    """A file's bytes: chunk after chunk, zeros from `written` to `size`."""
+    """The contents of a file as a list of chunks. The bytes from `written` to `size` read as zeros."""
 
     __slots__ = ("capacity", "chunks", "linked", "starts", "views", "written")
 
@@ -47,7 +48,7 @@ class MemoryNode(Node):
         super().__init__()
         self.starts: list[int] = []
         self.chunks: list[memoryview] = []
-        self.views: list[memoryview] = []  # the same memory, read-only: what readers get
+        self.views: list[memoryview] = []  # read-only views of the chunks, for readers
         self.capacity = 0
         self.written = 0
         self.linked = True
@@ -60,7 +61,7 @@ class MemoryNode(Node):
         self.capacity += size
 
     def write(self, position: int, data: Buffer) -> int:
-        """Put `data` at `position`; returns the position after it. Room was checked by the caller."""
+        """Write `data` at `position` and return the end position. The caller has already reserved the space."""
         size = len(data)
         end = position + size
         while end > self.capacity:
@@ -83,7 +84,7 @@ class MemoryNode(Node):
         return end
 
     def read(self, position: int, size: int) -> Buffer:
-        """A view of the bytes where they lie in one chunk, else a copy; short at the end of the file."""
+        """Return up to `size` bytes, as a view if they are within one chunk and as a copy otherwise."""
         end = min(position + size, self.size)
         if position >= end:
             return b""
@@ -104,7 +105,7 @@ class MemoryNode(Node):
         return b"".join(parts)
 
     def cut(self, size: int) -> None:
-        """Forget the bytes from `size` on. Views that readers hold keep what they show."""
+        """Truncate the file to `size` bytes. Views that readers already hold keep their contents."""
         if size < self.written:
             while self.starts and self.starts[-1] >= size:
                 self.capacity = self.starts.pop()
@@ -122,7 +123,7 @@ class MemoryNode(Node):
 
 
 class MemoryFile:
-    """A handle on a memory file."""
+    """A handle to an in-memory file."""
 
     __slots__ = ("_disk", "_node", "path")
 
@@ -177,21 +178,20 @@ class MemoryFile:
         self._node.size = max(self._node.size, size)
 
     def sync(self) -> None:
-        """Memory is as durable as it gets."""
+        """Do nothing, because memory cannot be made durable."""
 
     def close(self) -> None:
-        """Nothing to give back."""
+        """Do nothing, because the handle holds no resources."""
 
 
 class MemoryDisk(TreeDisk[MemoryNode]):
-    """A file system in memory.
+    """An in-memory file system.
 
-    `max_bytes` bounds the bytes written to all files together (None: no bound); `clock` gives modification
-    times.
+    `max_bytes` limits the total bytes written to all files (None for no limit). `clock` provides modification times.
     """
 
     volatile: Final = True
-    """Nothing here outlives the process, and no `sync` ever waits: callers need no thread for it."""
+    """A marker that data does not outlive the process and `sync` never blocks, so callers need no worker thread."""
 
     def __init__(self, *, max_bytes: int | None = None, clock: Clock | None = None) -> None:
         super().__init__()
@@ -202,7 +202,7 @@ class MemoryDisk(TreeDisk[MemoryNode]):
 
     @property
     def used_bytes(self) -> int:
-        """The bytes written to all files that still have a name."""
+        """The total bytes written to files that have not been removed."""
         return self._used
 
     def charge(self, node: MemoryNode, end: int, path: str) -> None:
@@ -217,7 +217,7 @@ class MemoryDisk(TreeDisk[MemoryNode]):
             self._used += growth
 
     def refund(self, node: MemoryNode, size: int) -> None:
-        """Account for `size` bytes of a file that are no longer there."""
+        """Release the space of `size` bytes that were removed from a file."""
         if size > 0 and node.linked:
             with self._counter:
                 self._used -= size
@@ -232,7 +232,7 @@ class MemoryDisk(TreeDisk[MemoryNode]):
         node.linked = False
 
     def open(self, path: str, *, create: bool = False, exclusive: bool = False, read_only: bool = False) -> File:
-        del read_only  # whoever asked not to write does not
+        del read_only  # not enforced; read-only callers do not write
         if create:
             directory, name = self._place(path)
             if name not in directory.entries:

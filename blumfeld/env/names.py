@@ -1,10 +1,9 @@
-"""Names and addresses of hosts, this one's among them.
+"""Resolve host names and find this host's own name and addresses.
 
-Owns the look-ups under way. The system's resolver cannot be interrupted and may take half a minute where a name server
-is silent. So each look-up has a thread of its own that nobody waits for, not even the end of the process (the event
-loop's own threads are waited for).
+The system resolver cannot be interrupted and can block for half a minute if a DNS server does not respond. Each lookup
+therefore runs in its own daemon thread, because the event loop's executor threads would delay process exit.
 
-Invariant: one look-up of a name at a time, so a peer that is tried again and again costs one thread.
+Invariant: at most one lookup per name is in flight, so repeated connection attempts to a peer use one thread.
 """
 
 from __future__ import annotations
@@ -24,11 +23,11 @@ _Work: TypeAlias = Callable[[str], _Result]
 
 
 class UnknownHost(OSError):
-    """A name that nobody knows an address of."""
+    """A host name could not be resolved."""
 
 
 class Names:
-    """Look-ups of one environment."""
+    """An asynchronous host name resolver that shares concurrent lookups of the same name."""
 
     __slots__ = ("_under_way",)
 
@@ -36,25 +35,25 @@ class Names:
         self._under_way: dict[tuple[_Work, str], asyncio.Future[_Result]] = {}
 
     async def addresses(self, host: str) -> list[str]:
-        """The addresses of a name, the best one first; an address is its own.
+        """Return the IP addresses of a host in order of preference. An IP address resolves to itself.
 
-        Raises UnknownHost, and ValueError for what is no name.
+        Raise UnknownHost if the name does not resolve, and ValueError if it is malformed.
         """
         return [host] if is_address(host) else list(await self._look_up(_addresses, host))
 
     async def own_name(self) -> str:
-        """This host's canonical name (`hostname -f`). Raises UnknownHost where it does not know itself."""
+        """Return this host's canonical name (`hostname -f`). Raise UnknownHost if its name does not resolve."""
         return str(await self._look_up(_canonical_name, socket.gethostname()))
 
     def is_own(self, address: str) -> bool:
-        """Whether an interface of this host has that address."""
+        """Return whether an IP address belongs to one of this host's interfaces."""
         with suppress(OSError), _datagrams(address) as probe:
             probe.bind((address, 0))
             return True
         return False
 
     def own_address_towards(self, address: str) -> str | None:
-        """The address by which this host reaches another one; None where there is no way. Nothing is sent."""
+        """Return the local address used to reach `address`, or None if there is no route. No packet is sent."""
         with suppress(OSError), _datagrams(address) as probe:
             probe.connect((address, DISCARD_PORT))
             return str(probe.getsockname()[0])
@@ -73,11 +72,11 @@ class Names:
         if self._under_way.get(key) is done:
             del self._under_way[key]
         if not done.cancelled():
-            done.exception()  # whoever asked may have gone
+            done.exception()  # mark the exception as retrieved; the caller may have been cancelled
 
 
 def is_address(host: str) -> bool:
-    """Whether it is an address, not a name."""
+    """Return whether `host` is an IP address rather than a host name."""
     for family in (socket.AF_INET, socket.AF_INET6):
         with suppress(OSError, ValueError):
             socket.inet_pton(family, host.partition("%")[0])
@@ -107,5 +106,5 @@ def _canonical_name(host: str) -> str:
 
 
 def _encoded(host: str) -> str | bytes:
-    """Bytes spare an ASCII name the codec for international ones, whose import takes longer than the look-up."""
+    """Encode an ASCII host name as bytes, to avoid importing the IDNA codec, which is slower than the lookup."""
     return host.encode() if host.isascii() else host

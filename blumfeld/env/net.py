@@ -1,10 +1,9 @@
-"""The network: listening and connecting, thin over the running event loop.
+"""Listen for and open TCP connections on the running event loop.
 
-Owns sockets until a transport has them. Knows no bytes of any protocol. Connecting distinguishes a peer that
-refused (`ConnectionRefusedError`: nobody listens there) from one that did not answer in time (`TimeoutError`) and from
-a name that nobody knows (`UnknownHost`); whatever else went wrong is another `OSError`.
+A failed connection attempt raises `ConnectionRefusedError` if nothing listens on the port, `TimeoutError` if the peer
+does not respond in time, `UnknownHost` if the name does not resolve, and another `OSError` otherwise.
 
-Invariant: the event loop is given addresses, never names: it would look them up in threads that its end waits for.
+Invariant: the event loop receives only IP addresses. It would resolve names in threads that delay its shutdown.
 """
 
 from __future__ import annotations
@@ -24,24 +23,26 @@ P = TypeVar("P", bound=asyncio.BaseProtocol)
 
 DEFAULT_BACKLOG = 50  # Kafka's socket.listen.backlog.size
 SYSTEMS_CHOICE = -1
-"""A buffer that grows as it is needed."""
+"""The buffer size value that leaves the size to the operating system's auto-tuning."""
 ACCEPTED_AT_ONCE: Final = 4
-"""uvloop accepts one connection of each server in a turn: on a busy loop, new ones would wait for hundreds of turns."""
+"""The number of servers per listening socket. uvloop accepts one connection per server in each iteration, so with one
+server, new connections to a busy broker would wait for hundreds of iterations.
+"""
 
 
 class Listener(Protocol):
-    """A bound and listening address. `port` is the real one where 0 was asked for."""
+    """A listening socket. `port` is the assigned port if port 0 was requested."""
 
     host: str
     port: int
 
     async def close(self) -> None:
-        """Stop accepting and give the socket back; connections made before stay."""
+        """Stop accepting connections and close the listening socket. Established connections stay open."""
         ...
 
 
 class Network(Protocol):
-    """Where connections come from."""
+    """The interface for listening for and opening TCP connections."""
 
     async def listen(
         self,
@@ -53,9 +54,9 @@ class Network(Protocol):
         tls: SSLContext | None = None,
         receive_buffer: int = SYSTEMS_CHOICE,
     ) -> Listener:
-        """Accept connections at `host` (empty: all interfaces) and `port` (0: any free one).
+        """Listen on `host` (empty for all interfaces) and `port` (0 for any free port).
 
-        `receive_buffer`: how many bytes the system keeps for a connection that nobody has read yet.
+        `receive_buffer` is the size of each connection's socket receive buffer (SO_RCVBUF).
         """
         ...
 
@@ -64,22 +65,25 @@ class Network(Protocol):
         host: str,
         port: int,
         protocol_factory: Callable[[], P],
-        timeout: float,  # noqa: ASYNC109 - refusals and timeouts are told apart here
+        timeout: float,  # noqa: ASYNC109  a timeout must be distinguished from a refused connection
         *,
         tls: SSLContext | None = None,
     ) -> tuple[asyncio.Transport, P]:
-        """Connect within `timeout` seconds; else ConnectionRefusedError, TimeoutError, UnknownHost or another OSError,
-        or ValueError where the host is neither name nor address."""
+        """Open a connection within `timeout` seconds.
+
+        Raise ConnectionRefusedError, TimeoutError, UnknownHost or another OSError on failure, and ValueError if the
+        host is malformed.
+        """
         ...
 
     @property
     def names(self) -> Names:
-        """Names and their addresses."""
+        """The host name resolver."""
         ...
 
 
 class RealListener:
-    """An address that servers of the running loop share."""
+    """A listening address that is served by one or more asyncio servers."""
 
     def __init__(self, host: str, servers: Sequence[asyncio.Server]) -> None:
         self.host = host
@@ -88,12 +92,12 @@ class RealListener:
 
     async def close(self) -> None:
         for server in self._servers:
-            server.close()  # not wait_closed: that waits for the connections too
+            server.close()  # wait_closed() would also wait for open connections
         await asyncio.sleep(0)
 
 
 class RealNetwork:
-    """TCP by the running event loop, whichever it is."""
+    """TCP networking on the running event loop (asyncio or uvloop)."""
 
     __slots__ = ("names",)
 
@@ -110,14 +114,14 @@ class RealNetwork:
         tls: SSLContext | None = None,
         receive_buffer: int = SYSTEMS_CHOICE,
     ) -> Listener:
-        # Any free port: several sockets, one for each address or family, would get as many ports.
+        # With port 0, bind only one address: each socket would otherwise get a different port.
         addresses = await self.names.addresses(host) if host else ["0.0.0.0"] if port == 0 else None  # noqa: S104
         if addresses is not None and port == 0:
             addresses = sorted(addresses, key=lambda address: ":" in address)[:1]
         loop = asyncio.get_running_loop()
         server = await loop.create_server(protocol_factory, addresses, port, backlog=backlog, ssl=tls)
         if receive_buffer != SYSTEMS_CHOICE:
-            for bound in server.sockets:  # those that are accepted take it over
+            for bound in server.sockets:  # accepted sockets inherit the option
                 bound.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, receive_buffer)
         servers = [server]
         if type(loop).__module__ == "uvloop":
@@ -148,7 +152,7 @@ class RealNetwork:
 async def _connect_to_any(
     addresses: list[str], host: str, port: int, protocol_factory: Callable[[], P], tls: SSLContext | None
 ) -> tuple[asyncio.Transport, P]:
-    """Connect to the first that lets us. It is a refusal where all refuse; else the first other error is raised."""
+    """Try each address in turn. Raise ConnectionRefusedError if all refuse, otherwise the first other error."""
     loop = asyncio.get_running_loop()
     failed: OSError | None = None
     for address in addresses:

@@ -1,4 +1,4 @@
-"""What the system says of this process: processor time, memory, open files. None where it does not say."""
+"""Resource usage of this process: CPU time, memory and open files."""
 
 from __future__ import annotations
 
@@ -11,31 +11,31 @@ MEMORY = "/proc/self/statm"
 
 
 def processor_s() -> float:
-    """Processor time of all threads since the start."""
+    """Return the CPU time of the whole process, in seconds."""
     return time.process_time()
 
 
 def own_processor_s() -> float:
-    """Processor time of the thread that asks."""
+    """Return the CPU time of the calling thread, in seconds."""
     return time.thread_time()
 
 
 def resident_bytes() -> int | None:
-    """Memory that is in use now."""
+    """Return the resident set size in bytes, or None if it is unavailable."""
     with suppress(OSError, ValueError), open(MEMORY, encoding="ascii") as file:
         return int(file.read().split()[1]) * os.sysconf("SC_PAGE_SIZE")
     return None
 
 
 def open_files() -> int | None:
-    """How many descriptors are open. Systems that count them are not made to list them."""
+    """Return the number of open file descriptors, or None if unknown. Uses the kernel's count if there is one."""
     with suppress(OSError):
         return os.stat(DESCRIPTORS).st_size or len(os.listdir(DESCRIPTORS))
     return None
 
 
 def most_open_files() -> int | None:
-    """How many may be; None also where there is no limit."""
+    """Return the limit on open file descriptors, or None if it is unlimited or unknown."""
     try:
         import resource
     except ImportError:  # Windows

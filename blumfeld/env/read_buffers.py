@@ -1,11 +1,12 @@
-"""Memory for large reads, used again when nobody looks at it any more.
+"""A pool of reusable buffers for large file reads.
 
-Owns a few buffers. A fresh buffer of a MiB costs the page faults of its 256 pages, which is more than reading a file's
-cached bytes into it; so what one reader gave up is the next one's. Nobody has to give anything back: a buffer is free
-when its reference count says that no view of it is left. Where counts do not tell (other interpreters, threads without
-a global lock), every read gets fresh memory.
+Allocating a 1 MiB buffer costs 256 page faults, which is slower than copying cached file data into it. Callers never
+return buffers explicitly: a buffer is free when its reference count shows that no view of it remains. If reference
+counts are unreliable (other interpreters, free-threaded builds), every read allocates a new buffer.
 
-Invariants: a buffer is never handed out while a view of it exists; no more than `KEPT_BYTES` are kept.
+Invariants:
+- A buffer is never handed out while a view of it exists.
+- The pool holds at most `MAX_POOLED_BYTES`.
 """
 
 from __future__ import annotations
@@ -14,14 +15,14 @@ import sys
 import threading
 
 SMALLEST_BYTES = 128 << 10
-"""Less than this comes from the heap, which keeps what it has."""
+"""The smallest pooled size. Smaller buffers come from the heap, which already reuses memory."""
 STEP_BYTES = 256 << 10
-"""Sizes are rounded up to multiples of this, so that one buffer does for many."""
+"""The granularity of buffer sizes, so that one buffer fits reads of many sizes."""
 KEPT_BYTES = 16 << 20
 
 
 class ReadBuffers:
-    """Buffers for reads, for all threads."""
+    """A thread-safe pool of read buffers."""
 
     __slots__ = ("_buffers", "_free_count", "_kept_bytes", "_lock")
 
@@ -32,12 +33,12 @@ class ReadBuffers:
         self._lock = threading.Lock()
 
     def take(self, size: int) -> memoryview:
-        """Memory of exactly `size` bytes, with whatever contents."""
+        """Return a buffer of exactly `size` bytes with arbitrary contents."""
         if size < SMALLEST_BYTES or size > KEPT_BYTES or self._free_count is None:
             return memoryview(bytearray(size))
         with self._lock:
             too_small = []
-            for index, count in enumerate(_counts(self._buffers)):  # the first that fits is likeliest in a cache
+            for index, count in enumerate(_counts(self._buffers)):  # the first fit is most likely in the CPU cache
                 if count == self._free_count:
                     if len(self._buffers[index]) >= size:
                         return memoryview(self._buffers[index])[:size]
@@ -45,7 +46,7 @@ class ReadBuffers:
             return self._make(size, too_small)
 
     def _make(self, size: int, too_small: list[int]) -> memoryview:
-        """A new buffer, kept if there is room once free ones that are smaller have gone."""
+        """Allocate a buffer, and pool it if it fits after evicting smaller free buffers."""
         capacity = -(-size // STEP_BYTES) * STEP_BYTES
         while too_small and self._kept_bytes + capacity > KEPT_BYTES:
             self._kept_bytes -= len(self._buffers.pop(too_small.pop()))
@@ -57,12 +58,12 @@ class ReadBuffers:
 
 
 def _counts(buffers: list[bytearray]) -> list[int]:
-    """How often each is referred to, as seen by this very function."""
+    """Return the reference count of each buffer, as seen from this function."""
     return [sys.getrefcount(buffer) for buffer in buffers]
 
 
 def _count_when_free() -> int | None:
-    """What `_counts` says of a buffer without views (interpreters differ); None where it does not notice a view."""
+    """Return the reference count of a buffer without views, or None if counts cannot detect views here."""
     has_global_lock = getattr(sys, "_is_gil_enabled", lambda: True)()
     if not has_global_lock or not hasattr(sys, "getrefcount"):
         return None

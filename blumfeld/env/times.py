@@ -1,4 +1,4 @@
-"""Points in time as users write them: `2026-01-31T18:00`."""
+"""Parse and format timestamps in the forms that users see, such as `2026-01-31T18:00`."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 
 
 def moment(text: str) -> int:
-    """A date and time as milliseconds since 1970. Without a zone it is UTC, as for Kafka. Raises ValueError."""
+    """Parse an ISO 8601 timestamp into epoch milliseconds, assuming UTC as Kafka does. Raise ValueError if invalid."""
     try:
         found = datetime.fromisoformat(text)
     except ValueError:

@@ -1,8 +1,7 @@
-"""A tree of names in memory: what the memory disk and the faulty disk have in common.
+"""The in-memory directory tree shared by `MemoryDisk` and `FaultyDisk`.
 
-Owns directories and the meaning of make, remove, rename and list, with the errors that a POSIX file system
-gives. Knows nothing of contents: a file is a `Node` with a size. Every change of a name goes through `_link`,
-`_unlink` or `_move`, so that a subclass can keep a journal of them.
+It implements create, remove, rename and list with POSIX error codes; subclasses store file contents. Every change to a
+directory entry goes through `_link`, `_unlink` or `_move`, so that a subclass can journal it.
 """
 
 from __future__ import annotations
@@ -15,7 +14,7 @@ from blumfeld.env.disk import DiskBusy, Lock
 
 
 class Node:
-    """A file's inode: what stays while names come and go."""
+    """An inode: the state of a file that is independent of its name."""
 
     __slots__ = ("modified_ms", "size")
 
@@ -28,7 +27,7 @@ N = TypeVar("N", bound=Node)
 
 
 class Directory(Generic[N]):
-    """Names and what they stand for."""
+    """A directory, which maps names to files and subdirectories."""
 
     __slots__ = ("entries",)
 
@@ -37,7 +36,7 @@ class Directory(Generic[N]):
 
 
 def failure(code: int, path: str) -> OSError:
-    """The OSError (of the fitting subclass) that a real file system raises."""
+    """Return the OSError subclass that a real file system would raise for an errno."""
     return OSError(code, os.strerror(code), path)
 
 
@@ -55,13 +54,13 @@ class TreeLock:
 
 
 class TreeDisk(Generic[N]):
-    """Names in memory. Subclasses add files' contents."""
+    """An in-memory directory tree. Subclasses add file contents."""
 
     def __init__(self) -> None:
         self._root: Directory[N] = Directory()
         self._locks: set[str] = set()
 
-    # What a subclass may override to keep a journal.
+    # Hooks that a subclass can override to journal changes.
     def _link(self, directory: Directory[N], name: str, node: Directory[N] | N) -> None:
         directory.entries[name] = node
 
@@ -72,17 +71,17 @@ class TreeDisk(Generic[N]):
         target.entries[new_name] = source.entries.pop(name)
 
     def _dropped(self, node: N) -> None:
-        """Called when a file has lost its name."""
+        """Handle a file that has been removed or replaced."""
 
     def _new_node(self) -> N:
-        """An empty file."""
+        """Create an empty file."""
         raise AssertionError("a subclass makes its own kind of file")
 
     def _new_directory(self) -> Directory[N]:
-        """An empty directory."""
+        """Create an empty directory."""
         return Directory()
 
-    # Looking up.
+    # Path lookup.
     def _find(self, path: str) -> Directory[N] | N | None:
         node: Directory[N] | N = self._root
         for part in path.split("/"):
@@ -116,7 +115,7 @@ class TreeDisk(Generic[N]):
         head, _, name = path.rstrip("/").rpartition("/")
         return self._directory(head), name
 
-    # The part of `Disk` that is about names.
+    # The directory operations of `Disk`.
     def exists(self, path: str) -> bool:
         return self._find(path) is not None
 

@@ -1,7 +1,4 @@
-"""The network of a node whose connections to others a test may cut.
-
-Remembers those that it opened, and asks for the way where somebody minds it (`road`). Knows neither nodes nor requests.
-"""
+"""A network that tracks its outgoing connections, so that tests can block or cut them."""
 
 from __future__ import annotations
 
@@ -18,7 +15,7 @@ P = TypeVar("P", bound=asyncio.BaseProtocol)
 
 
 class Opened(NamedTuple):
-    """A connection that this process opened."""
+    """An outgoing connection of this process."""
 
     host: str
     port: int
@@ -27,26 +24,26 @@ class Opened(NamedTuple):
 
 
 class Road(Protocol):
-    """What stands between this process and others."""
+    """A hook that can delay and observe outgoing connections."""
 
     async def passable(self, host: str, port: int) -> None:
-        """Return when connections to there can be made."""
+        """Wait until connections to this host and port are allowed."""
         ...
 
     def opened(self, connection: Opened) -> None:
-        """One was made."""
+        """Record a newly opened connection."""
         ...
 
 
 class WatchedNetwork(RealNetwork):
-    """TCP as it is, until there is a `road`."""
+    """A `RealNetwork` that records outgoing connections and consults an optional `ConnectionGate`."""
 
     __slots__ = ("opened", "road")
 
     def __init__(self) -> None:
         super().__init__()
         self.opened: list[Opened] = []
-        """Those that are open; a few that have closed may be among them."""
+        """The open outgoing connections, possibly with a few that have closed recently."""
         self.road: Road | None = None
 
     async def connect(

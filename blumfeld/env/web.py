@@ -1,6 +1,6 @@
-"""Documents of web servers, and answers to forms and JSON: one request, in a thread that nobody waits for.
+"""A minimal HTTP client that runs each request in a daemon thread, with time and size limits.
 
-Owns the time and the size that an answer may take. Redirects are not followed: a secret might go with them.
+Redirects are not followed because they could leak credentials.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _PIECE: Final = 64 << 10
 
 
 class WebAnswer(NamedTuple):
-    """What a server said."""
+    """The status code and body of an HTTP response."""
 
     status: int
     body: bytes
@@ -39,12 +39,12 @@ async def ask(
     tls: SSLContext | None = None,
     largest_bytes: int = LARGEST_BYTES,
 ) -> WebAnswer:
-    """GET `url`, or POST `form` to it, or `data` as JSON.
+    """Send a GET request to `url`, or a POST request with `form` (URL-encoded) or `data` (JSON).
 
-    Raises OSError (TimeoutError is one), and ValueError for what is no address.
+    Raise OSError (including TimeoutError) if the request fails, and ValueError if the URL is invalid.
     """
     connection, path = _connection(url, timeout_s, tls)
-    answering: list[socket.socket] = []  # which the connection forgets before it has all of an answer
+    answering: list[socket.socket] = []  # the connection drops its socket before the body is fully read
 
     def work() -> WebAnswer:
         from http.client import HTTPException
@@ -95,7 +95,7 @@ def _connection(url: str, timeout_s: float, tls: SSLContext | None) -> tuple[HTT
 
 
 def _interrupt(waiting: socket.socket | None) -> None:
-    """End the thread that still waits."""
+    """Shut down the socket to unblock the thread that is waiting on it."""
     if waiting is not None:
         with suppress(OSError):
             waiting.shutdown(socket.SHUT_RDWR)
