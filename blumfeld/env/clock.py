@@ -62,7 +62,7 @@ class ManualClock:
         """Advance both clocks by `seconds` plus `ms`. Raise ValueError if the sum is negative."""
         total_ms = round(seconds * 1000) + ms
         if total_ms < 0:
-            raise ValueError(f"time only advances, not by {total_ms} ms")
+            raise ValueError(f"cannot advance the clock by a negative amount ({total_ms} ms)")
         self._time_ms += total_ms
         self._monotonic += total_ms / 1000
 
@@ -106,7 +106,7 @@ class AdjustableClock:
         """Advance the clock by `seconds` plus `ms`. Raise ValueError if the sum is negative."""
         total_ms = round(seconds * 1000) + ms
         if total_ms < 0:
-            raise ValueError(f"time only advances, not by {total_ms} ms")
+            raise ValueError(f"cannot advance the clock by a negative amount ({total_ms} ms)")
         if self._held is not None:
             self._held = (self._held[0] + total_ms, self._held[1] + total_ms / 1000)
         else:

@@ -75,7 +75,7 @@ class SystemEntropy:
 
     def randrange(self, n: int) -> int:
         if n <= 0:
-            raise ValueError(f"randrange needs a positive bound, not {n}")
+            raise ValueError(f"the bound of randrange must be positive, got {n}")
         size = (n.bit_length() + 7) // 8 + 8  # eight extra bytes keep the modulo bias below 2**-64
         return int.from_bytes(os.urandom(size), "big") % n
 

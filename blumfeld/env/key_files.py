@@ -23,7 +23,7 @@ def read_key_file(path: str) -> bytes:
     with open(path, "rb") as file:
         data = file.read(LARGEST_BYTES + 1)
     if len(data) > LARGEST_BYTES:
-        raise OSError(f"{path}: more than {LARGEST_BYTES >> 20} MiB, which no store of keys has")
+        raise OSError(f"{path}: the file is larger than {LARGEST_BYTES >> 20} MiB, so it cannot be a key store")
     return data
 
 

@@ -163,5 +163,5 @@ async def _connect_to_any(
         except OSError as error:
             if failed is None or isinstance(failed, ConnectionRefusedError):
                 failed = error
-    assert failed is not None, "a name has addresses"
+    assert failed is not None, "a resolved name has at least one address"
     raise failed

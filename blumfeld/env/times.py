@@ -10,7 +10,9 @@ def moment(text: str) -> int:
     try:
         found = datetime.fromisoformat(text)
     except ValueError:
-        raise ValueError(f"{text!r} is not written as 2026-01-31T18:00 (UTC), or with a zone: …+01:00") from None
+        raise ValueError(
+            f"{text!r} is not a valid timestamp; use the form 2026-01-31T18:00 (UTC) or 2026-01-31T18:00+01:00"
+        ) from None
     return max(int((found if found.tzinfo else found.replace(tzinfo=UTC)).timestamp() * 1000), 0)
 
 

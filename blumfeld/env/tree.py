@@ -75,7 +75,7 @@ class TreeDisk(Generic[N]):
 
     def _new_node(self) -> N:
         """Create an empty file."""
-        raise AssertionError("a subclass makes its own kind of file")
+        raise AssertionError("subclasses must implement _new_node")
 
     def _new_directory(self) -> Directory[N]:
         """Create an empty directory."""

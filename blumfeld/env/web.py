@@ -66,19 +66,19 @@ async def ask(
             while piece := response.read(_PIECE):
                 answer += piece
                 if len(answer) > largest_bytes:
-                    raise OSError(f"the answer has more than {largest_bytes} bytes")
+                    raise OSError(f"the response is larger than {largest_bytes} bytes")
             return WebAnswer(response.status, bytes(answer))
         except HTTPException as error:
-            raise OSError(f"no answer of a web server ({type(error).__name__})") from error
+            raise OSError(f"the server did not send a valid HTTP response ({type(error).__name__})") from error
         finally:
             connection.close()
 
     try:
         async with asyncio.timeout(timeout_s):
-            return await detached(work, f"ask {connection.host}")
+            return await detached(work, f"HTTP request to {connection.host}")
     except TimeoutError:
         _interrupt(answering[0] if answering else connection.sock)
-        raise TimeoutError(f"no answer within {timeout_s:g} s") from None
+        raise TimeoutError(f"no response within {timeout_s:g} s") from None
 
 
 def _connection(url: str, timeout_s: float, tls: SSLContext | None) -> tuple[HTTPConnection, str]:
@@ -87,7 +87,7 @@ def _connection(url: str, timeout_s: float, tls: SSLContext | None) -> tuple[HTT
 
     parts = urlsplit(url)
     if parts.scheme not in ("http", "https") or not parts.hostname:
-        raise ValueError("no http:// or https:// address")
+        raise ValueError("the URL must start with http:// or https:// and include a host")
     path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
     if parts.scheme == "http":
         return HTTPConnection(parts.hostname, parts.port, timeout=timeout_s), path
