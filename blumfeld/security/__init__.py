@@ -1,5 +1,6 @@
-"""Who somebody is, what they may do, and how much: transport security, logins, access control, quotas.
+"""TLS, SASL authentication, ACL authorization and quotas, for both brokers and clients.
 
-Pure but for what reads key stores. Knows neither connections nor metadata: it is given texts, tokens, values of
-records and the time, and answers with contexts, replies and decisions. Both ends are here, a broker's and a client's.
+Apart from loading keys and tokens, this package does no I/O and knows nothing about connections. It takes
+configuration, SASL tokens, metadata records and the time as input, and returns TLS contexts, SASL replies and
+decisions.
 """

@@ -1,7 +1,7 @@
-"""What it takes to be let in at a listener: encryption, a login, both, or nothing.
+"""Client-side security settings for connecting to a listener: TLS, SASL, both or neither.
 
-Owns how a client's properties say so (`security.protocol`, `sasl.mechanism`, `sasl.jaas.config`, `ssl.*`), the same for
-commands and for links between nodes.
+Commands and inter-node connections use the same properties: `security.protocol`, `sasl.mechanism`, `sasl.jaas.config`
+and `ssl.*`.
 """
 
 from __future__ import annotations
@@ -17,40 +17,40 @@ if TYPE_CHECKING:
 
 
 class Access(NamedTuple):
-    """For connections to one listener, or to all of a cluster's that clients use."""
+    """The TLS context and SASL login for outgoing connections to a listener."""
 
     tls: SSLContext | None = None
     login: ClientLogin | None = None
 
     def now(self) -> Access:
-        """See `GivesAccess`: this one stays as it is."""
+        """Return these settings, which never change. See `ClientSecurityProvider`."""
         return self
 
     def refused(self, why: str) -> None:
-        """See `GivesAccess`: whoever connects is told."""
+        """Ignore an authentication failure, which is raised to the caller. See `ClientSecurityProvider`."""
 
     def configure(self, config: Config) -> None:
-        """See `GivesAccess`."""
+        """Ignore a configuration change. See `ClientSecurityProvider`."""
 
 
 class GivesAccess(Protocol):
-    """Where access may be renewed while connections are made, as between nodes."""
+    """A source of client security settings that can change at run time, as they do between nodes."""
 
     def now(self) -> Access:
-        """What the next connection is to show. Raises ValueError where there is nothing to show."""
+        """Return the settings for the next connection. Raise ValueError if no credentials are available."""
         ...
 
     def refused(self, why: str) -> None:
-        """A connection was not let in."""
+        """Handle a connection that failed to authenticate."""
         ...
 
     def configure(self, config: Config) -> None:
-        """Go by these properties from the next connection on."""
+        """Use this configuration for all new connections."""
         ...
 
 
 OPEN = Access()
-"""For PLAINTEXT."""
+"""The settings for a PLAINTEXT listener."""
 
 
 def access_to(
@@ -62,11 +62,12 @@ def access_to(
     mechanism_property: str = "sasl.mechanism",
     jaas_property: str = "sasl.jaas.config",
 ) -> Access:
-    """Access to a listener with that security protocol. Raises ConfigError.
+    """Build the client security settings for a security protocol. Raise ConfigError if the configuration is invalid.
 
     Args:
-        config: has the client's properties; for a link between nodes, `Config.for_listener(listener, mechanism)`.
-        mechanism_property, jaas_property: how those are called where they stand.
+        config: The client's properties. For an inter-node connection, `Config.for_listener(listener, mechanism)`.
+        mechanism_property: The name of the mechanism property, for error messages.
+        jaas_property: The name of the JAAS property, for error messages.
     """
     login = None
     if protocol.startswith("SASL_"):
@@ -83,7 +84,7 @@ def access_to(
 
 
 def client_access(properties: dict[str, str], origin: str, env: Env) -> Access:
-    """Access by a client's properties, as they stand in the files of Apache Kafka's commands. Raises ConfigError."""
+    """Build client security settings from Kafka client properties. Raise ConfigError if they are invalid."""
     from blumfeld.config.listeners import SECURITY_PROTOCOLS
     from blumfeld.config.sources import Config, Layer
     from blumfeld.config.values import ConfigError

@@ -1,7 +1,6 @@
-"""Access control lists as Apache Kafka has them: their words, what each allows or denies, and filters over them.
+"""Apache Kafka's ACL model: resource types, operations, permissions and filters.
 
-Owns the numbers of the protocol. Must never know where ACLs are kept: an ACL is anything with the fields of
-`AccessControlEntryRecord`.
+The enum values are the protocol's codes. An ACL is any object with the fields of `AccessControlEntryRecord`.
 """
 
 from __future__ import annotations
@@ -12,7 +11,7 @@ from typing import Final, NamedTuple, Protocol
 
 
 class ResourceType(IntEnum):
-    """What an ACL is about."""
+    """The type of resource that an ACL applies to."""
 
     UNKNOWN = 0
     ANY = 1
@@ -25,7 +24,7 @@ class ResourceType(IntEnum):
 
 
 class PatternType(IntEnum):
-    """How the name of an ACL names resources; MATCH: in filters, whatever concerns a resource of that name."""
+    """The way an ACL's name is matched. MATCH, used only in filters, selects all ACLs that apply to a resource."""
 
     UNKNOWN = 0
     ANY = 1
@@ -35,7 +34,7 @@ class PatternType(IntEnum):
 
 
 class Operation(IntEnum):
-    """What may be done. The numbers are also the bits of "authorized operations" in answers."""
+    """An ACL operation. Each value is also its bit position in the authorized operations field of responses."""
 
     UNKNOWN = 0
     ANY = 1
@@ -56,7 +55,7 @@ class Operation(IntEnum):
 
 
 class Permission(IntEnum):
-    """Whether an ACL allows or denies."""
+    """The permission type of an ACL: allow or deny."""
 
     UNKNOWN = 0
     ANY = 1
@@ -70,7 +69,7 @@ EVERYBODY: Final = "User:*"
 
 
 class Acl(Protocol):
-    """One rule: `AccessControlEntryRecord`."""
+    """An object with the fields of an `AccessControlEntryRecord`."""
 
     resource_type: int
     resource_name: str
@@ -82,7 +81,7 @@ class Acl(Protocol):
 
 
 class Rule(NamedTuple):
-    """One rule by itself, without the id under which a cluster keeps it."""
+    """An ACL without the ID under which the cluster stores it, like Kafka's `AclBinding`."""
 
     resource_type: int
     resource_name: str
@@ -94,7 +93,7 @@ class Rule(NamedTuple):
 
     @property
     def words(self) -> tuple[str, ...]:
-        """As people are shown it: `User:alice allow read topic orders literal *`."""
+        """The ACL's fields in display form, such as `User:alice allow read topic orders literal *`."""
         return (
             self.principal,
             Permission(self.permission_type).name.lower(),
@@ -107,7 +106,7 @@ class Rule(NamedTuple):
 
     @classmethod
     def of_words(cls, words: Sequence[str]) -> Rule:
-        """The rule that has these words. Raises ValueError, KeyError."""
+        """Parse an ACL from its fields in display form. Raise ValueError or KeyError if they are invalid."""
         principal, permission, operation, resource, name, pattern, host = words
         rule = cls(
             ResourceType[resource.upper()],
@@ -146,7 +145,7 @@ SUPPORTED: Final[Mapping[int, int]] = {
     ResourceType.DELEGATION_TOKEN: _bits(_O.DESCRIBE),
     ResourceType.USER: _bits(_O.CREATE_TOKENS, _O.DESCRIBE_TOKENS),
 }
-"""What can be done to a resource of each kind, as bits."""
+"""The bit mask of the operations that each resource type supports."""
 
 _IMPLIES: Final[Mapping[int, int]] = {
     _O.READ: _O.DESCRIBE,
@@ -155,11 +154,11 @@ _IMPLIES: Final[Mapping[int, int]] = {
     _O.ALTER: _O.DESCRIBE,
     _O.ALTER_CONFIGS: _O.DESCRIBE_CONFIGS,
 }
-"""Who may do the one may do the other. Who may not, may do the other all the same."""
+"""The operation that each allowed operation implies. Denying an operation does not deny the implied one."""
 
 
 def reach(acl: Acl) -> tuple[int, int]:
-    """The operations that an ACL allows, and those that it denies, as bits."""
+    """Return the bit masks of the operations that an ACL allows and denies."""
     bits = -1 if acl.operation == Operation.ALL else 1 << acl.operation
     if acl.permission_type != Permission.ALLOW:
         return 0, bits
@@ -168,9 +167,10 @@ def reach(acl: Acl) -> tuple[int, int]:
 
 
 class Filter(NamedTuple):
-    """Which ACLs are meant; None stands for any name, principal or host.
+    """A filter that selects ACLs. None matches any name, principal or host.
 
-    `resource_name` with MATCH: ACLs that concern the resource of that name, by their prefix or as they concern all.
+    With the MATCH pattern type, `resource_name` also selects the prefixed and wildcard ACLs that apply to that
+    resource.
     """
 
     resource_type: int = ResourceType.ANY
@@ -182,7 +182,7 @@ class Filter(NamedTuple):
     permission_type: int = Permission.ANY
 
     def matches(self, acl: Acl) -> bool:
-        """Whether this ACL is one of them."""
+        """Return whether an ACL matches this filter."""
         return (
             self._names(acl)
             and self.principal in (None, acl.principal)

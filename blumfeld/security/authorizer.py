@@ -1,13 +1,13 @@
-"""Who may do what, by access control lists: the rules of Apache Kafka's StandardAuthorizer.
+"""ACL authorization with the semantics of Apache Kafka's StandardAuthorizer.
 
-A DENY that fits wins over everything; without an ALLOW that fits nothing may be done, unless no ACL at all concerns the
-resource and everybody is let in then. Super users may do everything.
+A matching DENY overrides every ALLOW. Without a matching ALLOW, access is denied, unless no ACL applies to the resource
+and `allow.everyone.if.no.acl.found` is set. Super users are always allowed.
 
-Owns the decisions. They are quick with thousands of ACLs: those that concern a principal are worked out once, into
-tables by name and by prefix, and what was decided is kept until ACLs change.
+To stay fast with thousands of ACLs, each principal's ACLs are indexed once by name and prefix, and decisions are cached
+until the ACLs change.
 
-Invariant: `Access` and `Rules` never change, whatever becomes of the ACLs that they were made of; so threads may ask
-them. Who needs today's decision asks the authorizer for today's `Access`.
+Invariant: `Permissions` and `AclIndex` objects are snapshots that ignore later ACL changes, so worker threads can use
+them. For a current decision, get new `Permissions` from the authorizer.
 """
 
 from __future__ import annotations
@@ -29,19 +29,19 @@ from blumfeld.security.acls import (
 from blumfeld.security.principal import Principal, address
 
 MOST_KEPT: Final = 10_000
-"""So many decisions, and so many askers, are remembered."""
+"""The maximum number of cached decisions, and of cached (principal, host) pairs."""
 LONGEST_KEPT: Final = 249
-"""The longest name of a topic: who makes up longer ones has each looked at anew, and fills no memory."""
+"""The longest resource name whose decisions are cached, so that clients cannot fill memory with long names."""
 NOT_NAMED: Final = "hardcode"
-"""Stands for a resource that no ACL names; Apache Kafka asks about this very name."""
+"""A placeholder for a resource that no ACL names. Apache Kafka uses the same name."""
 
 Reach = tuple[int, int]
-"""Operations allowed and denied, as bits."""
+"""The bit masks of allowed and denied operations."""
 _NOTHING: Final = (0, 0)
 
 
 class _OfOneType:
-    """ACLs about resources of one type."""
+    """An index of the ACLs for one resource type."""
 
     __slots__ = ("_lengths", "literal", "prefixed", "wildcard")
 
@@ -62,7 +62,7 @@ class _OfOneType:
         self._lengths = tuple(sorted(set(map(len, self.prefixed))))
 
     def concerning(self, name: str) -> Reach:
-        """All together that ACLs say about a resource."""
+        """Return the combined allow and deny masks of all ACLs that apply to a resource."""
         allowed, denied = self.wildcard
         literal = self.literal.get(name)
         if literal is not None:
@@ -80,7 +80,7 @@ class _OfOneType:
                 yield found
 
     def allow_somewhere(self, bit: int) -> bool:
-        """Whether there is any name to which this may be done; as far as patterns tell."""
+        """Return whether the ACL patterns allow the operation on at least one resource name."""
         if self.wildcard[1] & bit:
             return False
         if self.wildcard[0] & bit:
@@ -96,11 +96,11 @@ class _OfOneType:
 
 
 class Rules:
-    """What some ACLs come to, for everybody whom the same ACLs concern.
+    """An index of ACLs with a decision cache, shared by all clients to which the same ACLs apply.
 
     Args:
-        acls: those that concern them.
-        all_acls: where everybody may do everything to what no ACL is about: every ACL there is.
+        acls: The ACLs that apply to those clients.
+        all_acls: An index of every ACL in the cluster, if resources without ACLs are open to everyone.
     """
 
     __slots__ = ("_all", "_by_type", "_known")
@@ -115,7 +115,7 @@ class Rules:
         self._known: dict[tuple[int, str], int] = {}
 
     def operations(self, resource_type: int, name: str) -> int:
-        """All that may be done to a resource, as bits."""
+        """Return the bit mask of the operations allowed on a resource."""
         known = self._known.get((resource_type, name))
         if known is None:
             known = self._decide(resource_type, name)
@@ -136,23 +136,23 @@ class Rules:
         return allowed & ~denied & SUPPORTED[resource_type]
 
     def say_nothing_about(self, resource_type: int, name: str) -> bool:
-        """Whether no ACL here concerns a resource."""
+        """Return whether no ACL in this index applies to a resource."""
         table = self._by_type.get(resource_type)
         return table is None or table.concerning(name) == _NOTHING
 
     def allow(self, operation: int, resource_type: int, name: str) -> bool:
-        """Whether that may be done."""
+        """Return whether an operation is allowed on a resource."""
         return bool(self.operations(resource_type, name) >> operation & 1)
 
     def allow_somewhere(self, operation: int, resource_type: int) -> bool:
-        """Whether there may be any resource of that type to which that may be done."""
+        """Return whether an operation is allowed on at least one resource of a type."""
         if self.allow(operation, resource_type, NOT_NAMED):
             return True
         table = self._by_type.get(resource_type)
         return table is not None and table.allow_somewhere(1 << operation)
 
     def allow_everywhere(self, operation: int, resource_type: int) -> bool:
-        """Whether it is certain that that may be done to every resource of that type."""
+        """Return True only if an operation is certain to be allowed on every resource of a type."""
         if self._all is not None and resource_type not in self._all._by_type:
             return True
         table = self._by_type.get(resource_type)
@@ -161,19 +161,19 @@ class Rules:
 
 
 class Access:
-    """What one principal may do, from one host."""
+    """The permissions of one principal connecting from one host."""
 
     __slots__ = ("_host", "_principal", "_tell", "rules")
 
     def __init__(self, rules: Rules, principal: Principal, host: str, tell: Callable[[str], None]) -> None:
         self.rules = rules
-        """To ask without a word in the log, as for what is only left out of a list."""
+        """The ACL index, for checks that must not log denials, such as filtering a list."""
         self._principal = principal
         self._host = host
         self._tell = tell
 
     def may(self, operation: Operation, resource_type: ResourceType, name: str) -> bool:
-        """Whether it may do that; a refusal is told in the log."""
+        """Return whether an operation is allowed on a resource, and log a denial."""
         if self.rules.allow(operation, resource_type, name):
             return True
         what = resource_type.name.lower().replace("_", " ")
@@ -181,36 +181,36 @@ class Access:
         return False
 
     def may_cluster(self, operation: Operation) -> bool:
-        """Whether it may do that to the cluster."""
+        """Return whether an operation is allowed on the cluster, and log a denial."""
         return self.may(operation, ResourceType.CLUSTER, CLUSTER_NAME)
 
-    # What handlers ask:
+    # Checks used by request handlers.
 
     def may_read(self, topic: str) -> bool:
-        """Whether it may read a topic's records; a refusal is told in the log."""
+        """Return whether the principal may read a topic, and log a denial."""
         return self.may(Operation.READ, ResourceType.TOPIC, topic)
 
     def may_describe(self, topic: str) -> bool:
-        """Whether it may know of a topic that it names itself; a refusal is told in the log."""
+        """Return whether the principal may describe a topic that it named in a request, and log a denial."""
         return self.may(Operation.DESCRIBE, ResourceType.TOPIC, topic)
 
     def sees_topic(self, name: str) -> bool:
-        """Whether it may know that there is this topic."""
+        """Return whether the principal may describe a topic, without logging a denial."""
         return self.rules.allow(Operation.DESCRIBE, ResourceType.TOPIC, name)
 
     @property
     def sees_all_topics(self) -> bool:
-        """Whether it may know of whatever topic there is."""
+        """True if the principal may describe every topic."""
         return self.rules.allow_everywhere(Operation.DESCRIBE, ResourceType.TOPIC)
 
     def may_create_topic(self, name: str) -> bool:
-        """Whether a topic may be made for it, that it may then see."""
+        """Return whether the principal may both create and describe a topic."""
         return self.sees_topic(name) and (
             self.rules.allow(Operation.CREATE, ResourceType.CLUSTER, CLUSTER_NAME)
             or self.rules.allow(Operation.CREATE, ResourceType.TOPIC, name)
         )
 
-    # What answers tell as "authorized operations":
+    # The authorized operations fields of responses.
 
     def on_topic(self, name: str) -> int:
         return self.rules.operations(ResourceType.TOPIC, name)
@@ -219,18 +219,18 @@ class Access:
         return self.rules.operations(ResourceType.GROUP, group_id)
 
     def on_cluster(self) -> int:
-        """Nothing, unless it may be described."""
+        """Return the operations allowed on the cluster, or 0 if the principal may not describe it."""
         operations = self.rules.operations(ResourceType.CLUSTER, CLUSTER_NAME)
         return operations if operations >> Operation.DESCRIBE & 1 else 0
 
 
 class Authorizer:
-    """Decides by the ACLs of a cluster.
+    """An authorizer that decides from the cluster's ACLs.
 
     Args:
-        super_users: principals as text, who may do everything.
-        everybody: whether everybody may do everything to what no ACL is about.
-        tell: takes a sentence about each refusal.
+        super_users: The principals, as strings, that are allowed every operation.
+        allow_if_no_acl: Whether resources without any ACL are open to everyone.
+        log_denial: A callback that receives one message per denied operation.
     """
 
     def __init__(self, super_users: Iterable[str], *, everybody: bool, tell: Callable[[str], None]) -> None:
@@ -244,7 +244,7 @@ class Authorizer:
         self._all: Rules | None = None
 
     def follow(self, acls: Mapping[bytes, Acl]) -> None:
-        """From now on, decide by these, by their ids. An ACL never changes under its id."""
+        """Replace the ACLs, which are keyed by ID. The ACL behind a given ID must never change."""
         if acls is self._acls:
             return
         for gone in self._acls.keys() - acls.keys():
@@ -258,7 +258,7 @@ class Authorizer:
         self._accesses, self._rules, self._all = {}, {}, None
 
     def access_of(self, principal: Principal, host: str) -> Access | None:
-        """What somebody may do now; None: everything."""
+        """Return the current permissions of a principal on a host, or None for a super user."""
         try:
             return self._accesses[principal, host]
         except KeyError:

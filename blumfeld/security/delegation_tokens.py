@@ -1,7 +1,6 @@
-"""Delegation tokens: an id that everybody may see, and its HMAC, by which somebody acts for its owner (KIP-48).
+"""Delegation tokens (KIP-48): a public token ID plus an HMAC that lets its holder act as the token's owner.
 
-Owns the HMACs: they are made of the id and the cluster's secret (`delegation.token.secret.key`), and stored nowhere.
-Pure.
+HMACs are computed from the token ID and `delegation.token.secret.key`, and are never stored.
 """
 
 from __future__ import annotations
@@ -17,18 +16,18 @@ if TYPE_CHECKING:
 
 
 def hmac_of(secret: str, token_id: str) -> bytes:
-    """What proves that somebody was given the token."""
+    """Compute a token's HMAC, which serves as its password."""
     return hmac.digest(secret.encode(), token_id.encode(), "sha512")
 
 
 def parse_principal(text: str) -> Principal:
-    """A principal as records of the metadata log have it: `User:alice`."""
+    """Parse a principal in the form used by metadata records, such as `User:alice`."""
     kind, _, name = text.partition(":")
     return Principal(kind, name)
 
 
 class TokenRules(NamedTuple):
-    """How long tokens live, in milliseconds."""
+    """The lifetime settings of delegation tokens, in milliseconds."""
 
     max_lifetime_ms: int
     expiry_ms: int
@@ -36,7 +35,7 @@ class TokenRules(NamedTuple):
 
 
 class DelegationTokens:
-    """The tokens of a cluster with a secret, as its controller has to find them: by their HMACs."""
+    """The controller's index for finding delegation tokens by HMAC."""
 
     __slots__ = ("_by_hmac", "_hmacs", "_secret", "rules")
 
@@ -48,7 +47,7 @@ class DelegationTokens:
 
     @classmethod
     def from_config(cls, config: Config) -> DelegationTokens:
-        """Of a configuration that has a secret."""
+        """Create the index from a configuration that sets `delegation.token.secret.key`."""
         return cls(
             config.str("delegation.token.secret.key"),
             TokenRules(
@@ -62,7 +61,7 @@ class DelegationTokens:
         return hmac_of(self._secret, token_id)
 
     def find(self, proof: bytes, token_ids: Collection[str]) -> str | None:
-        """Which of these tokens has that HMAC."""
+        """Return the ID among `token_ids` whose HMAC matches, or None."""
         if self._hmacs.keys() != set(token_ids):
             known = self._hmacs
             self._hmacs = {token_id: known.get(token_id) or self.hmac_of(token_id) for token_id in token_ids}

@@ -1,4 +1,4 @@
-"""Who is at the other end of a connection, and where, as ACLs and quotas name them."""
+"""The principal and host address of a client, in the form that ACLs and quotas use."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 
 class Principal(NamedTuple):
-    """A kind and a name, and whether a delegation token stood for them at the login."""
+    """A principal's type and name, and whether it authenticated with a delegation token."""
 
     kind: str
     name: str
@@ -17,13 +17,13 @@ class Principal(NamedTuple):
 
 
 ANONYMOUS = Principal("User", "ANONYMOUS")
-"""Whoever did not say who they are: everybody on a plaintext listener."""
+"""The principal of unauthenticated clients, such as those on a PLAINTEXT listener."""
 
 
 def address(name: str) -> str | None:
-    """An address in the one way in which we write it: IPv6 has many, and Java another one than Python.
+    """Return the canonical form of an IP address, or None if `name` is not one.
 
-    None where it is no address.
+    IPv6 addresses have many spellings, and Java and Python use different ones.
     """
     from ipaddress import ip_address  # a few milliseconds, and most brokers have neither quotas nor ACLs
 

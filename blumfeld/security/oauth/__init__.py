@@ -1,1 +1,1 @@
-"""Bearer tokens (JWT): whose they are, whether they are genuine, and where they come from."""
+"""OAuth bearer tokens (JWT): retrieval, signature verification and claim validation."""

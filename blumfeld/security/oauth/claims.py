@@ -1,6 +1,6 @@
-"""What a bearer token says of itself, and whether that lets its bearer in.
+"""Validate the claims of a bearer token.
 
-Pure: claims, rules and the time in, a bearer or a refusal out. Signatures are `key_sets.py`'s.
+This module does no I/O. Signatures are verified in `key_sets.py`.
 """
 
 from __future__ import annotations
@@ -12,20 +12,20 @@ if TYPE_CHECKING:
     from blumfeld.config.sources import Config
 
 SHOWN = 100
-"""So much of a claim the log is told."""
+"""The maximum number of characters of a claim to include in a log message."""
 
 
 class Bearer(NamedTuple):
-    """Who a token lets in, and until when (ms since 1970)."""
+    """The principal name of a valid token and its expiry time in epoch milliseconds."""
 
     name: str
     ends_at_ms: int
 
 
 class TokenRefused(Exception):
-    """A token lets nobody in. The text is for the server's log, and has no token in it.
+    """A bearer token was rejected. The message is for the broker log and never contains the token.
 
-    `status` and `scope`: what the client is told (RFC 7628).
+    `status` and `scope` are sent to the client (RFC 7628).
     """
 
     def __init__(self, why: str, status: str = "invalid_token", scope: str | None = None) -> None:
@@ -35,7 +35,7 @@ class TokenRefused(Exception):
 
 
 class Rules(NamedTuple):
-    """What claims have to be."""
+    """The requirements for a token's claims."""
 
     audiences: Sequence[str] = ()
     issuer: str | None = None
@@ -55,7 +55,7 @@ class Rules(NamedTuple):
 
 
 def bearer(claims: Mapping[str, Any], rules: Rules, now_ms: int) -> Bearer:
-    """Who it is. Raises TokenRefused."""
+    """Validate a token's claims and return its principal and expiry. Raise InvalidTokenError if they are invalid."""
     ends_at, issued_at = _time(claims, "exp"), _time(claims, "iat")
     begins_at = _time(claims, "nbf") if claims.get("nbf") is not None else issued_at
     now = now_ms / 1000

@@ -1,7 +1,7 @@
-"""Where a client's bearer token comes from: it was given, a file has it, an issuer gives it for a secret, or anybody's.
+"""Client-side sources of bearer tokens: a fixed value, a file, an OAuth token endpoint, or unsecured tokens.
 
-Owns the token of an issuer while most of its life is to come, for all connections of a client. Apache Kafka's names of
-properties, and of OAuthBearerLoginModule's older options for the same.
+All connections of a client share a token from an endpoint until most of its lifetime has passed. Both Apache Kafka's
+properties and the older OAuthBearerLoginModule options are supported.
 """
 
 from __future__ import annotations
@@ -21,21 +21,21 @@ if TYPE_CHECKING:
     from blumfeld.security.sasl.exchange import ClientGround
 
 TokenSource = Callable[[], Awaitable[str]]
-"""A token for one login; raises LoginRefused."""
+"""A function that returns a token for one authentication, or raises AuthenticationError."""
 
 GIVEN: Final = "blumfeld.oauth.token"
 URL: Final = "sasl.oauthbearer.token.endpoint.url"
 CLIENT_ID: Final = "sasl.oauthbearer.client.credentials.client.id"
-CLIENT_SECRET: Final = "sasl.oauthbearer.client.credentials.client.secret"  # noqa: S105  its name
+CLIENT_SECRET: Final = "sasl.oauthbearer.client.credentials.client.secret"  # noqa: S105  a property name, not a secret
 USED_PART: Final = 0.8
-"""For so much of its life, a token is used again."""
+"""The fraction of a token's lifetime during which it is reused."""
 READ_TIMEOUT_MS: Final = 10_000
 OK: Final = (200, 201)
 _UNSECURED: Final = "unsecuredLogin"
 
 
 def token_source(ground: ClientGround, options: Mapping[str, str]) -> TokenSource:
-    """The one that a client's properties name. `options`: of its login module. Raises ConfigError."""
+    """Return the token source selected by the client's properties and login module `options`, or raise ConfigError."""
     config = ground.config
     given, url = config.optional_str(GIVEN), (config.optional_str(URL) or "").strip()
     if given:
@@ -69,7 +69,7 @@ def _of_file(path: str) -> TokenSource:
 
 
 class Issued:
-    """Tokens of an issuer, for a client's name and secret (RFC 6749, client credentials)."""
+    """A token source that uses the OAuth client credentials grant (RFC 6749)."""
 
     def __init__(self, ground: ClientGround, url: str, options: Mapping[str, str]) -> None:
         config = ground.config
@@ -111,7 +111,7 @@ class Issued:
 
 
 def _unsecured(ground: ClientGround, options: Mapping[str, str]) -> TokenSource:
-    """Tokens that nobody signed, for a listener that takes such: its claims stand in the login module."""
+    """Return a source of unsigned tokens whose claims come from the login module's options."""
     given = {name.removeprefix(_UNSECURED): value for name, value in options.items()}
     claims: dict[str, Any] = {}
     for name, value in given.items():

@@ -1,4 +1,4 @@
-"""Whom requests to an issuer trust: as `ssl.*` options of the login module say, else as this system does."""
+"""The TLS settings for requests to a token issuer, taken from the login module's `ssl.*` options."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ if TYPE_CHECKING:
 
 
 def context_by(options: Mapping[str, str]) -> SSLContext | None:
-    """For https:// addresses; None: as the system has it. Raises ConfigError."""
+    """Return the TLS context for HTTPS requests, or None to use the system defaults. May raise ConfigError."""
     given = {name: value for name, value in options.items() if name.startswith("ssl.")}
     if not given:
         return None

@@ -1,6 +1,6 @@
-"""Unsecured tokens (`alg` none), which anybody can make: for tests, as Apache Kafka's unsecured validator takes them.
+"""Validate unsigned tokens (`alg` is `none`) like Apache Kafka's unsecured validator, for testing only.
 
-Owns the options of OAuthBearerLoginModule that begin with `unsecuredValidator`. Pure.
+Anyone can forge these tokens. The `unsecuredValidator*` options of OAuthBearerLoginModule configure the validation.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ _VALIDATOR = "unsecuredValidator"
 
 
 class UnsecuredRules(NamedTuple):
-    """What the claims have to be."""
+    """The requirements for an unsecured token's claims."""
 
     name_claim: str = "sub"
     scope_claim: str = "scope"
@@ -25,7 +25,7 @@ class UnsecuredRules(NamedTuple):
 
     @classmethod
     def from_options(cls, options: Mapping[str, str]) -> UnsecuredRules:
-        """Raises ValueError for a clock skew that is none."""
+        """Parse the login module's options. Raise ValueError if the clock skew is invalid."""
         given = {name.removeprefix(_VALIDATOR): value.strip() for name, value in options.items()}
         skew_ms = int(given.get("AllowableClockSkewMs") or 0)
         if skew_ms < 0:
@@ -39,7 +39,7 @@ class UnsecuredRules(NamedTuple):
 
 
 def unsecured_bearer(token: str, rules: UnsecuredRules, now_ms: int) -> Bearer:
-    """Who the token says that it is. Raises TokenRefused."""
+    """Validate an unsecured token and return its principal and expiry. Raise InvalidTokenError if it is invalid."""
     claims = _claims(token)
     name = claims.get(rules.name_claim)
     if not isinstance(name, str) or not name.strip():

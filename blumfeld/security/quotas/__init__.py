@@ -1,4 +1,4 @@
-"""How much somebody may do: rates over a sliding window, token buckets, and which quota is whose.
+"""Client quotas: sliding-window rates, token buckets and quota lookup.
 
-Pure: `now_ms` is an argument, in milliseconds of a clock that never goes back.
+The package does no I/O. Callers pass `now_ms`, the time of a monotonic clock in milliseconds.
 """

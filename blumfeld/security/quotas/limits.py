@@ -1,8 +1,7 @@
-"""Which quota applies to whom.
+"""Find the quota that applies to a user and client ID.
 
-Owns the order of the eight levels at which users and client ids may have quotas, the most specific first, as in
-Apache Kafka. Who is limited by the same entry of a `user` or `client-id` level shares one allowance: that is what
-`Share` names.
+As in Apache Kafka, eight levels are searched from the most to the least specific. Clients that resolve to the same
+`QuotaKey` share one allowance.
 """
 
 from __future__ import annotations
@@ -15,20 +14,20 @@ CLIENT_ID: Final = "client-id"
 IP: Final = "ip"
 
 Entity = frozenset[tuple[str, str | None]]
-"""(type, name or None for the default) pairs."""
+"""A quota entity: a set of (type, name) pairs, in which the name None means the default."""
 Share = tuple[str, str]
-"""User and client id that spend from one allowance; "" stands for any."""
+"""The (user, client ID) pair whose clients share one allowance. An empty string matches any value."""
 
 
 class Limit(NamedTuple):
-    """How much, and who has it together."""
+    """A quota's rate and the key of the clients that share it."""
 
     share: Share
     rate: float
 
 
 class Limits:
-    """The quotas of one kind, of all users and client ids."""
+    """The quotas of one type for all users and client IDs."""
 
     __slots__ = ("_rates",)
 
@@ -39,7 +38,7 @@ class Limits:
         return bool(self._rates)
 
     def of(self, user: str, client_id: str) -> Limit | None:
-        """The quota of somebody's requests; None: there is none. A client without an id has only its user's."""
+        """Return the quota for a user and client ID, or None. Only user quotas apply if the client ID is empty."""
         for entity, share in _levels(user, client_id):
             rate = self._rates.get(entity)
             if rate is not None:

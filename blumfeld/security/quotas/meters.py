@@ -1,8 +1,7 @@
-"""Who has used how much lately, by the allowance that they spend from.
+"""Usage meters for quotas, one per quota key.
 
-Owns the meters, and their end: one that is as a new one would be is forgotten when another one is made. So who has left
-costs nothing after a window (Apache Kafka keeps it for an hour), and thousands of client ids that come and go cost as
-much as those of some seconds.
+Idle meters are evicted whenever a new meter is created. A meter can therefore be removed one quota window after its
+last use (Apache Kafka waits an hour), and short-lived client IDs do not accumulate.
 """
 
 from __future__ import annotations
@@ -12,14 +11,14 @@ from collections.abc import Callable
 from typing import Final, Generic, Protocol, TypeVar
 
 LOOKED_AT: Final = 2
-"""More than one for each that is made: so there is an end to what was left."""
+"""The number of meters checked for eviction per new meter. It exceeds 1 so that idle meters drain."""
 
 
 class Meter(Protocol):
     """A `Rate` or a `TokenBucket`."""
 
     def is_as_new(self, now_ms: int) -> bool:
-        """Whether nothing would be different if it were forgotten."""
+        """Return whether the meter is equivalent to a new one and can be evicted."""
         ...
 
 
@@ -28,19 +27,19 @@ K = TypeVar("K")
 
 
 class Meters(Generic[K, M]):
-    """Meters by whose they are; `make` makes a new one."""
+    """A map from keys to meters that creates missing meters with `factory`."""
 
     __slots__ = ("_make", "_meters")
 
     def __init__(self, make: Callable[[], M]) -> None:
         self._make = make
-        self._meters: OrderedDict[K, M] = OrderedDict()  # the one used longest ago first
+        self._meters: OrderedDict[K, M] = OrderedDict()  # least recently used first
 
     def __len__(self) -> int:
         return len(self._meters)
 
     def of(self, key: K, now_ms: int) -> M:
-        """The meter of that name."""
+        """Return the meter for `key`, creating it if necessary."""
         meter = self._meters.get(key)
         if meter is None:
             self._forget(now_ms)
@@ -53,4 +52,4 @@ class Meters(Generic[K, M]):
         for _ in range(min(LOOKED_AT, len(self._meters))):
             key, meter = self._meters.popitem(last=False)
             if not meter.is_as_new(now_ms):
-                self._meters[key] = meter  # in debt for longer than others: looked at again after them
+                self._meters[key] = meter  # not idle yet, so check it again after the others

@@ -1,7 +1,7 @@
-"""What was used lately, and how long to wait until it is little enough again.
+"""Measure rates and compute throttle times with the same arithmetic as Apache Kafka.
 
-Owns Apache Kafka's arithmetic: a rate over samples of a fixed length of which the newest is still open, and a token
-bucket that may run into debt. Times are whole milliseconds.
+A rate is measured over fixed-length samples, the newest of which is still open. A token bucket may go negative. Times
+are integer milliseconds.
 """
 
 from __future__ import annotations
@@ -12,33 +12,33 @@ MS: Final = 1000
 
 
 class Window(NamedTuple):
-    """How far back a rate looks: `quota.window.num` samples of `quota.window.size.seconds`."""
+    """A rate's sliding window: `quota.window.num` samples of `quota.window.size.seconds` each."""
 
     samples: int = 11
     sample_ms: int = 1000
 
     @property
     def full_ms(self) -> int:
-        """The length of all samples but the open one."""
+        """The total length of all samples except the open one."""
         return (self.samples - 1) * self.sample_ms
 
 
 class Rate:
-    """An amount per second.
+    """A per-second rate over a sliding window.
 
-    Invariant: an old sample is emptied where it stands, and then counts as begun at that moment. There is one sample
-    more than the window has, since what overlaps with the window's beginning still counts.
+    Invariant: an expired sample is reset in place, and its start time becomes the time of the reset. One extra sample
+    is kept because a sample that overlaps the start of the window still counts.
     """
 
     __slots__ = ("_current", "_samples", "_window")
 
     def __init__(self, window: Window) -> None:
         self._window = window
-        self._samples: list[list[float]] = []  # begin, last use, amount
+        self._samples: list[list[float]] = []  # [start time, last use, amount]
         self._current = 0
 
     def record(self, amount: float, now_ms: int) -> None:
-        """Something was used; a negative amount takes back what was recorded."""
+        """Record usage. A negative amount undoes earlier usage."""
         samples = self._samples
         if not samples:
             samples.append([now_ms, now_ms, 0.0])
@@ -53,7 +53,7 @@ class Rate:
         sample[2] += amount
 
     def measure(self, now_ms: int) -> tuple[float, int]:
-        """The rate, and the milliseconds over which it was taken."""
+        """Return the rate and the length of the measured period in milliseconds."""
         window = self._window
         oldest_use = now_ms - window.samples * window.sample_ms
         total, begin = 0.0, now_ms
@@ -67,23 +67,23 @@ class Rate:
         return total * MS / elapsed, elapsed
 
     def _counted_ms(self, elapsed_ms: int) -> int:
-        """As if there had been a whole window: what nobody used in it may be used at once."""
+        """Pad the elapsed time to a full window, which lets a new client use the window's allowance in a burst."""
         missing = self._window.samples - 1 - elapsed_ms // self._window.sample_ms
         return max(elapsed_ms + max(missing, 0) * self._window.sample_ms, 1)
 
     def throttle_ms(self, limit: float, now_ms: int) -> int:
-        """How long nothing may be used, for the rate to be at its limit again."""
+        """Return how long the client must pause for the rate to drop to `limit`."""
         rate, elapsed = self.measure(now_ms)
         return 0 if rate <= limit else _rounded((rate - limit) / limit * elapsed)
 
     def is_as_new(self, now_ms: int) -> bool:
-        """Whether nothing is left of what was used."""
+        """Return whether all recorded usage has expired."""
         oldest_use = now_ms - self._window.samples * self._window.sample_ms
         return all(sample[1] <= oldest_use for sample in self._samples)
 
 
 class SimpleRate(Rate):
-    """A rate over the time since it began to be used, so that there is no burst at the beginning."""
+    """A rate measured since the first use, which allows no initial burst."""
 
     __slots__ = ()
 
@@ -92,13 +92,13 @@ class SimpleRate(Rate):
 
 
 class TokenBucket:
-    """Fills steadily; holds what comes in over the whole window. Whoever finds it in debt has to wait."""
+    """A token bucket whose capacity is one window's allowance. Clients are throttled while its balance is negative."""
 
     __slots__ = ("_at_ms", "_tokens", "_window")
 
     def __init__(self, window: Window) -> None:
         self._window = window
-        self._tokens: float | None = None  # full
+        self._tokens: float | None = None  # None means full
         self._at_ms = 0
 
     def _refill(self, limit: float, now_ms: int) -> float:
@@ -108,16 +108,16 @@ class TokenBucket:
         return tokens
 
     def record(self, amount: float, limit: float, now_ms: int) -> None:
-        """Take tokens, into debt if need be."""
+        """Take `amount` tokens, even if the balance becomes negative."""
         self._tokens = self._refill(limit, now_ms) - amount
 
     def throttle_ms(self, limit: float, now_ms: int) -> int:
-        """How long until there is no debt."""
+        """Return the time until the balance is no longer negative."""
         tokens = self._refill(limit, now_ms)
         return 0 if tokens >= 0 else _rounded(-tokens / limit * MS)
 
     def is_as_new(self, now_ms: int) -> bool:
-        """Whether it has been left alone for so long that it is full again; one in debt takes longer."""
+        """Return whether the bucket has a non-negative balance and has been unused for long enough to be full."""
         return self._tokens is None or (
             self._tokens >= 0 and now_ms - self._at_ms >= self._window.samples * self._window.sample_ms
         )

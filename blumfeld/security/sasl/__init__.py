@@ -1,4 +1,5 @@
-"""Logins by SASL: one file a mechanism, with its server's and its client's side.
+"""SASL mechanisms, one module each, with both the server and the client side.
 
-Pure state machines over tokens: `exchange.py` says what they have in common, `mechanisms.py` which there are.
+Each side is a state machine over SASL tokens. `exchange.py` defines the interfaces and `mechanisms.py` lists the
+mechanisms.
 """

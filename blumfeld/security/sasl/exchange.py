@@ -1,11 +1,12 @@
-"""What all mechanisms have in common: an exchange of tokens, at whose end somebody is known or refused.
+"""The interfaces shared by all SASL mechanisms: a token exchange that ends in a principal or an error.
 
     client                 server
     first()      ──token──▶ step(token) → Step(reply)
-    step(reply)  ──token──▶ step(token) → Step(reply, principal)      or raises LoginRefused at any point
+    step(reply)  ──token──▶ step(token) → Step(reply, principal), or AuthenticationError at any point
 
-Invariants: an exchange is used once; a refusal tells the peer nothing that it need not know (`told`), and the log why
-(`why`); neither has a secret in it.
+Invariants:
+- An exchange object is used only once.
+- A failure reveals only `client_message` to the peer; the detailed `reason` is logged. Neither contains a secret.
 """
 
 from __future__ import annotations
@@ -22,10 +23,13 @@ if TYPE_CHECKING:
 
 
 class Step(NamedTuple):
-    """A server's answer to one token. `principal`: who it is, at the end of the exchange.
+    """The server's reply to one SASL token.
 
-    `ends_at_ms`: when what they showed runs out (ms since 1970), if it does: the connection's session ends then.
-    `trouble`: why the reply says no, for the log; some mechanisms refuse by an answer, and end with the next token.
+    Attributes:
+        principal: The authenticated principal, set when the exchange is complete.
+        expires_at_ms: The expiry time of the credential in epoch milliseconds, if any. The session ends then.
+        failure_reason: The reason to log if the reply is a rejection. Some mechanisms send an error reply first and
+            fail on the next token.
     """
 
     reply: bytes
@@ -35,10 +39,11 @@ class Step(NamedTuple):
 
 
 class LoginRefused(Exception):
-    """A login failed.
+    """SASL authentication failed.
 
-    `told`: what the client is told; None: what everybody is told whose credentials are not right.
-    `why`: for the server's log, with what to do about it.
+    Attributes:
+        reason: The cause and the fix, for the broker log.
+        client_message: The message for the client, or None for the generic invalid-credentials message.
     """
 
     def __init__(self, why: str, told: str | None = None) -> None:
@@ -48,44 +53,44 @@ class LoginRefused(Exception):
 
 
 class ServerExchange(Protocol):
-    """One login at a server."""
+    """The server side of one SASL authentication."""
 
     def step(self, token: bytes) -> Step | Awaitable[Step]:
-        """Take the client's next token. An awaitable where something has to be waited for. Raises LoginRefused."""
+        """Process the client's next token and return the reply, or an awaitable of it. May raise AuthenticationError."""
         ...
 
 
 class ClientExchange(Protocol):
-    """One login at a client."""
+    """The client side of one SASL authentication."""
 
     def first(self) -> bytes | Awaitable[bytes]:
-        """The first token."""
+        """Return the client's initial token."""
         ...
 
     def step(self, token: bytes) -> bytes | Awaitable[bytes | None] | None:
-        """The answer to what the server said; None: that was the end. Raises LoginRefused."""
+        """Return the reply to a server token, or None if the exchange is complete. May raise AuthenticationError."""
         ...
 
 
 class Known(Protocol):
-    """Who is known to the cluster: `cluster.image.security.SecurityImage`."""
+    """The cluster's stored credentials, implemented by `SecurityImage`."""
 
     @property
     def scram(self) -> Mapping[tuple[str, int], UserScramCredentialRecord]:
-        """Credentials by user and mechanism."""
+        """The SCRAM credentials by user and mechanism."""
         ...
 
     @property
     def tokens(self) -> Mapping[str, DelegationTokenRecord]:
-        """Delegation tokens by id."""
+        """The delegation tokens by ID."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Ground:
-    """What a server's mechanism stands on.
+    """The dependencies of a server-side SASL mechanism.
 
-    `config`: as the listener has it for this mechanism. `known`: gives who is known now.
+    `config` is resolved for the listener and mechanism. `credential_store` returns the cluster's current credentials.
     """
 
     mechanism: str
@@ -96,16 +101,16 @@ class Ground:
 
     @property
     def jaas_property(self) -> str:
-        """The property that a broker's login module belongs into."""
+        """The name of the property that holds the login module for this listener and mechanism."""
         return f"listener.name.{self.listener.lower()}.{self.mechanism.lower()}.sasl.jaas.config"
 
 
 @dataclass(frozen=True, slots=True)
 class ClientGround:
-    """What a client's mechanism stands on.
+    """The dependencies of a client-side SASL mechanism.
 
-    `config`: has sasl.jaas.config and the mechanism's own properties. `jaas_property`: what that one is called where it
-    stands.
+    `config` contains `sasl.jaas.config` and the mechanism's properties. `jaas_property` is the name that error messages
+    use for the JAAS property.
     """
 
     mechanism: str
@@ -115,14 +120,14 @@ class ClientGround:
 
 
 class ClientLogin(NamedTuple):
-    """How to log in somewhere: by which mechanism, and what begins an exchange."""
+    """A SASL mechanism name and a factory for its client exchanges."""
 
     mechanism: str
     begin: Callable[[], ClientExchange]
 
 
 Serve: TypeAlias = Callable[[Ground], Callable[[], ServerExchange]]
-"""`serve` of a mechanism's module: checks the configuration (ConfigError) and gives what begins an exchange."""
+"""The type of a mechanism's `serve`, which validates the configuration and returns a server exchange factory."""
 
 Connect: TypeAlias = Callable[[ClientGround], Callable[[], ClientExchange]]
-"""`connect` of a mechanism's module: the same for clients."""
+"""The type of a mechanism's `connect`, which validates the configuration and returns a client exchange factory."""

@@ -1,11 +1,11 @@
-"""Login modules as JAAS writes them: `sasl.jaas.config`, and the files of java.security.auth.login.config.
+"""Parse and format JAAS configuration, as used in `sasl.jaas.config` and java.security.auth.login.config files.
 
     org.apache.kafka.common.security.plain.PlainLoginModule required username="alice" password="secret";
 
-Owns the grammar: quotes and escapes as in Java, comments, any number of lines. An unquoted value may have every
-character but white space, quotes and `;={}` (Apache Kafka wants quotes around some of them).
+Quotes, escapes and comments work as in Java. An unquoted value may contain any character except whitespace, quotes and
+`;={}`, which is more lenient than Apache Kafka.
 
-Invariant: no message has a value in it, since that may be a secret.
+Invariant: error messages never contain an option's value, because it may be a secret.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _FLAGS = ("required", "requisite", "sufficient", "optional")
 
 
 class JaasError(ValueError):
-    """The text is no JAAS configuration; the message says what is missing, and where."""
+    """The JAAS configuration has a syntax error. The message names the missing element and its position."""
 
 
 class LoginModule(NamedTuple):
@@ -43,7 +43,7 @@ class LoginModule(NamedTuple):
 
     @property
     def short_name(self) -> str:
-        """The class without its package."""
+        """The class name without its package."""
         return self.name.rpartition(".")[2]
 
 
@@ -54,7 +54,7 @@ class _Token(NamedTuple):
 
 
 def parse_jaas(text: str) -> list[LoginModule]:
-    """The login modules of a `sasl.jaas.config`. Raises JaasError."""
+    """Parse the login modules of a `sasl.jaas.config` value. Raise JaasError if it is invalid."""
     modules = _Parser(text).modules(until=None)
     if not modules:
         raise JaasError("it names no login module")
@@ -71,14 +71,14 @@ def is_jaas(text: str) -> bool:
 
 
 def parse_jaas_file(text: str) -> dict[str, list[LoginModule]]:
-    """The sections of a JAAS file (`KafkaServer { … };`) by name. Raises JaasError."""
+    """Parse a JAAS file into its sections (`KafkaServer { … };`) by name. Raise JaasError if it is invalid."""
     return _Parser(text).sections()
 
 
 def login_module(config: Config, wanted: str, of_property: str) -> LoginModule | None:
-    """The login module named `wanted` (without its package) of `sasl.jaas.config`; None where that is not given.
+    """Return the login module with the given short class name, or None if `sasl.jaas.config` is not set.
 
-    `of_property`: how the property is named to who has to mend it. Raises ConfigError.
+    Raise a ConfigError for `property_name` if the value is invalid or does not contain that module.
     """
     name = "sasl.jaas.config"
     text = config.optional_str(name)
@@ -97,7 +97,7 @@ def login_module(config: Config, wanted: str, of_property: str) -> LoginModule |
 
 
 def credentials_of(ground: ClientGround, module_name: str) -> tuple[str, str, dict[str, str]]:
-    """User, password and all options of a client's login module. Raises ConfigError."""
+    """Return the username, password and options of a client's login module. Raise ConfigError if incomplete."""
     module = login_module(ground.config, module_name, ground.jaas_property)
     options = module.options if module else {}
     user, password = options.get("username"), options.get("password")
@@ -110,7 +110,7 @@ def credentials_of(ground: ClientGround, module_name: str) -> tuple[str, str, di
 
 
 class _Parser:
-    """Reads tokens in order, once."""
+    """A single-pass JAAS parser."""
 
     def __init__(self, text: str) -> None:
         self._tokens = list(_tokens(text))
@@ -123,7 +123,7 @@ class _Parser:
         return self._tokens[self._position - 1]
 
     def _is_at(self, mark: str | None) -> bool:
-        """Whether this mark comes next; None: the end."""
+        """Return whether the next token is this punctuation mark. None stands for the end of the input."""
         if self._position == len(self._tokens):
             return mark is None
         token = self._tokens[self._position]
@@ -176,7 +176,7 @@ class _Parser:
 
 
 def _shown(word: str, options: dict[str, str]) -> str:
-    """An option's name; not what may be the rest of a secret whose quotes are missing."""
+    """Describe an option for an error message without printing text that may be part of an unquoted secret."""
     return f"the option behind {list(options)[-1]} (has its value quotes?)" if options else f"option {word}"
 
 
@@ -202,7 +202,7 @@ def _unescaped(found: re.Match[str]) -> str:
 
 
 def written(module: str, options: Sequence[tuple[str, str]]) -> str:
-    """A login module as `parse_jaas`, and Java, read it."""
+    """Format a login module entry that both `parse_jaas` and Java can parse."""
     quoted = [f'{_name(name)}="{_escaped(value)}"' for name, value in options]
     return f"{' '.join([module, 'required', *quoted])};"
 

@@ -1,7 +1,6 @@
-"""Which SASL mechanisms there are, and in which module.
+"""The registry of supported SASL mechanisms.
 
-Owns the table. A mechanism's module has `serve` and `connect` (see `exchange.Serve`, `exchange.Connect`), and is
-imported when a listener or a client has it.
+Each mechanism's module defines `serve` and `connect`, and is imported only when a listener or client uses it.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ MODULES: Mapping[str, str] = {
     "SCRAM-SHA-512": "scram",
     "OAUTHBEARER": "oauthbearer",
 }
-"""By the name that clients ask for."""
+"""The module name of each SASL mechanism."""
 
 ENABLED = "sasl.enabled.mechanisms"
 HANDLER = "sasl.server.callback.handler.class"
@@ -37,7 +36,7 @@ _BUILT_IN_HANDLERS: Mapping[str, str] = {
 def serve_mechanisms(
     listener: str, config: Config, env: Env, known: Callable[[], Known]
 ) -> dict[str, Callable[[], ServerExchange]]:
-    """What begins a login at this listener, by mechanism. Raises ConfigError where one can't be served."""
+    """Return a server exchange factory for each of a listener's mechanisms. Raise ConfigError if one is unusable."""
     own = config.for_listener(listener)
     served = {}
     if not own.list(ENABLED):
@@ -63,9 +62,9 @@ def serve_mechanisms(
 
 
 def client_login(ground: ClientGround, mechanism_property: str = "sasl.mechanism") -> ClientLogin:
-    """How a client with that configuration logs in. Raises ConfigError.
+    """Build a client's SASL login from its configuration. Raise ConfigError if the configuration is invalid.
 
-    `mechanism_property`: where the mechanism is said.
+    `mechanism_property` is the property name used in error messages.
     """
     module = MODULES.get(ground.mechanism)
     if module is None:

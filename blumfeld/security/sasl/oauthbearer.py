@@ -1,11 +1,13 @@
-r"""OAUTHBEARER (RFC 7628, KIP-255, KIP-768): one token, a bearer token within it.
+"""The SASL/OAUTHBEARER mechanism (RFC 7628, KIP-255, KIP-768).
 
-    n,[a=who to be],\1auth=Bearer TOKEN\1[name=value\1 …]\1
+The client sends one message that contains a bearer token, in which ^A is the byte 0x01:
 
-A bad token is answered with JSON that says so, and only the client's `\1` to that ends the login.
+    n,[a=authzid],^Aauth=Bearer TOKEN^A[name=value^A …]^A
 
-Owns what a listener needs for that: a key set (`sasl.oauthbearer.jwks.endpoint.url`), or the word that unsecured tokens
-will do. Java classes are known by their names, those of older versions too, and not run.
+The server answers an invalid token with a JSON error, and authentication fails once the client replies with ^A.
+
+A listener needs either a key set (`sasl.oauthbearer.jwks.endpoint.url`) or explicit configuration for unsecured tokens.
+Kafka's Java class names, including older ones, are recognized but never loaded.
 """
 
 from __future__ import annotations
@@ -39,11 +41,11 @@ _FIRST = re.compile(r"n,(?:a=((?:[^=,\0]|=2C|=3D)+))?,\x01((?:[A-Za-z]+=[!-~ \t\
 _BEARER = re.compile(r"bearer +([-_~+/.a-zA-Z0-9]+=*)", re.IGNORECASE)
 
 Judge = Callable[[str], Awaitable[Bearer]]
-"""Whose a token is; raises TokenRefused."""
+"""A function that validates a token and returns its principal, or raises InvalidTokenError."""
 
 
 def serve(ground: Ground) -> Callable[[], ServerExchange]:
-    """Logins with tokens that the listener's key set vouches for; or with unsecured ones, where that is asked for."""
+    """Return a factory for server exchanges that verify tokens with the key set, or accept unsecured ones if enabled."""
     config = ground.config
     module = login_module(config, MODULE, ground.jaas_property)
     handler = config.optional_str(HANDLER) or ""
@@ -118,11 +120,11 @@ def _unsecured(ground: Ground, options: dict[str, str]) -> Judge:
 
 
 class OAuthBearerServer:
-    """A server's side."""
+    """The server side of an OAUTHBEARER exchange."""
 
     def __init__(self, judge: Judge) -> None:
         self._judge = judge
-        self._refused: tuple[str, str] | None = None  # why, and what was told
+        self._refused: tuple[str, str] | None = None  # (reason to log, message sent to the client)
 
     def step(self, token: bytes) -> Awaitable[Step]:
         if self._refused is not None and token == _END:
@@ -156,7 +158,7 @@ class OAuthBearerServer:
 
 
 def connect(ground: ClientGround) -> Callable[[], ClientExchange]:
-    """Logins with a token from where the client's properties say."""
+    """Return a factory for client exchanges that use the configured token source."""
     from blumfeld.security.oauth.sources import token_source
 
     module = login_module(ground.config, MODULE, ground.jaas_property)
@@ -165,7 +167,7 @@ def connect(ground: ClientGround) -> Callable[[], ClientExchange]:
 
 
 class OAuthBearerClient:
-    """A client's side. `get`: gives a token."""
+    """The client side of an OAUTHBEARER exchange. `get_token` returns the bearer token."""
 
     def __init__(self, get: TokenSource) -> None:
         self._get = get
@@ -174,5 +176,5 @@ class OAuthBearerClient:
         return f"n,,\x01auth=Bearer {await self._get()}\x01\x01".encode()
 
     def step(self, token: bytes) -> bytes | None:
-        """A reply with something in it says why not; its end is a last word of ours, and then the error."""
+        """Finish on an empty reply. Acknowledge an error reply, after which the server fails the authentication."""
         return _END if token else None

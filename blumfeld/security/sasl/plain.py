@@ -1,8 +1,8 @@
-r"""PLAIN (RFC 4616): one token, `[who to be]\0user\0password`.
+"""The SASL/PLAIN mechanism (RFC 4616): one message with an optional authorization ID, a username and a password.
 
-A server knows its users from `user_<name>="<password>"` options of PlainLoginModule, as by Apache Kafka.
+As in Apache Kafka, the server's users are the `user_<name>="<password>"` options of PlainLoginModule.
 
-Invariant: passwords are compared by digests of one size, for unknown users too, so that the time tells nothing.
+Invariant: passwords are compared as fixed-size digests, even for unknown users, to prevent timing attacks.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ USER_PREFIX = "user_"
 _NOBODYS = bytes(32)
 _PARTS = 3
 _WRAPPING = " \t\r\n\"'"
-"""What passwords have around them when they come from files and variables."""
+"""The characters that often surround a password by mistake when it comes from a file or variable."""
 
 
 def serve(ground: Ground) -> Callable[[], ServerExchange]:
-    """Logins of the users in the listener's sasl.jaas.config."""
+    """Return a factory for server exchanges that authenticate the users in the listener's `sasl.jaas.config`."""
     name = ground.jaas_property
     module = login_module(ground.config, MODULE, name)
     if module is None:
@@ -54,7 +54,7 @@ def _digest(password: str) -> bytes:
 
 
 class PlainServer:
-    """A server's side. `users`: digests of their passwords; `source`: where they stand."""
+    """The server side of a PLAIN exchange. `users` maps names to password digests; `source` names their property."""
 
     def __init__(self, users: Mapping[str, bytes], source: str) -> None:
         self._users = users
@@ -85,13 +85,13 @@ class PlainServer:
 
 
 def connect(ground: ClientGround) -> Callable[[], ClientExchange]:
-    """Logins of the user in sasl.jaas.config."""
+    """Return a factory for client exchanges that authenticate as the user in `sasl.jaas.config`."""
     user, password, _ = credentials_of(ground, MODULE)
     return lambda: PlainClient(user, password)
 
 
 class PlainClient:
-    """A client's side."""
+    """The client side of a PLAIN exchange."""
 
     def __init__(self, user: str, password: str) -> None:
         self._token = f"\0{user}\0{password}".encode()

@@ -1,5 +1,4 @@
-"""Transport security as Apache Kafka's `ssl.*` properties describe it: stores of keys, contexts, names, failures.
+"""TLS configured by Apache Kafka's `ssl.*` properties: key stores, contexts, principals and error messages.
 
-Who encrypts a connection is given a context; what is read from disk goes through `env/key_files.py`. Nothing here is
-imported by a node that has no listener with TLS.
+Files are read through `env/key_files.py`. A node without a TLS listener never imports this package.
 """

@@ -1,7 +1,7 @@
-"""What an X.509 certificate says: whose it is, for which names, and until when.
+"""Parse the subject, issuer, alternative names and validity period of an X.509 certificate.
 
-Names are written as Java writes them (RFC 2253, the last part first), since principals and mapping rules are made of
-them. Nothing is verified here. Raises ValueError for what is no certificate.
+Distinguished names use Java's format (RFC 2253, last component first) because principals and mapping rules depend on
+it. Certificates are not verified here. Malformed input raises ValueError.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _KEYWORDS = {
     "0.9.2342.19200300.100.1.1": "UID",
     "0.9.2342.19200300.100.1.25": "DC",
 }
-"""The attributes that RFC 2253 gives a short name; others are written as numbers, with their value in hexadecimal."""
+"""The attributes that have a short name in RFC 2253. Others are written as an OID with a hexadecimal value."""
 _ENCODINGS = {
     0x0C: "utf-8",
     0x13: "ascii",
@@ -39,8 +39,15 @@ _DAY_S = 86_400
 
 
 class Certificate(NamedTuple):
-    """`subject`, `issuer`: names as Java writes them. `names`: DNS names and addresses that it is for. `begins`,
-    `ends`: when it is valid, in seconds since 1970."""
+    """The parsed fields of an X.509 certificate.
+
+    Attributes:
+        subject: The subject's distinguished name in Java's format.
+        issuer: The issuer's distinguished name in Java's format.
+        names: The DNS names and IP addresses among the subject alternative names.
+        not_before: The start of the validity period in epoch seconds.
+        not_after: The end of the validity period in epoch seconds.
+    """
 
     subject: str
     issuer: str
@@ -50,7 +57,7 @@ class Certificate(NamedTuple):
 
 
 def read_certificate(data: bytes) -> Certificate:
-    """What the certificate in DER says."""
+    """Parse a DER-encoded certificate."""
     try:
         fields = children(children(data)[0].whole)
         if fields[0].tag == _VERSION:
@@ -72,7 +79,7 @@ def read_certificate(data: bytes) -> Certificate:
 
 
 def distinguished_name(data: bytes) -> str:
-    """`CN=client,OU=Apps,O=Judge` of a Name in DER."""
+    """Format a DER-encoded Name as a string such as `CN=client,OU=Apps,O=Example`."""
     return ",".join("+".join(map(_attribute, elements(part.content))) for part in reversed(children(data)))
 
 
@@ -122,14 +129,14 @@ def _seconds(time: Element) -> int:
 
 
 def _days(year: int, month: int, day: int) -> int:
-    """Since 1970-01-01, in the Gregorian calendar; a year begins with March here, so that leap days are at its end."""
+    """Return the days since 1970-01-01. Years are counted from March so that the leap day comes last."""
     if month < 3:
         year, month = year - 1, month + 12
     return 365 * year + year // 4 - year // 100 + year // 400 + (153 * month - 457) // 5 + day - 719_469
 
 
 def date_of(seconds: int) -> str:
-    """`2026-12-23` of seconds since 1970."""
+    """Format epoch seconds as a date such as `2026-12-23`."""
     days = seconds // _DAY_S + 719_468
     era, day_of_era = divmod(days, 146_097)
     year = (day_of_era - day_of_era // 1460 + day_of_era // 36_524 - day_of_era // 146_096) // 365

@@ -1,7 +1,7 @@
-"""Contexts of OpenSSL as `ssl.*` properties describe them: what a listener shows its clients, what a client trusts.
+"""Build OpenSSL contexts for listeners and clients from `ssl.*` properties.
 
-Owns the meaning of protocols, cipher suites and client authentication. A configuration is given as one listener has it
-(`Config.for_listener`), or as a client's. Raises ConfigError for what cannot be set up: nobody falls back to less.
+The configuration is either a listener's (`Config.for_listener`) or a client's. A setting that cannot be applied raises
+ConfigError; there is never a fallback to weaker security.
 """
 
 from __future__ import annotations
@@ -27,13 +27,13 @@ _VERSIONS = {
 _ANY_VERSION = ("TLS", "TLSv1.3")
 _VERIFIED = {"none": ssl.CERT_NONE, "requested": ssl.CERT_OPTIONAL, "required": ssl.CERT_REQUIRED}
 _KAFKAS_FACTORIES = ("DefaultSslEngineFactory", "CommonNameLoggingSslEngineFactory")
-_NO_CHECK_TIME = 0x200000  # X509_V_FLAG_NO_CHECK_TIME, which Python has no name for
+_NO_CHECK_TIME = 0x200000  # X509_V_FLAG_NO_CHECK_TIME, which Python does not expose
 _PARTIAL_CHAIN = ssl.VerifyFlags.VERIFY_X509_PARTIAL_CHAIN
-"""Whatever is in a trust store is trusted, as by Java, also where it is no root."""
+"""The flag that makes every trust store entry a trust anchor, as in Java, even if it is not a root CA."""
 
 
 def own_keys(config: Config) -> KeyStore:
-    """The key store that a listener must have."""
+    """Return the listener's key store. Raise ConfigError if none is configured."""
     keys = read_key_store(config)
     if keys is None:
         allowed = "given where a listener is SSL or SASL_SSL: the key store, which is what clients know it by"
@@ -42,7 +42,7 @@ def own_keys(config: Config) -> KeyStore:
 
 
 def server_context(config: Config, keys: KeyStore, *, client_auth: str | None = None) -> ssl.SSLContext:
-    """What a listener with these properties encrypts with. `client_auth`: in place of ssl.client.auth."""
+    """Build a listener's TLS context. `client_auth` overrides `ssl.client.auth`."""
     _check_factory(config)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.options |= ssl.OP_NO_RENEGOTIATION
@@ -56,7 +56,7 @@ def server_context(config: Config, keys: KeyStore, *, client_auth: str | None = 
 
 
 def client_context(config: Config) -> ssl.SSLContext:
-    """What a client with these properties connects with; it shows a certificate where it has a key store."""
+    """Build a client's TLS context, with a client certificate if a key store is configured."""
     _check_factory(config)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     ceiling = config.str("ssl.protocol")
@@ -113,7 +113,7 @@ def _set_suites(context: ssl.SSLContext, config: Config) -> None:
             raise wrong(config, name, f"cipher suites by Java's names or OpenSSL's; {old} is none") from error
     if suites.old:
         context.set_ciphers(":".join(suites.old))
-    if suites.new and hasattr(context, "set_ciphersuites"):  # Python 3.15; before, TLS 1.3 has all that are safe
+    if suites.new and hasattr(context, "set_ciphersuites"):  # Python 3.15+; older versions enable all TLS 1.3 suites
         context.set_ciphersuites(":".join(suites.new))
     oldest = context.minimum_version if suites.old else ssl.TLSVersion.TLSv1_3
     newest = context.maximum_version if suites.new else min(ssl.TLSVersion.TLSv1_2, context.maximum_version)
@@ -123,7 +123,7 @@ def _set_suites(context: ssl.SSLContext, config: Config) -> None:
 
 
 def _show(context: ssl.SSLContext, config: Config, keys: KeyStore) -> None:
-    """Prove with that key who we are."""
+    """Load the private key and certificate chain into the context."""
     pem = keys.key + "".join(as_pem("CERTIFICATE", each) for each in keys.chain)
     name = "ssl.keystore.location" if config.is_given("ssl.keystore.location") else "ssl.keystore.key"
     with lent(pem.encode()) as path:

@@ -1,7 +1,7 @@
-"""What a listener shows its clients and trusts, as one piece: the context, and who a certificate stands for.
+"""A listener's TLS state: its context, certificate and principal mapping.
 
-Owns what its files were when they were read; a newer one is read by making another. Making one reads files and
-computes, so a thread does it once connections are served.
+The state is a snapshot of the store files; a reload creates a new object. Creating one reads files and is
+CPU-intensive, so a running broker does it in a worker thread.
 """
 
 from __future__ import annotations
@@ -24,39 +24,39 @@ _RENEWABLE = tuple(option.name for option in OPTIONS if option.dynamic is Dynami
 
 
 class Credentials:
-    """Raises ConfigError for what cannot be set up.
+    """The TLS context and principal mapper of one listener. The constructor raises ConfigError for invalid settings.
 
     Args:
-        config: the broker's.
-        listener: the name of the listener; what is said for it alone wins.
-        is_sasl: clients log in, too. Then a certificate is asked for only where that is said for this listener, and
-            it is not what names them.
+        config: The broker's configuration.
+        listener: The listener's name. Its prefixed properties take precedence.
+        is_sasl: Whether clients also authenticate with SASL. If so, client certificates are requested only if the
+            listener's own `ssl.client.auth` says so, and they do not determine the principal.
     """
 
     def __init__(self, config: Config, listener: str, *, is_sasl: bool = False) -> None:
         self._listener = listener
         self._config = own = config.for_listener(listener)
         self.stamps = stamps(own)
-        """What the files were when they were read."""
+        """The fingerprints of the store files when they were loaded."""
         is_asked = not is_sasl or f"{LISTENER_PREFIX}{listener.lower()}.{_CLIENT_AUTH}" in config.unknown
         keys = own_keys(own)
         self.certificate = read_certificate(keys.chain[0])
         self.leaves_clients_unasked = not is_asked and own.str(_CLIENT_AUTH) != "none"
-        """Although the broker asks for certificates elsewhere."""
+        """True if this SASL listener ignores a broker-wide `ssl.client.auth` setting."""
         self.context = server_context(own, keys, client_auth=None if is_asked else "none")
         self.users = None if is_sasl else Users(own)
 
     def stamps_now(self) -> Stamps:
-        """As `stamps`, of the files as they are now."""
+        """Return the current fingerprints of the store files."""
         return stamps(self._config)
 
     def differ_in(self, config: Config) -> bool:
-        """Whether the broker's properties now say something else of this listener's stores."""
+        """Return whether `config` changes any of this listener's dynamic TLS properties."""
         own = config.for_listener(self._listener)
         return any(own[name] != self._config[name] for name in _RENEWABLE)
 
     def why_not_instead_of(self, before: Credentials) -> str | None:
-        """Why nobody may put these in place of others from afar: clients know a server by its names."""
+        """Return why these credentials may not replace `before` dynamically, or None. Clients verify the names."""
         new, old = self.certificate, before.certificate
         if new.subject.lower() != old.subject.lower() and not self._config.bool("ssl.allow.dn.changes"):
             return f"Keystore DistinguishedName does not match: existing={{{old.subject}}}, new={{{new.subject}}}"
@@ -66,7 +66,7 @@ class Credentials:
         return None
 
     def why_not_valid(self, now_ms: int) -> str | None:
-        """What is wrong with the certificate at this time, in words."""
+        """Describe why the certificate is not valid at `now_ms`, or return None if it is valid."""
         begins, ends = self.certificate.begins, self.certificate.ends
         if now_ms > ends * 1000:
             return f"has expired on {date_of(ends)}: clients will refuse it until it is renewed"

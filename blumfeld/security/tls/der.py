@@ -1,6 +1,6 @@
-"""DER, as much of it as certificates and key stores need: elements one after the other, and what some of them mean.
+"""A minimal DER parser for certificates and key stores.
 
-Owns no structure: `certificates.py` and `jks.py` know theirs. Raises ValueError for what is no DER.
+Malformed input raises ValueError.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ _LONGEST_LENGTH = 4
 
 
 class Element(NamedTuple):
-    """One value: its tag, its content, and all its bytes."""
+    """A DER element: its tag, its content and its complete encoding."""
 
     tag: int
     content: bytes
@@ -21,7 +21,7 @@ class Element(NamedTuple):
 
 
 def elements(data: bytes) -> Iterator[Element]:
-    """The values that follow each other in `data`."""
+    """Yield the consecutive DER elements in `data`."""
     at = 0
     while at < len(data):
         found = _element(data, at)
@@ -30,7 +30,7 @@ def elements(data: bytes) -> Iterator[Element]:
 
 
 def children(data: bytes) -> list[Element]:
-    """The members of the sequence (or set) that `data` is."""
+    """Return the members of the DER sequence or set in `data`."""
     return list(elements(_element(data, 0).content))
 
 
@@ -51,7 +51,7 @@ def _element(data: bytes, at: int) -> Element:
 
 
 def object_identifier(content: bytes) -> str:
-    """`2.5.4.3` of the content of an OBJECT IDENTIFIER."""
+    """Decode the content of an OBJECT IDENTIFIER into dotted form, such as `2.5.4.3`."""
     numbers, value = [], 0
     for byte in content:
         value = value << 7 | byte & 0x7F

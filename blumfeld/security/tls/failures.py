@@ -1,6 +1,6 @@
-"""Why no encrypted connection came about, in words that name the cause and the cure.
+"""Translate TLS handshake errors into messages that state the cause and the fix.
 
-Owns the texts; OpenSSL's names for what went wrong are its own, and differ a little between its releases. Pure.
+Errors are matched by OpenSSL's reason codes, which vary slightly between releases.
 """
 
 from __future__ import annotations
@@ -8,7 +8,7 @@ from __future__ import annotations
 import ssl
 
 HANDSHAKE = 0x16
-"""The first byte of whoever speaks TLS."""
+"""The first byte of a TLS handshake record."""
 _OF_CLIENTS = {
     "ALERT_UNKNOWN_CA": "the client does not trust this listener's certificate: put the certificate of its CA into the"
     " client's trust store (ssl.truststore.location, ssl.ca.location, ssl_cafile)",
@@ -45,7 +45,7 @@ BROKEN_OFF = (
 
 
 def client_failure(error: BaseException) -> str:
-    """Why a client's handshake failed, for the log of the listener."""
+    """Explain a client's failed handshake for the broker log."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return (
             f"the client's certificate is refused ({error.verify_message}): it must be valid, and the trust store of"
@@ -56,7 +56,7 @@ def client_failure(error: BaseException) -> str:
 
 
 def server_failure(error: BaseException, host: str) -> str | None:
-    """Why a client has no encrypted connection to `host`; None where that is not about TLS."""
+    """Explain why a TLS connection to `host` failed, or return None if the error is unrelated to TLS."""
     if isinstance(error, ssl.SSLCertVerificationError):
         why = error.verify_message.rstrip(".")
         if "hostname" in why.lower() or "IP address" in why:
@@ -72,7 +72,7 @@ def server_failure(error: BaseException, host: str) -> str | None:
 
 
 def plain_client(first: bytes) -> str:
-    """Why somebody who begins so is refused."""
+    """Explain why a connection whose first bytes are not a TLS handshake is rejected."""
     if first[:1].isalpha():
         return "that is no Kafka client; it speaks HTTP, or another protocol of text"
     return "the client speaks without TLS, and this listener has it: set security.protocol=SSL (or SASL_SSL) there"

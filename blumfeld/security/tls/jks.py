@@ -1,9 +1,9 @@
-"""Java's own key stores (JKS), read: a key with its chain, and certificates that are trusted.
+"""Read private keys and trusted certificates from Java key stores (JKS).
 
-Owns the format: a list of entries under a digest that knows the password, each private key encrypted by Sun's own
-stream of SHA-1. (What today's keytool writes is PKCS#12, whatever the file is called.) Pure.
+A store is a list of entries followed by a password-based digest. Each private key is encrypted with Sun's proprietary
+SHA-1 stream cipher. Current versions of keytool write PKCS12 instead, whatever the file extension.
 
-Invariant: no key comes out that was not checked, and without a password nothing is said of whether the store is whole.
+Invariant: every decrypted key is checked against its checksum. The store's integrity is checked only with a password.
 """
 
 from __future__ import annotations
@@ -25,15 +25,15 @@ _short = Struct(">H").unpack_from
 
 
 class WrongPassword(ValueError):
-    """The password is not the one that the store was made with."""
+    """The store password is wrong."""
 
 
 class WrongKeyPassword(WrongPassword):
-    """The password is not the one that the key was made with."""
+    """The private key's password is wrong."""
 
 
 class KeyEntry(NamedTuple):
-    """A private key as it is kept, encrypted, and the certificates of its chain, its own first."""
+    """An encrypted private key and its certificate chain, leaf first."""
 
     alias: str
     encrypted: bytes
@@ -41,14 +41,14 @@ class KeyEntry(NamedTuple):
 
 
 class Jks(NamedTuple):
-    """What a store holds: keys, and certificates (in DER) that are trusted."""
+    """The contents of a JKS file: key entries and trusted DER certificates."""
 
     keys: tuple[KeyEntry, ...]
     trusted: tuple[bytes, ...]
 
 
 def read_jks(data: bytes, password: str | None) -> Jks:
-    """The entries of a store; its digest is checked where there is a password. Raises ValueError."""
+    """Parse a JKS file, and verify its digest if a password is given. Raise ValueError if it is invalid."""
     if password is not None:
         digest = _sha1(_secret(password), _WHITENER, data[:-_DIGEST_BYTES])
         if digest != data[-_DIGEST_BYTES:]:
@@ -61,7 +61,7 @@ def read_jks(data: bytes, password: str | None) -> Jks:
 
 
 def decrypt(entry: KeyEntry, password: str) -> bytes:
-    """The private key in DER (PKCS#8). Raises ValueError."""
+    """Decrypt a private key to PKCS#8 DER. Raise ValueError if the password or algorithm is wrong."""
     algorithm, encrypted = children(entry.encrypted)
     identifier = object_identifier(children(algorithm.whole)[0].content)
     if identifier != _SUNS_OWN:
@@ -91,7 +91,7 @@ class _Reader:
         keys, trusted = [], []
         for _ in range(count):
             kind, alias = self._integer(), self._text()
-            self._at += 8  # when it was made
+            self._at += 8  # skip the creation time
             if kind == _KEY:
                 encrypted = self._bytes()
                 keys.append(
@@ -131,4 +131,4 @@ def _secret(password: str) -> bytes:
 
 
 def _sha1(*parts: bytes) -> bytes:
-    return hashlib.sha1(b"".join(parts), usedforsecurity=False).digest()  # the format's own choice
+    return hashlib.sha1(b"".join(parts), usedforsecurity=False).digest()  # the format requires SHA-1

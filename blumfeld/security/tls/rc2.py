@@ -1,6 +1,6 @@
 """RC2 decryption (RFC 2268), for the certificates in PKCS12 stores from Java 8 and OpenSSL 1.
 
-Those use 40-bit keys, which `cryptography` does not offer. Only public certificates are decrypted with it. Pure.
+Those stores use 40-bit keys, which `cryptography` does not support. Only public certificates are decrypted with RC2.
 """
 
 from __future__ import annotations

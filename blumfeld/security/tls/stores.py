@@ -1,10 +1,10 @@
-"""Key stores and trust stores of a configuration: which files or texts they are, read as PEM, PKCS12 or JKS.
+"""Load the configured key store and trust store from PEM, PKCS12 or JKS.
 
-Owns the rules of what goes together, which are Apache Kafka's, and the errors in words. What a file is, its content
-says: `ssl.keystore.type` must only agree, as far as Java insists on it. PKCS12 is read by the package `cryptography`,
-which is imported for it alone.
+The allowed combinations of properties follow Apache Kafka. The format is detected from the contents;
+`ssl.keystore.type` only has to be right about whether the store is PEM. The `cryptography` package is imported only for
+PKCS12.
 
-Invariant: no message contains a key or a password.
+Invariant: error messages never contain a key or a password.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ Stamps: TypeAlias = tuple[Stamp | None, ...]
 
 
 class _Store(NamedTuple):
-    """The properties of a store in a file."""
+    """The property names that configure a file-based store."""
 
     type: str
     location: str
@@ -53,7 +53,7 @@ _TRUSTED = _Store("ssl.truststore.type", "ssl.truststore.location", "ssl.trustst
 
 
 class KeyStore(NamedTuple):
-    """A private key, as PEM that may be encrypted by `password`, and its certificates in DER, its own first."""
+    """A PEM private key, optionally encrypted with `password`, and its DER certificate chain, leaf first."""
 
     key: str
     password: str | None
@@ -61,7 +61,7 @@ class KeyStore(NamedTuple):
 
 
 def read_key_store(config: Config) -> KeyStore | None:
-    """The key store of a configuration; None where it has none. Raises ConfigError."""
+    """Load the configured key store, or return None if there is none. Raise ConfigError if it is invalid."""
     key, chain = config.optional_str("ssl.keystore.key"), config.optional_str("ssl.keystore.certificate.chain")
     path, password = config.optional_str(_KEYS.location), config.optional_str(_KEYS.password)
     key_password = config.optional_str("ssl.key.password")
@@ -92,7 +92,7 @@ def read_key_store(config: Config) -> KeyStore | None:
 
 
 def read_trust_store(config: Config) -> tuple[bytes, ...] | None:
-    """Certificates, in DER, that others are trusted by; None where there is no trust store. Raises ConfigError."""
+    """Load the trusted certificates as DER, or return None if there is no trust store. May raise ConfigError."""
     name, text = "ssl.truststore.certificates", config.optional_str("ssl.truststore.certificates")
     path, password = config.optional_str(_TRUSTED.location), config.optional_str(_TRUSTED.password)
     if text is not None:
@@ -115,28 +115,28 @@ def read_trust_store(config: Config) -> tuple[bytes, ...] | None:
 
 
 def stamps(config: Config) -> Stamps:
-    """What is another once a file of the stores was written or replaced."""
+    """Return fingerprints that change when the key store or trust store file is written or replaced."""
     paths = (config.optional_str(_KEYS.location), config.optional_str(_TRUSTED.location))
     return tuple(stamp_of(path) for path in paths if path is not None)
 
 
 def wrong(config: Config, name: str, allowed: str) -> ConfigError:
-    """The refusal of a property, which says what it must be."""
+    """Build a ConfigError for a property. `allowed` describes its valid values."""
     return ConfigError(name, config.text(name), config.origin(name), allowed)
 
 
 def as_pem(label: str, data: bytes) -> str:
-    """DER as PEM."""
+    """Encode DER data as a PEM block."""
     text = b64encode(data).decode()
     lines = "\n".join(text[at : at + _LINE] for at in range(0, len(text), _LINE))
     return f"-----BEGIN {label}-----\n{lines}\n-----END {label}-----\n"
 
 
-# --- what is in them -------------------------------------------------------------------------------------------------
+# Parsing of store contents.
 
 
 def _check_inline(config: Config, store: _Store, path: str | None, password: str | None) -> None:
-    """Whether a store that is written out is said to be one, and is the only one."""
+    """Check that an inline store has the type PEM and no location or password. Raise ConfigError otherwise."""
     if config.str(store.type).upper() != PEM:
         raise wrong(config, store.type, "PEM where certificates or keys are properties themselves")
     if path is not None:
@@ -150,7 +150,7 @@ def _password_of_pem(config: Config, name: str) -> ConfigError:
 
 
 def _content(config: Config, store: _Store, path: str) -> str | bytes:
-    """A file's content: text of PEM, bytes of the others. Raises ConfigError where it is not what its type says."""
+    """Read a store file, as text if PEM and as bytes otherwise. Raise ConfigError if it does not match its type."""
     name = store.location
     kind = config.str(store.type).upper()
     if kind not in _TYPES:
@@ -172,7 +172,7 @@ def _content(config: Config, store: _Store, path: str) -> str | bytes:
 
 
 def _blocks(text: str) -> list[tuple[str, str]]:
-    """Label and content of each block of PEM, whose lines may be joined, as properties and variables have them."""
+    """Return the label and body of each PEM block. Line breaks may be missing, as in properties and variables."""
     return [(" ".join(label.split()), "".join(_HEADER.sub("", body).split())) for label, body in _BLOCK.findall(text)]
 
 
@@ -193,7 +193,7 @@ def _certificates(config: Config, name: str, text: str) -> tuple[bytes, ...]:
 
 
 def _private_key(config: Config, name: str, text: str, password: str | None) -> str:
-    """The one key of a text, as PEM."""
+    """Extract the single private key from PEM text. Raise ConfigError unless there is exactly one."""
     keys = [found for found in _BLOCK.finditer(text) if "PRIVATE KEY" in " ".join(found[1].split())]
     if len(keys) != 1:
         count = "several" if keys else "none"
@@ -201,7 +201,7 @@ def _private_key(config: Config, name: str, text: str, password: str | None) -> 
     label, body = " ".join(keys[0][1].split()), keys[0][2]
     if password is None and ("ENCRYPTED" in label or "ENCRYPTED" in body):
         raise wrong(config, "ssl.key.password", "the password of the private key, which is encrypted")
-    if "Proc-Type:" in body:  # encrypted in OpenSSL's old way: the lines before the key say how
+    if "Proc-Type:" in body:  # legacy OpenSSL encryption, whose headers must be kept
         return keys[0][0] + "\n"
     try:
         return as_pem(label, b64decode("".join(body.split()), validate=True))
@@ -210,7 +210,7 @@ def _private_key(config: Config, name: str, text: str, password: str | None) -> 
 
 
 def _reading(config: Config, store: _Store, read: Callable[[], _Found]) -> _Found:
-    """What is read, or in words why it can't be."""
+    """Call `read` and convert its errors into a ConfigError for the responsible property."""
     try:
         return read()
     except WrongKeyPassword as error:
@@ -233,7 +233,7 @@ def _jks_keys(data: bytes, password: str, key_password: str) -> KeyStore:
 
 
 def _jks_trusted(data: bytes, password: str | None) -> tuple[bytes, ...]:
-    """As in Java, a key entry contributes its own certificate, but not its issuers."""
+    """Return a JKS store's trusted certificates. As in Java, a key entry adds its certificate but not its issuers."""
     store = read_jks(data, password)
     return tuple(dict.fromkeys((*store.trusted, *(key.chain[0] for key in store.keys if key.chain))))
 
@@ -249,7 +249,7 @@ def _pkcs12_keys(data: bytes, password: str) -> KeyStore:
 
 
 def _pkcs12_trusted(data: bytes, password: str | None) -> tuple[bytes, ...]:
-    """As in Java, a key entry contributes its own certificate, but not its issuers."""
+    """Return a PKCS12 store's trusted certificates. As in Java, a key entry adds its certificate but not its issuers."""
     key, own, others = _pkcs12(data, password)
     trusted = [] if own is None else [own]
     if key is not None and others:
@@ -280,7 +280,7 @@ def _pkcs12(data: bytes, password: str | None) -> tuple[PrivateKeyTypes | None, 
 
 
 def _in_order(own: bytes, others: list[bytes]) -> tuple[bytes, ...]:
-    """A certificate, and after each the one that it was issued by."""
+    """Order certificates into a chain that starts with the leaf, each followed by its issuer."""
     by_subject = {read_certificate(other).subject: other for other in others}
     chain, last = [own], read_certificate(own)
     while (issuer := by_subject.pop(last.issuer, None)) is not None:

@@ -1,7 +1,7 @@
-"""Cipher suites by Java's names, as OpenSSL calls them.
+"""Translate Java cipher suite names into OpenSSL names.
 
-`TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384` → `ECDHE-RSA-AES256-GCM-SHA384`. Suites of TLS 1.3 have one name everywhere.
-Pure.
+For example, `TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384` becomes `ECDHE-RSA-AES256-GCM-SHA384`. TLS 1.3 suites have the same
+names in both.
 """
 
 from __future__ import annotations
@@ -37,14 +37,14 @@ _OF_TLS_1_3 = frozenset(
 
 
 class Suites(NamedTuple):
-    """Suites by OpenSSL's names: those of TLS 1.3, and the older ones."""
+    """OpenSSL cipher suite names, split into TLS 1.3 suites and older ones."""
 
     new: tuple[str, ...]
     old: tuple[str, ...]
 
 
 def sort_out(names: Iterable[str]) -> Suites:
-    """Suites by Java's names or by OpenSSL's own. Those of Java's that OpenSSL does not have are left out."""
+    """Convert Java or OpenSSL suite names into OpenSSL names. Skip Java suites that OpenSSL lacks."""
     new, old = [], []
     for name in names:
         if name in _OF_TLS_1_3:

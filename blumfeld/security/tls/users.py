@@ -1,7 +1,7 @@
-"""Who a client with a certificate is: its distinguished name, made a user's name by `ssl.principal.mapping.rules`.
+"""Map a client certificate's distinguished name to a principal with `ssl.principal.mapping.rules`.
 
-Owns the rules' language, which is Apache Kafka's with Java's patterns and replacements: the first rule that matches the
-whole name decides. Pure.
+The rule syntax is Apache Kafka's, with Java regular expressions and replacements. The first rule that matches the whole
+name is used.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _REFERENCE = re.compile(r"\\(.)|\$\{(\w+)\}|\$(\d+)", re.DOTALL)
 
 
 class NoRule(Exception):
-    """No rule says who a distinguished name is."""
+    """No mapping rule matches a distinguished name."""
 
 
 class _Rule(NamedTuple):
@@ -49,7 +49,7 @@ class _Rule(NamedTuple):
                 return str(escaped)
             if group is not None:
                 return found[group] or ""
-            for end in range(len(number), 0, -1):  # as many digits as there are groups
+            for end in range(len(number), 0, -1):  # as in Java, use the longest valid group number
                 if int(number[:end]) <= found.re.groups:
                     return (found[int(number[:end])] or "") + number[end:]
             return reference[0]
@@ -58,19 +58,19 @@ class _Rule(NamedTuple):
 
 
 class Users:
-    """The users of one listener. Raises ConfigError for rules that are none."""
+    """The principal mapping rules of one listener. The constructor raises ConfigError for invalid rules."""
 
     def __init__(self, config: Config) -> None:
         self._rules = tuple(_rules(config))
 
     def of(self, certificate: bytes | None) -> Principal:
-        """Who showed this certificate, in DER. Raises NoRule."""
+        """Return the principal for a DER certificate, or ANONYMOUS for None. May raise NoMatchingRuleError."""
         if certificate is None:
             return ANONYMOUS
         return self.named(read_certificate(certificate).subject)
 
     def named(self, subject: str) -> Principal:
-        """Who has this distinguished name. Raises NoRule."""
+        """Return the principal for a distinguished name. Raise NoMatchingRuleError if no rule matches."""
         for rule in self._rules:
             name = rule.apply(subject)
             if name is not None:
