@@ -95,5 +95,7 @@ def client_access(properties: dict[str, str], origin: str, env: Env) -> Access:
     if protocol not in SECURITY_PROTOCOLS:
         raise ConfigError(name, properties[name], origin, f"one of {', '.join(SECURITY_PROTOCOLS)}")
     if name not in properties and (config.is_given("sasl.jaas.config") or "sasl.mechanism" in properties):
-        raise ConfigError(name, None, origin, "SASL_PLAINTEXT or SASL_SSL where there is a login")
+        raise ConfigError(
+            name, None, origin, "SASL_PLAINTEXT or SASL_SSL when sasl.mechanism or sasl.jaas.config is set"
+        )
     return access_to(protocol, properties.get("sasl.mechanism", "GSSAPI").strip(), config, env)

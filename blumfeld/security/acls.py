@@ -118,7 +118,7 @@ class Rule(NamedTuple):
             Permission[permission.upper()],
         )
         if rule.pattern_type <= PatternType.MATCH or min(rule.resource_type, rule.operation, rule.permission_type) <= 1:
-            raise ValueError("a filter's words, not an ACL's")
+            raise ValueError("the values any, match and unknown are not allowed in an ACL")
         return rule
 
 

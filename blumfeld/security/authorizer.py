@@ -177,7 +177,7 @@ class Access:
         if self.rules.allow(operation, resource_type, name):
             return True
         what = resource_type.name.lower().replace("_", " ")
-        self._tell(f"{self._principal} may not {operation.name} {what} {name!r} (from {self._host})")
+        self._tell(f"Principal {self._principal} is denied {operation.name} on {what} {name!r} from host {self._host}")
         return False
 
     def may_cluster(self, operation: Operation) -> bool:

@@ -60,22 +60,26 @@ def bearer(claims: Mapping[str, Any], rules: Rules, now_ms: int) -> Bearer:
     begins_at = _time(claims, "nbf") if claims.get("nbf") is not None else issued_at
     now = now_ms / 1000
     if now - rules.skew_s >= ends_at:
-        raise TokenRefused(f"its token ended {now - ends_at:.0f} s ago: it needs a new one (or a clock is wrong)")
+        raise TokenRefused(
+            f"the token expired {now - ends_at:.0f} s ago; the client needs a new token, or a clock is wrong"
+        )
     if claims.get("nbf") is not None and now + rules.skew_s < begins_at:
-        raise TokenRefused(f"its token begins in {begins_at - now:.0f} s: a clock is wrong, there or here")
+        raise TokenRefused(
+            f"the token is not valid for another {begins_at - now:.0f} s; check the clocks of the issuer and broker"
+        )
     if ends_at < max(issued_at, begins_at):
-        raise TokenRefused("its token ends before it begins")
+        raise TokenRefused("the token expires before it becomes valid")
     _check_audience(claims, rules.audiences)
     issuer = claims.get("iss")
     if rules.issuer is not None and issuer != rules.issuer:
         raise TokenRefused(
-            f"its token is issued by {_shown(issuer)}, and sasl.oauthbearer.expected.issuer is {rules.issuer!r}"
+            f"the token's issuer is {_shown(issuer)}, but sasl.oauthbearer.expected.issuer is {rules.issuer!r}"
         )
     _check_scopes(claims.get(rules.scope_claim), rules.scope_claim)
     name = claims.get(rules.name_claim)
     if not isinstance(name, str) or not name.strip():
         raise TokenRefused(
-            f"its token has no text {rules.name_claim!r} that says who it is (sasl.oauthbearer.sub.claim.name)"
+            f"the token has no string claim {rules.name_claim!r} for the principal (sasl.oauthbearer.sub.claim.name)"
         )
     return Bearer(name.strip(), int(ends_at * 1000))
 
@@ -83,7 +87,7 @@ def bearer(claims: Mapping[str, Any], rules: Rules, now_ms: int) -> Bearer:
 def _time(claims: Mapping[str, Any], name: str) -> float:
     value = claims.get(name)
     if isinstance(value, bool) or not isinstance(value, int | float) or not 0 <= value < 1 << 53:
-        raise TokenRefused(f"its token has no {name!r} that is a time")
+        raise TokenRefused(f"the token's {name!r} claim is missing or is not a timestamp")
     return value
 
 
@@ -92,20 +96,20 @@ def _check_audience(claims: Mapping[str, Any], expected: Sequence[str]) -> None:
     given = claims.get("aud")
     if given is None:
         if expected:
-            raise TokenRefused(f"its token is for nobody in particular, and {option} is {','.join(expected)}")
+            raise TokenRefused(f"the token has no audience, but {option} is {','.join(expected)}")
         return
     audiences = given if isinstance(given, list) else [given]
     if not any(audience in expected for audience in audiences if isinstance(audience, str)):
-        wanted = ",".join(expected) or "not set: such a token needs it"
-        raise TokenRefused(f"its token is for {_shown(given)}, and {option} is {wanted}")
+        wanted = ",".join(expected) or "not set; set it to accept tokens with an audience"
+        raise TokenRefused(f"the token's audience is {_shown(given)}, but {option} is {wanted}")
 
 
 def _check_scopes(given: Any, claim: str) -> None:
     scopes = given if isinstance(given, list) else [given] if isinstance(given, str) else []
     texts = [scope.strip() for scope in scopes if isinstance(scope, str)]
     if len(texts) < len(scopes) or "" in texts or len(set(texts)) < len(texts):
-        raise TokenRefused(f"its token has {claim!r} with an empty scope, or one twice")
+        raise TokenRefused(f"the token's {claim!r} claim contains an empty or duplicate scope")
 
 
 def _shown(claim: Any) -> str:
-    return "nobody" if claim is None else repr(claim)[:SHOWN]
+    return "missing" if claim is None else repr(claim)[:SHOWN]

@@ -47,7 +47,7 @@ def token_source(ground: ClientGround, options: Mapping[str, str]) -> TokenSourc
         return Issued(ground, url, options).token
     if not url and any(name.startswith(_UNSECURED) for name in options):
         return _unsecured(ground, options)
-    allowed = "the address (https://…) at which tokens are issued, or file:///path/to/a/token"
+    allowed = "the URL of a token endpoint (https://…), or file:///path/to/a/token"
     raise ConfigError(URL, url or None, config.origin(URL), allowed)
 
 
@@ -63,7 +63,7 @@ def _of_file(path: str) -> TokenSource:
         try:
             return decode(key_files.read_key_file(path)).strip()
         except (OSError, ValueError) as error:
-            raise LoginRefused(f"no token can be read ({URL}): {error}") from error
+            raise LoginRefused(f"cannot read the token file ({URL}): {error}") from error
 
     return get
 
@@ -79,7 +79,7 @@ class Issued:
         secret = config.optional_str(CLIENT_SECRET) or options.get("clientSecret")
         if not client or not secret:
             raise ConfigError(
-                CLIENT_SECRET if client else CLIENT_ID, None, "default", f"given where {URL} is an address"
+                CLIENT_SECRET if client else CLIENT_ID, None, "default", f"set when {URL} is an HTTP(S) URL"
             )
         scope = config.optional_str("sasl.oauthbearer.scope") or options.get("scope")
         self._form = {"grant_type": "client_credentials", **({"scope": scope} if scope else {})}
@@ -104,10 +104,10 @@ class Issued:
             token = said.get("access_token") or said.get("id_token")
             if status not in OK or not isinstance(token, str):
                 why = f"{said.get('error', 'no token')} {said.get('error_description', '')}".strip()
-                raise LoginRefused(f"{self._url} gives no token: {status}, {why}")
+                raise LoginRefused(f"failed to get a token from {self._url}: HTTP {status}, {why}")
             return token, float(said.get("expires_in") or 0)
         except (OSError, ValueError, TypeError, AttributeError) as error:
-            raise LoginRefused(f"{self._url} gives no token: {error}") from error
+            raise LoginRefused(f"failed to get a token from {self._url}: {error}") from error
 
 
 def _unsecured(ground: ClientGround, options: Mapping[str, str]) -> TokenSource:

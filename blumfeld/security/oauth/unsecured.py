@@ -43,19 +43,19 @@ def unsecured_bearer(token: str, rules: UnsecuredRules, now_ms: int) -> Bearer:
     claims = _claims(token)
     name = claims.get(rules.name_claim)
     if not isinstance(name, str) or not name.strip():
-        raise TokenRefused(f"its token has no text {rules.name_claim!r}")
+        raise TokenRefused(f"the token has no string claim {rules.name_claim!r}")
     issued_at, ends_at = claims.get("iat"), claims.get("exp")
     if issued_at is not None and (not _is_number(issued_at) or issued_at * 1000 > now_ms + rules.skew_ms):
-        raise TokenRefused("its token's 'iat' is no time that has passed")
+        raise TokenRefused("the token's 'iat' claim is not a timestamp in the past")
     if not _is_number(ends_at) or now_ms - rules.skew_ms >= ends_at * 1000:
-        raise TokenRefused("its token's 'exp' is no time to come: it needs a new one")
+        raise TokenRefused("the token's 'exp' claim is not a timestamp in the future; the client needs a new token")
     if issued_at is not None and ends_at <= issued_at:
-        raise TokenRefused("its token ends before it begins")
+        raise TokenRefused("the token expires before it becomes valid")
     scope = claims.get(rules.scope_claim) or []
     scopes = scope.split() if isinstance(scope, str) else scope
     if not isinstance(scopes, list) or not all(wanted in scopes for wanted in rules.scopes):
         wanted = ", ".join(rules.scopes)
-        raise TokenRefused(f"its token has not the scope {wanted}", "insufficient_scope", f"[{wanted}]")
+        raise TokenRefused(f"the token lacks the required scope {wanted}", "insufficient_scope", f"[{wanted}]")
     return Bearer(name, int(ends_at * 1000))
 
 
@@ -64,11 +64,11 @@ def _claims(token: str) -> Mapping[str, Any]:
     try:
         header, claims = (json.loads(urlsafe_b64decode(part + "=" * (-len(part) % 4))) for part in parts[:2])
     except (ValueError, RecursionError) as error:
-        raise TokenRefused("its token is no JSON Web Token") from error
+        raise TokenRefused("the token is not a JSON Web Token") from error
     if not isinstance(header, dict) or not isinstance(claims, dict):
-        raise TokenRefused("its token is no JSON Web Token")
+        raise TokenRefused("the token is not a JSON Web Token")
     if header.get("alg") != "none" or parts[2:] != [""]:
-        raise TokenRefused("its token is signed, and this listener takes unsecured ones alone")
+        raise TokenRefused("the token is signed, but this listener accepts only unsecured tokens")
     return claims
 
 

@@ -57,7 +57,7 @@ def parse_jaas(text: str) -> list[LoginModule]:
     """Parse the login modules of a `sasl.jaas.config` value. Raise JaasError if it is invalid."""
     modules = _Parser(text).modules(until=None)
     if not modules:
-        raise JaasError("it names no login module")
+        raise JaasError("no login module is specified")
     return modules
 
 
@@ -88,11 +88,11 @@ def login_module(config: Config, wanted: str, of_property: str) -> LoginModule |
     try:
         modules = parse_jaas(text)
     except JaasError as error:
-        raise ConfigError(of_property, HIDDEN, origin, f"a login module as JAAS writes it: {error}") from error
+        raise ConfigError(of_property, HIDDEN, origin, f"a valid JAAS login module entry: {error}") from error
     found = next((module for module in modules if module.short_name == wanted), None)
     if found is None:
         named = ", ".join(module.name for module in modules)
-        raise ConfigError(of_property, HIDDEN, origin, f"about {wanted} for that mechanism, not {named}")
+        raise ConfigError(of_property, HIDDEN, origin, f"an entry for {wanted} with this mechanism, not {named}")
     return found
 
 
@@ -105,7 +105,9 @@ def credentials_of(ground: ClientGround, module_name: str) -> tuple[str, str, di
         example = f'…{module_name} required username="alice" password="…";'
         origin = ground.config.origin("sasl.jaas.config")
         shown = HIDDEN if module else None
-        raise ConfigError(ground.jaas_property, shown, origin, f"given with a user and a password: {example}")
+        raise ConfigError(
+            ground.jaas_property, shown, origin, f"set with a username and a password, for example: {example}"
+        )
     return user, password, options
 
 
@@ -130,9 +132,9 @@ class _Parser:
         return token.is_mark and token.text == mark
 
     def _expect(self, mark: str, behind: str) -> None:
-        token = self._next(f"`{mark}` behind {behind}")
+        token = self._next(f"`{mark}` after {behind}")
         if not token.is_mark or token.text != mark:
-            raise JaasError(f"`{mark}` is missing behind {behind} (line {token.line})")
+            raise JaasError(f"`{mark}` is missing after {behind} (line {token.line})")
 
     def _word(self, wanted: str) -> str:
         token = self._next(wanted)
@@ -143,7 +145,7 @@ class _Parser:
     def sections(self) -> dict[str, list[LoginModule]]:
         sections = {}
         while not self._is_at(None):
-            name = self._word("a section's name")
+            name = self._word("a section name")
             self._expect("{", name)
             sections[name] = self.modules(until="}")
             self._expect("}", f"the login modules of {name}")
@@ -159,15 +161,15 @@ class _Parser:
 
     def _module(self, *, is_first: bool) -> LoginModule:
         name = self._word("a login module")
-        shown = name if is_first else "the second login module (has a value with `;` its quotes?)"
-        flag = self._word(f"`required` behind {shown}")
+        shown = name if is_first else "the second login module (is a value that contains `;` unquoted?)"
+        flag = self._word(f"`required` after {shown}")
         if flag.lower() not in _FLAGS:
-            raise JaasError(f"`required` is missing behind {shown}")
+            raise JaasError(f"`required` is missing after {shown}")
         options: dict[str, str] = {}
         last = flag
         while not self._is_at(";"):
             if self._is_at(None) or self._is_at("}"):
-                raise JaasError(f"`;` is missing at the end, behind the last option of {name}")
+                raise JaasError(f"`;` is missing after the last option of {name}")
             last = self._word("an option")
             self._expect("=", _shown(last, options))
             options[last] = self._word(f"the value of {_shown(last, options)}")
@@ -177,7 +179,7 @@ class _Parser:
 
 def _shown(word: str, options: dict[str, str]) -> str:
     """Describe an option for an error message without printing text that may be part of an unquoted secret."""
-    return f"the option behind {list(options)[-1]} (has its value quotes?)" if options else f"option {word}"
+    return f"the option after {list(options)[-1]} (is its value quoted?)" if options else f"option {word}"
 
 
 def _tokens(text: str) -> Iterator[_Token]:
@@ -185,7 +187,7 @@ def _tokens(text: str) -> Iterator[_Token]:
     while position < len(text):
         found = _TOKEN.match(text, position)
         if found is None:
-            raise JaasError(f"a quote is not closed in line {line}")
+            raise JaasError(f"unterminated quote on line {line}")
         kind = found.lastgroup
         if kind == "mark":
             yield _Token(found["mark"], line, is_mark=True)

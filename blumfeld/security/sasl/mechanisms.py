@@ -40,22 +40,20 @@ def serve_mechanisms(
     own = config.for_listener(listener)
     served = {}
     if not own.list(ENABLED):
-        allowed = f"at least one of {', '.join(MODULES)}: without, nobody could log in (listener {listener})"
+        allowed = f"at least one of {', '.join(MODULES)}, or no client can authenticate (listener {listener})"
         raise ConfigError(ENABLED, own.text(ENABLED), own.origin(ENABLED), allowed)
     for mechanism in own.list(ENABLED):
         module = MODULES.get(mechanism)
         if module is None:
-            allowed = f"of mechanisms that are served: {', '.join(MODULES)}"
+            allowed = f"a list of supported mechanisms: {', '.join(MODULES)}"
             if mechanism == "GSSAPI":
-                allowed += ". GSSAPI (Kerberos) is not"
-                allowed += (
-                    "" if own.is_given(ENABLED) else ", and is what a listener with SASL has where nothing is said"
-                )
+                allowed += ". GSSAPI (Kerberos) is not supported"
+                allowed += "" if own.is_given(ENABLED) else ", but it is the default for a SASL listener"
             raise ConfigError(ENABLED, own.text(ENABLED), own.origin(ENABLED), f"{allowed} (listener {listener})")
         ground = Ground(mechanism, listener, config.for_listener(listener, mechanism), env, known)
         handler = ground.config.optional_str(HANDLER)
         if handler and mechanism != "OAUTHBEARER" and handler != _BUILT_IN_HANDLERS[module]:
-            allowed = "left out: Java classes are not run here; users stand in sasl.jaas.config or are SCRAM users"
+            allowed = "unset, because Java classes cannot be loaded; define users in sasl.jaas.config or as SCRAM users"
             raise ConfigError(HANDLER, handler, ground.config.origin(HANDLER), allowed)
         served[mechanism] = import_module(f"blumfeld.security.sasl.{module}").serve(ground)
     return served
@@ -69,5 +67,5 @@ def client_login(ground: ClientGround, mechanism_property: str = "sasl.mechanism
     module = MODULES.get(ground.mechanism)
     if module is None:
         allowed = f"one of {', '.join(MODULES)}"
-        raise ConfigError(mechanism_property, ground.mechanism, "default or given", allowed)
+        raise ConfigError(mechanism_property, ground.mechanism, "default or configured", allowed)
     return ClientLogin(ground.mechanism, import_module(f"blumfeld.security.sasl.{module}").connect(ground))

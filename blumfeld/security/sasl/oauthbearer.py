@@ -51,11 +51,11 @@ def serve(ground: Ground) -> Callable[[], ServerExchange]:
     handler = config.optional_str(HANDLER) or ""
     short = handler.rpartition(".")[2]
     if short not in ("", SECURED, UNSECURED):
-        allowed = f"{SECURED} or left out: other Java classes are not run here"
+        allowed = f"{SECURED} or unset, because other Java classes cannot be loaded"
         raise ConfigError(HANDLER, handler, config.origin(HANDLER), allowed)
     validator = config.str(VALIDATOR)
     if validator.rpartition(".")[2] not in VALIDATORS:
-        allowed = f"{' or '.join(VALIDATORS)}: other Java classes are not run here"
+        allowed = f"{' or '.join(VALIDATORS)}, because other Java classes cannot be loaded"
         raise ConfigError(VALIDATOR, validator, config.origin(VALIDATOR), allowed)
     options = module.options if module is not None else {}
     is_secured = short == SECURED or (not short and config.is_given(KEYS_URL))
@@ -68,7 +68,7 @@ def serve(ground: Ground) -> Callable[[], ServerExchange]:
     return lambda: OAuthBearerServer(judge)
 
 
-_KEYS_WANTED = "file:///path/to/keys.json or the address (https://…) of the key set (JWKS) of who issues the tokens"
+_KEYS_WANTED = "file:///path/to/keys.json or the URL (https://…) of the token issuer's key set (JWKS)"
 
 
 def _by_keys(ground: Ground, options: Mapping[str, str]) -> Judge:
@@ -82,7 +82,7 @@ def _by_keys(ground: Ground, options: Mapping[str, str]) -> Judge:
             "sasl.enabled.mechanisms",
             "OAUTHBEARER",
             config.origin("sasl.enabled.mechanisms"),
-            "left without it, or what it needs installed: pip install 'blumfeld[oauth]'",
+            "a list without OAUTHBEARER, unless its dependencies are installed: pip install 'blumfeld[oauth]'",
         ) from error
     url = (config.optional_str(KEYS_URL) or "").strip()
     keys: KeySet
@@ -91,7 +91,7 @@ def _by_keys(ground: Ground, options: Mapping[str, str]) -> Judge:
         try:
             keys = FileKeys(path)
         except (OSError, ValueError) as error:
-            raise ConfigError(KEYS_URL, url, config.origin(KEYS_URL), f"a key set that can be read: {error}") from error
+            raise ConfigError(KEYS_URL, url, config.origin(KEYS_URL), f"a readable key set: {error}") from error
     elif url.lower().startswith(("https://", "http://")):
         keys = WebKeys(url, clock, config, context_by(options))
     else:
@@ -110,7 +110,7 @@ def _unsecured(ground: Ground, options: dict[str, str]) -> Judge:
     try:
         rules = UnsecuredRules.from_options(options)
     except ValueError as error:
-        allowed = "with a number of milliseconds as unsecuredValidatorAllowableClockSkewMs"
+        allowed = "an entry in which unsecuredValidatorAllowableClockSkewMs is a non-negative integer"
         raise ConfigError(ground.jaas_property, HIDDEN, "sasl.jaas.config", allowed) from error
 
     async def judge(token: str) -> Bearer:
@@ -132,7 +132,7 @@ class OAuthBearerServer:
         self._refused = None
         first = _FIRST.fullmatch(token.decode("utf-8", "replace"))
         if first is None:
-            raise LoginRefused("the client's first message is not that of OAUTHBEARER")
+            raise LoginRefused("the client's first message is not a valid OAUTHBEARER message")
         wanted, pairs = first.groups()
         extensions = dict(pair.split("=", 1) for pair in pairs.split("\x01")[:-1])
         found = _BEARER.fullmatch(extensions.get("auth", ""))
@@ -153,7 +153,7 @@ class OAuthBearerServer:
                 f"Authentication failed: Client requested an authorization id ({wanted}) that is different from the"
                 f" token's principal name ({found.name})"
             )
-            raise LoginRefused(f"{found.name!r} asks to be somebody else", told)
+            raise LoginRefused(f"user {found.name!r} requested a different authorization ID", told)
         return Step(b"", Principal("User", found.name), found.ends_at_ms)
 
 

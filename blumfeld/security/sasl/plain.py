@@ -39,7 +39,7 @@ def serve(ground: Ground) -> Callable[[], ServerExchange]:
             name,
             None,
             ground.config.origin("sasl.jaas.config"),
-            f"given where PLAIN is enabled, with a password for each user: {example}",
+            f"set when PLAIN is enabled, with a password for each user: {example}",
         )
     users = {
         option.removeprefix(USER_PREFIX): _digest(password)
@@ -64,23 +64,27 @@ class PlainServer:
         parts = token.decode("utf-8", "replace").split("\0")
         if len(parts) != _PARTS:
             told = f"Invalid SASL/PLAIN response: expected 3 tokens, got {min(len(parts), _PARTS + 1)}"
-            raise LoginRefused("the client's token is not that of PLAIN", told)
+            raise LoginRefused("the client's message is not a valid PLAIN message", told)
         authorized, user, password = parts
         for what, text in (("username", user), ("password", password)):
             if not text:
-                raise LoginRefused(f"the client gave no {what}", f"Authentication failed: {what} not specified")
+                raise LoginRefused(f"the client sent no {what}", f"Authentication failed: {what} not specified")
         known = self._users.get(user)
         is_right = compare_digest(_digest(password), known or _NOBODYS)
         is_wrapped = compare_digest(_digest(password.strip(_WRAPPING)), known or _NOBODYS)
         if known is None or not is_right:
-            why = f"no user {user[:100]!r} stands in" if known is None else f"another password for {user!r} stands in"
+            why = (
+                f"user {user[:100]!r} is not defined in"
+                if known is None
+                else f"the password of user {user!r} does not match the one in"
+            )
             why += f" {self._source}"
             if is_wrapped:
-                why += "; it would be right without the quotes, blanks or line ends around it"
+                why += "; it would match without the surrounding quotes, spaces or line breaks"
             raise LoginRefused(why, "Authentication failed: Invalid username or password")
         if authorized not in ("", user):
             told = "Authentication failed: Client requested an authorization id that is different from username"
-            raise LoginRefused(f"{user!r} asks to be somebody else", told)
+            raise LoginRefused(f"user {user!r} requested a different authorization ID", told)
         return Step(b"", Principal("User", user))
 
 

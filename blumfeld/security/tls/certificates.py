@@ -75,7 +75,7 @@ def read_certificate(data: bytes) -> Certificate:
             _seconds(validity[1]),
         )
     except IndexError:
-        raise ValueError("no certificate: a part is missing") from None
+        raise ValueError("invalid certificate: a required field is missing") from None
 
 
 def distinguished_name(data: bytes) -> str:

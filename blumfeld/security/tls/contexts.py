@@ -36,7 +36,7 @@ def own_keys(config: Config) -> KeyStore:
     """Return the listener's key store. Raise ConfigError if none is configured."""
     keys = read_key_store(config)
     if keys is None:
-        allowed = "given where a listener is SSL or SASL_SSL: the key store, which is what clients know it by"
+        allowed = "set for an SSL or SASL_SSL listener, to the key store with its certificate and private key"
         raise wrong(config, "ssl.keystore.location", allowed)
     return keys
 
@@ -66,7 +66,9 @@ def client_context(config: Config) -> ssl.SSLContext:
     _set_suites(context, config)
     identification = config.optional_str("ssl.endpoint.identification.algorithm") or ""
     if identification.lower() not in ("", "https"):
-        raise wrong(config, "ssl.endpoint.identification.algorithm", "https, or empty: then no name is checked")
+        raise wrong(
+            config, "ssl.endpoint.identification.algorithm", "https, or empty to disable host name verification"
+        )
     context.check_hostname = bool(identification)
     if not config.bool("blumfeld.tls.check.dates"):
         context.verify_flags |= _NO_CHECK_TIME
@@ -81,7 +83,7 @@ def _check_factory(config: Config) -> None:
     name = "ssl.engine.factory.class"
     factory = config.optional_str(name)
     if factory and factory.rpartition(".")[2] not in _KAFKAS_FACTORIES:
-        raise wrong(config, name, "left out: Java's classes cannot be loaded here, and OpenSSL does their work")
+        raise wrong(config, name, "unset, because Java classes cannot be loaded; TLS is provided by OpenSSL")
 
 
 def _set_versions(context: ssl.SSLContext, config: Config, *, ceiling: str | None) -> None:
@@ -90,12 +92,12 @@ def _set_versions(context: ssl.SSLContext, config: Config, *, ceiling: str | Non
     if not names:
         names = ["TLSv1.2", "TLSv1.3"]
     if any(each not in known for each in names):
-        raise wrong(config, name, f"of {', '.join(known)}: older ones are broken")
+        raise wrong(config, name, f"a subset of {', '.join(known)}; older protocols are insecure")
     places = sorted(known.index(each) for each in names if ceiling is None or known.index(each) <= known.index(ceiling))
     if not places:
-        raise wrong(config, name, f"with one that ssl.protocol, {ceiling}, lets a client speak")
+        raise wrong(config, name, f"a list with at least one version that ssl.protocol={ceiling} allows")
     if places != list(range(places[0], places[-1] + 1)):
-        raise wrong(config, name, "without a gap between the oldest and the newest")
+        raise wrong(config, name, "a contiguous range of TLS versions")
     context.minimum_version = _VERSIONS[known[places[0]]]
     context.maximum_version = _VERSIONS[known[places[-1]]]
 
@@ -110,7 +112,7 @@ def _set_suites(context: ssl.SSLContext, config: Config) -> None:
         try:
             context.set_ciphers(old)
         except ssl.SSLError as error:
-            raise wrong(config, name, f"cipher suites by Java's names or OpenSSL's; {old} is none") from error
+            raise wrong(config, name, f"a list of Java or OpenSSL cipher suite names; {old} is not one") from error
     if suites.old:
         context.set_ciphers(":".join(suites.old))
     if suites.new and hasattr(context, "set_ciphersuites"):  # Python 3.15+; older versions enable all TLS 1.3 suites
@@ -118,7 +120,7 @@ def _set_suites(context: ssl.SSLContext, config: Config) -> None:
     oldest = context.minimum_version if suites.old else ssl.TLSVersion.TLSv1_3
     newest = context.maximum_version if suites.new else min(ssl.TLSVersion.TLSv1_2, context.maximum_version)
     if oldest > newest:
-        raise wrong(config, name, "with suites for ssl.enabled.protocols")
+        raise wrong(config, name, "a list with at least one suite for the versions in ssl.enabled.protocols")
     context.minimum_version, context.maximum_version = oldest, newest
 
 
@@ -131,12 +133,14 @@ def _show(context: ssl.SSLContext, config: Config, keys: KeyStore) -> None:
             context.load_cert_chain(path, password=lambda: keys.password or "")
         except ssl.SSLError as error:
             if "MISMATCH" in str(error):
-                raise wrong(config, name, "the key of the first certificate beside it; that has another") from error
+                raise wrong(config, name, "a private key that matches the first certificate of the chain") from error
             if keys.password is not None:
                 raise wrong(
-                    config, "ssl.key.password", "the password of the private key; it does not open it"
+                    config, "ssl.key.password", "the password of the private key; the configured password is wrong"
                 ) from error
-            raise wrong(config, name, f"a key and certificates that OpenSSL takes: {error.reason or error}") from error
+            raise wrong(
+                config, name, f"a key and certificates that OpenSSL accepts: {error.reason or error}"
+            ) from error
 
 
 def _trust(context: ssl.SSLContext, config: Config, purpose: ssl.Purpose) -> None:
@@ -149,4 +153,4 @@ def _trust(context: ssl.SSLContext, config: Config, purpose: ssl.Purpose) -> Non
         context.load_verify_locations(cadata=b"".join(trusted))
     except ssl.SSLError as error:
         given = "location" if config.is_given("ssl.truststore.location") else "certificates"
-        raise wrong(config, f"ssl.truststore.{given}", f"certificates that OpenSSL takes: {error.reason}") from error
+        raise wrong(config, f"ssl.truststore.{given}", f"certificates that OpenSSL accepts: {error.reason}") from error

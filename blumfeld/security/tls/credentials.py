@@ -69,7 +69,7 @@ class Credentials:
         """Describe why the certificate is not valid at `now_ms`, or return None if it is valid."""
         begins, ends = self.certificate.begins, self.certificate.ends
         if now_ms > ends * 1000:
-            return f"has expired on {date_of(ends)}: clients will refuse it until it is renewed"
+            return f"expired on {date_of(ends)}; clients will reject it until it is renewed"
         if now_ms < begins * 1000:
-            return f"is valid from {date_of(begins)} on: until then clients will refuse it"
+            return f"is not valid until {date_of(begins)}; clients will reject it before then"
         return None

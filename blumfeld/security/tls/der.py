@@ -36,17 +36,17 @@ def children(data: bytes) -> list[Element]:
 
 def _element(data: bytes, at: int) -> Element:
     if at + 2 > len(data):
-        raise ValueError("DER ends too early")
+        raise ValueError("truncated DER data")
     length, begins = data[at + 1], at + 2
     if length >= _LONG:
         count = length - _LONG
         length = int.from_bytes(data[begins : begins + count], "big")
         begins += count
         if not 0 < count <= _LONGEST_LENGTH:
-            raise ValueError("DER with a length that cannot be")
+            raise ValueError("invalid DER length")
     ends = begins + length
     if ends > len(data):
-        raise ValueError("DER ends too early")
+        raise ValueError("truncated DER data")
     return Element(data[at], data[begins:ends], data[at:ends])
 
 
@@ -59,6 +59,6 @@ def object_identifier(content: bytes) -> str:
             numbers.append(value)
             value = 0
     if not numbers:
-        raise ValueError("an empty object identifier")
+        raise ValueError("empty object identifier")
     first = min(numbers[0] // 40, 2)
     return ".".join(map(str, (first, numbers[0] - 40 * first, *numbers[1:])))

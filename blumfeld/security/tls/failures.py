@@ -10,37 +10,52 @@ import ssl
 HANDSHAKE = 0x16
 """The first byte of a TLS handshake record."""
 _OF_CLIENTS = {
-    "ALERT_UNKNOWN_CA": "the client does not trust this listener's certificate: put the certificate of its CA into the"
-    " client's trust store (ssl.truststore.location, ssl.ca.location, ssl_cafile)",
-    "ALERT_CERTIFICATE_UNKNOWN": "the client refuses this listener's certificate: either its trust store lacks the CA,"
-    " or the certificate is not for the name that the client dialled",
-    "ALERT_BAD_CERTIFICATE": "the client refuses this listener's certificate: either its trust store lacks the CA, or"
-    " the certificate is not for the name that the client dialled",
-    "ALERT_CERTIFICATE_EXPIRED": "the client refuses this listener's certificate, which has expired: renew it",
-    "ALERT_HANDSHAKE_FAILURE": "the client found nothing that both sides speak: compare protocols and cipher suites",
-    "ALERT_PROTOCOL_VERSION": "the client speaks none of ssl.enabled.protocols",
-    "NO_SHARED_CIPHER": "the client offers no cipher suite that is allowed and fits the key: compare ssl.cipher.suites",
-    "UNSUPPORTED_PROTOCOL": "the client speaks none of ssl.enabled.protocols",
-    "VERSION_TOO_LOW": "the client speaks none of ssl.enabled.protocols",
-    "PEER_DID_NOT_RETURN_A_CERTIFICATE": "the client shows no certificate, and ssl.client.auth=required: give it a key"
-    " store",
+    "ALERT_UNKNOWN_CA": (
+        "the client does not trust this listener's certificate; add the CA certificate to the client's trust "
+        "store (ssl.truststore.location, ssl.ca.location, ssl_cafile)"
+    ),
+    "ALERT_CERTIFICATE_UNKNOWN": (
+        "the client rejected this listener's certificate: either its trust store lacks the CA, or the "
+        "certificate does not match the host name that the client used"
+    ),
+    "ALERT_BAD_CERTIFICATE": (
+        "the client rejected this listener's certificate: either its trust store lacks the CA, or the "
+        "certificate does not match the host name that the client used"
+    ),
+    "ALERT_CERTIFICATE_EXPIRED": "the client rejected this listener's certificate because it has expired; renew it",
+    "ALERT_HANDSHAKE_FAILURE": (
+        "the client and this listener have no TLS parameters in common; compare their protocols and cipher suites"
+    ),
+    "ALERT_PROTOCOL_VERSION": "the client supports none of ssl.enabled.protocols",
+    "NO_SHARED_CIPHER": (
+        "the client offers no cipher suite that is enabled and fits the listener's key; check ssl.cipher.suites"
+    ),
+    "UNSUPPORTED_PROTOCOL": "the client supports none of ssl.enabled.protocols",
+    "VERSION_TOO_LOW": "the client supports none of ssl.enabled.protocols",
+    "PEER_DID_NOT_RETURN_A_CERTIFICATE": "the client sent no certificate, but ssl.client.auth=required; configure a key store on the client",
 }
 
 
 _OF_SERVERS = {
-    "WRONG_VERSION_NUMBER": "that listener has no TLS: security.protocol must be PLAINTEXT or SASL_PLAINTEXT, or the"
-    " port another",
-    "CERTIFICATE_REQUIRED": "it asks for a certificate: ssl.keystore.location must have one that it trusts",
-    "ALERT_HANDSHAKE_FAILURE": "it asks for a certificate (ssl.keystore.location), or speaks none of our cipher suites",
-    "ALERT_UNKNOWN_CA": "it does not trust our certificate (ssl.keystore.location): its CA must be in the trust store"
-    " there",
-    "ALERT_BAD_CERTIFICATE": "it refuses our certificate (ssl.keystore.location)",
-    "ALERT_CERTIFICATE_EXPIRED": "our certificate (ssl.keystore.location) has expired",
-    "ALERT_PROTOCOL_VERSION": "it speaks none of ssl.enabled.protocols",
+    "WRONG_VERSION_NUMBER": (
+        "the listener does not use TLS; set security.protocol to PLAINTEXT or SASL_PLAINTEXT, or use another port"
+    ),
+    "CERTIFICATE_REQUIRED": "the server requires a client certificate; set ssl.keystore.location to one that the server trusts",
+    "ALERT_HANDSHAKE_FAILURE": (
+        "the server requires a client certificate (ssl.keystore.location) or supports none of the client's "
+        "cipher suites"
+    ),
+    "ALERT_UNKNOWN_CA": (
+        "the server does not trust the client certificate (ssl.keystore.location); add its CA to the server's "
+        "trust store"
+    ),
+    "ALERT_BAD_CERTIFICATE": "the server rejected the client certificate (ssl.keystore.location)",
+    "ALERT_CERTIFICATE_EXPIRED": "the client certificate (ssl.keystore.location) has expired",
+    "ALERT_PROTOCOL_VERSION": "the server supports none of ssl.enabled.protocols",
 }
 BROKEN_OFF = (
-    "the client went away when it had seen this listener's certificate: either its trust store lacks the CA, or the"
-    " certificate is not for the name that the client dialled"
+    "the client disconnected after receiving this listener's certificate: either its trust store lacks the "
+    "CA, or the certificate does not match the host name that the client used"
 )
 
 
@@ -48,8 +63,8 @@ def client_failure(error: BaseException) -> str:
     """Explain a client's failed handshake for the broker log."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return (
-            f"the client's certificate is refused ({error.verify_message}): it must be valid, and the trust store of"
-            " this listener must have its CA"
+            f"the client's certificate was rejected ({error.verify_message}); it must be valid, and its CA "
+            "must be in this listener's trust store"
         )
     reason = getattr(error, "reason", None) or str(error)
     return next((words for name, words in _OF_CLIENTS.items() if name in reason), f"the handshake failed ({reason})")
@@ -61,18 +76,23 @@ def server_failure(error: BaseException, host: str) -> str | None:
         why = error.verify_message.rstrip(".")
         if "hostname" in why.lower() or "IP address" in why:
             return (
-                f"its certificate is not for {host}: dial a name that it is for, or have one made with this name"
-                " (ssl.endpoint.identification.algorithm= leaves names unchecked)"
+                f"the server's certificate is not valid for {host}; connect with a name in the certificate, "
+                "or reissue it for this name (an empty ssl.endpoint.identification.algorithm disables this "
+                "check)"
             )
-        return f"its certificate is not trusted ({why}): the trust store (ssl.truststore.location) must have its CA"
+        return (
+            f"the server's certificate is not trusted ({why}); add its CA to the trust store (ssl.truststore.location)"
+        )
     if not isinstance(error, ssl.SSLError):
         return None
     reason = error.reason or str(error)
-    return next((words for name, words in _OF_SERVERS.items() if name in reason), f"no encrypted connection ({reason})")
+    return next(
+        (words for name, words in _OF_SERVERS.items() if name in reason), f"the TLS handshake failed ({reason})"
+    )
 
 
 def plain_client(first: bytes) -> str:
     """Explain why a connection whose first bytes are not a TLS handshake is rejected."""
     if first[:1].isalpha():
-        return "that is no Kafka client; it speaks HTTP, or another protocol of text"
-    return "the client speaks without TLS, and this listener has it: set security.protocol=SSL (or SASL_SSL) there"
+        return "the peer is not a Kafka client; it sent HTTP or another text protocol"
+    return "the client connected without TLS to a TLS listener; set security.protocol=SSL (or SASL_SSL) on the client"

@@ -52,12 +52,12 @@ def read_jks(data: bytes, password: str | None) -> Jks:
     if password is not None:
         digest = _sha1(_secret(password), _WHITENER, data[:-_DIGEST_BYTES])
         if digest != data[-_DIGEST_BYTES:]:
-            raise WrongPassword("it is wrong, or the file is damaged")
+            raise WrongPassword("the password is wrong, or the file is corrupt")
     reader = _Reader(data[:-_DIGEST_BYTES])
     try:
         return reader.store()
     except (error, IndexError):
-        raise ValueError("the file is cut off") from None
+        raise ValueError("the file is truncated") from None
 
 
 def decrypt(entry: KeyEntry, password: str) -> bytes:
@@ -65,7 +65,7 @@ def decrypt(entry: KeyEntry, password: str) -> bytes:
     algorithm, encrypted = children(entry.encrypted)
     identifier = object_identifier(children(algorithm.whole)[0].content)
     if identifier != _SUNS_OWN:
-        raise ValueError(f"the key {entry.alias} is encrypted in a way ({identifier}) that no JKS has")
+        raise ValueError(f"key {entry.alias} is encrypted with an algorithm that JKS does not use ({identifier})")
     data, secret = encrypted.content, _secret(password)
     salt, hidden, check = data[:_DIGEST_BYTES], data[_DIGEST_BYTES:-_DIGEST_BYTES], data[-_DIGEST_BYTES:]
     stream, last = bytearray(), salt
@@ -74,7 +74,7 @@ def decrypt(entry: KeyEntry, password: str) -> bytes:
         stream += last
     key = bytes(a ^ b for a, b in zip(hidden, stream, strict=False))
     if _sha1(secret, key) != check:
-        raise WrongKeyPassword(f"it does not open the key {entry.alias}")
+        raise WrongKeyPassword(f"the password does not decrypt key {entry.alias}")
     return key
 
 
@@ -86,7 +86,7 @@ class _Reader:
     def store(self) -> Jks:
         magic, version, count = _header(self._data)
         if magic != MAGIC or version not in (1, 2):
-            raise ValueError("this is no key store of Java")
+            raise ValueError("the file is not a Java key store")
         self._at = 12
         keys, trusted = [], []
         for _ in range(count):
@@ -100,12 +100,12 @@ class _Reader:
             elif kind == _TRUSTED:
                 trusted.append(self._certificate(version))
             else:
-                raise ValueError(f"an entry of kind {kind}, which no JKS has")
+                raise ValueError(f"unknown JKS entry type {kind}")
         return Jks(tuple(keys), tuple(trusted))
 
     def _certificate(self, version: int) -> bytes:
         if version > 1 and (kind := self._text()) != "X.509":
-            raise ValueError(f"a certificate of the kind {kind}: only X.509 can be used")
+            raise ValueError(f"unsupported certificate type {kind}; only X.509 is supported")
         return self._bytes()
 
     def _integer(self) -> int:

@@ -68,7 +68,11 @@ def read_key_store(config: Config) -> KeyStore | None:
     if key is not None or chain is not None:
         if key is None or chain is None:
             missing = "ssl.keystore.key" if key is None else "ssl.keystore.certificate.chain"
-            raise wrong(config, missing, "given where the other of ssl.keystore.key and .certificate.chain is")
+            raise wrong(
+                config,
+                missing,
+                "set, because ssl.keystore.key and ssl.keystore.certificate.chain are required together",
+            )
         _check_inline(config, _KEYS, path, password)
         return KeyStore(
             _private_key(config, "ssl.keystore.key", key, key_password),
@@ -77,7 +81,7 @@ def read_key_store(config: Config) -> KeyStore | None:
         )
     if path is None:
         if password is not None:
-            raise wrong(config, _KEYS.location, "the file that ssl.keystore.password is for")
+            raise wrong(config, _KEYS.location, "set when ssl.keystore.password is set")
         return None
     name, data = _KEYS.location, _content(config, _KEYS, path)
     if isinstance(data, str):
@@ -85,7 +89,7 @@ def read_key_store(config: Config) -> KeyStore | None:
             raise _password_of_pem(config, _KEYS.password)
         return KeyStore(_private_key(config, name, data, key_password), key_password, _certificates(config, name, data))
     if password is None:
-        raise wrong(config, _KEYS.password, f"given: {path} is no PEM, and its keys are encrypted")
+        raise wrong(config, _KEYS.password, f"set, because {path} is an encrypted JKS or PKCS12 store")
     if data.startswith(MAGIC):
         return _reading(config, _KEYS, lambda: _jks_keys(data, password, key_password or password))
     return _reading(config, _KEYS, lambda: _pkcs12_keys(data, password))
@@ -100,7 +104,7 @@ def read_trust_store(config: Config) -> tuple[bytes, ...] | None:
         return _certificates(config, name, text)
     if path is None:
         if password is not None:
-            raise wrong(config, _TRUSTED.location, "the file that ssl.truststore.password is for")
+            raise wrong(config, _TRUSTED.location, "set when ssl.truststore.password is set")
         return None
     name, data = _TRUSTED.location, _content(config, _TRUSTED, path)
     if isinstance(data, str):
@@ -110,7 +114,7 @@ def read_trust_store(config: Config) -> tuple[bytes, ...] | None:
     read = _jks_trusted if data.startswith(MAGIC) else _pkcs12_trusted
     found = _reading(config, _TRUSTED, lambda: read(data, password))
     if not found:
-        raise wrong(config, name, "a store with certificates; it has none (keytool -importcert puts one in)")
+        raise wrong(config, name, "a store with at least one certificate (add one with keytool -importcert)")
     return found
 
 
@@ -138,15 +142,15 @@ def as_pem(label: str, data: bytes) -> str:
 def _check_inline(config: Config, store: _Store, path: str | None, password: str | None) -> None:
     """Check that an inline store has the type PEM and no location or password. Raise ConfigError otherwise."""
     if config.str(store.type).upper() != PEM:
-        raise wrong(config, store.type, "PEM where certificates or keys are properties themselves")
+        raise wrong(config, store.type, "PEM when certificates or keys are given inline")
     if path is not None:
-        raise wrong(config, store.location, "left out where certificates or keys are properties themselves")
+        raise wrong(config, store.location, "unset when certificates or keys are given inline")
     if password is not None:
         raise _password_of_pem(config, store.password)
 
 
 def _password_of_pem(config: Config, name: str) -> ConfigError:
-    return wrong(config, name, "left out: PEM has no password but that of an encrypted key, ssl.key.password")
+    return wrong(config, name, "unset for PEM; use ssl.key.password for an encrypted private key")
 
 
 def _content(config: Config, store: _Store, path: str) -> str | bytes:
@@ -158,17 +162,17 @@ def _content(config: Config, store: _Store, path: str) -> str | bytes:
     try:
         data = read_key_file(path)
     except OSError as error:
-        raise wrong(config, name, f"a file that can be read ({error.strerror or error})") from error
+        raise wrong(config, name, f"a readable file ({error.strerror or error})") from error
     is_binary = data.startswith(MAGIC) or data[:1] == bytes([_DER])
     if kind == PEM:
         if is_binary:
-            raise wrong(config, store.type, f"PKCS12 or JKS: {path} is no PEM")
+            raise wrong(config, store.type, f"PKCS12 or JKS, because {path} is not a PEM file")
         return decode(data)
     if is_binary:
         return data
     if "-BEGIN " in decode(data):
-        raise wrong(config, store.type, f"PEM: that is what {path} is")
-    raise wrong(config, name, "a store of keys as PEM, PKCS12 or JKS; that file is none of them")
+        raise wrong(config, store.type, f"PEM, because {path} is a PEM file")
+    raise wrong(config, name, "a PEM, PKCS12 or JKS file; this file is in none of those formats")
 
 
 def _blocks(text: str) -> list[tuple[str, str]]:
@@ -185,10 +189,12 @@ def _certificates(config: Config, name: str, text: str) -> tuple[bytes, ...]:
                 read_certificate(certificate)
             except ValueError as error:
                 number = len(found) + 1
-                raise wrong(config, name, f"certificates as PEM; number {number} is damaged ({error})") from error
+                raise wrong(
+                    config, name, f"valid PEM certificates; certificate {number} is corrupt ({error})"
+                ) from error
             found.append(certificate)
     if not found:
-        raise wrong(config, name, "PEM with a certificate (-----BEGIN CERTIFICATE-----); there is none")
+        raise wrong(config, name, "PEM with a certificate (-----BEGIN CERTIFICATE-----); none was found")
     return tuple(found)
 
 
@@ -197,16 +203,16 @@ def _private_key(config: Config, name: str, text: str, password: str | None) -> 
     keys = [found for found in _BLOCK.finditer(text) if "PRIVATE KEY" in " ".join(found[1].split())]
     if len(keys) != 1:
         count = "several" if keys else "none"
-        raise wrong(config, name, f"PEM with one private key (-----BEGIN PRIVATE KEY-----); there are {count}")
+        raise wrong(config, name, f"PEM with exactly one private key (-----BEGIN PRIVATE KEY-----); found {count}")
     label, body = " ".join(keys[0][1].split()), keys[0][2]
     if password is None and ("ENCRYPTED" in label or "ENCRYPTED" in body):
-        raise wrong(config, "ssl.key.password", "the password of the private key, which is encrypted")
+        raise wrong(config, "ssl.key.password", "set, because the private key is encrypted")
     if "Proc-Type:" in body:  # legacy OpenSSL encryption, whose headers must be kept
         return keys[0][0] + "\n"
     try:
         return as_pem(label, b64decode("".join(body.split()), validate=True))
     except ValueError as error:
-        raise wrong(config, name, f"PEM; the private key in it is damaged ({error})") from error
+        raise wrong(config, name, f"valid PEM; the private key is corrupt ({error})") from error
 
 
 def _reading(config: Config, store: _Store, read: Callable[[], _Found]) -> _Found:
@@ -218,16 +224,16 @@ def _reading(config: Config, store: _Store, read: Callable[[], _Found]) -> _Foun
     except WrongPassword as error:
         raise wrong(config, store.password, f"the password of the store: {error}") from error
     except ImportError as error:
-        allowed = f"PEM or JKS, or the package `cryptography` installed, which reads PKCS12: {INSTALL}"
+        allowed = f"a PEM or JKS file, unless the cryptography package is installed to read PKCS12: {INSTALL}"
         raise wrong(config, store.location, allowed) from error
     except ValueError as error:
-        raise wrong(config, store.location, f"a store that can be used: {error}") from error
+        raise wrong(config, store.location, f"a valid store: {error}") from error
 
 
 def _jks_keys(data: bytes, password: str, key_password: str) -> KeyStore:
     store = read_jks(data, password)
     if not store.keys:
-        raise ValueError("it has no private key, only certificates")
+        raise ValueError("the store has no private key, only certificates")
     key = decrypt(store.keys[0], key_password)
     return KeyStore(as_pem("PRIVATE KEY", key), None, store.keys[0].chain)
 
@@ -243,7 +249,7 @@ def _pkcs12_keys(data: bytes, password: str) -> KeyStore:
 
     key, own, others = _pkcs12(data, password)
     if key is None or own is None:
-        raise ValueError("it has no private key, only certificates")
+        raise ValueError("the store has no private key, only certificates")
     pem = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
     return KeyStore(pem, None, _in_order(own, others))
 
@@ -272,7 +278,7 @@ def _pkcs12(data: bytes, password: str | None) -> tuple[PrivateKeyTypes | None, 
     except ValueError as error:
         if "password" in str(error).lower():
             raise WrongPassword(
-                "it is missing" if password is None else "it is wrong, or the file is damaged"
+                "no password is set" if password is None else "the password is wrong, or the file is corrupt"
             ) from error
         raise
     own = None if store.cert is None else store.cert.certificate.public_bytes(Encoding.DER)

@@ -84,7 +84,9 @@ def _rules(config: Config) -> list[_Rule]:
         found = _ONE_RULE.match(text)
         if found is None or found.end() != len(text):
             raise wrong(
-                config, _OPTION, f"RULE:pattern/replacement/[LU], separated by commas, or DEFAULT; not {text!r}"
+                config,
+                _OPTION,
+                f"a comma-separated list of RULE:pattern/replacement/[LU] or DEFAULT entries, not {text!r}",
             )
         if found[1] is not None:
             rules.append(_Rule(None, "", str))
@@ -92,9 +94,13 @@ def _rules(config: Config) -> list[_Rule]:
             try:
                 pattern = compile_java_pattern(found[2])
             except re.error as error:
-                raise wrong(config, _OPTION, f"of patterns that can be read; {found[2]!r}: {error}") from error
+                raise wrong(config, _OPTION, f"a list of rules with valid patterns; {found[2]!r}: {error}") from error
             for _, group, _ in _REFERENCE.findall(found[3]):
                 if group and group not in pattern.groupindex:
-                    raise wrong(config, _OPTION, f"of rules whose pattern defines the group {group}: {text!r} does not")
+                    raise wrong(
+                        config,
+                        _OPTION,
+                        f"a list of rules with valid group references; {text!r} does not define the group {group}",
+                    )
             rules.append(_Rule(pattern, found[3], {"L": str.lower, "U": str.upper}.get(found[4], str)))
     return rules
