@@ -1,4 +1,4 @@
-"""`blumfeld dump-log`: what is in log files, and whether they are sound."""
+"""`blumfeld dump-log`: print or verify the contents of log files."""
 
 from __future__ import annotations
 
@@ -34,7 +34,13 @@ _NAMED = 8
 )
 @click.option("--json", "as_json", is_flag=True, help="One JSON object a line.")
 def command(files: tuple[str, ...], records: bool, values: str, verifying: bool, as_json: bool) -> None:
-    """Print batches, records, indexes, snapshots and checkpoints of log FILEs, or of all files of a directory."""
+    """Print the batches, records, indexes, snapshots and checkpoints in log files. Each FILE can also be a directory.
+
+    \\b
+    Examples:
+      blumfeld dump-log --records ./data/1/orders-0
+      blumfeld dump-log --verify ./data
+    """
     if verifying:
         _verify(list(files), as_json)
         return
@@ -54,7 +60,7 @@ def command(files: tuple[str, ...], records: bool, values: str, verifying: bool,
 
 
 def _dump_directory(directory: str, records: bool, values: str, as_json: bool) -> None:
-    """All log files that are right in it; others are passed over, unless there is nothing else."""
+    """Print the log files directly inside `directory`, skipping other files. Raises Unreadable if there are none."""
     disk = RealDisk()
     found = False
     directories = []
@@ -104,7 +110,7 @@ def _verify(files: list[str], as_json: bool) -> None:
         click.echo("no problems")
 
 
-# One item as a line of text.
+# Text output.
 def _line(item: Item, values: str) -> str:
     match item["kind"]:
         case "batch":
@@ -174,7 +180,7 @@ def _shown(data: bytes | None, values: str) -> str:
     return repr(text) + (f"… {len(data)} bytes" if len(data) > _SHOWN_BYTES else "")
 
 
-# One item as JSON.
+# JSON output.
 def _plain(item: Item, values: str) -> dict[str, Any]:
     plain = dict(item)
     if item["kind"] == "record":

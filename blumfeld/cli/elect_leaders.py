@@ -45,13 +45,18 @@ async def command(
 
     The preferred replica is the first in the replica list, and is only elected while it is in sync. An unclean election
     leaves partitions that have a leader unchanged. The exit code is 1 if an election fails.
+
+    \\b
+    Examples:
+      blumfeld elect-leaders --all
+      blumfeld elect-leaders --unclean --topic orders --partition 0
     """
     if all_topics == bool(topics):
         raise click.UsageError("Select partitions with either --topic TOPIC [--partition N] or --all")
     if partition is not None and not topics:
         raise click.UsageError("--partition requires --topic")
     before = await describe_partitions(cluster, topics or None, partition)
-    # The controller decides which elections are needed, because the metadata of a broker can be behind.
+    # Let the controller decide which elections are needed, because a broker's metadata can be stale.
     results = await elect_leaders(cluster, list(before), unclean=unclean)
     results = {key: result for key, result in sorted(results.items()) if result.code != ErrorCode.ELECTION_NOT_NEEDED}
     elected = [key for key, result in results.items() if not result.has_failed]
@@ -74,7 +79,7 @@ async def command(
 async def _wait_for_leaders(
     cluster: ClusterClient, elected: list[TopicPartition], *, unclean: bool
 ) -> dict[TopicPartition, PartitionState]:
-    """Return the partitions once the metadata shows their new leaders, or as they are when the timeout expires."""
+    """Wait until the metadata shows the new leaders or the timeout expires, and return the partition states."""
     states: dict[TopicPartition, PartitionState] = {}
 
     async def attempt() -> None:

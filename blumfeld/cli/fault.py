@@ -1,4 +1,4 @@
-"""`blumfeld fault`: have the clients of a running cluster meet faults; list these, and take them back."""
+"""`blumfeld fault`: add, list and remove faults injected into client requests."""
 
 from __future__ import annotations
 
@@ -17,7 +17,14 @@ LOST = click.Choice(["request", "reply"])
 
 @click.group("fault", cls=HandingOnGroup)
 def command() -> None:
-    """Faults over the wire, for clients under test. The cluster needs control ports (blumfeld.control.port)."""
+    """Inject faults into client requests: errors, delays, lost messages and disconnects.
+
+    The cluster must have control ports enabled (blumfeld.control.port).
+
+    \\b
+    Example:
+      blumfeld fault add produce --delay 2 --data ./data
+    """
 
 
 @command.command("add")
@@ -39,12 +46,13 @@ def command() -> None:
 @json_option
 @control_command
 def add(nodes: Controls, api: str, as_json: bool, **what: Any) -> None:
-    """Add a fault for requests of API, or of all APIs. Other brokers' requests are spared.
+    """Add a fault for requests of API, or of all APIs. Inter-broker requests are not affected.
 
-    \b
-    blumfeld fault add produce --error NOT_LEADER_OR_FOLLOWER --topic orders --times 2 --data ./data
-    blumfeld fault add EndTxn --close reply --nth 1 --control localhost:9999
-    blumfeld fault add --client-id billing --drop request --ready-file ready.json
+    \\b
+    Examples:
+      blumfeld fault add produce --error NOT_LEADER_OR_FOLLOWER --times 2 --data ./data
+      blumfeld fault add EndTxn --close reply --nth 1 --control localhost:9999
+      blumfeld fault add --client-id billing --drop request --ready-file ready.json
     """
     asked = {name: value for name, value in what.items() if value is not None}
     _show(((node, [control.ask("faults/add", api=api, **asked)]) for node, control in nodes.items()), as_json=as_json)
@@ -54,7 +62,12 @@ def add(nodes: Controls, api: str, as_json: bool, **what: Any) -> None:
 @json_option
 @control_command
 def list_command(nodes: Controls, as_json: bool) -> None:
-    """List the faults of every broker, and how often each has happened."""
+    """List the faults of each broker and how often each was injected.
+
+    \\b
+    Example:
+      blumfeld fault list --data ./data
+    """
     _show(((node, control.ask("faults")) for node, control in nodes.items()), as_json=as_json)
 
 
@@ -63,7 +76,12 @@ def list_command(nodes: Controls, as_json: bool) -> None:
 @json_option
 @control_command
 def remove(nodes: Controls, fault: str | None, as_json: bool) -> None:
-    """Take back FAULT, by its id, or all."""
+    """Remove the fault with the ID FAULT, or all faults.
+
+    \\b
+    Example:
+      blumfeld fault remove --data ./data
+    """
     found = [(node, control.ask("faults/remove", id=fault)) for node, control in nodes.items()]
     if fault is not None and not any(taken for _, taken in found):
         raise click.ClickException(f"there is no fault {fault}: `blumfeld fault list` shows those that there are")

@@ -1,4 +1,4 @@
-"""`blumfeld features`: which features a cluster has, and having those of another release of Apache Kafka."""
+"""`blumfeld features`: list, upgrade and downgrade the feature levels of a cluster."""
 
 from __future__ import annotations
 
@@ -22,9 +22,14 @@ from blumfeld.cluster.metadata.releases import level_of, release_of
 async def command(
     cluster: ClusterClient, release: str | None, dynamic_quorum: bool, execute: bool, as_json: bool
 ) -> None:
-    """List the features of a cluster, with the levels that its brokers know; or raise and lower them.
+    """List the cluster's feature levels and their supported ranges, or upgrade or downgrade them.
 
-    What is raised may not go down again: it is said before.
+    Some upgrades cannot be reverted. The dry run warns about those.
+
+    \\b
+    Examples:
+      blumfeld features
+      blumfeld features --release 4.3 --execute
     """
     present = await features_of(cluster)
     if dynamic_quorum:

@@ -1,8 +1,8 @@
-"""`blumfeld format`: directories become a node's, or a cluster's, before its first start; `up` does so by itself.
+"""`blumfeld format`: format the log directories of a node or a cluster before its first start.
 
-Takes what Apache Kafka's `kafka-storage.sh format` takes, as far as there is a choice here: the first voters of a
-quorum (KIP-853) are said with `--initial-controllers`, to every controller alike, or it begins with one
-(`--standalone`) that others join.
+`blumfeld up` formats new directories automatically. This command adds the options of `kafka-storage.sh format`. To set
+up a dynamic quorum (KIP-853), give every controller the same `--initial-controllers`, or format one controller with
+`--standalone` and let the others join it.
 """
 
 from __future__ import annotations
@@ -84,7 +84,16 @@ def command(
     features: tuple[str, ...],
     ignore_formatted: bool,
 ) -> None:
-    """Format the log directories of one node that properties describe, or of a cluster in --data."""
+    """Format the log directories of one node, or of a whole cluster in --data.
+
+    `blumfeld up` formats new directories automatically. Use this command to choose the cluster ID, initial voters,
+    users or feature levels.
+
+    \\b
+    Examples:
+      blumfeld format --brokers 3 --data ./cluster
+      blumfeld format --config server.properties --standalone
+    """
     from blumfeld.cluster.raft.core.voters import NO_VOTERS
     from blumfeld.config.listeners import controllers_listener
     from blumfeld.env.environment import Env
@@ -110,9 +119,9 @@ def command(
         if standalone and len(plan.nodes) > 1:
             raise click.UsageError("--standalone is for one node, and --brokers makes several")
         if credentials or resolved.config.has_secrets:
-            os.umask(0o077)  # as for `up`
+            os.umask(0o077)  # make the files private, as `up` does
         if resolved.home is not None:
-            if not ignore_formatted:  # before the plan is saved, which would change the kept settings
+            if not ignore_formatted:  # check first, because saving the plan changes the saved settings
                 require_unformatted(env.disk, [node.directory for node in plan.nodes if node.directory])
             plan.keep(resolved.home)
         for node in plan.nodes:

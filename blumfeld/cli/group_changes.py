@@ -1,6 +1,6 @@
-"""Options of `blumfeld groups` that change a group, and what they do: go on elsewhere, forget topics, delete it.
+"""The options of `blumfeld groups` that reset offsets, delete offsets or groups, and remove members.
 
-They are those of Apache Kafka's command, and so is what happens: a reset is shown, and done with `--execute` only.
+They follow `kafka-consumer-groups.sh`: an offset reset is a dry run unless `--execute` is given.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ T = TypeVar("T")
 
 
 def _written(read: Callable[[str], T]) -> Callable[[str], T]:
-    """The type of an option that is written as `read` has it."""
+    """Wrap a parser as a click option type that reports a ValueError as a usage error."""
 
     def convert(text: str) -> T:
         try:
@@ -99,17 +99,17 @@ _DESTINATIONS: dict[str, Callable[[Any, int], Destination]] = {
 
 
 def change_options(command: F) -> F:
-    """All of them; the command gets them as `**changes`."""
+    """Add the options that change a group. The command receives them as `**changes`."""
     return reduce(lambda decorated, option: option(decorated), reversed(_OPTIONS), command)
 
 
 def given(changes: dict[str, Any]) -> list[str]:
-    """Those that were given."""
+    """Return the names of the change options that the user gave."""
     return [name for name, value in changes.items() if value is not None and value is not False and value != ()]
 
 
 def check_options(changes: dict[str, Any]) -> None:
-    """Raise UsageError where they do not fit together."""
+    """Raise UsageError if the options cannot be combined."""
     names = given(changes)
     if changes["remove_member"]:
         if others := [_option(name) for name in names if name != "remove_member"]:
@@ -135,7 +135,7 @@ def _option(name: str) -> str:
 
 
 async def change(cluster: ClusterClient, group: str, kind: str, changes: dict[str, Any], *, as_json: bool) -> None:
-    """Do it to a group of that kind; empty: there is none yet, and it shall begin where it is told."""
+    """Apply the requested change to a group. `kind` is the group type, or empty if the group does not exist yet."""
     if changes["remove_member"]:
         await _remove_member(cluster, group, changes["remove_member"])
         click.echo(

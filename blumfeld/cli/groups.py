@@ -1,4 +1,4 @@
-"""`blumfeld groups`: list groups, show one with its lag, or change where it goes on."""
+"""`blumfeld groups`: list groups, show the lag of a group, or reset its offsets."""
 
 from __future__ import annotations
 
@@ -23,9 +23,15 @@ from blumfeld.client.groups import CLASSIC, SHARE, STREAMS, Groups
 @json_option
 @client_command
 async def command(cluster: ClusterClient, group: str | None, as_json: bool, **changes: Any) -> None:
-    """List groups; with GROUP: what it has committed, or delivers, who has which task, and how far it is behind.
+    """List groups, or show the offsets and lag of GROUP.
 
-    With --reset: have GROUP, while nobody is in it, go on elsewhere. This is only shown, until --execute does it.
+    With --reset, reset the offsets of an inactive group. The reset is a dry run unless --execute is given.
+
+    \\b
+    Examples:
+      blumfeld groups
+      blumfeld groups billing
+      blumfeld groups billing --reset --to-earliest --execute
     """
     if names := given(changes):
         if group is None:

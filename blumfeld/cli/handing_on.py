@@ -1,7 +1,7 @@
-"""Options given before a subcommand count for it: `blumfeld -b HOST topics delete NAME` asks HOST.
+"""Forwarding of options given before a subcommand, as in `blumfeld -b HOST topics delete NAME`.
 
-Owns how they get there: put ahead of the subcommand's own words, so that the nearer one wins where both say something.
-What a subcommand has no use for is said, never dropped.
+Forwarded options are inserted before the subcommand's own arguments, so the option nearer to the subcommand wins. An
+option that the subcommand does not accept is reported, never silently dropped.
 """
 
 from __future__ import annotations
@@ -13,9 +13,9 @@ from click.core import ParameterSource
 
 
 class HandingOnGroup(click.Group):
-    """A group whose own options count for its subcommands.
+    """A command group that forwards its own options to its subcommands.
 
-    `otherwise`: what to do with a word that is no subcommand, since it may be a name.
+    `otherwise` is the hint shown for an unknown subcommand, which the user may have meant as a resource name.
     """
 
     def __init__(self, *args: Any, otherwise: str = "", **attributes: Any) -> None:
@@ -51,7 +51,7 @@ class HandingOnGroup(click.Group):
 
 
 def _command_called(word: str, context: click.Context | None) -> str | None:
-    """The command of that name, here or further up: Apache Kafka's tools write `--create` for it."""
+    """Return the full command named `word` in this group or a parent. Kafka's tools spell commands like `--create`."""
     while context is not None:
         if isinstance(context.command, click.Group) and word in context.command.list_commands(context):
             return f"{context.command_path} {word}"
@@ -60,7 +60,7 @@ def _command_called(word: str, context: click.Context | None) -> str | None:
 
 
 def _handed_on(context: click.Context, to: click.Command) -> list[str]:
-    """What was given to the group, as words for the subcommand."""
+    """Return the options given to the group as command-line arguments for the subcommand `to`."""
     words = []
     for option in context.command.params:
         if not isinstance(option, click.Option) or option.name not in context.params:
@@ -76,7 +76,10 @@ def _handed_on(context: click.Context, to: click.Command) -> list[str]:
 
 
 def _say_unused(context: click.Context, option: click.Option, to: click.Command) -> None:
-    """A flag only says how something is shown; any other option is meant to change what is done."""
+    """Report an option that the subcommand does not accept.
+
+    A flag affects only the output format, so it causes a warning. Any other option causes a usage error.
+    """
     what = f"{_long(option)} means nothing to `{to.name}`"
     if not option.is_flag:
         context.fail(what)

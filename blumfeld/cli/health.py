@@ -1,6 +1,7 @@
-"""`blumfeld health`: whether the node of the same properties and environment serves. A container's health check.
+"""`blumfeld health`: check that the local node responds. Containers use it as their health check.
 
-Without options, and where the node has left a ready file, `__main__` has it done by `launch/healthcheck.py` alone.
+If there are no options and the node has written a ready file, `__main__` bypasses this module and runs the faster check
+in `blumfeld.launch.healthcheck`.
 """
 
 from __future__ import annotations
@@ -19,7 +20,14 @@ from blumfeld.cli.refusals import explained
 @sources.settings
 @click.option("--timeout", "timeout_s", type=float, default=2.5, show_default=True, help="Seconds.")
 def command(profile: str, config_file: str | None, settings: tuple[str, ...], timeout_s: float) -> None:
-    """Exit with 0 where the node that this environment describes answers on its first listener, else with 1."""
+    """Check that the local node responds on its first listener. The exit code is 0 if it does, and 1 otherwise.
+
+    The listener is taken from the KAFKA_* environment variables, --config and --set.
+
+    \\b
+    Example:
+      blumfeld health --config server.properties
+    """
     from blumfeld.config.listeners import parse_listeners
     from blumfeld.launch.healthcheck import Silent, ask
     from blumfeld.launch.resolution import Request, resolve

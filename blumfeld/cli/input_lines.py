@@ -1,8 +1,8 @@
-"""Lines out of the bytes of standard input, as people, Windows and spreadsheets save them.
+"""Splitting of standard input into lines, including text saved by Windows tools and spreadsheets.
 
-Owns what a line is, and which text it is in. A mark at the start says so, and the text comes out as UTF-8;
-without a mark, bytes stay as they are. What might be either is refused with the options that decide it (`Unclear`).
-Reads nothing itself, and keeps no more than one line.
+Input that starts with a byte order mark (BOM) is converted to UTF-8. Without a BOM, the bytes are unchanged. Ambiguous
+input raises `Unclear`, whose message names the options that resolve it. This module does no I/O and buffers at most one
+line.
 """
 
 from __future__ import annotations
@@ -12,25 +12,25 @@ import re
 from typing import Final, NamedTuple
 
 BYTES: Final = "bytes"
-"""In place of an encoding: nothing is converted, and no part of a line is left out."""
+"""The pseudo-encoding that passes input through without converting or stripping anything."""
 LARGEST_LINE_BYTES: Final = 100 << 20
-"""No broker takes a larger request unless it is told to."""
+"""The maximum line length, equal to the default `socket.request.max.bytes` of a broker."""
 
 _MARKS: Final = (codecs.BOM_UTF8, codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE, codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 _TEXT_CONTROLS: Final = "\t\n\v\f\r"
 _NO_TEXT: Final = re.compile(rb"[\x00-\x08\x0e-\x1a\x1c-\x1f\x7f\xfe\xff]")
 _SEEN: Final = 16
 _LOST: Final = "\udfff"
-"""Stands for what the encoding does not have; no text contains it."""
+"""The placeholder for undecodable bytes: a lone surrogate, which valid text never contains."""
 _LOST_BYTES: Final = _LOST.encode("utf-8", "surrogatepass")
 
 
 class Unclear(ValueError):
-    """What is read may be one thing or another; the text names the options that say which."""
+    """The encoding or line ending of the input is ambiguous. The message names the options that resolve it."""
 
 
 class Unusable(NamedTuple):
-    """A line that can't become a record."""
+    """An input line that cannot be converted to a record."""
 
     reason: str
 
@@ -39,12 +39,12 @@ Line = bytes | Unusable
 
 
 class InputLines:
-    """Takes bytes as they come, gives the lines that are complete.
+    """An incremental parser that splits a byte stream into lines.
 
     Args:
-        encoding: a codec's name, BYTES, or None to go by the mark at the start.
-        delimiter: what ends a line; None: a new line, with or without a carriage return. Empty: all is one line.
-        largest_bytes: a longer line is passed over, and given as Unusable.
+        encoding: A codec name, `BYTES`, or None to detect the encoding from the byte order mark.
+        delimiter: The line terminator. None means LF or CRLF. If it is empty, the whole input is one line.
+        max_line_bytes: The maximum line length. A longer line is discarded and reported as `Unusable`.
     """
 
     def __init__(
@@ -54,7 +54,7 @@ class InputLines:
         largest_bytes: int = LARGEST_LINE_BYTES,
     ) -> None:
         self.encoding = encoding
-        """What the text was found to be in; None until then."""
+        """The given or detected encoding, or None until it has been detected."""
         self._are_lines = delimiter is None
         self._delimiter = b"\n" if delimiter is None else delimiter
         self._drops_returns = self._are_lines and encoding != BYTES
@@ -66,14 +66,14 @@ class InputLines:
         self._count = 0
 
     def feed(self, data: bytes) -> list[Line]:
-        """The lines that `data` completes. Raises Unclear."""
+        """Add input and return the lines that it completes. Raises `Unclear`."""
         if self._start is None:
             return self._cut(self._converted(data))
         self._start += data
         return self._begin(self._start, whole=False)
 
     def end(self) -> list[Line]:
-        """What is left when nothing follows. Raises Unclear."""
+        """Return the remaining lines at the end of the input. Raises `Unclear`."""
         lines = [] if self._start is None else self._begin(self._start, whole=True)
         if self._decoder is not None:
             lines += self._cut(self._converted(b"", final=True))
@@ -87,7 +87,7 @@ class InputLines:
         return lines
 
     def _begin(self, start: bytes, *, whole: bool) -> list[Line]:
-        """Settle the encoding and take the start, unless more is needed for that."""
+        """Detect the encoding from the first bytes and return their lines, or nothing if more input is needed."""
         if self.encoding != BYTES:
             if not whole and any(mark.startswith(start) for mark in _MARKS):
                 return []
@@ -135,7 +135,7 @@ def _lost(error: UnicodeError) -> tuple[str, int]:
 
 
 def is_foreign_text(line: bytes) -> bool:
-    """Whether it may well be text in a code page of old: not UTF-8, and none of the bytes that text does not have."""
+    """Return whether `line` looks like text in a legacy code page: invalid UTF-8, but without binary control bytes."""
     if line.isascii():
         return False
     try:
@@ -146,9 +146,10 @@ def is_foreign_text(line: bytes) -> bool:
 
 
 def recognised(start: bytes, *, whole: bool, may_be_unmarked: bool = True) -> str | None:
-    """The encoding to convert from, as the start of a text shows it; BYTES: from none. None: more is needed to say it.
+    """Detect the encoding from the first bytes of the input.
 
-    Raises Unclear where it may well be text of another kind than its bytes.
+    Returns `BYTES` if no conversion is needed, or None if more input is needed. Raises `Unclear` if the input could be
+    either UTF-16 text or binary data.
     """
     if start.startswith((codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE)):
         return "utf-32"
@@ -160,7 +161,7 @@ def recognised(start: bytes, *, whole: bool, may_be_unmarked: bool = True) -> st
 
 
 def _refuse_unmarked_utf16(start: bytes) -> None:
-    """Letters that every encoding has, with zeros between them."""
+    """Raise `Unclear` if the input looks like UTF-16 without a BOM: characters alternating with zero bytes."""
     for encoding, letters, zeros in (("utf-16-le", start[::2], start[1::2]), ("utf-16-be", start[1::2], start[::2])):
         if len(start) >= 4 and not any(zeros) and all(byte >= 0x20 or chr(byte) in _TEXT_CONTROLS for byte in letters):
             raise Unclear(
@@ -170,7 +171,7 @@ def _refuse_unmarked_utf16(start: bytes) -> None:
 
 
 def _utf16_or_bytes(start: bytes, *, whole: bool) -> str | None:
-    """Behind the mark of UTF-16 there is text: some of it, or its line ends, in the letters that every encoding has."""
+    """Classify input that starts with a UTF-16 BOM. It is text if it has Latin-1 characters and no binary controls."""
     try:
         text = codecs.getincrementaldecoder("utf-16")().decode(start)
     except UnicodeDecodeError:

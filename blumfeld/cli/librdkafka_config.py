@@ -21,7 +21,7 @@ _PEM_PROPERTIES: Final = {
     "ssl.certificate": ("ssl.keystore.certificate.chain", "ssl.keystore.type"),
     "ssl.key": ("ssl.keystore.key", "ssl.keystore.type"),
 }
-"""librdkafka takes each of these as `.location` or as `.pem`."""
+"""The PEM settings of librdkafka, each given as `.location` or `.pem`, and their Java equivalents."""
 _JAAS: Final = "sasl.jaas.config"
 _HOST_CHECK: Final = "ssl.endpoint.identification.algorithm"
 _HASHED_NAME: Final = re.compile(r"[0-9a-f]{8}\.\d+")

@@ -1,7 +1,7 @@
-"""The files of a log directory as plain values: what `dump-log` prints and `--verify` goes by.
+"""Parsing of the files in a log directory into plain values for `blumfeld dump-log`.
 
-Owns which file is what, by its name, and how each is read. Everything is told as dicts with a `kind`; nothing is judged
-here but whether a file can be read at all (`Unreadable`).
+The file name determines the format. Each item is a dict with a `kind` key. This module only detects files that cannot
+be parsed (`Unreadable`); consistency checks are in `log_verification`.
 """
 
 from __future__ import annotations
@@ -57,15 +57,15 @@ _PACKED = {b"\x1f\x8b": "gzip", b"PK\x03\x04": "zip", b"\x28\xb5\x2f\xfd": "zstd
 
 
 class Unreadable(Exception):
-    """A file is damaged as a whole, or is none of a log directory's."""
+    """A file is corrupt as a whole, or is not one of the file types of a log directory."""
 
 
 class NoLogFile(Unreadable):
-    """Neither its name nor what is in it is a log's; the text says what it is."""
+    """Neither the name nor the content of a file is that of a log file. The message describes the file."""
 
 
 def suffix_of(path: str) -> str:
-    """What kind of file it is: `.log`, `.index` …, or its whole name; `.deleted` and the like do not count."""
+    """Return the file type: a suffix such as `.log`, or the whole name. Suffixes such as `.deleted` are ignored."""
     name = paths.name(path)
     for left_over in _LEFT_OVER:
         name = name.removesuffix(left_over)
@@ -74,20 +74,20 @@ def suffix_of(path: str) -> str:
 
 
 def base_offset_of(path: str) -> int:
-    """The offset that a segment's file is named after."""
+    """Return the base offset in a segment file's name, or 0 if the name has none."""
     digits = paths.name(path)[:20]
     return int(digits) if digits.isdigit() else 0
 
 
 def topic_of(path: str) -> str:
-    """The topic of the directory that holds the file."""
+    """Return the topic name of the partition directory that contains `path`."""
     return paths.name(paths.parent(path)).rpartition("-")[0]
 
 
 def read(path: str, *, records: bool = False) -> Iterator[Item]:
-    """What is in the file. Raises `Unreadable` and OSError; damage within a data file comes as an item of that kind.
+    """Yield the items in a file. A segment with another name, such as a copy, is recognized by its content.
 
-    A data file may have another name, as copies do.
+    Corruption within a segment is yielded as an item of kind `damage`. Raises `Unreadable` and OSError.
     """
     suffix = suffix_of(path)
     try:
@@ -126,7 +126,7 @@ def _begins_with_batch(head: bytes) -> bool:
 
 
 def _other_kind(head: bytes) -> str | None:
-    """What a file is that certainly holds something else than records."""
+    """Describe a file that is clearly a compressed archive or text, or return None for any other file."""
     for begin, packer in _PACKED.items():
         if head.startswith(begin):
             return f"is packed with {packer}: unpack it first"
@@ -259,7 +259,7 @@ def _control(record: Record) -> str:
 
 
 def _metadata(record: Record) -> tuple[Buffer | None, str]:
-    """The value, and what it says, without passwords and keys."""
+    """Return a metadata record's value and its description, with passwords and keys redacted."""
     from blumfeld.protocol.messages.metadata_log import decode_versioned_metadata_record, encode_metadata_record
 
     if record.value is None:
@@ -270,7 +270,7 @@ def _metadata(record: Record) -> tuple[Buffer | None, str]:
 
 
 def _hide_secrets(record: Any) -> bool:
-    """Put something else in their place; whether there were any."""
+    """Redact the secrets in a metadata record in place, and return whether it had any."""
     from blumfeld.cluster.metadata.configs import ConfigResourceType
     from blumfeld.config.options import option_behind
     from blumfeld.config.values import HIDDEN

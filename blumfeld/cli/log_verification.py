@@ -1,7 +1,7 @@
-"""Verifying log files: every file against itself, and all of a directory against each other.
+"""Consistency checks for `blumfeld dump-log --verify`.
 
-Owns what a sound log directory looks like. Reads everything, opens every batch, changes nothing. What is found comes as
-`Problem`s; a file that is merely unneeded (left over from a deletion) is none.
+Each file is checked by itself and against the other files of its directory. Every batch is decoded and nothing is
+modified. Files that are merely left over, for example from a deletion, are not reported as problems.
 """
 
 from __future__ import annotations
@@ -24,47 +24,46 @@ from blumfeld.storage.segment.scan import BadBatch, scan
 
 _DATA, _SNAPSHOT = ".log", ".checkpoint"
 _UNNEEDED = (".deleted", ".cleaned", ".part")
-"""What is left over from a deletion, a compaction or a snapshot that did not come to its end: the next start removes
-it."""
+"""Suffixes of files left by an interrupted deletion, compaction or snapshot. The next start removes these files."""
 _MAX_UNPACKED_BYTES = 256 << 20
 _DEFAULTS = LogConfig()
 
 
 class Problem(NamedTuple):
-    """What is wrong with a file."""
+    """A problem found in a file."""
 
     path: str
     what: str
 
 
 class Segment:
-    """What was found in one data file."""
+    """The facts collected from one log segment, against which the other files are checked."""
 
     def __init__(self, path: str) -> None:
         self.path = path
         self.base_offset = base_offset_of(path)
         self.end_offset = self.base_offset
         self.starts: dict[int, int] = {}
-        """Position → last offset of the batches."""
+        """The last offset of each batch, by file position."""
         self.largest: dict[int, int] = {}
-        """Last offset of a batch → largest timestamp up to it."""
+        """The largest timestamp up to and including each batch, by the batch's last offset."""
         self.epochs: list[tuple[int, int]] = []
-        """(epoch, base offset) where a new leader epoch begins."""
+        """The (leader epoch, base offset) of the first batch of each leader epoch."""
         self.aborted: list[tuple[int, int, int]] = []
         self.aborting: set[tuple[int, int]] = set()
-        """(producer id, offset) of the markers that abort a transaction."""
+        """The (producer ID, offset) of each abort marker."""
         self.has_gaps = False
-        """Whether offsets are missing within it, as compaction leaves it."""
+        """Whether the segment has offset gaps, as it does after compaction."""
         self.is_whole = False
-        """Whether it could be read up to its end."""
+        """Whether the segment could be read to its end."""
 
 
 Read = Callable[[int], object]
-"""Called with the size of each batch that was read."""
+"""A progress callback, called with the size of each batch that was read."""
 
 
 def verify(given: Sequence[str], on_read: Read) -> Iterator[Problem]:
-    """Problems of the given files and directories. A directory is verified as a whole, and what is below it too."""
+    """Yield the problems in the given files and directories. Directories are verified recursively."""
     disk = RealDisk()
     for path in given:
         if disk.is_directory(path):
@@ -76,7 +75,7 @@ def verify(given: Sequence[str], on_read: Read) -> Iterator[Problem]:
 
 
 def data_bytes(given: Sequence[str]) -> int:
-    """The size of all data files that `verify` would read."""
+    """Return the total size of the log segments that `verify` would read."""
     disk = RealDisk()
     total = 0
     for path in given:
@@ -109,7 +108,7 @@ def _verify_alone(path: str) -> Iterator[Problem]:
 
 
 def _verify_metadata_snapshot(path: str, entries: list[Item]) -> Iterator[Problem]:
-    """A snapshot of the metadata log: sound batches between a header and a footer."""
+    """Check that a metadata snapshot consists of valid batches between a header and a footer."""
     for item in entries:
         if item["kind"] == "batch" and not item["valid"]:
             yield Problem(path, f"batch {item['base_offset']} at byte {item['position']}: the CRC does not fit")
@@ -143,7 +142,7 @@ def _short(item: Item) -> str:
 
 
 def _verify_directory(disk: RealDisk, directory: str, on_read: Read) -> Generator[Problem, None, int | None]:
-    """What is wrong there and below; returns where the log in it ends, None if it holds none."""
+    """Yield the problems in a directory tree, and return the directory's log end offset, or None if it has no log."""
     names = disk.list(directory)
     ends: dict[str, int] = {}
     data = sorted(name for name in names if name.endswith(_DATA) and name[:20].isdigit())
@@ -183,7 +182,7 @@ def _verify_directory(disk: RealDisk, directory: str, on_read: Read) -> Generato
 
 
 def _verify_gaps(disk: RealDisk, directory: str, segments: list[Segment]) -> Iterator[Problem]:
-    """In a log that was never compacted each data file begins where the one before it ends."""
+    """Check that, in a log that was never compacted, each segment starts where the previous one ends."""
     name = paths.name(directory)
     compacted = _items(disk, paths.join(paths.parent(directory), checkpoint.CLEANER_OFFSETS))
     if any(segment.has_gaps for segment in segments):
@@ -197,7 +196,7 @@ def _verify_gaps(disk: RealDisk, directory: str, segments: list[Segment]) -> Ite
 
 
 def _verify_claims(disk: RealDisk, directory: str, ends: dict[str, int]) -> Iterator[Problem]:
-    """What the checkpoints at the root of a log directory say of its logs is there."""
+    """Check that no offset in the checkpoint files of a log directory is beyond the end of its log."""
     for name, what in (
         (checkpoint.RECOVERY_POINTS, "was flushed"),
         (checkpoint.LOG_START_OFFSETS, "was deleted"),
@@ -211,7 +210,7 @@ def _verify_claims(disk: RealDisk, directory: str, ends: dict[str, int]) -> Iter
 
 
 def _verify_data(segment: Segment, states: ProducerStates, on_read: Read) -> Iterator[Problem]:
-    """The batches of a data file, each by itself and in their order; notes what other files must agree with."""
+    """Check each batch of a segment and their order, and collect the facts needed to check the other files."""
     file = RealDisk().open(segment.path, read_only=True)
     largest = -1
     try:
@@ -278,7 +277,10 @@ def _verify_indexes(disk: RealDisk, segment: Segment) -> Iterator[Problem]:
 
 
 def _verify_aborted(disk: RealDisk, segment: Segment, path: str) -> Iterator[Problem]:
-    """The transaction index lists what markers abort, and nothing else; compaction may have taken the first batches."""
+    """Check that the transaction index lists exactly the aborted transactions.
+
+    An entry may start before the transaction's first remaining batch, because compaction can remove earlier batches.
+    """
     listed = {(item["producer_id"], item["last_offset"]): item["first_offset"] for item in _items(disk, path)}
     for producer_id, first, last in segment.aborted:
         if listed.get((producer_id, last), last) > first:
@@ -292,13 +294,13 @@ def _items(disk: RealDisk, path: str) -> list[Item]:
     try:
         return list(read(path)) if disk.exists(path) else []
     except Unreadable:
-        return []  # told already
+        return []  # already reported
 
 
 def _verify_snapshot(
     disk: RealDisk, directory: str, offset: int, states: ProducerStates, *, complete: bool
 ) -> Iterator[Problem]:
-    """A producer snapshot agrees with the batches below it, as far as compaction and retention have left them."""
+    """Check a producer snapshot against the earlier batches that compaction and retention have left."""
     path = paths.join(directory, f"{offset:020}.snapshot")
     for item in _items(disk, path):
         producer_id, sequence, last = item["producer_id"], item["last_sequence"], item["last_offset"]
@@ -324,7 +326,8 @@ def _verify_epochs(disk: RealDisk, directory: str, segments: list[Segment]) -> I
     for segment in segments:
         for epoch, offset in segment.epochs:
             if epoch not in entries:
-                if epoch < max(entries) and offset >= min(entries.values()):  # what lies below was deleted
+                # epochs below the first entry belong to deleted records
+                if epoch < max(entries) and offset >= min(entries.values()):
                     yield Problem(path, f"epoch {epoch}, which wrote offset {offset}, is not listed")
                 continue
             end = ends[list(entries).index(epoch)]

@@ -1,7 +1,7 @@
-"""The command `blumfeld`: one file per subcommand, imported when it is called.
+"""The `blumfeld` command, which imports the module of a subcommand only when that subcommand runs.
 
-Owns the list of subcommands and how errors are shown. Every other failure than a defect of ours is one line on stderr
-that says what to do, and exit code 1 (2 for wrong usage).
+Every expected failure is reported as a short message on stderr, with exit code 1, or 2 for a usage error. Only bugs
+produce a traceback.
 """
 
 from __future__ import annotations
@@ -60,11 +60,11 @@ OTHER_WORDS = {
     "rebalance": "reassign",
     "unregister": "decommission",
 }
-"""What people try, and the command that does it."""
+"""Commonly guessed command names, and the command to suggest for each."""
 
 
 class Commands(HandingOnGroup):
-    """Subcommands by name, each imported when it is called or described."""
+    """The top-level command group, which imports each subcommand on first use."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         return list(COMMANDS)
@@ -101,11 +101,20 @@ class Commands(HandingOnGroup):
 @click.option("--command-config", metavar="FILE", help="Properties for listeners with TLS or SASL, likewise.")
 @click.option("--json", "as_json", is_flag=True, help="JSON instead of text, from every command that has it.")
 def cli(**for_the_command: object) -> None:
-    """A broker and a cluster that work with Apache Kafka clients."""
+    """Blumfeld is a message broker and cluster that is compatible with Apache Kafka clients.
+
+    Use `blumfeld COMMAND --help` for the options of a command.
+
+    \\b
+    Examples:
+      blumfeld up
+      blumfeld produce orders hello
+      blumfeld consume orders --from-start
+    """
 
 
 def main(arguments: Sequence[str] | None = None) -> None:
-    """Entry point of the command."""
+    """Run the `blumfeld` command with `arguments`, which default to `sys.argv`."""
     if isinstance(sys.stdout, TextIOWrapper):
-        sys.stdout.reconfigure(errors="backslashreplace")  # no record ends a command because a terminal can't show it
+        sys.stdout.reconfigure(errors="backslashreplace")  # escape characters that the terminal cannot encode
     cli.main(args=None if arguments is None else list(arguments), prog_name="blumfeld")

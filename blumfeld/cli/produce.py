@@ -1,4 +1,4 @@
-"""`blumfeld produce`: values given, or lines of standard input, as records."""
+"""`blumfeld produce`: produce arguments or lines of standard input as records."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ from blumfeld.rpc.node_client import LinkError
 
 RECORDS_PER_BATCH = 500
 READ_BYTES = 64 << 10
-"""With so many lines and bytes at once, a batch stays well below what a broker takes."""
+"""The read size. Together with `RECORDS_PER_BATCH`, it keeps batches well below a broker's size limit."""
 
 
 def encoding_of(name: str) -> str:
-    """A text encoding that Python knows, or `bytes`: the type of an option."""
+    """Validate an `--encoding` value and return the codec's canonical name, or `bytes`."""
     if name.lower() == AS_BYTES:
         return AS_BYTES
     try:
@@ -90,7 +90,15 @@ async def command(
     acks: str,
     quiet: bool,
 ) -> None:
-    """Produce VALUES, or each line of standard input, to TOPIC (made if missing and the cluster allows)."""
+    """Produce VALUES, or each line of standard input, to TOPIC.
+
+    A missing topic is created if the cluster allows automatic topic creation.
+
+    \\b
+    Examples:
+      blumfeld produce orders first second
+      blumfeld produce orders --key customer-1 '{"amount": 10}'
+    """
     if from_json and (key is not None or key_separator or headers or raw):
         raise click.UsageError(
             "with --json each line has its key and headers: leave the options for them, and --raw, out"
@@ -145,7 +153,7 @@ async def command(
 
 
 async def _say_what_is_like_it(cluster: ClusterClient, topic: str) -> None:
-    """A misspelt topic is made as any other that is not there."""
+    """Warn if `topic` does not exist but a similar name does, because a misspelled topic would be auto-created."""
     known = {found.name or "" for found in (await cluster.retry(cluster.metadata)).topics}
     close = get_close_matches(topic, known, n=1, cutoff=0.8)
     if close and topic not in known:
@@ -163,7 +171,7 @@ def _from_line(
     *,
     is_said: bool,
 ) -> MessageOf:
-    """How a line becomes a message: its value, or its key and value."""
+    """Return a function that converts a line into a message, splitting off the key if there is a separator."""
     pairs = tuple((name, os.fsencode(value)) for name, value in headers)
     every_key = None if key is None else os.fsencode(key)
 
@@ -181,15 +189,16 @@ def _from_line(
 
 
 def _from_json(partition: int | None, partitions: int, quiet: bool) -> MessageOf:
-    """How a line of JSON becomes a message; empty ones are none.
+    """Return a function that converts a JSON line into a message, or into None if the line is blank.
 
-    It goes to the partition that it names, so that a copy of a topic is like it; by key where the topic has no such.
+    A record keeps the partition given in its line, so that a copied topic has the same layout. If the topic has no such
+    partition, the record is partitioned by key.
     """
     is_said = quiet
 
     def message(line: bytes) -> Message | None:
         nonlocal is_said
-        plain = line.removeprefix(codecs.BOM_UTF8)  # also where files with marks were put together
+        plain = line.removeprefix(codecs.BOM_UTF8)  # concatenated files can have a BOM on any line
         if not plain.strip():
             return None
         found = record_json.from_line(plain)
@@ -206,7 +215,7 @@ def _from_json(partition: int | None, partitions: int, quiet: bool) -> MessageOf
 
 
 async def _send_all(source: AsyncIterator[Sequence[Line]], message_of: MessageOf, sender: Sender) -> None:
-    """Send what comes, in order; lines that are no message are failures of their own."""
+    """Send the lines in order, and report each line that cannot be converted to a message as a failure."""
     number = 0
     async for lines in source:
         batch: list[Numbered] = []
@@ -234,7 +243,7 @@ async def _given(values: Sequence[str]) -> AsyncIterator[Sequence[Line]]:
 
 
 async def _read_lines(lines: InputLines, *, quiet: bool) -> AsyncIterator[Sequence[Line]]:
-    """Lines of standard input as they come; those that are there are not kept waiting for more."""
+    """Yield lines of standard input as soon as they are complete, without waiting for more input."""
     descriptor = sys.stdin.fileno()
     status = os.fstat(descriptor)
     total = status.st_size if stat.S_ISREG(status.st_mode) else None
@@ -248,12 +257,12 @@ async def _read_lines(lines: InputLines, *, quiet: bool) -> AsyncIterator[Sequen
 
 
 async def _read(descriptor: int) -> bytes:
-    """What there is to read, at least a byte; nothing at the end. Can be interrupted while it waits."""
+    """Read at least one byte, or return empty bytes at end of file. The wait can be cancelled."""
     loop = asyncio.get_running_loop()
     ready = asyncio.Event()
     try:
         loop.add_reader(descriptor, ready.set)
-    except (PermissionError, NotImplementedError):  # a regular file, which never waits; Windows
+    except (PermissionError, NotImplementedError):  # a regular file, which never blocks, or Windows
         return os.read(descriptor, READ_BYTES)
     try:
         await ready.wait()

@@ -1,7 +1,7 @@
-"""A bar for work that takes longer than a moment, on a terminal; nothing elsewhere.
+"""A terminal progress bar for slow operations.
 
-Owns when a bar appears, and what it shows. It is drawn on stderr, so that output can go into a file or pipe, and it is
-gone when the work is done. Nothing of it is imported before it appears.
+The bar is drawn on stderr, so that stdout can be redirected, and is erased when the operation ends. The `rich` library
+is imported only when a bar appears.
 """
 
 from __future__ import annotations
@@ -18,22 +18,22 @@ if TYPE_CHECKING:
     from rich.progress import Progress, ProgressColumn, TaskID
 
 AFTER_S = 0.5
-"""Work that ends before is not worth a bar."""
+"""The delay before a bar appears, so that quick operations show none."""
 EVERY_S = 0.1
-"""How often a bar moves: drawing it is dearer than most pieces of work."""
+"""The minimum interval between updates. Drawing costs more than most units of work."""
 BYTES = "bytes"
 
 
 class Bar:
-    """One piece of work, as a context.
+    """A context manager that shows the progress of one operation.
 
     Args:
-        what: what is being done, as the bar says it.
-        total: how much there is to do; None where that is not known.
-        unit: what is counted; `BYTES` are shown as KB, MB, ….
-        wanted: False: never a bar (as where output goes to the same terminal).
-        clock: monotonic seconds.
-        console: where to draw; stderr, where that is a terminal, if left out.
+        description: The label of the bar.
+        total: The total amount of work, or None if it is unknown.
+        unit: The name of the unit. `BYTES` are shown as KB, MB and so on.
+        enabled: False suppresses the bar, for example when the output goes to the same terminal.
+        clock: Returns monotonic time in seconds.
+        console: The console to draw on. Defaults to stderr if that is a terminal.
     """
 
     def __init__(
@@ -66,7 +66,7 @@ class Bar:
             self._shown[0].stop()
 
     def advance(self, by: int = 1) -> None:
-        """So much more is done."""
+        """Record additional completed work, and update the bar if an update is due."""
         self.done += by
         if not self._wanted or (now := self._clock()) < self._due:
             return

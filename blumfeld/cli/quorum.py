@@ -1,4 +1,4 @@
-"""`blumfeld quorum`: the controllers that vote, who observes them, and how far each is; one more votes, or one less."""
+"""`blumfeld quorum`: show the voters and observers of the controller quorum, and add or remove a voter."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 TOPIC = "__cluster_metadata"
 PAUSE_S = 0.2
 LOOKS = 150
-"""After a controller that led was removed, another one has to be elected."""
+"""The maximum number of retries while the quorum elects a leader, as it does after its leader is removed."""
 
 
 def _address(context: click.Context, parameter: click.Parameter, text: str | None) -> tuple[int, str, int] | None:
@@ -41,7 +41,13 @@ def _address(context: click.Context, parameter: click.Parameter, text: str | Non
 @json_option
 @client_command
 async def command(cluster: ClusterClient, add: tuple[int, str, int] | None, remove: int | None, as_json: bool) -> None:
-    """List the controllers that vote on metadata, and who observes them."""
+    """Show the voters and observers of the controller quorum with their lag, or add or remove a voter.
+
+    \\b
+    Examples:
+      blumfeld quorum
+      blumfeld quorum --add 4@localhost:9193
+    """
     if add is not None and remove is not None:
         raise click.UsageError("--add and --remove are two steps: one change after the other")
     found = await describe_quorum(cluster)
@@ -69,7 +75,7 @@ async def command(cluster: ClusterClient, add: tuple[int, str, int] | None, remo
 
 
 async def describe_quorum(cluster: ClusterClient) -> Any:
-    """As its leader knows it; there may be another one in a moment."""
+    """Return the DescribeQuorum response, retrying while the quorum has no leader."""
     topic = DescribeQuorumRequest.Topic
     asked = topic(topic_name=TOPIC, partitions=[topic.Partition(partition_index=0)])
     for pause_s in (*[PAUSE_S] * LOOKS, 0.0):
@@ -84,8 +90,10 @@ async def describe_quorum(cluster: ClusterClient) -> Any:
 
 
 async def _change(cluster: ClusterClient, request: Request, what: str, done: ErrorCode) -> None:
-    """Ask again while the last change is not committed yet, or a leader just elected. `done`: what is answered then,
-    where the change was made although nobody heard of it."""
+    """Send a voter change, retrying while an earlier change is uncommitted or the leader has just been elected.
+
+    `already_applied_code` is the error that a retry gets if the change succeeded but its response was lost.
+    """
 
     async def ask() -> None:
         response = await cluster.any_broker(request)
@@ -129,5 +137,5 @@ async def _remove(cluster: ClusterClient, found: Any, node_id: int) -> None:
     request = RemoveRaftVoterRequest(
         cluster_id=None, voter_id=node_id, voter_directory_id=voters[node_id].replica_directory_id
     )
-    done = ErrorCode.VOTER_NOT_FOUND if len(voters) > 1 else ErrorCode.NONE  # the last one has to stay
+    done = ErrorCode.VOTER_NOT_FOUND if len(voters) > 1 else ErrorCode.NONE  # the last voter cannot be removed
     await _change(cluster, request, f"removing controller {node_id}", done)

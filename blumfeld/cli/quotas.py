@@ -1,4 +1,4 @@
-"""`blumfeld quotas`: what users, client ids and addresses are held to; set some, remove some."""
+"""`blumfeld quotas`: list, set and remove the quotas of users, client IDs and IP addresses."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ ANY = "*"
 
 
 def _entity_options(function: F) -> F:
-    """Whose quotas."""
+    """Add the options that select a quota entity: --user, --client-id and --ip."""
     for name, text in (
         (IP, "An address, for connection_creation_rate."),
         (CLIENT_ID, "A client id; with --user that user's."),
@@ -50,7 +50,13 @@ def _entity(user: str | None, client_id: str | None, ip: str | None) -> Entity:
 @command_config_option
 @click.pass_context
 def command(context: click.Context, as_json: bool, bootstrap: str, command_config: str | None) -> None:
-    """List quotas; with a subcommand: set some, or remove some."""
+    """List, set and remove client quotas. Without a subcommand, list all quotas.
+
+    \\b
+    Examples:
+      blumfeld quotas
+      blumfeld quotas set --user alice producer_byte_rate=1000000
+    """
     if context.invoked_subcommand is None:
         context.invoke(list_command, as_json=as_json, bootstrap=bootstrap, command_config=command_config)
 
@@ -59,7 +65,12 @@ def command(context: click.Context, as_json: bool, bootstrap: str, command_confi
 @json_option
 @client_command
 async def list_command(cluster: ClusterClient, as_json: bool) -> None:
-    """List quotas, and whose they are."""
+    """List the quotas of all users, client IDs and IP addresses.
+
+    \\b
+    Example:
+      blumfeld quotas list --json
+    """
     rows = [
         (
             *(
@@ -83,11 +94,12 @@ async def list_command(cluster: ClusterClient, as_json: bool) -> None:
 async def set_command(
     cluster: ClusterClient, quotas: tuple[tuple[str, str], ...], user: str | None, client_id: str | None, ip: str | None
 ) -> None:
-    """Hold a user, a client id or an address to something, at each broker.
+    """Set quotas for a user, client ID or IP address. Each broker enforces them separately.
 
-    \b
-    blumfeld quotas set --user alice producer_byte_rate=1000000
-    blumfeld quotas set --user '*' --client-id reports consumer_byte_rate=1000000 request_percentage=20
+    \\b
+    Examples:
+      blumfeld quotas set --user alice producer_byte_rate=1000000
+      blumfeld quotas set --user '*' --client-id reports request_percentage=20
     """
     entity = _entity(user, client_id, ip)
     await change_quotas(cluster, entity, {name: rate(text) for name, text in quotas})
@@ -101,7 +113,12 @@ async def set_command(
 async def remove(
     cluster: ClusterClient, names: tuple[str, ...], user: str | None, client_id: str | None, ip: str | None
 ) -> None:
-    """Remove some quotas of a user, a client id or an address; all that it has if no NAME is given."""
+    """Remove the named quotas of a user, client ID or IP address, or all of its quotas if no NAME is given.
+
+    \\b
+    Example:
+      blumfeld quotas remove --user alice producer_byte_rate
+    """
     entity = _entity(user, client_id, ip)
     has = next((quota.rates for quota in await list_quotas(cluster) if quota.entity == entity), {})
     if missing := [name for name in names if name not in has]:

@@ -76,8 +76,9 @@ async def command(
     Prints a plan that respects racks and copies as few replicas as possible. With --execute, applies the plan and waits
     until it is complete. Clients keep working during a reassignment.
 
-    \b
-      blumfeld reassign --execute                          # rebalance all topics
+    \\b
+    Examples:
+      blumfeld reassign --execute    # rebalance all topics
       blumfeld reassign --replication-factor 3 --execute
       blumfeld reassign --topic orders --brokers 2,3 --throttle 10M --execute
     """

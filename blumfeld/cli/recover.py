@@ -74,7 +74,7 @@ def _locked(execute: bool, data: str | None, config_file: str | None, settings: 
 
 
 def _finish(repair: Repair, execute: bool) -> None:
-    """Print a repair, and apply it if asked to."""
+    """Print a repair plan, and apply it if `execute` is true."""
     for line in repair.findings:
         click.echo(line)
     if not repair.steps:
@@ -93,10 +93,14 @@ def _finish(repair: Repair, execute: bool) -> None:
 
 @click.group("recover")
 def command() -> None:
-    """Repair stopped nodes: rebuild a quorum, restore stray logs, separate a copy.
+    """Repair stopped nodes: rebuild a quorum, restore stray logs, or make a copied cluster independent.
 
-    Name the nodes as for `up`: with --data, --config, --set or KAFKA_* variables. Every subcommand is a dry run unless
-    --execute is given, and backs up the metadata before it changes anything.
+    Select the nodes as for `up`: with --data, --config, --set or KAFKA_* variables. Every subcommand is a dry run
+    unless --execute is given, and backs up the metadata before it changes anything.
+
+    \\b
+    Example:
+      blumfeld recover quorum --data ./data
     """
 
 
@@ -114,6 +118,10 @@ def quorum(node: int | None, metadata: str | None, execute: bool, **where: Any) 
     """Make a surviving node the only voter after the majority is lost, or repair damaged metadata.
 
     All controllers must be stopped. Metadata changes that only the lost voters had are lost.
+
+    \\b
+    Example:
+      blumfeld recover quorum --data ./data --execute
     """
     import asyncio
 
@@ -130,7 +138,12 @@ def quorum(node: int | None, metadata: str | None, execute: bool, **where: Any) 
 @click.option("--node", type=int, help="The node in --data.")
 @click.option("--cluster-id", callback=check_cluster_id, help="Join the copy that has this cluster id.")
 def rejoin(node: int | None, cluster_id: str | None, execute: bool, **where: Any) -> None:
-    """Clear a former voter's metadata so that it can join the rebuilt quorum. Its partition logs are kept."""
+    """Clear a former voter's metadata so that it can join the rebuilt quorum. Its partition logs are kept.
+
+    \\b
+    Example:
+      blumfeld recover rejoin --config server.properties
+    """
     from blumfeld.launch.recovery.rebuild import plan_rejoin
 
     with _locked(execute, **where) as target:
@@ -147,7 +160,14 @@ def rejoin(node: int | None, cluster_id: str | None, execute: bool, **where: Any
 @click.option("-t", "--topic", "topics", multiple=True, help="Only the strays of this topic; repeatable.")
 @click.option("--as", "new_name", metavar="NAME", help="Restore the --topic under this name.")
 def strays(topics: tuple[str, ...], new_name: str | None, execute: bool, **where: Any) -> None:
-    """Serve -stray logs again, recreating topics that the metadata lacks. A log with records is never replaced."""
+    """Restore partition logs that were renamed to *-stray, and recreate their topics if needed.
+
+    An existing log that has records is never replaced.
+
+    \\b
+    Example:
+      blumfeld recover strays --data ./data --topic orders
+    """
     from blumfeld.launch.recovery.strays import plan_restore
 
     if new_name is not None and len(topics) != 1:
@@ -161,7 +181,12 @@ def strays(topics: tuple[str, ...], new_name: str | None, execute: bool, **where
 @click.option("--port", type=sources.Whole(0, 65535), help="The first broker's new port.  [default: any free port]")
 @click.option("--cluster-id", callback=check_cluster_id, help="The new cluster id.  [default: a new UUID in base64]")
 def copy(port: int | None, cluster_id: str | None, execute: bool, **where: Any) -> None:
-    """Give a copied data directory its own cluster id, quorum and ports, so that it can run beside its original."""
+    """Give a copied data directory its own cluster ID, quorum and ports, so that it can run alongside the original.
+
+    \\b
+    Example:
+      blumfeld recover copy --data ./data --execute
+    """
     from blumfeld.launch.recovery.copying import plan_copy, require_inside
 
     with _locked(execute, **where) as target:

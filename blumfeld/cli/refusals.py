@@ -1,4 +1,4 @@
-"""Why a node cannot be started, shown, formatted or asked: one line for the user, no traceback."""
+"""Conversion of configuration and startup errors into command-line errors without a traceback."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import click
 
 @contextmanager
 def explained() -> Iterator[None]:
-    """What configuration, plan, system or node refuse ends the command with the cause."""
+    """Re-raise configuration, plan, startup and OS errors as a ClickException with a readable message."""
     from blumfeld.config.values import ConfigError
     from blumfeld.launch.errors import StartError, explain_os_error
     from blumfeld.launch.plan import PlanError

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from blumfeld.client.admin.reassignments import Move
 
 MAX_NAMED: Final = 5
-"""Partitions or topics that one problem lists by name."""
+"""The maximum number of partitions or topics that one problem lists by name."""
 INTERNAL_REPLICATION_FACTOR: Final = 3
 
 
@@ -29,7 +29,7 @@ class Problem(NamedTuple):
 
 
 class ReplicationChecks:
-    """Finds the problems in one view of a cluster.
+    """The replication checks for one snapshot of a cluster's state.
 
     Args:
         options: Appended to each suggested command, so that it reaches the same cluster.
@@ -145,7 +145,7 @@ def _topic_options(topics: Iterable[str]) -> str:
 
 
 def _named(partitions: Sequence[TopicPartition]) -> str:
-    """List some of the partitions, one of each topic first."""
+    """Format up to `MAX_NAMED` partitions, preferring one from each topic."""
     firsts = {TopicPartition(topic, indexes[0]) for topic, indexes in by_topic(partitions).items()}
     named = sorted(sorted(partitions, key=lambda each: each not in firsts)[:MAX_NAMED])
     more = len(partitions) - len(named)

@@ -1,7 +1,7 @@
-"""`blumfeld run -- CMD`: a broker, or a cluster of them, for as long as a command runs.
+"""`blumfeld run -- CMD`: run a broker or a cluster for the duration of a command.
 
-Owns the command's environment, the way of signals to it, and its exit code. The brokers are those of `blumfeld up` with
-the same options, in a process of their own that a Ctrl-C does not reach.
+This module sets up the command's environment, forwards signals to it, and exits with its exit code. The brokers are
+started by `blumfeld up` with the same options, in a separate process that Ctrl-C does not reach.
 """
 
 from __future__ import annotations
@@ -27,14 +27,14 @@ if TYPE_CHECKING:
 START_TIMEOUT_S: Final = 90.0
 KEPT_WITHIN_LINES: Final = 200
 NOT_FOUND, SIGNALLED = 127, 128
-"""Exit codes as shells have them; the number of the signal is added."""
+"""The shell's exit codes for a missing command and, with the signal number added, for a command killed by a signal."""
 _OURS: Final = frozenset({"ready_file", "plan_file", "stop_with_stdin", "own_foreground", "default_profile"})
-"""Options of `up` that are for who starts it."""
+"""The options of `up` that `run` sets itself or does not offer."""
 _OF_OTHER_CLUSTERS: Final = ("BLUMFELD_COMMAND_CONFIG", "BLUMFELD_TOKEN", "BLUMFELD_CONTROL")
 
 
 class _Run(click.Command):
-    """Takes the options of `up` up to the command, whose words are its own."""
+    """A command that passes the options before CMD to `up` and leaves the remaining arguments to CMD."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         given = list(args)
@@ -53,14 +53,16 @@ class _Run(click.Command):
 
 
 def _run(words: Sequence[str], for_up: Sequence[str]) -> None:
-    """Start a broker, run a command that finds it by $KAFKA_BOOTSTRAP_SERVERS, and stop the broker.
+    """Start a broker, run CMD with $KAFKA_BOOTSTRAP_SERVERS set to its address, and then stop the broker.
 
-    \b
-    blumfeld run -- pytest
-    blumfeld run --brokers 3 -- npm test
-    blumfeld run --user alice:secret -- sh -c 'kafka-topics.sh --command-config $BLUMFELD_COMMAND_CONFIG …'
+    Accepts the options of `blumfeld up`. The exit code is that of CMD. If the cluster is secured,
+    $BLUMFELD_COMMAND_CONFIG is the path of a client properties file.
 
-    Takes what `blumfeld up` takes; the port is a free one unless --port says which. The exit code is the command's.
+    \\b
+    Examples:
+      blumfeld run -- pytest
+      blumfeld run --brokers 3 -- npm test
+      blumfeld run --user alice:secret -- blumfeld topics
     """
     if shutil.which(words[0]) is None:
         click.echo(f"Error: there is no command {words[0]!r} that can be run", err=True)
@@ -91,7 +93,7 @@ def _run(words: Sequence[str], for_up: Sequence[str]) -> None:
 
 
 def _show_kept_settings(output: str) -> None:
-    """Repeat the broker's lines about kept settings, unless there is only a profile: its output is not shown."""
+    """Print the broker's lines about saved settings, which `run` would otherwise hide. A lone profile line is skipped."""
     from blumfeld.launch.kept_settings import LINE_PREFIX
 
     lines = [line.strip() for line in output.splitlines() if line.startswith(LINE_PREFIX)]
@@ -100,7 +102,7 @@ def _show_kept_settings(output: str) -> None:
 
 
 def _environment(ready: Ready, ready_file: str) -> Mapping[str, str]:
-    """What the command is told: where the cluster is, how to get in, and where it can be controlled."""
+    """Return the command's environment, with the bootstrap servers, client configuration files and control port."""
     found = {name: value for name, value in os.environ.items() if name not in _OF_OTHER_CLUSTERS}
     found |= {"KAFKA_BOOTSTRAP_SERVERS": ready.bootstrap_servers, READY_FILE: ready_file}
     found |= {f"BLUMFELD_CLIENT_{kind.upper()}": path for kind, path in ready.clients.items()}
@@ -112,12 +114,12 @@ def _environment(ready: Ready, ready_file: str) -> Mapping[str, str]:
 
 
 class _PassingOn:
-    """Signals that are meant for the command; before it is started, they end us."""
+    """A signal handler that forwards signals to the command. Before the command starts, a signal exits this process."""
 
     def __init__(self) -> None:
         self._command: subprocess.Popen[bytes] | None = None
         self._early: list[int] | None = None
-        """Those that came while it was started."""
+        """The signals received while the command was being started."""
         for name in ("SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT", "SIGUSR1", "SIGUSR2"):
             if hasattr(signal, name):
                 signal.signal(getattr(signal, name), self._on_signal)
@@ -132,10 +134,11 @@ class _PassingOn:
             self._command.send_signal(number)
 
     def run(self, words: Sequence[str], environment: Mapping[str, str]) -> int:
-        """Run it to its end; its exit code."""
+        """Run the command to completion and return its exit code."""
         self._early = []
         try:
-            self._command = subprocess.Popen(words, env=environment)  # noqa: S603  that is what we are for
+            # running the user's command is the purpose of `run`
+            self._command = subprocess.Popen(words, env=environment)  # noqa: S603
         except OSError as error:
             raise click.ClickException(f"{words[0]}: {error.strerror}") from error
         for number in self._early:
@@ -145,7 +148,7 @@ class _PassingOn:
 
 
 def _is_in_foreground() -> bool:
-    """Whether a terminal's Ctrl-C reaches the command without us."""
+    """Return whether this process group is in the terminal's foreground, where Ctrl-C reaches the command directly."""
     try:
         terminal = os.open("/dev/tty", os.O_RDONLY | os.O_NOCTTY)
     except OSError:

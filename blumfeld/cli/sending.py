@@ -1,7 +1,7 @@
-"""Records on their way to a topic, for a command that names those that did not get there.
+"""Record sending for `blumfeld produce`, which reports the input line of each rejected record.
 
-Owns what happens when a broker refuses a batch for the sake of a record in it: halves go by themselves, until what is
-left is that record. Other failures are the cluster's, and end the command.
+If a broker rejects a batch because of one record, the batch is split in half repeatedly until that record is isolated.
+Any other error ends the command.
 """
 
 from __future__ import annotations
@@ -21,25 +21,25 @@ OF_A_RECORD = {
     ErrorCode.INVALID_RECORD,
     ErrorCode.INVALID_TIMESTAMP,
 }
-"""Refusals that another record in its place might not get."""
+"""The error codes that a single record in a batch can cause."""
 
 
 class Numbered(NamedTuple):
-    """A message, and the number of the line that it came from."""
+    """A message and its input line number."""
 
     number: int
     message: Message
 
 
 class Stopped(Exception):
-    """A record could not be sent, and none shall follow."""
+    """A record could not be sent, and `--on-error stop` ends the command."""
 
 
 @dataclass
 class Sender:
-    """Sends to one topic.
+    """A sender of numbered input lines to one topic.
 
-    `on_failure` is told the number of a line and why it was not sent; it raises where that ends everything.
+    `on_failure` is called with the line number and the reason for each rejected record. It can raise to stop sending.
     """
 
     producer: Producer
@@ -50,16 +50,16 @@ class Sender:
     on_failure: Callable[[int, str], None]
     sent: int = 0
     unsent: set[int] = field(default_factory=set)
-    """Numbers of the lines that were given last and are not there (yet)."""
+    """The line numbers of the latest `send` call that have not been written."""
 
     _last: int = 0
 
     def later_than(self, number: int) -> int:
-        """How many lines behind that one are there all the same: those of other partitions."""
+        """Return how many lines after line `number` were already sent, which happens when they go to other partitions."""
         return sum(later not in self.unsent for later in range(number + 1, self._last + 1))
 
     async def send(self, lines: Sequence[Numbered]) -> None:
-        """Send them, each partition's in their order."""
+        """Send the lines, preserving their order within each partition."""
         if not lines:
             return
         self._last = lines[-1].number

@@ -1,4 +1,4 @@
-"""What the client commands share: options, one event loop run, tables, and errors as a line that says what to do."""
+"""Options, client setup, table output and error messages shared by the client commands."""
 
 from __future__ import annotations
 
@@ -30,9 +30,9 @@ F = TypeVar("F", bound=Callable[..., Any])
 DEFAULT_BOOTSTRAP = "127.0.0.1:9092"
 CLIENT_TIMEOUT_S = 10.0
 LAST_S = 5
-"""For what a command that somebody ends still has to do."""
+"""The time that a command has to clean up after SIGTERM."""
 UNKNOWN_TOPIC_S = 1.0
-"""How long a topic that is not there may still turn up: made a moment ago, another broker may know it already."""
+"""The time to wait for an unknown topic, because the metadata of a new topic may not have reached every broker."""
 NOTHING = "-"
 _CLIENT_FILES = "blumfeld.client_files"
 _CONFLICT = "blumfeld.bootstrap_conflict"
@@ -40,7 +40,7 @@ _ESCAPES = {b"t": b"\t", b"n": b"\n", b"r": b"\r", b"0": b"\0", b"\\": b"\\"}
 
 
 def pair(text: str) -> tuple[str, str]:
-    """`NAME=VALUE` as a pair: the type of an option."""
+    """Parse a `NAME=VALUE` option into a pair."""
     name, equals, value = text.partition("=")
     if not equals or not name:
         raise click.BadParameter(f"{text!r} is not written as NAME=VALUE")
@@ -48,7 +48,7 @@ def pair(text: str) -> tuple[str, str]:
 
 
 def escaped(text: str) -> bytes:
-    r"""Text in which `\t`, `\n`, `\r`, `\0`, `\xff` and `\\` stand for one byte: the type of an option."""
+    """Convert an option value to bytes, decoding the escapes for tab, newline, return, NUL, backslash and hex bytes."""
 
     def byte(found: re.Match[bytes]) -> bytes:
         name = found[1]
@@ -132,7 +132,7 @@ def access_by(path: str | None) -> Access:
 
 
 def client_command(function: Callable[..., Awaitable[None]]) -> Callable[..., None]:
-    """Make a coroutine function that takes a client first a command body with `--bootstrap`."""
+    """Turn a coroutine function into a command callback with connection options. Its first argument is the client."""
 
     @bootstrap_option
     @command_config_option
@@ -173,9 +173,10 @@ def client_command(function: Callable[..., Awaitable[None]]) -> Callable[..., No
 
 
 async def _until_sigterm(session: Awaitable[None]) -> None:
-    """Somebody may end the command as by Ctrl-C: a member leaves its group then, too.
+    """Run `session` and cancel it on SIGTERM as on Ctrl-C, so that a consumer leaves its group.
 
-    One that hangs, as its output is not read, can't: it ends `LAST_S` later. `timeout` says it twice: once counts.
+    A command that is blocked on unread output cannot be cancelled, so SIGALRM ends it after `LAST_S`. Further SIGTERMs
+    are ignored, because `timeout` sends the signal twice.
     """
     if sys.platform == "win32" or current_thread() is not main_thread():
         await session
@@ -192,12 +193,12 @@ async def _until_sigterm(session: Awaitable[None]) -> None:
     try:
         await session
     finally:
-        if signal.getsignal(signal.SIGTERM) is end:  # nobody has said it yet
+        if signal.getsignal(signal.SIGTERM) is end:  # no SIGTERM was received
             signal.signal(signal.SIGTERM, before)
 
 
 async def explained(cluster: ClusterClient, error: ClientError | LinkError) -> str:
-    """What went wrong, and what to do about it."""
+    """Return the message of a client error, with a suggested fix if there is one."""
     if isinstance(error, OutOfReach):
         return f"{error}\nif it runs, its advertised.listeners must name an address that can be reached from here"
     refused = error if isinstance(error, LoginFailed | HandshakeFailed) else error.__cause__
@@ -231,9 +232,9 @@ async def _other_topics(cluster: ClusterClient, missing: str) -> str:
 def show(
     rows: Iterable[Sequence[Any]], titles: Sequence[str], *, as_json: bool, nothing: str = "there is nothing to show"
 ) -> None:
-    """Rows as a table on a terminal, tab-separated with a header elsewhere, or as JSON objects.
+    """Print rows as JSON objects, as a table on a terminal, or otherwise as tab-separated lines with a header.
 
-    `nothing`: what a terminal shows where there are no rows.
+    `empty_message` is printed on a terminal if there are no rows.
     """
     found = [list(row) for row in rows]
     if as_json:
@@ -260,5 +261,5 @@ def _show_table(rows: Sequence[Sequence[Any]], titles: Sequence[str]) -> None:
         numbers = all(isinstance(row[column], int) or row[column] == NOTHING for row in rows)
         table.add_column(title, justify="right" if numbers else "left", overflow="fold")
     for row in rows:
-        table.add_row(*(Text(str(cell)) for cell in row))  # plain: brackets are no markup
+        table.add_row(*(Text(str(cell)) for cell in row))  # Text keeps rich from parsing brackets as markup
     Console().print(table)

@@ -1,4 +1,4 @@
-"""`blumfeld snapshot`: have a running cluster remember what it has, and have it again."""
+"""`blumfeld snapshot`: save and restore the state of a running cluster."""
 
 from __future__ import annotations
 
@@ -15,9 +15,13 @@ from blumfeld.testing import states
 
 @click.group("snapshot", cls=HandingOnGroup)
 def command() -> None:
-    """Topics, records, groups' positions, transactions, configs and ACLs as they were.
+    """Save and restore snapshots of topics, records, group offsets, transactions, configs and ACLs.
 
-    Brokers keep them in memory. The cluster needs control ports (blumfeld.control.port).
+    Brokers keep snapshots in memory. The cluster must have control ports enabled (blumfeld.control.port).
+
+    \\b
+    Example:
+      blumfeld snapshot save before-test --data ./data
     """
 
 
@@ -25,7 +29,12 @@ def command() -> None:
 @click.argument("name", default="snapshot")
 @control_command
 def save(nodes: Controls, name: str) -> None:
-    """Remember what there is, in place of an earlier snapshot of that NAME."""
+    """Save the cluster's state as NAME, replacing any snapshot with that name. The default NAME is `snapshot`.
+
+    \\b
+    Example:
+      blumfeld snapshot save before-test --data ./data
+    """
     states.save(list(nodes.values()), name)
 
 
@@ -33,7 +42,12 @@ def save(nodes: Controls, name: str) -> None:
 @click.argument("name", default="snapshot")
 @control_command
 def restore(nodes: Controls, name: str) -> None:
-    """Have it again, and nothing else. Clients stay connected."""
+    """Restore the snapshot NAME and discard all later changes. Clients stay connected.
+
+    \\b
+    Example:
+      blumfeld snapshot restore before-test --data ./data
+    """
     states.restore(list(nodes.values()), name)
 
 
@@ -41,7 +55,12 @@ def restore(nodes: Controls, name: str) -> None:
 @json_option
 @control_command
 def list_command(nodes: Controls, as_json: bool) -> None:
-    """List the snapshots that brokers remember."""
+    """List the saved snapshots of each broker.
+
+    \\b
+    Example:
+      blumfeld snapshot list --data ./data
+    """
     found = [{"broker": node, **saved} for node, control in nodes.items() for saved in control.ask("snapshots")]
     if as_json:
         click.echo(json.dumps(found, indent=2))

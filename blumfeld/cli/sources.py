@@ -1,6 +1,6 @@
-"""Options that say what a broker is and where its properties come from: the same for all who start or show one.
+"""Options that configure a broker, shared by the commands that start or inspect one.
 
-Light to import: every start of a broker does.
+Every broker start imports this module, so it must stay cheap to import.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ _Command = TypeVar("_Command", bound=Callable[..., Any])
 
 
 class Whole(click.IntRange):
-    """A whole number within bounds, and called one where it is none."""
+    """An integer range that click's messages call "integer" instead of "integer range"."""
 
     name = "integer"
 
 
 def properties(context: click.Context, parameter: click.Parameter, incomplete: str) -> list[str]:
-    """Broker properties that begin so, for a shell."""
+    """Return the broker property names that start with `incomplete`, for shell completion."""
     from blumfeld.config.options import BROKER_OPTIONS
 
     return sorted(name for name in BROKER_OPTIONS if name.startswith(incomplete))
@@ -77,7 +77,7 @@ _START = (
 
 
 def with_options(settings: tuple[str, ...], metrics_port: str | None, as_version: str | None) -> tuple[str, ...]:
-    """Return the settings with those that `--metrics-port` and `--as-version` stand for."""
+    """Return `settings` plus the properties that `--metrics-port` and `--as-version` set."""
     if as_version is not None:
         settings = (*settings, as_version_setting(as_version))
     return settings if metrics_port is None else (*settings, f"blumfeld.metrics.port={metrics_port}")
@@ -86,7 +86,7 @@ def with_options(settings: tuple[str, ...], metrics_port: str | None, as_version
 def check_removals(
     config_file: str | None, settings: tuple[str, ...], unset: tuple[str, ...], *, no_config: bool
 ) -> str | None:
-    """Reject options that both give and remove something, and return the `config_file` of the request."""
+    """Reject options that both set and remove the same setting, and return the `config_file` of the request."""
     from blumfeld.launch.kept_settings import NO_FILE
 
     if no_config and config_file is not None:
@@ -101,5 +101,5 @@ def check_removals(
 
 
 def start(command: _Command) -> _Command:
-    """All options that decide what `up` starts."""
+    """Add the options that determine what `up` starts."""
     return reduce(lambda decorated, option: option(decorated), reversed(_START), command)

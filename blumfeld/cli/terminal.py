@@ -1,7 +1,7 @@
-"""The foreground of the terminal, for this process and its children alone.
+"""Moving this process and its children into their own foreground process group.
 
-Whoever started us from a shell (make) is in the foreground with us, and would be interrupted by Ctrl-C too: its exit
-code would be that of an interruption, though we stop cleanly. In a process group of our own, only we are told.
+A parent such as `make` shares the foreground process group, so Ctrl-C would interrupt it too and it would report a
+failure although the broker stopped cleanly. With a separate group, only the broker receives the signal.
 """
 
 from __future__ import annotations
@@ -15,26 +15,27 @@ from contextlib import contextmanager, suppress
 
 @contextmanager
 def own_foreground() -> Iterator[None]:
-    """Keep the terminal's foreground within; without a terminal, or in its background, nothing changes."""
+    """Take over the terminal's foreground for the duration of the context. Do nothing if not in the foreground."""
     terminal = sys.stdin.fileno()
     before = _take(terminal)
     try:
         yield
     finally:
         if before is not None:
-            with suppress(OSError):  # the terminal may be gone
+            with suppress(OSError):  # the terminal may have been closed
                 os.tcsetpgrp(terminal, before)
 
 
 def _take(terminal: int) -> int | None:
-    """The process group that was in the foreground; None where nothing was taken from it."""
+    """Move to a new foreground process group. Return the previous group, or None if nothing was changed."""
     if not hasattr(os, "tcgetpgrp"):
         return None
     try:
         before = os.tcgetpgrp(terminal)
         if before != os.getpgrp():
             return None
-        signal.signal(signal.SIGTSTP, signal.SIG_IGN)  # no shell would notice that we stopped, and wake us
+        # the shell would not notice a suspension and could not resume this group
+        signal.signal(signal.SIGTSTP, signal.SIG_IGN)
         signal.signal(signal.SIGTTOU, signal.SIG_IGN)
         os.setpgid(0, 0)
         os.tcsetpgrp(terminal, os.getpgrp())

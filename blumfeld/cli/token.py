@@ -1,4 +1,4 @@
-"""`blumfeld token`: a bearer token for a cluster that runs with `up --oauth`."""
+"""`blumfeld token`: print a bearer token for a cluster started with `up --oauth`."""
 
 from __future__ import annotations
 
@@ -28,7 +28,12 @@ def _seconds(context: click.Context, parameter: click.Parameter, text: str) -> f
 @click.option("--data", type=click.Path(exists=True, file_okay=False), help="The cluster's data, if it does not run.")
 @bootstrap_option
 def command(name: str, expires: float, scopes: tuple[str, ...], data: str | None, bootstrap: str) -> None:
-    """Print a token by which NAME logs in at the cluster that `blumfeld up --oauth` started on this host."""
+    """Print an OAuth bearer token for the user NAME, valid for a local cluster started with `blumfeld up --oauth`.
+
+    \\b
+    Example:
+      blumfeld token alice --expires 10m
+    """
     from blumfeld.launch.security.cluster_security import Guard, guard_at
     from blumfeld.launch.security.token_issuer import KEY_FILE, sign
 

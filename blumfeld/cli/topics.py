@@ -35,9 +35,14 @@ internal_option = click.option("--internal", is_flag=True, help="Internal topics
 @command_config_option
 @click.pass_context
 def command(context: click.Context, as_json: bool, internal: bool, bootstrap: str, command_config: str | None) -> None:
-    """List topics; with a subcommand: create, alter or delete them.
+    """List, create, alter and delete topics. Without a subcommand, list the topics.
 
-    Options count before the subcommand and after it; where both say something, the one after it does.
+    Options can be given before or after the subcommand. The one after it takes precedence.
+
+    \\b
+    Examples:
+      blumfeld topics
+      blumfeld topics create orders --partitions 3
     """
     if context.invoked_subcommand is None:
         context.invoke(
@@ -50,7 +55,12 @@ def command(context: click.Context, as_json: bool, internal: bool, bootstrap: st
 @internal_option
 @client_command
 async def list_topics(cluster: ClusterClient, as_json: bool, internal: bool) -> None:
-    """List topics with their number of partitions and replicas."""
+    """List topics with their partition count and replication factor.
+
+    \\b
+    Example:
+      blumfeld topics list --internal
+    """
     found = await cluster.metadata()
     show(
         [
@@ -85,7 +95,12 @@ async def create(
     configs: tuple[tuple[str, str], ...],
     as_json: bool,
 ) -> None:
-    """Create a topic; returns once its leaders serve."""
+    """Create a topic and wait until its partition leaders are ready.
+
+    \\b
+    Example:
+      blumfeld topics create orders --partitions 3 --config retention.ms=86400000
+    """
     await cluster.create_topic(name, partitions, replication_factor, dict(configs))
     if as_json:
         made = (await cluster.topic(name)).partitions
@@ -115,6 +130,10 @@ async def alter(
     """Change the configs of a topic, or add partitions.
 
     Adding partitions changes which partition a key is written to. `blumfeld reassign` changes the replication factor.
+
+    \\b
+    Example:
+      blumfeld topics alter orders --partitions 6 --config retention.ms=3600000
     """
     if replication_factor is not None:
         command = f"blumfeld reassign --topic {name} --replication-factor {replication_factor} --execute"
@@ -146,7 +165,12 @@ async def alter(
 @json_option
 @client_command
 async def delete(cluster: ClusterClient, name: tuple[str, ...], as_json: bool) -> None:
-    """Delete topics and their records. Those that can't be deleted are named, the others are gone."""
+    """Delete topics and their records. If one deletion fails, the other topics are still deleted.
+
+    \\b
+    Example:
+      blumfeld topics delete orders
+    """
     deleted = []
     failed = False
     for topic in dict.fromkeys(name):

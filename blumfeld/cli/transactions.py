@@ -1,4 +1,4 @@
-"""`blumfeld transactions`: list them, show what one holds up, or end it."""
+"""`blumfeld transactions`: list, describe and abort transactions."""
 
 from __future__ import annotations
 
@@ -23,9 +23,15 @@ UNITS = (("h", 3_600_000), ("min", 60_000), ("s", 1_000))
 @json_option
 @client_command
 async def command(cluster: ClusterClient, transaction: str | None, abort: bool, as_json: bool) -> None:
-    """List transactional ids; with TRANSACTION: where it is open, and which groups wait for it.
+    """List transactions, or show the partitions of TRANSACTION and the groups that it blocks.
 
-    A transaction that hangs, as no coordinator knows it, goes by its producer's id.
+    TRANSACTION is a transactional ID. A hanging transaction, which no coordinator knows about, is identified by its
+    producer ID.
+
+    \\b
+    Examples:
+      blumfeld transactions
+      blumfeld transactions payments-1 --abort
     """
     transactions, now_ms = Transactions(cluster), Env.real().clock.time_ms()
     if transaction is None:
@@ -90,7 +96,7 @@ def _describe(found: Transaction, held: list[Held], now_ms: int, *, as_json: boo
 
 
 def _duration(ms: int | None) -> str:
-    """`90000` → `90 s`: in the largest unit of which there are two."""
+    """Format a duration in the largest unit that gives a value of at least 2, so 90000 ms is `90 s`."""
     if ms is None:
         return NOTHING
     unit, size = next((unit for unit in UNITS if ms >= 2 * unit[1]), UNITS[-1])

@@ -1,4 +1,4 @@
-"""`blumfeld up`: one broker in this process, or several in processes of their own."""
+"""`blumfeld up`: run one broker in this process, or a cluster with one process per broker."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ if TYPE_CHECKING:
     from blumfeld.launch.security.cluster_security import Guard
     from blumfeld.launch.seed.seed_file import Seed
 
-PASSWORD = "BLUMFELD_PASSWORD"  # noqa: S105  a variable's name
+PASSWORD = "BLUMFELD_PASSWORD"  # noqa: S105  a variable name, not a secret
 A_YEAR_S = 365 * 86_400.0
 
 
 def _withdraw(context: click.Context, parameter: click.Parameter, path: str | None) -> str | None:
-    """Remove what an earlier run left there: whatever comes of this one, that proves nothing any more."""
+    """Remove a stale ready file first, so that it cannot signal readiness if this start fails."""
     if path is not None and not context.resilient_parsing:
         from blumfeld.launch.ready import Ready
 
@@ -37,7 +37,7 @@ def _withdraw(context: click.Context, parameter: click.Parameter, path: str | No
 
 
 class _Up(click.Command):
-    """Takes no words but options: a file is meant as for Apache Kafka's `kafka-server-start.sh FILE`."""
+    """A command that rejects positional arguments with a hint, because `kafka-server-start.sh` takes a file that way."""
 
     allow_extra_args = True
 
@@ -125,7 +125,14 @@ def command(
     stop_with_stdin: bool,
     own_foreground: bool,
 ) -> None:
-    """Start a broker on 127.0.0.1:9092, or a cluster of them, and serve until Ctrl-C."""
+    """Start a broker or a cluster, by default on 127.0.0.1:9092. Press Ctrl-C to stop.
+
+    \\b
+    Examples:
+      blumfeld up
+      blumfeld up --brokers 3 --data ./cluster --console
+      blumfeld up --port 0 --user alice:secret
+    """
     from blumfeld.launch import interpreter
 
     interpreter.prepare()
@@ -165,7 +172,7 @@ def command(
             plan_file is None and node is None and has_guard
         )
         if guards or has_guard:
-            os.umask(0o077)  # also what brokers keep of passwords is for nobody else
+            os.umask(0o077)  # the brokers store credentials, so their files must be private
         guard = _guard(request, users, sasl, seed, acls, oauth=oauth, tls=tls) if guards else None
         if acls and not (guard and guard.mechanisms):
             raise click.UsageError("ACLs need clients that log in: add --user alice:secret, or --oauth")
@@ -176,7 +183,7 @@ def command(
         else:
             resolved = resolve(request, os.environ, node_id=node)
         if resolved.config.has_secrets:
-            os.umask(0o077)  # the metadata may come to have more of them
+            os.umask(0o077)  # dynamic configs may add secrets to the metadata log
         if plan_file is None:
             if node is None and resolved.home is not None:
                 undo.enter_context(restored_on_failure(resolved.plan, resolved.home, StartError, click.ClickException))
@@ -207,7 +214,7 @@ def command(
 
 
 def _planter(seed: Seed, guard: Guard | None) -> Callable[[str], Coroutine[Any, Any, None]]:
-    """What puts the seed into the cluster at an address."""
+    """Return a coroutine function that loads the seed into the cluster at a given address."""
     from blumfeld.launch.seed.seed_file import plant_at, properties_of_planter
 
     properties = properties_of_planter(guard)
@@ -215,7 +222,7 @@ def _planter(seed: Seed, guard: Guard | None) -> Callable[[str], Coroutine[Any, 
 
 
 def _console(address: str, guard: Guard | None) -> Console:
-    """The console, which goes with this command; it may do everything."""
+    """Create the web console, which has full access to the cluster and stops when this command ends."""
     from blumfeld.launch.console import Console
     from blumfeld.launch.seed.seed_file import properties_of_planter
 
@@ -235,7 +242,7 @@ def _guard(
     oauth: bool,
     tls: bool,
 ) -> Guard:
-    """What clients have to show; it goes with this command."""
+    """Set up authentication, TLS and ACLs for the cluster. Temporary files are removed when this command ends."""
     from blumfeld.launch.security.cluster_security import Guard
     from blumfeld.launch.security.security_setup import put_up
     from blumfeld.launch.security.users import read_users
@@ -261,14 +268,14 @@ def _guard(
         acls=acls,
         seed=seed,
     )
-    os.environ.pop(PASSWORD, None)  # brokers' processes need not have it
+    os.environ.pop(PASSWORD, None)  # do not pass the password on to broker processes
     if issuer is not None:
         context.with_resource(issuer)
     return guard
 
 
 def _password(name: str) -> str:
-    """The password of a user that none was given for."""
+    """Return the password of a user given without one, from the environment or from a prompt."""
     password = os.environ.get(PASSWORD)
     if password:
         return password
@@ -284,7 +291,7 @@ def _password(name: str) -> str:
 
 
 def _set_up(guard: Guard, resolved: Resolved) -> None:
-    """Save it, now that the cluster may be where it is to be."""
+    """Save the security files once the data directory has been validated, and register them for the broker ports."""
     from blumfeld.config.listeners import parse_listeners
     from blumfeld.launch.security.cluster_security import Signposts
 
@@ -341,7 +348,7 @@ def _run_all(
             if ready_file is not None:
                 ready.write(ready_file)
             where = "memory (gone on exit)" if data is None else data
-            with contextlib.suppress(OSError):  # whoever read it has gone: that ends nobody
+            with contextlib.suppress(OSError):  # a closed stdout must not stop the cluster
                 click.echo(
                     f"blumfeld  {len(ready.brokers)} brokers ready\n"
                     f"  bootstrap  {ready.bootstrap_servers}\n  data  {where}"

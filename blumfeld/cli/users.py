@@ -1,4 +1,4 @@
-"""`blumfeld users`: who logs in by a password (SCRAM), new ones, other passwords."""
+"""`blumfeld users`: list, set and remove SCRAM credentials."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from blumfeld.cli.session import bootstrap_option, client_command, command_confi
 from blumfeld.client.admin.users import MECHANISMS, list_users, remove_user, set_password
 from blumfeld.client.cluster import ClusterClient
 
-PASSWORD = "BLUMFELD_PASSWORD"  # noqa: S105  a variable's name
+PASSWORD = "BLUMFELD_PASSWORD"  # noqa: S105  a variable name, not a secret
 
 
 @click.group("users", cls=HandingOnGroup, otherwise="`blumfeld users` lists them", invoke_without_command=True)
@@ -18,7 +18,13 @@ PASSWORD = "BLUMFELD_PASSWORD"  # noqa: S105  a variable's name
 @command_config_option
 @click.pass_context
 def command(context: click.Context, as_json: bool, bootstrap: str, command_config: str | None) -> None:
-    """List users who have a password in the cluster; with a subcommand: give one a password, or remove one."""
+    """List, create and remove SCRAM users, and change their passwords. Without a subcommand, list the users.
+
+    \\b
+    Examples:
+      blumfeld users
+      blumfeld users set alice --password secret
+    """
     if context.invoked_subcommand is None:
         context.invoke(list_command, as_json=as_json, bootstrap=bootstrap, command_config=command_config)
 
@@ -27,7 +33,12 @@ def command(context: click.Context, as_json: bool, bootstrap: str, command_confi
 @json_option
 @client_command
 async def list_command(cluster: ClusterClient, as_json: bool) -> None:
-    """List users, and what they log in by."""
+    """List SCRAM users and their mechanisms.
+
+    \\b
+    Example:
+      blumfeld users list --json
+    """
     show(
         [
             (user.name, mechanism, count)
@@ -60,7 +71,12 @@ async def list_command(cluster: ClusterClient, as_json: bool) -> None:
 )
 @client_command
 async def set_command(cluster: ClusterClient, name: str, password: str, mechanism: str) -> None:
-    """Have NAME log in by a password from now on; a new user, or one that there is."""
+    """Create the user NAME, or change that user's password.
+
+    \\b
+    Example:
+      blumfeld users set alice --password secret
+    """
     await set_password(cluster, name, password, mechanism)
     click.echo(f"{name} has a new password")
 
@@ -69,7 +85,12 @@ async def set_command(cluster: ClusterClient, name: str, password: str, mechanis
 @click.argument("name")
 @client_command
 async def remove(cluster: ClusterClient, name: str) -> None:
-    """Have NAME log in no more."""
+    """Remove all SCRAM credentials of the user NAME.
+
+    \\b
+    Example:
+      blumfeld users remove alice
+    """
     found = next((user for user in await list_users(cluster) if user.name == name), None)
     if found is None:
         raise click.ClickException(f"there is no user {name}\n`blumfeld users` lists them")

@@ -1,4 +1,4 @@
-"""Stand-ins for the Apache Kafka command-line tools that health checks and init jobs call.
+"""Emulations of the Apache Kafka command-line tools that health checks and init jobs call.
 
 The image installs them at the paths of the originals (see `container.py`). Each one accepts the common options of the
 original, prints the same format, and rejects every other option. They wait for a broker as long as the originals do,

@@ -1,4 +1,4 @@
-"""`kafka-broker-api-versions`."""
+"""`kafka-broker-api-versions`: list the API versions that each broker supports."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 def main(arguments: Sequence[str]) -> int:
-    """kafka-broker-api-versions."""
+    """Run the tool and return its exit code."""
     parser = ToolParser("kafka-broker-api-versions")
     parser.add_bootstrap()
 

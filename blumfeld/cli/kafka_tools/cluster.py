@@ -1,4 +1,4 @@
-"""`kafka-cluster`."""
+"""`kafka-cluster`: print the cluster ID."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 def main(arguments: Sequence[str]) -> int:
-    """kafka-cluster."""
+    """Run the tool and return its exit code."""
     parser = ToolParser("kafka-cluster")
     parser.add_argument("action", choices=["cluster-id"])
     parser.add_bootstrap()

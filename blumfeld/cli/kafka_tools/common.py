@@ -1,4 +1,4 @@
-"""Argument parsing and client set-up that the tools share."""
+"""Argument parsing and client setup shared by the emulated Kafka tools."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class _PrintVersion(Action):
 
 
 class SingleValue(Action):
-    """Reject a second, different value: a command must not silently pick one of two clusters or topics."""
+    """An argparse action that rejects a second, different value instead of silently picking one cluster or topic."""
 
     def __call__(self, parser: ArgumentParser, options: Namespace, value: object, name: str | None = None) -> None:
         if getattr(options, self.dest) not in (None, value):

@@ -208,7 +208,7 @@ def _text(value: str | None) -> str:
 
 
 def _java_double(number: float) -> str:
-    """Format a number as Java does, which uses scientific notation from ten million on."""
+    """Format a number as Java does, with scientific notation for ten million and above."""
     if not number or 1e-3 <= abs(number) < 1e7:
         return repr(number)
     mantissa, exponent = f"{number:.14e}".split("e")

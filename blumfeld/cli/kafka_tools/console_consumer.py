@@ -1,4 +1,4 @@
-"""`kafka-console-consumer`."""
+"""`kafka-console-consumer`: print the records of a topic, without joining a group."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 def main(arguments: Sequence[str]) -> int:
-    """kafka-console-consumer, without a group."""
+    """Run the tool and return its exit code."""
     parser = ToolParser("kafka-console-consumer")
     parser.add_bootstrap()
     parser.add_argument("--topic", required=True)
@@ -54,6 +54,6 @@ def main(arguments: Sequence[str]) -> int:
         return run_with_client(options, consume)
     except KeyboardInterrupt:
         return 0
-    except BrokenPipeError:  # the reader has enough, as `head` does; the flush at exit must not fail again
+    except BrokenPipeError:  # The reader, such as `head`, closed the pipe. Keep the flush at exit from failing too.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return 0

@@ -1,4 +1,4 @@
-"""`kafka-console-producer`."""
+"""`kafka-console-producer`: produce lines of standard input, using `blumfeld produce`."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from blumfeld.cli.kafka_tools.common import ToolParser, parse_tool_properties, r
 
 
 def main(arguments: Sequence[str]) -> int:
-    """kafka-console-producer: `blumfeld produce`."""
+    """Run the tool and return its exit code."""
     parser = ToolParser("kafka-console-producer")
     parser.add_bootstrap("--broker-list")
     parser.add_argument("--topic", required=True)
@@ -21,7 +21,8 @@ def main(arguments: Sequence[str]) -> int:
     config = ["--command-config", options.command_config] if options.command_config else []
     bootstrap = ["--bootstrap", options.bootstrap] if options.bootstrap else []
     if not bootstrap and os.path.exists(options.command_config) and not os.path.isfile(options.command_config):
-        parser.error("--bootstrap-server is required when the client properties come from a pipe")  # read twice below
+        # the file is read twice below
+        parser.error("--bootstrap-server is required when the client properties come from a pipe")
     if not bootstrap and not _names_cluster(options.command_config):
         parser.error(f"--bootstrap-server is required, because {options.command_config} does not set bootstrap.servers")
     return run_blumfeld(["produce", options.topic, "--quiet", *bootstrap, *config, *keyed])

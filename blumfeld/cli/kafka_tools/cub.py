@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 def main(arguments: Sequence[str]) -> int:
-    """cub: waits until so many brokers are there."""
+    """Wait until the expected number of brokers is available, and return the exit code."""
     parser = ToolParser("cub")
     parser.add_argument("action", choices=["kafka-ready"])
     parser.add_argument("brokers", type=int)

@@ -1,4 +1,4 @@
-"""`nc`."""
+"""`nc -z`: check that a TCP port is open, which is the only netcat feature that health checks need."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 
 def main(arguments: Sequence[str]) -> int:
-    """nc: whether somebody listens (`-z`), which is all that health checks want of it."""
+    """Run the tool and return its exit code."""
     import socket
 
     parser = ArgumentParser("nc", description="Whether somebody listens on a port: nothing else is served here.")

@@ -50,7 +50,7 @@ def _random_uuid() -> str:
     from uuid import uuid4
 
     while (text := urlsafe_b64encode(uuid4().bytes).decode().rstrip("=")).startswith("-"):
-        pass  # a command would take it for an option
+        pass  # a leading dash would be parsed as an option
     return text
 
 

@@ -1,4 +1,4 @@
-"""`kafka-topics`."""
+"""`kafka-topics`: `--list`, `--create`, `--alter`, `--describe` and `--delete`."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _FILTERS = (
 
 
 def main(arguments: Sequence[str]) -> int:
-    """kafka-topics."""
+    """Run the tool and return its exit code."""
     parser = ToolParser("kafka-topics")
     parser.add_bootstrap()
     parser.add_actions(*_TOPIC_ACTIONS)
@@ -125,7 +125,7 @@ async def _describe_topics(cluster: ClusterClient, options: Namespace) -> None:
 
 
 async def _configs(cluster: ClusterClient, topic: str) -> dict[str, str | None]:
-    """The topic's configs that are not Apache Kafka's defaults."""
+    """Return the topic's configs whose source is not the default."""
     from blumfeld.protocol.messages.describe_configs import DescribeConfigsRequest
 
     resource = DescribeConfigsRequest.Resource(
