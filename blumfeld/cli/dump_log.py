@@ -21,18 +21,21 @@ _NAMED = 8
 
 @click.command("dump-log")
 @click.argument("files", nargs=-1, required=True, metavar="FILE…", type=click.Path(exists=True))
-@click.option("--records", is_flag=True, help="Open the batches and show their records.")
+@click.option("--records", is_flag=True, help="Also print the records in each batch.")
 @click.option(
     "--values",
     type=click.Choice(["text", "json", "hex"]),
     default="text",
     show_default=True,
-    help="How keys and values are shown.",
+    help="Output format of record keys and values.",
 )
 @click.option(
-    "--verify", "verifying", is_flag=True, help="Check everything, print only what is wrong; exit code 1 then."
+    "--verify",
+    "verifying",
+    is_flag=True,
+    help="Check the files for corruption and print only the problems. The exit code is 1 if there are any.",
 )
-@click.option("--json", "as_json", is_flag=True, help="One JSON object a line.")
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object per line.")
 def command(files: tuple[str, ...], records: bool, values: str, verifying: bool, as_json: bool) -> None:
     """Print the batches, records, indexes, snapshots and checkpoints in log files. Each FILE can also be a directory.
 
@@ -75,8 +78,8 @@ def _dump_directory(directory: str, records: bool, values: str, as_json: bool) -
                 _dump(path, records, values, as_json)
                 found = True
     if not found:
-        below = f": its directories are {', '.join(sorted(directories)[:_NAMED])}" if directories else ""
-        raise Unreadable(f"there are no log files in {directory}{below}")
+        below = f". Its subdirectories include {', '.join(sorted(directories)[:_NAMED])}" if directories else ""
+        raise Unreadable(f"No log files found in {directory}{below}")
 
 
 def _dump(path: str, records: bool, values: str, as_json: bool) -> None:
@@ -107,7 +110,7 @@ def _verify(files: list[str], as_json: bool) -> None:
             click.echo(f"{problems} problem{'s' if problems > 1 else ''}", err=True)
         sys.exit(1)
     if not as_json:
-        click.echo("no problems")
+        click.echo("No problems found.")
 
 
 # Text output.
@@ -143,7 +146,7 @@ def _batch_line(item: Item) -> str:
     if item["delete_horizon"] is not None:
         words.append(f"delete horizon {_time(item['delete_horizon'])}")
     if not item["valid"]:
-        words.append("WRONG CRC")
+        words.append("CRC MISMATCH")
     return "  ".join(words)
 
 

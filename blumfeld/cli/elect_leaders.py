@@ -23,13 +23,23 @@ from blumfeld.protocol.errors import ErrorCode
 
 
 @click.command("elect-leaders")
-@click.option("-t", "--topic", "topics", multiple=True, shell_complete=complete_topics, help="A topic; repeatable.")
-@click.option("-p", "--partition", type=Whole(min=0), help="Only this partition of the --topic.")
-@click.option("--all", "all_topics", is_flag=True, help="All topics, including internal topics.")
+@click.option(
+    "-t",
+    "--topic",
+    "topics",
+    multiple=True,
+    shell_complete=complete_topics,
+    help="Elect leaders for this topic; repeatable.",
+)
+@click.option("-p", "--partition", type=Whole(min=0), help="Select only this partition of the --topic.")
+@click.option("--all", "all_topics", is_flag=True, help="Select all topics, including internal topics.")
 @click.option(
     "--unclean/--preferred",
     default=False,
-    help="--unclean gives offline partitions an out-of-sync or empty replica as leader, which can lose records.",
+    help=(
+        "The election type. --unclean makes an out-of-sync or empty replica the leader of an offline "
+        "partition, which can lose records.  [default: preferred]"
+    ),
 )
 @json_option
 @client_command

@@ -29,20 +29,29 @@ def command() -> None:
 
 @command.command("add")
 @click.argument("api", default="")
-@click.option("--error", metavar="NAME", help="Answer with an error, by Kafka's name, and do nothing.")
-@click.option("--applied", is_flag=True, default=None, help="Do it all the same, and tell the error.")
-@click.option("--delay", type=float, metavar="SECONDS", help="Let requests wait before they are handled.")
-@click.option("--drop", type=LOST, help="Lose the request, or the reply to what was done; the connection stays.")
-@click.option("--close", type=LOST, help="The same, and the connection closes.")
-@click.option("--throttle", type=float, metavar="SECONDS", help="Hold clients back behind the answer, as quotas do.")
-@click.option("--topic", help="Only what is about this topic.")
-@click.option("--partition", type=int, help="And about this partition of it.")
-@click.option("--client-id", help="Only requests of this client.")
-@click.option("--times", type=int, help="How often it happens.  [default: until it is removed]")
-@click.option("--after", type=int, help="So many requests are spared first.")
-@click.option("--nth", type=int, help="The nth request alone.")
-@click.option("--probability", type=float, help="From 0 to 1.")
-@click.option("--seed", type=int, help="The same chance again.")
+@click.option("--error", metavar="NAME", help="Respond with this Kafka error code instead of applying the request.")
+@click.option(
+    "--applied", is_flag=True, default=None, help="With --error, apply the request and still return the error."
+)
+@click.option("--delay", type=float, metavar="SECONDS", help="Delay each request before it is handled.")
+@click.option("--drop", type=LOST, help="Drop the request, or apply it and drop the reply. The connection stays open.")
+@click.option(
+    "--close", type=LOST, help="Close the connection before the request is applied, or afterwards instead of replying."
+)
+@click.option(
+    "--throttle",
+    type=float,
+    metavar="SECONDS",
+    help="Throttle the client for this long after the response, as a quota would.",
+)
+@click.option("--topic", help="Match only requests for this topic.")
+@click.option("--partition", type=int, help="Match only requests for this partition of the --topic.")
+@click.option("--client-id", help="Match only requests with this client ID.")
+@click.option("--times", type=int, help="Inject the fault this many times.  [default: until it is removed]")
+@click.option("--after", type=int, help="Skip this many matching requests first.")
+@click.option("--nth", type=int, help="Inject the fault into the nth matching request only.")
+@click.option("--probability", type=float, help="Probability of the fault for each matching request, from 0 to 1.")
+@click.option("--seed", type=int, help="Random seed for --probability.")
 @json_option
 @control_command
 def add(nodes: Controls, api: str, as_json: bool, **what: Any) -> None:
@@ -84,7 +93,7 @@ def remove(nodes: Controls, fault: str | None, as_json: bool) -> None:
     """
     found = [(node, control.ask("faults/remove", id=fault)) for node, control in nodes.items()]
     if fault is not None and not any(taken for _, taken in found):
-        raise click.ClickException(f"there is no fault {fault}: `blumfeld fault list` shows those that there are")
+        raise click.ClickException(f"Fault {fault} does not exist. Use `blumfeld fault list` to list the faults.")
     _show(found, as_json=as_json)
 
 
@@ -104,4 +113,4 @@ def _show(found: Iterable[tuple[int, Iterable[Mapping[str, Any]]]], *, as_json: 
         )
         for fault in faults
     ]
-    show(rows, ("broker", "fault", "api", "what", "done"), as_json=False, nothing="no faults")
+    show(rows, ("broker", "fault", "api", "settings", "times injected"), as_json=False, nothing="No faults configured.")

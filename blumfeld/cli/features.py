@@ -12,11 +12,15 @@ from blumfeld.cluster.metadata.releases import level_of, release_of
 
 
 @click.command("features")
-@click.option("--release", metavar="4.3", help="Have the features of that Apache Kafka; says only what would change.")
+@click.option(
+    "--release",
+    metavar="4.3",
+    help="Change the feature levels to those of this Apache Kafka release. A dry run without --execute.",
+)
 @click.option(
     "--dynamic-quorum", is_flag=True, help="Raise kraft.version to 1, so that voters can be added and removed."
 )
-@click.option("--execute", is_flag=True, help="Do that.")
+@click.option("--execute", is_flag=True, help="Apply the changes of --release or --dynamic-quorum.")
 @json_option
 @client_command
 async def command(
@@ -39,12 +43,12 @@ async def command(
         return
     if release is None:
         if execute:
-            raise click.UsageError("--execute needs to know what to do: name a --release")
+            raise click.UsageError("--execute requires --release or --dynamic-quorum.")
         show(present, ("feature", "level", "lowest", "highest"), as_json=as_json)
         return
     metadata_version = level_of(release)
     if metadata_version is None:
-        raise click.UsageError(f"--release {release} is no release of Apache Kafka that is known here, such as 4.3")
+        raise click.UsageError(f"--release {release} is not a known Apache Kafka release. Use a version such as 4.3.")
     wanted = {**dict.fromkeys(LEVELS, 0), **first_levels(metadata_version)}
     levels = {feature.name: feature.level for feature in present}
     moves = {name: level for name, level in wanted.items() if level != levels.get(name, 0)}
@@ -54,16 +58,22 @@ async def command(
         [(name, levels.get(name, 0), level) for name, level in moves.items()],
         ("feature", "level", "new level"),
         as_json=as_json,
-        nothing=f"these are the features of Apache Kafka {release}",
+        nothing=f"The cluster already has the feature levels of Apache Kafka {release}.",
     )
     passed = [level for level in CHANGED_RECORDS if levels.get(METADATA_VERSION, 0) < level <= metadata_version]
     if passed and not as_json:
-        said = "There is no way back" if execute else "There will be no way back"
+        said = (
+            "The cluster can no longer be downgraded"
+            if execute
+            else "After this change, the cluster cannot be downgraded"
+        )
         click.echo(
-            f"{said} below Apache Kafka {release_of(passed[-1])}: earlier releases cannot read the data", err=True
+            f"{said} below Apache Kafka {release_of(passed[-1])}, because earlier releases cannot read the "
+            "new metadata.",
+            err=True,
         )
     if moves and not execute and not as_json:
-        click.echo("Nothing was changed: --execute does it, when no older broker is left", err=True)
+        click.echo("Nothing was changed. Once all brokers are upgraded, add --execute to apply this.", err=True)
 
 
 async def _enable_dynamic_quorum(

@@ -25,7 +25,7 @@ def check_cluster_id(context: click.Context, parameter: click.Parameter, value: 
     from blumfeld.launch.plan import CLUSTER_IDS, is_cluster_id
 
     if value is not None and not is_cluster_id(value):
-        raise click.BadParameter(f"not {CLUSTER_IDS}")
+        raise click.BadParameter(f"must be {CLUSTER_IDS}")
     return value
 
 
@@ -46,28 +46,62 @@ def _credentials(users: Sequence[str], env: Env) -> Sequence[Record]:
     "--cluster-id",
     envvar="CLUSTER_ID",
     callback=check_cluster_id,
-    help="The cluster's id.  [default: a new UUID in base64]",
+    help="Cluster ID.  [default: $CLUSTER_ID, or a new base64 UUID]",
 )
-@click.option("--brokers", type=sources.Whole(1, 50), help="Format a whole cluster of so many in --data.")
-@click.option("--port", type=sources.Whole(0, 65535), default=0, help="Port of its first broker; 0: any.")
-@click.option("--data", type=click.Path(file_okay=False), help="The directory of that cluster.")
-@click.option("--profile", type=sources.profile_type, default=None, help="Defaults to start from.")
+@click.option(
+    "--brokers", type=sources.Whole(1, 50), help="Format a cluster with this many brokers in --data.  [default: 1]"
+)
+@click.option(
+    "--port",
+    type=sources.Whole(0, 65535),
+    default=0,
+    help="Port of the first broker in --data; 0 picks a free port.  [default: 0]",
+)
+@click.option("--data", type=click.Path(file_okay=False), help="Data directory of the cluster, as for `up --data`.")
+@click.option(
+    "--profile",
+    type=sources.profile_type,
+    default=None,
+    help="Profile that supplies the property defaults.  [default: the one saved in --data, or dev]",
+)
 @sources.config_file
 @sources.settings
-@click.option("--initial-controllers", metavar="ID@HOST:PORT:DIRECTORY-ID,…", help="The first voters of the quorum.")
-@click.option("--no-initial-controllers", is_flag=True, help="The quorum is there, or others are its first voters.")
-@click.option("--standalone", is_flag=True, help="This node is the quorum's first voter, and others may join it.")
+@click.option(
+    "--initial-controllers", metavar="ID@HOST:PORT:DIRECTORY-ID,…", help="Initial voters of the controller quorum."
+)
+@click.option(
+    "--no-initial-controllers",
+    is_flag=True,
+    help="Format without initial voters, for a node that joins an existing quorum.",
+)
+@click.option(
+    "--standalone", is_flag=True, help="Make this node the only initial voter. Other controllers can join later."
+)
 @click.option(
     "-S",
     "--add-scram",
     "users",
     multiple=True,
     metavar="SCRAM-SHA-512=[name=…,password=…]",
-    help="A user to begin with, to every controller alike; repeatable.",
+    help="Create this SCRAM user; repeatable. Give every controller the same users.",
 )
-@click.option("-r", "--release-version", metavar="4.0", help="Begin with the features of that Apache Kafka.")
-@click.option("-f", "--feature", "features", multiple=True, metavar="NAME=LEVEL", help="One of them; repeatable.")
-@click.option("--ignore-formatted", is_flag=True, help="Leave alone what is formatted, and format the rest.")
+@click.option(
+    "-r",
+    "--release-version",
+    metavar="4.0",
+    help="Start with the feature levels of this Apache Kafka release.  [default: the latest]",
+)
+@click.option(
+    "-f",
+    "--feature",
+    "features",
+    multiple=True,
+    metavar="NAME=LEVEL",
+    help="Set the initial level of a feature; repeatable.",
+)
+@click.option(
+    "--ignore-formatted", is_flag=True, help="Skip directories that are already formatted instead of failing."
+)
 def command(
     cluster_id: str | None,
     brokers: int | None,
@@ -102,9 +136,11 @@ def command(
     from blumfeld.launch.resolution import Request, resolve, resolve_planned
 
     if (initial_controllers is not None) + no_initial_controllers + standalone > 1:
-        raise click.UsageError("--initial-controllers, --no-initial-controllers and --standalone contradict each other")
+        raise click.UsageError(
+            "--initial-controllers, --no-initial-controllers and --standalone are mutually exclusive."
+        )
     if data is None and (brokers is not None or port):
-        raise click.UsageError("--brokers and --port belong to --data")
+        raise click.UsageError("--brokers and --port require --data.")
     with explained():
         voters = NO_VOTERS if no_initial_controllers else None
         env = Env.real()
@@ -117,7 +153,9 @@ def command(
             voters = parse_initial_controllers(initial_controllers, controllers_listener(resolved.config)[0])
         plan = resolved.plan
         if standalone and len(plan.nodes) > 1:
-            raise click.UsageError("--standalone is for one node, and --brokers makes several")
+            raise click.UsageError(
+                "--standalone formats a single node and cannot be used for a cluster with several --brokers."
+            )
         if credentials or resolved.config.has_secrets:
             os.umask(0o077)  # make the files private, as `up` does
         if resolved.home is not None:
@@ -129,7 +167,7 @@ def command(
             if len(plan.nodes) > 1:
                 config = resolve_planned(plan, node.id, Request(), os.environ).config
             if not config.keeps_data:
-                raise StartError("log.dirs is not set: there is nothing to format")
+                raise StartError("Nothing to format: set log.dirs or use --data.")
             made = format_node(
                 plan,
                 node.id,
@@ -142,7 +180,7 @@ def command(
                 levels=levels,
             )
             for path in made:
-                click.echo(f"formatted {path} for node {node.id} of cluster {plan.cluster_id}")
+                click.echo(f"Formatted {path} for node {node.id} of cluster {plan.cluster_id}")
         # Start scripts often format a node with a temporary file, which a later start must not depend on.
         if resolved.kept is not None and (config_file is None or resolved.home is not None):
             resolved.kept.save()

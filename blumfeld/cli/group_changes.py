@@ -53,36 +53,64 @@ moment = _written(times.moment)
 duration = _written(durations.duration)
 
 _OPTIONS = (
-    click.option("--reset", "--reset-offsets", is_flag=True, help="Have GROUP go on elsewhere, which is:"),
-    click.option("--to-earliest", is_flag=True, help="The first record that there is."),
-    click.option("--to-latest", is_flag=True, help="What comes from now on."),
-    click.option("--to-datetime", type=moment, metavar="TIME", help="The first record since 2026-01-31T18:00 (UTC)."),
-    click.option("--by-duration", type=duration, metavar="TIME", help="The first record of the last PT1H30M, or 90m."),
-    click.option("--to-offset", type=click.IntRange(0), help="That offset in each partition."),
-    click.option("--shift-by", type=int, metavar="RECORDS", help="So many records on; back if it is negative."),
-    click.option("--to-current", is_flag=True, help="Where it is; the end where it has committed nothing."),
+    click.option(
+        "--reset",
+        "--reset-offsets",
+        is_flag=True,
+        help="Reset the offsets of an inactive GROUP. Requires one of the next seven options.",
+    ),
+    click.option("--to-earliest", is_flag=True, help="Reset to the earliest offset."),
+    click.option("--to-latest", is_flag=True, help="Reset to the latest offset."),
+    click.option(
+        "--to-datetime",
+        type=moment,
+        metavar="TIME",
+        help="Reset to the first record at or after TIME, such as 2026-01-31T18:00 (UTC).",
+    ),
+    click.option(
+        "--by-duration",
+        type=duration,
+        metavar="TIME",
+        help="Reset to the first record within this duration before now, such as PT1H30M or 90m.",
+    ),
+    click.option("--to-offset", type=click.IntRange(0), help="Reset to this offset in each partition."),
+    click.option(
+        "--shift-by",
+        type=int,
+        metavar="RECORDS",
+        help="Shift the committed offsets by this many records; a negative number rewinds.",
+    ),
+    click.option(
+        "--to-current",
+        is_flag=True,
+        help="Reset to the committed offset, or to the latest offset if none is committed.",
+    ),
     click.option(
         "--topic",
         "topics",
         type=_written(places),
         multiple=True,
         metavar="TOPIC[:0,2]",
-        help="Only there; repeatable.  [default: wherever GROUP has offsets]",
+        help="Apply only to this topic or these partitions; repeatable.  [default: all with committed offsets]",
     ),
-    click.option("--execute", is_flag=True, help="Do it: without, --reset only shows what it would do."),
-    click.option("--dry-run", is_flag=True, help="Only show it, as without --execute."),
-    click.option("--delete", is_flag=True, help="Delete GROUP now, or with --topic only its offsets there."),
+    click.option(
+        "--execute", is_flag=True, help="Apply the reset. Without this option, --reset only prints the new offsets."
+    ),
+    click.option("--dry-run", is_flag=True, help="Only print the new offsets. This is the default for --reset."),
+    click.option(
+        "--delete", is_flag=True, help="Delete GROUP immediately, or with --topic only its offsets for that topic."
+    ),
     click.option(
         "--remove-member",
         metavar="MEMBER",
-        help="Have a classic GROUP go on without that member, by its id or instance.",
+        help="Remove a member from a classic GROUP, by member ID or group instance ID.",
     ),
     click.option(
         "--delete-internal-topics",
         "--delete-all-internal-topics",
         "internal",
         is_flag=True,
-        help="Also the topics that a Kafka Streams application keeps for itself.",
+        help="Also delete the internal topics of a Kafka Streams application.",
     ),
 )
 
@@ -113,21 +141,23 @@ def check_options(changes: dict[str, Any]) -> None:
     names = given(changes)
     if changes["remove_member"]:
         if others := [_option(name) for name in names if name != "remove_member"]:
-            raise click.UsageError(f"--remove-member goes without {' and '.join(others)}")
+            raise click.UsageError(f"--remove-member cannot be combined with {' and '.join(others)}")
         return
     wheres = [_option(name) for name in names if name in _DESTINATIONS]
     if changes["delete"]:
         if others := [_option(name) for name in names if name not in ("delete", "topics", "internal", "execute")]:
-            raise click.UsageError(f"--delete goes without {' and '.join(others)}")
+            raise click.UsageError(f"--delete cannot be combined with {' and '.join(others)}")
         if changes["internal"] and changes["topics"]:
-            raise click.UsageError("--delete-internal-topics goes with the whole group: leave out --topic")
+            raise click.UsageError(
+                "--delete-internal-topics applies to the whole group and cannot be combined with --topic"
+            )
     elif len(wheres) != 1:
         choice = f"{' or '.join(wheres)}, not both" if wheres else f"one of {', '.join(map(_option, _DESTINATIONS))}"
-        raise click.UsageError(f"--reset needs to know where to go on: {choice}")
+        raise click.UsageError(f"--reset requires exactly one target: {choice}")
     if changes["execute"] and changes["dry_run"]:
-        raise click.UsageError("--execute does it, --dry-run does not: one of them")
+        raise click.UsageError("--execute cannot be combined with --dry-run")
     if len(dict(changes["topics"])) < len(changes["topics"]):
-        raise click.UsageError("--topic names a topic twice: its partitions are written together, as TOPIC:0,2")
+        raise click.UsageError("--topic names the same topic twice. List its partitions together, as in TOPIC:0,2")
 
 
 def _option(name: str) -> str:
@@ -139,7 +169,9 @@ async def change(cluster: ClusterClient, group: str, kind: str, changes: dict[st
     if changes["remove_member"]:
         await _remove_member(cluster, group, changes["remove_member"])
         click.echo(
-            json.dumps({"removed": changes["remove_member"]}) if as_json else f"removed {changes['remove_member']}"
+            json.dumps({"removed": changes["remove_member"]})
+            if as_json
+            else f"Removed member {changes['remove_member']}"
         )
         return
     offsets, topics = GroupOffsets(cluster, group, kind), dict(changes["topics"]) or None
@@ -150,7 +182,11 @@ async def change(cluster: ClusterClient, group: str, kind: str, changes: dict[st
         if as_json:
             show([(group, list(topics or ()))], ("deleted", "topics"), as_json=True)
         else:
-            click.echo(f"deleted {group}" if topics is None else f"{group} has no offsets of {', '.join(topics)} now")
+            click.echo(
+                f"Deleted group {group}"
+                if topics is None
+                else f"Deleted the offsets of group {group} for {', '.join(topics)}"
+            )
         return
     await offsets.check_empty()
     (where,) = (name for name in given(changes) if name in _DESTINATIONS)
@@ -165,18 +201,18 @@ async def change(cluster: ClusterClient, group: str, kind: str, changes: dict[st
         ],
         ("topic", "partition", "committed", "new offset", "lag"),
         as_json=as_json,
-        nothing=f"{group} has no offsets: name a topic with --topic",
+        nothing=f"Group {group} has no committed offsets. Select a topic with --topic.",
     )
     if moves and not changes["execute"]:
-        click.echo("nothing is changed yet: --execute does it", err=True)
+        click.echo("Nothing was changed. Add --execute to reset the offsets.", err=True)
 
 
 async def _remove_member(cluster: ClusterClient, group: str, name: str) -> None:
     members = (await found_group(cluster, group)).members
     member = next((member for member in members if name in (member.id, member.instance_id)), None)
     if member is None:
-        there = ", ".join(member.instance_id or member.id for member in members) or "nobody"
-        raise click.ClickException(f"{name} is not in group {group}: {there}")
+        there = ", ".join(member.instance_id or member.id for member in members) or "none"
+        raise click.ClickException(f"{name} is not a member of group {group}. Members: {there}")
     await remove_member(cluster, group, member)
 
 

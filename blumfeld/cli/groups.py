@@ -35,13 +35,13 @@ async def command(cluster: ClusterClient, group: str | None, as_json: bool, **ch
     """
     if names := given(changes):
         if group is None:
-            raise click.UsageError("which group shall change? Name a GROUP")
+            raise click.UsageError("Missing GROUP: specify the group to change.")
         check_options(changes)
     groups = Groups(cluster)
     if group is None:
         rows = sorted((g.group_id, g.state, g.protocol, g.kind, g.members, g.lag) for g in await groups.summaries())
         columns = ("group", "state", "protocol", "kind", "members", "lag")
-        show(rows, columns, as_json=as_json, nothing="no groups")
+        show(rows, columns, as_json=as_json, nothing="No groups found.")
         return
     listed = {g.group_id: g for g in await groups.listed()}
     if names and (group in listed or (changes["topics"] and not changes["delete"])):
@@ -50,8 +50,8 @@ async def command(cluster: ClusterClient, group: str | None, as_json: bool, **ch
         return
     if group not in listed:
         close = get_close_matches(group, listed, n=3)
-        hint = f"did you mean {' or '.join(close)}?" if close else "`blumfeld groups` lists those that there are"
-        raise click.ClickException(f"there is no group {group}\n{hint}")
+        hint = f"Did you mean {' or '.join(close)}?" if close else "Use `blumfeld groups` to list the groups."
+        raise click.ClickException(f"Group {group} does not exist.\n{hint}")
     if sys.stdout.isatty() and not as_json:
         click.echo(f"{group}  {listed[group].group_state}\n")
     if listed[group].group_type == SHARE:
@@ -62,7 +62,7 @@ async def command(cluster: ClusterClient, group: str | None, as_json: bool, **ch
             ],
             ("topic", "partition", "start", "lag", "delivering"),
             as_json=as_json,
-            nothing="it has not begun anywhere",
+            nothing="The share group has not consumed any partition yet.",
         )
         return
     if listed[group].group_type == STREAMS:
@@ -82,7 +82,7 @@ async def command(cluster: ClusterClient, group: str | None, as_json: bool, **ch
             ],
             ("task", "thread", "standbys", "topic", "partition", "committed", "end", "lag"),
             as_json=as_json,
-            nothing="nothing is read yet",
+            nothing="The streams group has no tasks or committed offsets yet.",
         )
         return
     show(
@@ -92,5 +92,5 @@ async def command(cluster: ClusterClient, group: str | None, as_json: bool, **ch
         ],
         ("topic", "partition", "committed", "end", "lag"),
         as_json=as_json,
-        nothing="nothing is committed",
+        nothing="The group has no committed offsets.",
     )

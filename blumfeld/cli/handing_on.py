@@ -29,7 +29,7 @@ class HandingOnGroup(click.Group):
             meant = _command_called(error.option_name.lstrip("-"), ctx)
             if meant is None:
                 raise
-            ctx.fail(f"No such option {error.option_name!r}: the command is `{meant}`")
+            ctx.fail(f"No such option {error.option_name!r}. Use the command `{meant}`.")
 
     def invoke(self, ctx: click.Context) -> Any:
         try:
@@ -39,13 +39,16 @@ class HandingOnGroup(click.Group):
             name = error.option_name.lstrip("-")
             if error.ctx is None or not any(isinstance(a, click.Argument) and a.name == name for a in arguments):
                 raise
-            error.ctx.fail(f"No such option {error.option_name!r}: the {name} is written without it")
+            error.ctx.fail(f"No such option {error.option_name!r}. Give the {name} as a positional argument.")
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
         if self._otherwise and args[0] not in self.commands and not ctx.resilient_parsing:
-            ctx.fail(f"`{self.name}` can {', '.join(self.commands)}, not {args[0]!r}; {self._otherwise}")
+            ctx.fail(
+                f"`{self.name}` has no subcommand {args[0]!r}. Choose from {', '.join(self.commands)}, or "
+                f"{self._otherwise}."
+            )
         name, found, rest = super().resolve_command(ctx, args)
         return name, found, rest if found is None else [*_handed_on(ctx, found), *rest]
 
@@ -80,7 +83,7 @@ def _say_unused(context: click.Context, option: click.Option, to: click.Command)
 
     A flag affects only the output format, so it causes a warning. Any other option causes a usage error.
     """
-    what = f"{_long(option)} means nothing to `{to.name}`"
+    what = f"{_long(option)} does not apply to `{to.name}`"
     if not option.is_flag:
         context.fail(what)
     click.echo(f"Warning: {what}", err=True)

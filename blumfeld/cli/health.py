@@ -15,10 +15,23 @@ from blumfeld.cli.refusals import explained
 
 
 @click.command("health")
-@click.option("--profile", type=sources.profile_type, default="durable", show_default=True)
+@click.option(
+    "--profile",
+    type=sources.profile_type,
+    default="durable",
+    show_default=True,
+    help="Profile that supplies the property defaults.",
+)
 @sources.config_file
 @sources.settings
-@click.option("--timeout", "timeout_s", type=float, default=2.5, show_default=True, help="Seconds.")
+@click.option(
+    "--timeout",
+    "timeout_s",
+    type=float,
+    default=2.5,
+    show_default=True,
+    help="Time to wait for a response, in seconds.",
+)
 def command(profile: str, config_file: str | None, settings: tuple[str, ...], timeout_s: float) -> None:
     """Check that the local node responds on its first listener. The exit code is 0 if it does, and 1 otherwise.
 
@@ -40,5 +53,5 @@ def command(profile: str, config_file: str | None, settings: tuple[str, ...], ti
     try:
         where = ask([(endpoint.host, endpoint.port, endpoint.security_protocol.endswith("SSL"))], timeout_s)
     except Silent as error:
-        raise click.ClickException(f"node {config.node_id} does not serve: {error}") from error
-    click.echo(f"node {config.node_id} serves at {where}")
+        raise click.ClickException(f"Node {config.node_id} is not healthy: {error}") from error
+    click.echo(f"Node {config.node_id} is healthy at {where}")

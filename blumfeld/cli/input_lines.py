@@ -79,8 +79,8 @@ class InputLines:
             lines += self._cut(self._converted(b"", final=True))
         if self._drops_returns and not self._count and b"\r" in self._rest.rstrip(b"\r"):
             raise Unclear(
-                "standard input has carriage returns, but no new line: --delimiter '\\r' ends a record at each, "
-                "--raw makes one record of all"
+                "Standard input contains carriage returns but no newline. Use --delimiter '\\r' to split "
+                "records at each one, or --raw to send everything as one record."
             )
         if self._rest or self._is_too_long or not self._delimiter:
             lines.append(self._line(bytes(self._rest)))
@@ -123,9 +123,9 @@ class InputLines:
     def _line(self, line: bytes) -> Line:
         if self._is_too_long:
             self._is_too_long = False
-            return Unusable(f"it is longer than {self._largest_bytes} bytes")
+            return Unusable(f"the line is longer than {self._largest_bytes} bytes")
         if self._decoder is not None and _LOST_BYTES in line:
-            return Unusable(f"it has bytes that are not {self.encoding}")
+            return Unusable(f"the line is not valid {self.encoding}")
         return line.removesuffix(b"\r") if self._drops_returns else line
 
 
@@ -165,8 +165,8 @@ def _refuse_unmarked_utf16(start: bytes) -> None:
     for encoding, letters, zeros in (("utf-16-le", start[::2], start[1::2]), ("utf-16-be", start[1::2], start[::2])):
         if len(start) >= 4 and not any(zeros) and all(byte >= 0x20 or chr(byte) in _TEXT_CONTROLS for byte in letters):
             raise Unclear(
-                f"standard input looks like UTF-16 without a mark: --encoding {encoding} reads it so, "
-                "--encoding bytes sends it as it is"
+                f"Standard input looks like UTF-16 without a byte order mark. Use --encoding {encoding} to "
+                "convert it, or --encoding bytes to send it unchanged."
             )
 
 
@@ -185,5 +185,6 @@ def _utf16_or_bytes(start: bytes, *, whole: bool) -> str | None:
     if len(start) % 2:
         return BYTES
     raise Unclear(
-        "standard input begins as UTF-16 does: --encoding utf-16 reads it so, --encoding bytes sends it as it is"
+        "Standard input starts with a UTF-16 byte order mark but may be binary. Use --encoding utf-16 to "
+        "convert it, or --encoding bytes to send it unchanged."
     )

@@ -52,7 +52,7 @@ _SMALL_FILES = {
     _QUORUM_STATE,
 }
 _HEAD_BYTES = 512
-_WANTED = "\nlogs are files like 00000000000000000000.log, in a directory for each partition"
+_WANTED = "\nLog segments are files such as 00000000000000000000.log, in one directory per partition."
 _PACKED = {b"\x1f\x8b": "gzip", b"PK\x03\x04": "zip", b"\x28\xb5\x2f\xfd": "zstd", b"BZh": "bzip2", b"\xfd7zXZ": "xz"}
 
 
@@ -104,7 +104,10 @@ def read(path: str, *, records: bool = False) -> Iterator[Item]:
         else:
             head = _head(path)
             if not _begins_with_batch(head):
-                raise NoLogFile(f"{path} {_other_kind(head) or 'is no log: it does not begin with records'}{_WANTED}")
+                raise NoLogFile(
+                    f"{path} "
+                    f"{_other_kind(head) or 'is not a log segment: it does not start with a record batch'}{_WANTED}"
+                )
             yield from _batches(path, records)
     except (MalformedCheckpoint, CorruptSnapshot, UnicodeDecodeError) as error:
         raise Unreadable(f"{path}: {error}") from error
@@ -129,10 +132,10 @@ def _other_kind(head: bytes) -> str | None:
     """Describe a file that is clearly a compressed archive or text, or return None for any other file."""
     for begin, packer in _PACKED.items():
         if head.startswith(begin):
-            return f"is packed with {packer}: unpack it first"
+            return f"is compressed with {packer}: decompress it first"
     text = head.decode("utf-8", "ignore")
     if text and len(text.encode()) > len(head) - 4 and all(c.isprintable() or c.isspace() for c in text):
-        return f"is text, no log of records: it begins with {text.strip()[:40]!r}"
+        return f"is a text file, not a log segment: it starts with {text.strip()[:40]!r}"
     return None
 
 
@@ -168,7 +171,7 @@ def _must_be_json(path: str, data: bytes) -> None:
     try:
         json.loads(data)
     except ValueError as error:
-        raise Unreadable(f"{path} is no JSON: {error}") from error
+        raise Unreadable(f"{path} is not valid JSON: {error}") from error
 
 
 # Batches and records.
@@ -306,7 +309,7 @@ def _entries(path: str, size: int) -> bytes:
         data = data.rstrip(b"\0")
         data += bytes(-len(data) % size)
     if len(data) % size:
-        raise Unreadable(f"{path} has {len(data)} bytes, no multiple of {size}")
+        raise Unreadable(f"{path} has {len(data)} bytes, which is not a multiple of the entry size {size}")
     return data
 
 
@@ -330,10 +333,12 @@ def _aborted(path: str, data: bytes) -> Iterator[Item]:
     from blumfeld.storage.formats import TransactionIndex
 
     if len(data) % _TRANSACTION_ENTRY_BYTES:
-        raise Unreadable(f"{path} has {len(data)} bytes, no multiple of {_TRANSACTION_ENTRY_BYTES}")
+        raise Unreadable(
+            f"{path} has {len(data)} bytes, which is not a multiple of the entry size {_TRANSACTION_ENTRY_BYTES}"
+        )
     for entry in TransactionIndex.parse(data):
         if entry.version:
-            raise Unreadable(f"{path} has an entry of version {entry.version}, not 0")
+            raise Unreadable(f"{path} has an entry of version {entry.version}; expected version 0")
         yield {
             "kind": "aborted",
             "producer_id": entry.producer_id,

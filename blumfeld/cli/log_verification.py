@@ -101,7 +101,7 @@ def _verify_alone(path: str) -> Iterator[Problem]:
         yield from _verify_identity(path)
     for first, second in pairwise(entries):
         if first["kind"] in ("index entry", "time entry") and not _ascend(first, second):
-            yield Problem(path, f"entries do not ascend: {_short(first)}, {_short(second)}")
+            yield Problem(path, f"entries are not in ascending order: {_short(first)}, {_short(second)}")
     for item in entries:
         if item["kind"] == "damage":
             yield Problem(path, f"at byte {item['position']}: {item['reason']}")
@@ -111,24 +111,24 @@ def _verify_metadata_snapshot(path: str, entries: list[Item]) -> Iterator[Proble
     """Check that a metadata snapshot consists of valid batches between a header and a footer."""
     for item in entries:
         if item["kind"] == "batch" and not item["valid"]:
-            yield Problem(path, f"batch {item['base_offset']} at byte {item['position']}: the CRC does not fit")
+            yield Problem(path, f"batch {item['base_offset']} at byte {item['position']}: CRC mismatch")
     told = [item.get("means", "") for item in entries if item["kind"] == "record"]
     if not told or not told[0].startswith(ControlType.SNAPSHOT_HEADER.name):
-        yield Problem(path, "it does not begin with a snapshot's header")
+        yield Problem(path, "the snapshot does not start with a header record")
     if not told or not told[-1].startswith(ControlType.SNAPSHOT_FOOTER.name):
-        yield Problem(path, "it does not end with a snapshot's footer")
+        yield Problem(path, "the snapshot does not end with a footer record")
 
 
 def _verify_identity(path: str) -> Iterator[Problem]:
     values = checkpoint.decode_properties(RealDisk().read_file(path))
     node_id = values.get("node.id", values.get("broker.id", ""))
     if not node_id.isdigit():
-        yield Problem(path, f"node.id {node_id!r} is no node's id")
+        yield Problem(path, f"node.id {node_id!r} is not a valid node ID")
     try:
         uuid_from_text(values.get("directory.id", ""))
     except ValueError as error:
         if "directory.id" in values:
-            yield Problem(path, f"directory.id {values['directory.id']!r} is no id: {error}")
+            yield Problem(path, f"directory.id {values['directory.id']!r} is not a valid UUID: {error}")
 
 
 def _ascend(first: Item, second: Item) -> bool:
@@ -169,7 +169,11 @@ def _verify_directory(disk: RealDisk, directory: str, on_read: Read) -> Generato
     for name in data:
         segment = Segment(paths.join(directory, name))
         if segments and segment.base_offset < segments[-1].end_offset:
-            yield Problem(segment.path, f"it begins below offset {segments[-1].end_offset}, where {data[0]} … end")
+            yield Problem(
+                segment.path,
+                f"the segment starts below offset {segments[-1].end_offset}, overlapping the earlier segments "
+                f"from {data[0]} on",
+            )
         segments.append(segment)
         yield from _verify_snapshot(disk, directory, segment.base_offset, states, complete=segments[0].base_offset == 0)
         yield from _verify_data(segment, states, on_read)
@@ -192,7 +196,9 @@ def _verify_gaps(disk: RealDisk, directory: str, segments: list[Segment]) -> Ite
     for before, after in pairwise(segments):
         if before.is_whole and before.end_offset < after.base_offset:
             missing = f"offsets {before.end_offset} to {after.base_offset - 1}"
-            yield Problem(after.path, f"{missing} are missing before it: is a data file gone?")
+            yield Problem(
+                after.path, f"{missing} are missing before this segment; a segment file may have been deleted"
+            )
 
 
 def _verify_claims(disk: RealDisk, directory: str, ends: dict[str, int]) -> Iterator[Problem]:
@@ -243,12 +249,12 @@ def _verify_data(segment: Segment, states: ProducerStates, on_read: Read) -> Ite
 
 def _batch_problems(batch: RecordBatch, segment: Segment) -> Iterator[str]:
     if not batch.is_valid_crc():
-        yield "the CRC does not fit"
+        yield "CRC mismatch"
         return
     if batch.base_offset < segment.end_offset:
-        yield f"offset {segment.end_offset} or more follows"
+        yield f"the base offset must be at least {segment.end_offset}"
     if segment.epochs and batch.leader_epoch < segment.epochs[-1][0]:
-        yield f"leader epoch {batch.leader_epoch} after {segment.epochs[-1][0]}"
+        yield f"leader epoch {batch.leader_epoch} follows the higher epoch {segment.epochs[-1][0]}"
     try:
         records = list(read_records(batch, _MAX_UNPACKED_BYTES))
     except CorruptBatch as error:
@@ -258,9 +264,9 @@ def _batch_problems(batch: RecordBatch, segment: Segment) -> Iterator[str]:
     if offsets != sorted(set(offsets)) or (
         offsets and not batch.base_offset <= offsets[0] <= offsets[-1] <= batch.last_offset
     ):
-        yield f"record offsets {offsets[:1]}…{offsets[-1:]} do not lie in order within the batch"
+        yield f"record offsets {offsets[:1]}…{offsets[-1:]} are out of order or outside the batch"
     if records and batch.max_timestamp != max(record.timestamp for record in records):
-        yield f"the largest timestamp is not {batch.max_timestamp}"
+        yield f"the largest timestamp of the records is not {batch.max_timestamp}, as the batch header states"
 
 
 def _verify_indexes(disk: RealDisk, segment: Segment) -> Iterator[Problem]:
@@ -306,7 +312,9 @@ def _verify_snapshot(
         producer_id, sequence, last = item["producer_id"], item["last_sequence"], item["last_offset"]
         producer = states.by_id.get(producer_id)
         if last >= offset:
-            yield Problem(path, f"producer {producer_id} cannot have written offset {last} below {offset}")
+            yield Problem(
+                path, f"producer {producer_id} has last offset {last}, which is not below the snapshot offset {offset}"
+            )
         elif producer is not None and complete and last >= 0:
             later = producer.last_offset > last
             if later or (producer.last_offset == last and producer.last_sequence != sequence):

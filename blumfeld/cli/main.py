@@ -80,8 +80,8 @@ class Commands(HandingOnGroup):
     ) -> tuple[str | None, click.Command | None, list[str]]:
         if args and args[0] not in COMMANDS and not ctx.resilient_parsing:
             meant = OTHER_WORDS.get(args[0]) or next(iter(get_close_matches(args[0], COMMANDS, n=1)), None)
-            hint = f"did you mean {meant}?" if meant else "blumfeld --help lists the commands."
-            ctx.fail(f"There is no command {args[0]!r}: {hint}")
+            hint = f"Did you mean {meant}?" if meant else "Use `blumfeld --help` to list the commands."
+            ctx.fail(f"No such command {args[0]!r}. {hint}")
         return super().resolve_command(ctx, args)
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
@@ -96,10 +96,12 @@ class Commands(HandingOnGroup):
     "--bootstrap",
     "--bootstrap-server",
     metavar="HOST:PORT[,…]",
-    help="Brokers to ask first, whatever the command; the same option after the command wins.",
+    help="Bootstrap servers for the command. The same option after the command takes precedence.",
 )
-@click.option("--command-config", metavar="FILE", help="Properties for listeners with TLS or SASL, likewise.")
-@click.option("--json", "as_json", is_flag=True, help="JSON instead of text, from every command that has it.")
+@click.option(
+    "--command-config", metavar="FILE", help="Client properties file with TLS and SASL settings for the command."
+)
+@click.option("--json", "as_json", is_flag=True, help="Print JSON instead of text, if the command supports it.")
 def cli(**for_the_command: object) -> None:
     """Blumfeld is a message broker and cluster that is compatible with Apache Kafka clients.
 

@@ -40,38 +40,76 @@ def encoding_of(name: str) -> str:
             return codecs.lookup(name).name
     except (LookupError, ValueError):
         pass
-    raise click.BadParameter(f"{name!r} is no text encoding; there are utf-8, utf-16, cp1252, gbk, … and bytes")
+    raise click.BadParameter(
+        f"{name!r} is not a known text encoding. Use a name such as utf-8, utf-16, cp1252 or gbk, or bytes."
+    )
 
 
 @click.command("produce")
 @click.argument("topic", shell_complete=topics)
 @click.argument("values", nargs=-1)
-@click.option("-k", "--key", help="Key of every record.")
+@click.option("-k", "--key", help="Use this key for every record.")
 @click.option(
-    "--key-separator", type=escaped, metavar="TEXT", help=r"Each line is key, this text (as ':' or '\t'), value."
+    "--key-separator",
+    type=escaped,
+    metavar="TEXT",
+    help="Split each line into key and value at this separator, such as ':' or '\\t'.",
 )
-@click.option("-H", "--header", "headers", multiple=True, type=pair, metavar="NAME=VALUE", help="A header; repeatable.")
-@click.option("-p", "--partition", type=int, help="Partition; by key (or in turn) if left out.")
-@click.option("--json", "from_json", is_flag=True, help="Each line is a JSON object as `consume --json` writes it.")
-@click.option("--raw", is_flag=True, help="All of standard input is one record, byte for byte.")
-@click.option("--delimiter", type=escaped, metavar="TEXT", help=r"What ends a record, as '\0'.  [default: a new line]")
+@click.option(
+    "-H",
+    "--header",
+    "headers",
+    multiple=True,
+    type=pair,
+    metavar="NAME=VALUE",
+    help="Add this header to every record; repeatable.",
+)
+@click.option(
+    "-p",
+    "--partition",
+    type=int,
+    help="Produce to this partition.  [default: by key hash, or rotating if there is no key]",
+)
+@click.option(
+    "--json", "from_json", is_flag=True, help="Read each line as a JSON object in the format of `consume --json`."
+)
+@click.option("--raw", is_flag=True, help="Send all of standard input unchanged as one record.")
+@click.option(
+    "--delimiter", type=escaped, metavar="TEXT", help="Separator between records, such as '\\0'.  [default: newline]"
+)
 @click.option(
     "--encoding",
     type=encoding_of,
     metavar="NAME",
-    help="What text standard input is in; records get UTF-8. `bytes`: change nothing.  "
-    "[default: as its mark says; without one, bytes as they are]",
+    help=(
+        "Encoding of standard input, which is converted to UTF-8; `bytes` disables conversion.  [default: from "
+        "the byte order mark, or no conversion]"
+    ),
 )
 @click.option(
     "--on-error",
     type=click.Choice(["stop", "skip"]),
     default="stop",
     show_default=True,
-    help="What to do after a line that can't be sent, which is named; the exit code is 1 in any case.",
+    help=(
+        "Stop or continue after a line that cannot be sent. Either way, the line is reported and the exit code is 1."
+    ),
 )
-@click.option("--codec", type=click.Choice([c.name.lower() for c in Codec]), default="none", show_default=True)
-@click.option("--acks", type=click.Choice(["all", "1", "0"]), default="all", show_default=True)
-@click.option("-q", "--quiet", is_flag=True, help="Say nothing about what was produced.")
+@click.option(
+    "--codec",
+    type=click.Choice([c.name.lower() for c in Codec]),
+    default="none",
+    show_default=True,
+    help="Compression codec.",
+)
+@click.option(
+    "--acks",
+    type=click.Choice(["all", "1", "0"]),
+    default="all",
+    show_default=True,
+    help="Acknowledgements that the leader must receive before it responds.",
+)
+@click.option("-q", "--quiet", is_flag=True, help="Do not print the progress bar, hints or the summary.")
 @client_command
 async def command(
     cluster: ClusterClient,
@@ -101,12 +139,15 @@ async def command(
     """
     if from_json and (key is not None or key_separator or headers or raw):
         raise click.UsageError(
-            "with --json each line has its key and headers: leave the options for them, and --raw, out"
+            "--json cannot be combined with --key, --key-separator, --header or --raw, because each line "
+            "has its own key and headers."
         )
     if values and (raw or delimiter is not None or encoding is not None):
-        raise click.UsageError("--raw, --delimiter and --encoding are for standard input, not for VALUES")
+        raise click.UsageError(
+            "--raw, --delimiter and --encoding apply to standard input and cannot be combined with VALUES."
+        )
     if raw and (delimiter is not None or encoding is not None):
-        raise click.UsageError("--raw takes everything as it is: leave --delimiter and --encoding out")
+        raise click.UsageError("--raw sends the input unchanged and cannot be combined with --delimiter or --encoding.")
     if from_json:
         message_of = _from_json(partition, len((await cluster.topic(topic, create=True, leading=())).partitions), quiet)
     else:
@@ -131,23 +172,30 @@ async def command(
     )
     lines = InputLines(AS_BYTES, b"") if raw else InputLines(encoding, delimiter)
     if not values and sys.stdin.isatty() and not quiet:
-        click.echo("all until Ctrl-D is one record" if raw else "each line becomes a record; Ctrl-D ends", err=True)
+        click.echo(
+            "All input is sent as one record. Press Ctrl-D to finish."
+            if raw
+            else "Each line is sent as a record. Press Ctrl-D to finish.",
+            err=True,
+        )
     if sys.stderr.isatty() and not quiet:
         await _say_what_is_like_it(cluster, topic)
     try:
         await _send_all(_given(values) if values else _read_lines(lines, quiet=quiet), message_of, sender)
     except Stopped as stopped:
         later = sender.later_than(stopped.args[0])
-        click.echo(f"stopped there{f', when {later} after it had been sent' if later else ''}", err=True)
+        click.echo(
+            f"Stopped at the first error{f'; {later} later record(s) had already been sent' if later else ''}", err=True
+        )
     except (ClientError, LinkError):
         if sender.sent:
-            click.echo(f"the first {what} that was not sent is {min(sender.unsent)}", err=True)
+            click.echo(f"The first {what} that was not sent is {min(sender.unsent)}", err=True)
         raise
     finally:
         if not quiet and (sender.sent or not (failures or sys.exc_info()[0])):
             records = f"{sender.sent} record{'' if sender.sent == 1 else 's'}"
-            source = f" from {lines.encoding}" if lines.encoding not in (None, AS_BYTES, encoding) else ""
-            click.echo(f"produced {records} to {topic}{source}", err=True)
+            source = f" (converted from {lines.encoding})" if lines.encoding not in (None, AS_BYTES, encoding) else ""
+            click.echo(f"Produced {records} to {topic}{source}", err=True)
     if failures:
         raise click.exceptions.Exit(1)
 
@@ -157,7 +205,7 @@ async def _say_what_is_like_it(cluster: ClusterClient, topic: str) -> None:
     known = {found.name or "" for found in (await cluster.retry(cluster.metadata)).topics}
     close = get_close_matches(topic, known, n=1, cutoff=0.8)
     if close and topic not in known:
-        click.echo(f"there is no topic {topic} yet; there is {close[0]}", err=True)
+        click.echo(f"Topic {topic} does not exist yet. Did you mean {close[0]}?", err=True)
 
 
 MessageOf = Callable[[bytes], Message | None]
@@ -178,7 +226,10 @@ def _from_line(
     def message(line: bytes) -> Message:
         nonlocal is_said
         if not is_said and is_foreign_text(line):
-            click.echo("Warning: there is text that is not UTF-8, sent as it is; --encoding NAME converts it", err=True)
+            click.echo(
+                "Warning: the input is not valid UTF-8 and is sent unchanged. Use --encoding NAME to convert it.",
+                err=True,
+            )
             is_said = True
         if separator and separator in line:
             own_key, _, value = line.partition(separator)
@@ -206,7 +257,11 @@ def _from_json(partition: int | None, partitions: int, quiet: bool) -> MessageOf
             found.partition = partition
         elif found.partition is not None and found.partition >= partitions:
             if not is_said:
-                click.echo(f"there is no partition {found.partition}: such records go by key", err=True)
+                click.echo(
+                    f"Partition {found.partition} does not exist. Records for missing partitions are "
+                    "partitioned by key.",
+                    err=True,
+                )
                 is_said = True
             found.partition = None
         return found

@@ -31,13 +31,22 @@ def _address(context: click.Context, parameter: click.Parameter, text: str | Non
     node, _, address = text.partition("@")
     host, port = split_address(address)
     if not node.isdigit() or not host or not port:
-        raise click.BadParameter("ID@HOST:PORT is a controller's id and where it listens for controllers")
+        raise click.BadParameter(
+            "expected ID@HOST:PORT, with the controller's node ID and the address of its controller listener"
+        )
     return int(node), host, port
 
 
 @click.command("quorum")
-@click.option("--add", callback=_address, metavar="ID@HOST:PORT", help="That controller, which observes, votes too.")
-@click.option("--remove", type=int, metavar="ID", help="That controller votes no more: then it may be stopped.")
+@click.option(
+    "--add",
+    callback=_address,
+    metavar="ID@HOST:PORT",
+    help="Make this controller a voter. It must already be running as an observer.",
+)
+@click.option(
+    "--remove", type=int, metavar="ID", help="Remove this controller from the voters. It can be stopped afterwards."
+)
 @json_option
 @client_command
 async def command(cluster: ClusterClient, add: tuple[int, str, int] | None, remove: int | None, as_json: bool) -> None:
@@ -49,7 +58,7 @@ async def command(cluster: ClusterClient, add: tuple[int, str, int] | None, remo
       blumfeld quorum --add 4@localhost:9193
     """
     if add is not None and remove is not None:
-        raise click.UsageError("--add and --remove are two steps: one change after the other")
+        raise click.UsageError("--add cannot be combined with --remove. Change one voter at a time.")
     found = await describe_quorum(cluster)
     if add is not None:
         await _add(cluster, found, *add)
@@ -80,12 +89,12 @@ async def describe_quorum(cluster: ClusterClient) -> Any:
     asked = topic(topic_name=TOPIC, partitions=[topic.Partition(partition_index=0)])
     for pause_s in (*[PAUSE_S] * LOOKS, 0.0):
         response = await cluster.any_broker(DescribeQuorumRequest(topics=[asked]))
-        check(response.error_code, "the quorum", response.error_message)
+        check(response.error_code, "describing the quorum", response.error_message)
         partition = response.topics[0].partitions[0]
         if partition.error_code != ErrorCode.NOT_LEADER_OR_FOLLOWER or not pause_s:
             break
         await asyncio.sleep(pause_s)
-    check(partition.error_code, "the quorum", partition.error_message)
+    check(partition.error_code, "describing the quorum", partition.error_message)
     return response
 
 
@@ -113,7 +122,8 @@ async def _add(cluster: ClusterClient, found: Any, node_id: int, host: str, port
     observers = [o for o in found.topics[0].partitions[0].observers if o.replica_id == node_id]
     if not observers:
         raise click.ClickException(
-            f"no node {node_id} observes the quorum: start it, with controller.quorum.bootstrap.servers naming another"
+            f"Node {node_id} is not an observer of the quorum. Start it first, with "
+            "controller.quorum.bootstrap.servers set to a current voter."
         )
     observer = max(observers, key=lambda observer: observer.last_fetch_timestamp)
     name = next((end.name for node in found.nodes for end in node.listeners), "CONTROLLER")
@@ -133,7 +143,9 @@ async def _remove(cluster: ClusterClient, found: Any, node_id: int) -> None:
 
     voters = _voters(found)
     if node_id not in voters:
-        raise click.ClickException(f"node {node_id} does not vote: those are {', '.join(map(str, sorted(voters)))}")
+        raise click.ClickException(
+            f"Node {node_id} is not a voter. The voters are {', '.join(map(str, sorted(voters)))}."
+        )
     request = RemoveRaftVoterRequest(
         cluster_id=None, voter_id=node_id, voter_directory_id=voters[node_id].replica_directory_id
     )

@@ -28,9 +28,9 @@ ANY = "*"
 def _entity_options(function: F) -> F:
     """Add the options that select a quota entity: --user, --client-id and --ip."""
     for name, text in (
-        (IP, "An address, for connection_creation_rate."),
-        (CLIENT_ID, "A client id; with --user that user's."),
-        (USER, "A user. * is whoever has no quota of their own, here and below."),
+        (IP, "Select an IP address, for connection_creation_rate; * selects the default."),
+        (CLIENT_ID, "Select a client ID, which can be combined with --user; * selects the default."),
+        (USER, "Select a user; * selects the default for users without their own quota."),
     ):
         function = click.option(f"--{name}", metavar="NAME", help=text)(function)
     return function
@@ -40,11 +40,13 @@ def _entity(user: str | None, client_id: str | None, ip: str | None) -> Entity:
     given = {USER: user, CLIENT_ID: client_id, IP: ip}
     entity = {kind: None if name == ANY else name for kind, name in given.items() if name is not None}
     if not entity or (ip is not None and len(entity) > 1):
-        raise click.UsageError("whose? Say --user, --client-id, both, or --ip")
+        raise click.UsageError("Select a quota entity with --user, --client-id, both of them, or --ip.")
     return entity
 
 
-@click.group("quotas", cls=HandingOnGroup, otherwise="`blumfeld quotas` lists them", invoke_without_command=True)
+@click.group(
+    "quotas", cls=HandingOnGroup, otherwise="use `blumfeld quotas` to list the quotas", invoke_without_command=True
+)
 @json_option
 @bootstrap_option
 @command_config_option
@@ -84,7 +86,7 @@ async def list_command(cluster: ClusterClient, as_json: bool) -> None:
         for name, value in quota.rates.items()
     ]
     columns = ("user", "client id", "address", "quota", "value")
-    show(sorted(rows), columns, as_json=as_json, nothing="no quotas: nobody is held to anything")
+    show(sorted(rows), columns, as_json=as_json, nothing="No quotas configured.")
 
 
 @command.command("set")
@@ -103,7 +105,7 @@ async def set_command(
     """
     entity = _entity(user, client_id, ip)
     await change_quotas(cluster, entity, {name: rate(text) for name, text in quotas})
-    click.echo(f"changed the quotas of {words(entity)}")
+    click.echo(f"Updated the quotas of {words(entity)}")
 
 
 @command.command("remove")
@@ -122,6 +124,8 @@ async def remove(
     entity = _entity(user, client_id, ip)
     has = next((quota.rates for quota in await list_quotas(cluster) if quota.entity == entity), {})
     if missing := [name for name in names if name not in has]:
-        raise click.ClickException(f"{words(entity)} has no {missing[0]}\n`blumfeld quotas` lists what there is")
+        raise click.ClickException(
+            f"{words(entity)} has no {missing[0]} quota.\nUse `blumfeld quotas` to list the quotas."
+        )
     await change_quotas(cluster, entity, dict.fromkeys(names or has))
-    click.echo(f"removed {', '.join(names or has) or 'nothing'}")
+    click.echo(f"Removed {', '.join(names or has) or 'nothing'}")

@@ -41,12 +41,23 @@ def broker_list(text: str) -> tuple[int, ...]:
 
 
 @click.command("reassign")
-@click.option("-t", "--topic", "topics", multiple=True, shell_complete=complete_topics, help="A topic; repeatable.")
-@click.option("-p", "--partition", type=Whole(min=0), help="Only this partition of the --topic.")
-@click.option("--all", "all_topics", is_flag=True, help="All topics, including internal topics. This is the default.")
-@click.option("-r", "--replication-factor", "factor", type=Whole(min=1), help="The new number of replicas.")
+@click.option(
+    "-t", "--topic", "topics", multiple=True, shell_complete=complete_topics, help="Reassign this topic; repeatable."
+)
+@click.option("-p", "--partition", type=Whole(min=0), help="Select only this partition of the --topic.")
+@click.option(
+    "--all", "all_topics", is_flag=True, help="Select all topics, including internal topics. This is the default."
+)
+@click.option(
+    "-r", "--replication-factor", "factor", type=Whole(min=1), help="Change the replication factor to this number."
+)
 @click.option("--brokers", type=broker_list, metavar="ID,…", help="Place replicas on these brokers only.")
-@click.option("--replicas", type=broker_list, metavar="ID,…", help="Exactly these replicas, preferred leader first.")
+@click.option(
+    "--replicas",
+    type=broker_list,
+    metavar="ID,…",
+    help="Assign exactly these replicas, with the preferred leader first.",
+)
 @execution_options
 @click.option("--no-wait", is_flag=True, help="With --execute: return as soon as the reassignment has started.")
 @click.option("--list", "show_list", is_flag=True, help="List the reassignments in progress.")

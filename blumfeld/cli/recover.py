@@ -112,7 +112,7 @@ def command() -> None:
 @click.option(
     "--metadata",
     type=click.Path(exists=True, file_okay=False),
-    help="Use this metadata backup, and restore the stray logs that it knows.",
+    help="Rebuild from this metadata backup, and restore the stray logs of its topics.",
 )
 def quorum(node: int | None, metadata: str | None, execute: bool, **where: Any) -> None:
     """Make a surviving node the only voter after the majority is lost, or repair damaged metadata.
@@ -135,8 +135,8 @@ def quorum(node: int | None, metadata: str | None, execute: bool, **where: Any) 
 
 @command.command("rejoin")
 @_common
-@click.option("--node", type=int, help="The node in --data.")
-@click.option("--cluster-id", callback=check_cluster_id, help="Join the copy that has this cluster id.")
+@click.option("--node", type=int, help="ID of the node in --data that should rejoin.")
+@click.option("--cluster-id", callback=check_cluster_id, help="Join the copied cluster that has this cluster ID.")
 def rejoin(node: int | None, cluster_id: str | None, execute: bool, **where: Any) -> None:
     """Clear a former voter's metadata so that it can join the rebuilt quorum. Its partition logs are kept.
 
@@ -151,13 +151,15 @@ def rejoin(node: int | None, cluster_id: str | None, execute: bool, **where: Any
         if len(nodes) != 1:
             raise click.UsageError(f"Choose one of the nodes {[each.id for each in target.nodes]} with --node")
         if cluster_id is not None and target.home is not None:
-            raise click.UsageError("--cluster-id is for a node that properties describe; use `recover copy` for --data")
+            raise click.UsageError(
+                "--cluster-id applies only to a node configured by properties. For --data, use `recover copy`."
+            )
         _finish(plan_rejoin(nodes, cluster_id), execute)
 
 
 @command.command("strays")
 @_common
-@click.option("-t", "--topic", "topics", multiple=True, help="Only the strays of this topic; repeatable.")
+@click.option("-t", "--topic", "topics", multiple=True, help="Restore only the stray logs of this topic; repeatable.")
 @click.option("--as", "new_name", metavar="NAME", help="Restore the --topic under this name.")
 def strays(topics: tuple[str, ...], new_name: str | None, execute: bool, **where: Any) -> None:
     """Restore partition logs that were renamed to *-stray, and recreate their topics if needed.

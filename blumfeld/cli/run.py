@@ -65,7 +65,7 @@ def _run(words: Sequence[str], for_up: Sequence[str]) -> None:
       blumfeld run --user alice:secret -- blumfeld topics
     """
     if shutil.which(words[0]) is None:
-        click.echo(f"Error: there is no command {words[0]!r} that can be run", err=True)
+        click.echo(f"Error: the command {words[0]!r} was not found or is not executable", err=True)
         sys.exit(NOT_FOUND)
     from blumfeld.launch.process import BrokerProcess, StartFailed
 
@@ -84,7 +84,9 @@ def _run(words: Sequence[str], for_up: Sequence[str]) -> None:
             click.echo(f"console  {ready.console}", err=True)
         code = passing_on.run(words, _environment(ready, ready_file))
         if not broker.is_running:
-            click.echo(f"Warning: the broker ended before the command, with {broker.exit_code}:", err=True)
+            click.echo(
+                f"Warning: the broker exited with code {broker.exit_code} before the command finished:", err=True
+            )
             click.echo(broker.tail(), err=True)
     finally:
         broker.stop()

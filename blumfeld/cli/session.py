@@ -43,7 +43,7 @@ def pair(text: str) -> tuple[str, str]:
     """Parse a `NAME=VALUE` option into a pair."""
     name, equals, value = text.partition("=")
     if not equals or not name:
-        raise click.BadParameter(f"{text!r} is not written as NAME=VALUE")
+        raise click.BadParameter(f"{text!r} is not in the form NAME=VALUE")
     return name, value
 
 
@@ -57,7 +57,7 @@ def escaped(text: str) -> bytes:
     return re.sub(rb"\\([tnr0\\]|x[0-9a-fA-F]{2})", byte, os.fsencode(text))
 
 
-json_option = click.option("--json", "as_json", is_flag=True, help="JSON instead of text.")
+json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON instead of text.")
 
 
 class _BootstrapOption(click.Option):
@@ -106,7 +106,7 @@ bootstrap_option = click.option(
     envvar=["KAFKA_BOOTSTRAP_SERVERS", "BLUMFELD_BOOTSTRAP"],
     show_default=True,
     metavar="HOST:PORT[,…]",
-    help="Brokers to connect to; else bootstrap.servers of --command-config, or $KAFKA_BOOTSTRAP_SERVERS.",
+    help="Bootstrap servers. If omitted, they are taken from --command-config or $KAFKA_BOOTSTRAP_SERVERS.",
 )
 
 
@@ -155,7 +155,7 @@ def client_command(function: Callable[..., Awaitable[None]]) -> Callable[..., No
             except (ClientError, LinkError) as error:
                 raise click.ClickException(await explained(cluster, error)) from error
             except ProtocolError as error:
-                raise click.ClickException(f"a broker's answer can't be read: {error}") from error
+                raise click.ClickException(f"Cannot parse the broker's response: {error}") from error
             finally:
                 await cluster.close()
 
@@ -200,24 +200,30 @@ async def _until_sigterm(session: Awaitable[None]) -> None:
 async def explained(cluster: ClusterClient, error: ClientError | LinkError) -> str:
     """Return the message of a client error, with a suggested fix if there is one."""
     if isinstance(error, OutOfReach):
-        return f"{error}\nif it runs, its advertised.listeners must name an address that can be reached from here"
+        return (
+            f"{error}\nIf the broker is running, set its advertised.listeners to an address that is reachable "
+            "from here."
+        )
     refused = error if isinstance(error, LoginFailed | HandshakeFailed) else error.__cause__
     if isinstance(refused, HandshakeFailed):
-        return f"{refused}\nthese properties are in the file for --command-config"
+        return f"{refused}\nCheck the TLS settings in the --command-config file."
     if isinstance(refused, LoginFailed):
-        return f"{refused}\nwho logs in, and how, is in the file for --command-config"
+        return f"{refused}\nCheck the credentials and the SASL mechanism in the --command-config file."
     if isinstance(error, LinkError | NoBroker | NoKafka):
         asked = cluster.bootstrap_servers
         if isinstance(error.__cause__, Closed):
             return (
-                f"{error} (a listener with TLS or SASL ends connections so: see --command-config)\n"
-                f"`blumfeld doctor {asked}` says what it wants of clients"
+                f"{error} (the listener may require TLS or SASL: see --command-config)\nRun `blumfeld "
+                f"doctor {asked}` to see which settings it requires."
             )
-        return f"{error}\nasked {asked}: start a broker there (blumfeld up), or name another with --bootstrap"
+        return (
+            f"{error}\nTried {asked}. Start a broker there with `blumfeld up`, or choose another address with "
+            "--bootstrap."
+        )
     if isinstance(error, RequestFailed) and error.code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
         return f"{error}\n{await _other_topics(cluster, error.subject)}"
     if isinstance(error, RequestFailed) and error.code == ErrorCode.SECURITY_DISABLED:
-        return f"{error}\nset authorizer.class.name on all nodes, or start a new cluster with `blumfeld up --acl`"
+        return f"{error}\nSet authorizer.class.name on all nodes, or start a new cluster with `blumfeld up --acl`."
     return str(error)
 
 
@@ -225,13 +231,11 @@ async def _other_topics(cluster: ClusterClient, missing: str) -> str:
     names = [topic.name or "" for topic in (await cluster.metadata()).topics if not topic.is_internal]
     close = get_close_matches(missing.removeprefix("topic "), names, n=3)
     if close:
-        return f"did you mean {' or '.join(close)}?"
-    return "`blumfeld topics` lists those that there are; `blumfeld topics create` makes one"
+        return f"Did you mean {' or '.join(close)}?"
+    return "Use `blumfeld topics` to list the topics, or `blumfeld topics create` to create one."
 
 
-def show(
-    rows: Iterable[Sequence[Any]], titles: Sequence[str], *, as_json: bool, nothing: str = "there is nothing to show"
-) -> None:
+def show(rows: Iterable[Sequence[Any]], titles: Sequence[str], *, as_json: bool, nothing: str = "No results.") -> None:
     """Print rows as JSON objects, as a table on a terminal, or otherwise as tab-separated lines with a header.
 
     `empty_message` is printed on a terminal if there are no rows.

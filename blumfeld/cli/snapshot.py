@@ -75,4 +75,4 @@ def list_command(nodes: Controls, as_json: bool) -> None:
         )
         for each in found
     ]
-    show(rows, ("broker", "snapshot", "saved", "topics", "bytes"), as_json=False, nothing="no snapshots")
+    show(rows, ("broker", "snapshot", "saved", "topics", "bytes"), as_json=False, nothing="No snapshots saved.")

@@ -32,7 +32,10 @@ def properties(context: click.Context, parameter: click.Parameter, incomplete: s
 
 profile_type = click.Choice(PROFILES)
 config_file = click.option(
-    "--config", "config_file", type=click.Path(exists=True, dir_okay=False), help="A server.properties file."
+    "--config",
+    "config_file",
+    type=click.Path(exists=True, dir_okay=False),
+    help="Read broker properties from this server.properties file.",
 )
 settings = click.option(
     "--set",
@@ -40,23 +43,38 @@ settings = click.option(
     multiple=True,
     metavar="NAME=VALUE",
     shell_complete=properties,
-    help="A broker property; repeatable.",
+    help="Set a broker property; repeatable.",
 )
 _START = (
-    click.option("--brokers", type=Whole(1, 50), help="How many brokers; more than one: a process each."),
-    click.option("--port", type=Whole(0, 65535), help="Port of the first broker; 0: any.  [default: 9092]"),
-    click.option("--data", type=click.Path(file_okay=False), help="Keep data here; without it they are in memory."),
-    click.option("--node", type=int, help="Only this broker of the cluster in --data."),
+    click.option(
+        "--brokers",
+        type=Whole(1, 50),
+        help="Number of brokers. In a cluster, each runs in its own process.  [default: as saved in --data, or 1]",
+    ),
+    click.option(
+        "--port",
+        type=Whole(0, 65535),
+        help="Port of the first broker; 0 picks a free port.  [default: as saved in --data, or 9092]",
+    ),
+    click.option(
+        "--data",
+        type=click.Path(file_okay=False),
+        help="Store data in this directory.  [default: in memory, unless log.dirs is set]",
+    ),
+    click.option("--node", type=int, help="Select only this node of the cluster in --data."),
     click.option(
         "--metrics-port",
         metavar="[HOST:]PORT",
-        help="Metrics for Prometheus, of the first broker; 0: any port.  [default: none]",
+        help=(
+            "Serve Prometheus metrics, starting at this port for the first broker; 0 picks a free port.  "
+            "[default: disabled]"
+        ),
     ),
     click.option(
         "--profile",
         type=profile_type,
         default=None,
-        help="Defaults to start from.  [default: the one kept in --data, or dev]",
+        help="Profile that supplies the property defaults.  [default: as saved in --data, or dev]",
     ),
     click.option(
         "--as-version",
@@ -70,9 +88,11 @@ _START = (
         multiple=True,
         metavar="NAME",
         shell_complete=properties,
-        help="Remove a --set setting that the data directory keeps; repeatable.",
+        help="Remove a --set setting that is saved in the data directory; repeatable.",
     ),
-    click.option("--no-config", is_flag=True, help="Stop using the --config file that the data directory keeps."),
+    click.option(
+        "--no-config", is_flag=True, help="Stop using the --config file whose path is saved in the data directory."
+    ),
 )
 
 

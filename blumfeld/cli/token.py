@@ -15,17 +15,25 @@ _UNITS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86_400}
 def _seconds(context: click.Context, parameter: click.Parameter, text: str) -> float:
     found = re.fullmatch(r"(\d{1,9}(?:\.\d+)?)(ms|s|m|h|d)", text.strip())
     if found is None:
-        raise click.BadParameter(f"{text!r} is no time like 5s, 10m or 1h")
+        raise click.BadParameter(f"{text!r} is not a duration such as 5s, 10m or 1h")
     return float(found[1]) * _UNITS[found[2]]
 
 
 @click.command("token")
 @click.argument("name")
 @click.option(
-    "--expires", default="1h", callback=_seconds, show_default=True, help="How long it is valid: 5s, 10m, 1h."
+    "--expires",
+    default="1h",
+    callback=_seconds,
+    show_default=True,
+    help="Lifetime of the token, such as 5s, 10m or 1h.",
 )
-@click.option("--scope", "scopes", multiple=True, help="A scope of the token; repeatable.")
-@click.option("--data", type=click.Path(exists=True, file_okay=False), help="The cluster's data, if it does not run.")
+@click.option("--scope", "scopes", multiple=True, help="Add this scope to the token; repeatable.")
+@click.option(
+    "--data",
+    type=click.Path(exists=True, file_okay=False),
+    help="Data directory of the cluster. Required if the cluster is not running.",
+)
 @bootstrap_option
 def command(name: str, expires: float, scopes: tuple[str, ...], data: str | None, bootstrap: str) -> None:
     """Print an OAuth bearer token for the user NAME, valid for a local cluster started with `blumfeld up --oauth`.
@@ -48,6 +56,6 @@ def command(name: str, expires: float, scopes: tuple[str, ...], data: str | None
     if key is None:
         where = data or bootstrap
         raise click.ClickException(
-            f"no cluster with an issuer of tokens is at {where}: start one with blumfeld up --oauth"
+            f"No cluster with a token issuer was found at {where}. Start one with `blumfeld up --oauth`."
         )
     click.echo(sign(key, name, lifetime_s=expires, scopes=scopes))

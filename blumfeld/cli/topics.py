@@ -23,11 +23,14 @@ from blumfeld.client.admin.configs import Configs, Owner
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import RequestFailed
 
-internal_option = click.option("--internal", is_flag=True, help="Internal topics too.")
+internal_option = click.option("--internal", is_flag=True, help="Include internal topics.")
 
 
 @click.group(
-    "topics", cls=HandingOnGroup, otherwise="`blumfeld describe TOPIC` shows one topic", invoke_without_command=True
+    "topics",
+    cls=HandingOnGroup,
+    otherwise="use `blumfeld describe TOPIC` to show one topic",
+    invoke_without_command=True,
 )
 @json_option
 @internal_option
@@ -74,16 +77,21 @@ async def list_topics(cluster: ClusterClient, as_json: bool, internal: bool) -> 
         ],
         ("topic", "partitions", "replicas"),
         as_json=as_json,
-        nothing="no topics yet: `blumfeld topics create NAME` makes one, and so does producing to it",
+        nothing="No topics found. Create one with `blumfeld topics create NAME`, or by producing to it.",
     )
 
 
 @command.command("create")
 @click.argument("name")
-@click.option("-p", "--partitions", default=-1, help="How many; the cluster's default if left out.")
-@click.option("-r", "--replication-factor", default=-1, help="Replicas of each; the cluster's default if left out.")
+@click.option("-p", "--partitions", default=-1, help="Number of partitions.  [default: the cluster's num.partitions]")
 @click.option(
-    "-c", "--config", "configs", multiple=True, type=pair, metavar="NAME=VALUE", help="A topic config; repeatable."
+    "-r",
+    "--replication-factor",
+    default=-1,
+    help="Number of replicas of each partition.  [default: the cluster's default.replication.factor]",
+)
+@click.option(
+    "-c", "--config", "configs", multiple=True, type=pair, metavar="NAME=VALUE", help="Set a topic config; repeatable."
 )
 @json_option
 @client_command
@@ -106,7 +114,7 @@ async def create(
         made = (await cluster.topic(name)).partitions
         show([(name, len(made), len(made[0].replica_nodes))], ("topic", "partitions", "replicas"), as_json=True)
     else:
-        click.echo(f"created {name}")
+        click.echo(f"Created topic {name}")
 
 
 @command.command("alter")
@@ -182,7 +190,7 @@ async def delete(cluster: ClusterClient, name: tuple[str, ...], as_json: bool) -
             continue
         deleted.append(topic)
         if not as_json:
-            click.echo(f"deleted {topic}")
+            click.echo(f"Deleted topic {topic}")
     if as_json:
         show([(topic,) for topic in deleted], ("topic",), as_json=True)
     if failed:

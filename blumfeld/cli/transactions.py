@@ -19,7 +19,9 @@ UNITS = (("h", 3_600_000), ("min", 60_000), ("s", 1_000))
 
 @click.command("transactions")
 @click.argument("transaction", required=False, shell_complete=transactions_like)
-@click.option("--abort", is_flag=True, help="End TRANSACTION now. Its producer, if it still runs, has to begin anew.")
+@click.option(
+    "--abort", is_flag=True, help="Abort TRANSACTION. If its producer is still running, it must be restarted."
+)
 @json_option
 @client_command
 async def command(cluster: ClusterClient, transaction: str | None, abort: bool, as_json: bool) -> None:
@@ -36,14 +38,16 @@ async def command(cluster: ClusterClient, transaction: str | None, abort: bool, 
     transactions, now_ms = Transactions(cluster), Env.real().clock.time_ms()
     if transaction is None:
         if abort:
-            raise click.UsageError("--abort needs to know which: name a TRANSACTION")
+            raise click.UsageError("--abort requires a TRANSACTION.")
         _list([*await transactions.listed(), *await transactions.hanging()], now_ms, as_json=as_json)
         return
     found = await transactions.find(transaction)
     if found is None:
         close = get_close_matches(transaction, [known.name for known in await transactions.listed()], n=3)
-        hint = f"did you mean {' or '.join(close)}?" if close else "`blumfeld transactions` lists those that there are"
-        raise click.ClickException(f"there is no transaction {transaction}\n{hint}")
+        hint = (
+            f"Did you mean {' or '.join(close)}?" if close else "Use `blumfeld transactions` to list the transactions."
+        )
+        raise click.ClickException(f"Transaction {transaction} does not exist.\n{hint}")
     if not abort:
         _describe(found, await transactions.held(found), now_ms, as_json=as_json)
         return
@@ -52,7 +56,11 @@ async def command(cluster: ClusterClient, transaction: str | None, abort: bool, 
     if as_json:
         show([(found.name, found.is_open)], ("transaction", "aborted"), as_json=True)
     else:
-        click.echo(f"aborted {found.name}" if found.is_open else f"nothing to abort: {found.name} has nothing open")
+        click.echo(
+            f"Aborted transaction {found.name}"
+            if found.is_open
+            else f"Nothing to abort: {found.name} has no open transaction"
+        )
 
 
 def _list(found: list[Transaction], now_ms: int, *, as_json: bool) -> None:
@@ -63,7 +71,7 @@ def _list(found: list[Transaction], now_ms: int, *, as_json: bool) -> None:
         ],
         ("transaction", "state", "producer", "open ms" if as_json else "open for"),
         as_json=as_json,
-        nothing="no transactions",
+        nothing="No transactions found.",
     )
 
 
@@ -85,13 +93,13 @@ def _describe(found: Transaction, held: list[Held], now_ms: int, *, as_json: boo
         return
     if sys.stdout.isatty():
         since = f" for {_duration(found.open_ms(now_ms))}" if found.is_open else ""
-        limit = f"; aborted after {_duration(found.timeout_ms)}" if since and found.timeout_ms >= 0 else ""
+        limit = f"; times out after {_duration(found.timeout_ms)}" if since and found.timeout_ms >= 0 else ""
         click.echo(f"{found.name}  {found.state}{since}{limit}\n")
     show(
         [(h.topic, h.partition, h.first_offset, ", ".join(h.groups) or NOTHING) for h in held],
         ("topic", "partition", "first offset", "waiting groups"),
         as_json=False,
-        nothing="nothing is open",
+        nothing="The transaction is not open on any partition.",
     )
 
 

@@ -44,7 +44,7 @@ class _Up(click.Command):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         words = super().parse_args(ctx, args)
         if words and not ctx.resilient_parsing:
-            ctx.fail(f"unexpected: {' '.join(words)}; a properties file is given by --config FILE")
+            ctx.fail(f"Unexpected argument: {' '.join(words)}. To use a properties file, give --config FILE.")
         return words
 
 
@@ -55,34 +55,41 @@ class _Up(click.Command):
     type=click.Path(dir_okay=False),
     is_eager=True,
     callback=_withdraw,
-    help="There while produce and group join work; says where.",
+    help="Write connection details to FILE once the broker is ready, and remove it on shutdown.",
 )
 @click.option(
     "--user",
     "users",
     multiple=True,
     metavar="NAME[:PASSWORD]",
-    help="Clients have to log in, as this user or another one; repeatable. @FILE has them in lines.",
+    help="Enable SASL authentication and create this user; repeatable. @FILE reads one user per line.",
 )
 @click.option(
     "--sasl",
     type=click.Choice(["scram-sha-512", "scram-sha-256", "plain"], case_sensitive=False),
-    help="How users log in.  [default: scram-sha-512]",
+    help="SASL mechanism for --user.  [default: scram-sha-512]",
 )
-@click.option("--tls", is_flag=True, help="Clients speak TLS, and trust a CA that is made here.")
-@click.option("--oauth", is_flag=True, help="Clients need a bearer token: from an issuer beside, or `blumfeld token`.")
+@click.option("--tls", is_flag=True, help="Enable TLS with a generated certificate authority and certificate.")
+@click.option(
+    "--oauth",
+    is_flag=True,
+    help="Require OAuth bearer tokens, from the built-in token issuer or from `blumfeld token`.",
+)
 @click.option(
     "--acl",
     "acls",
     multiple=True,
     metavar="RULE",
-    help="Who may do what, as for `acls add`: 'alice --producer --topic orders'; repeatable. Without: all, everything.",
+    help=(
+        "Add an ACL in the syntax of `acls add`, such as 'alice --producer --topic orders'; repeatable. "
+        "Without ACLs, every operation is allowed."
+    ),
 )
 @click.option(
     "--seed",
     "seed_file",
     type=click.Path(exists=True, dir_okay=False),
-    help="Topics with records, users and ACLs that a new cluster begins with: a YAML, JSON or TOML file.",
+    help="Initialize a new cluster with the topics, records, users and ACLs in this YAML, JSON or TOML file.",
 )
 @click.option(
     "--console",
@@ -90,14 +97,19 @@ class _Up(click.Command):
     is_flag=False,
     flag_value="",
     metavar="[[HOST:]PORT]",
-    help="Web pages about the cluster, beside it.  [port: 9080, or a free one]",
+    help="Also serve the web console, by default on port 9080 or a free port.",
 )
-@click.option("--restart", is_flag=True, help="With several brokers: start one again that ended by itself.")
+@click.option("--restart", is_flag=True, help="Restart a broker of a multi-broker cluster if it exits unexpectedly.")
 @click.option("--grow", is_flag=True, help="Add brokers to the stopped cluster in --data until it has --brokers.")
 @click.option("--default-profile", type=sources.profile_type, hidden=True)
 @click.option("--plan", "plan_file", type=click.Path(exists=True, dir_okay=False), hidden=True)
 @click.option("--stop-with-stdin", is_flag=True, hidden=True)
-@click.option("--own-foreground", is_flag=True, hidden=True, help="Ctrl-C is for us, not for who started us.")
+@click.option(
+    "--own-foreground",
+    is_flag=True,
+    hidden=True,
+    help="Take over the terminal so that Ctrl-C does not reach the parent process.",
+)
 def command(
     brokers: int | None,
     port: int | None,
@@ -149,16 +161,16 @@ def command(
     seed = None
     if seed_file is not None:
         if node is not None:
-            raise click.UsageError("--seed is for a whole cluster, not for one --node of it")
+            raise click.UsageError("--seed applies to a whole cluster and cannot be combined with --node.")
         from blumfeld.launch.seed.seed_file import read_seed
 
         with explained():
             seed = read_seed(seed_file)
         acls = (*acls, *seed.acls)
     if sasl is not None and not users and not (seed and seed.users):
-        raise click.UsageError("--sasl says how those of --user log in")
+        raise click.UsageError("--sasl requires at least one --user.")
     if plan_file is None and node is not None and (data is None or not is_home(data)):
-        raise click.UsageError("--node needs the --data of the cluster that it belongs to")
+        raise click.UsageError("--node requires --data with the directory of an existing cluster.")
     settings = sources.with_options(settings, metrics_port, as_version)
     if grow and (brokers is None or data is None or node is not None or not is_home(data)):
         raise click.UsageError("--grow needs --brokers and the --data of an existing cluster, without --node")
@@ -175,7 +187,7 @@ def command(
             os.umask(0o077)  # the brokers store credentials, so their files must be private
         guard = _guard(request, users, sasl, seed, acls, oauth=oauth, tls=tls) if guards else None
         if acls and not (guard and guard.mechanisms):
-            raise click.UsageError("ACLs need clients that log in: add --user alice:secret, or --oauth")
+            raise click.UsageError("ACLs require authentication. Add --user alice:secret or --oauth.")
         request = request._replace(guard=guard)
         if plan_file is not None:
             plan = Plan.load(plan_file)
@@ -279,11 +291,11 @@ def _password(name: str) -> str:
     password = os.environ.get(PASSWORD)
     if password:
         return password
-    missing = click.UsageError(f"--user {name} needs a password: {name}:PASSWORD, or ${PASSWORD}")
+    missing = click.UsageError(f"--user {name} needs a password. Use --user {name}:PASSWORD, or set ${PASSWORD}.")
     if click.get_current_context().params["stop_with_stdin"]:
         raise missing
     try:
-        return str(click.prompt(f"Password of {name}", hide_input=True, err=True))
+        return str(click.prompt(f"Password for {name}", hide_input=True, err=True))
     except click.Abort:
         if sys.stdin.isatty():
             raise
@@ -347,15 +359,15 @@ def _run_all(
                 console.start(ready, supervisor.ready_files)
             if ready_file is not None:
                 ready.write(ready_file)
-            where = "memory (gone on exit)" if data is None else data
+            where = "in memory (lost on exit)" if data is None else data
             with contextlib.suppress(OSError):  # a closed stdout must not stop the cluster
                 click.echo(
                     f"blumfeld  {len(ready.brokers)} brokers ready\n"
                     f"  bootstrap  {ready.bootstrap_servers}\n  data  {where}"
                     + "".join(f"\n{line}" for line in (resolved.kept.describe() if resolved.kept else ()))
                     + (f"\n  console  {ready.console}" if ready.console else "")
-                    + (f"\n  metrics for Prometheus at  {', '.join(ready.metrics.values())}" if ready.metrics else "")
-                    + (f"\n  clients get in by the files in  {os.path.dirname(clients['java'])}" if clients else "")
+                    + (f"\n  Prometheus metrics  {', '.join(ready.metrics.values())}" if ready.metrics else "")
+                    + (f"\n  client config files  {os.path.dirname(clients['java'])}" if clients else "")
                 )
             supervisor.watch()
         finally:

@@ -12,7 +12,9 @@ from blumfeld.client.cluster import ClusterClient
 PASSWORD = "BLUMFELD_PASSWORD"  # noqa: S105  a variable name, not a secret
 
 
-@click.group("users", cls=HandingOnGroup, otherwise="`blumfeld users` lists them", invoke_without_command=True)
+@click.group(
+    "users", cls=HandingOnGroup, otherwise="use `blumfeld users` to list the users", invoke_without_command=True
+)
 @json_option
 @bootstrap_option
 @command_config_option
@@ -47,7 +49,7 @@ async def list_command(cluster: ClusterClient, as_json: bool) -> None:
         ],
         ("user", "mechanism", "iterations"),
         as_json=as_json,
-        nothing="no users with passwords",
+        nothing="No SCRAM users found.",
     )
 
 
@@ -59,7 +61,7 @@ async def list_command(cluster: ClusterClient, as_json: bool) -> None:
     show_envvar=True,
     prompt=True,
     hide_input=True,
-    help="It is asked for if left out, which others cannot see.",
+    help="New password. Omit this option to be prompted, which keeps the password out of the process list.",
 )
 @click.option(
     "--sasl",
@@ -67,7 +69,7 @@ async def list_command(cluster: ClusterClient, as_json: bool) -> None:
     type=click.Choice(MECHANISMS, case_sensitive=False),
     default=MECHANISMS[0],
     show_default=True,
-    help="How the user logs in.",
+    help="SCRAM mechanism of the credential.",
 )
 @client_command
 async def set_command(cluster: ClusterClient, name: str, password: str, mechanism: str) -> None:
@@ -78,7 +80,7 @@ async def set_command(cluster: ClusterClient, name: str, password: str, mechanis
       blumfeld users set alice --password secret
     """
     await set_password(cluster, name, password, mechanism)
-    click.echo(f"{name} has a new password")
+    click.echo(f"Set the password of {name}")
 
 
 @command.command("remove")
@@ -93,6 +95,6 @@ async def remove(cluster: ClusterClient, name: str) -> None:
     """
     found = next((user for user in await list_users(cluster) if user.name == name), None)
     if found is None:
-        raise click.ClickException(f"there is no user {name}\n`blumfeld users` lists them")
+        raise click.ClickException(f"User {name} does not exist.\nUse `blumfeld users` to list the users.")
     await remove_user(cluster, name, found.mechanisms)
-    click.echo(f"removed {name}")
+    click.echo(f"Removed user {name}")

@@ -37,7 +37,13 @@ def main(arguments: Sequence[str]) -> int:
         parser.add_argument(f"--{name}", action="append", default=[], type=str.strip)
     for name in (*_ROLES, "force"):
         parser.add_argument(f"--{name}", action="store_true")
-    parser.add_argument("--cluster", nargs="?", const="", metavar="kafka-cluster", help="A name is ignored.")
+    parser.add_argument(
+        "--cluster",
+        nargs="?",
+        const="",
+        metavar="kafka-cluster",
+        help="Select the cluster resource. Any name given is ignored.",
+    )
     parser.add_argument("--operation", action="append", default=[], type=_operation)
     patterns = ("literal", "prefixed", "match", "any")
     parser.add_argument("--resource-pattern-type", type=str.lower, choices=patterns, default="literal")
@@ -155,7 +161,9 @@ def _confirm(question: str) -> bool:
     print(question, flush=True)
     answer = sys.stdin.readline()
     if not answer:
-        raise ValueError("no ACLs were removed, because standard input has no answer. Use --force in scripts.")
+        raise ValueError(
+            "no ACLs were removed, because standard input ended before the confirmation. Use --force in scripts."
+        )
     return answer.strip().lower() == "y"
 
 

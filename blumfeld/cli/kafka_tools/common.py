@@ -40,12 +40,14 @@ class ToolParser(ArgumentParser):
     """A parser with the options that all tools have. It accepts `--name value` and `--name=value`."""
 
     def __init__(self, prog: str, **attributes: Any) -> None:
-        super().__init__(prog, description=f"A stand-in for {prog} with the options below.", **attributes)
+        super().__init__(
+            prog, description=f"Blumfeld's emulation of {prog}. Only the options below are supported.", **attributes
+        )
         self._needs_cluster = False
         self.add_argument("--version", action=_PrintVersion, nargs=0, default=SUPPRESS, help="Print the Kafka version.")
 
     def error(self, message: str) -> NoReturn:
-        self.exit(2, f"{self.prog}: {message}\nRun `{self.prog} --help` for the options that this stand-in supports.\n")
+        self.exit(2, f"{self.prog}: {message}\nRun `{self.prog} --help` for the supported options.\n")
 
     def add_bootstrap(self, *synonyms: str, config_synonyms: Sequence[str] = ()) -> None:
         """Add the options that select a cluster and authenticate with it."""
@@ -54,7 +56,7 @@ class ToolParser(ArgumentParser):
             "--bootstrap-server", *synonyms, dest="bootstrap", action=SingleValue, type=with_hosts, metavar="HOST:PORT"
         )
         names = ("--command-config", "--producer.config", "--consumer.config", *config_synonyms)
-        self.add_argument(*names, dest="command_config", metavar="FILE", help="Client properties.")
+        self.add_argument(*names, dest="command_config", metavar="FILE", help="Client properties file.")
         self.add_argument("--zookeeper", type=self._reject_zookeeper, help=SUPPRESS)
 
     def _reject_zookeeper(self, _: str) -> NoReturn:

@@ -54,7 +54,7 @@ def main(arguments: Sequence[str]) -> int:
         parser.add_argument(f"--{kind[:-1]}", dest=kind, type=_entity_name, metavar="NAME")
         if kind in _HAVE_DEFAULTS:
             parser.add_argument(f"--{kind[:-1]}-defaults", dest=kind, action="store_const", const=DEFAULT_ENTITY)
-    parser.add_argument("--all", action="store_true", help="Describe static and default configs too.")
+    parser.add_argument("--all", action="store_true", help="Include static and default configs.")
     parser.add_argument("--add-config", action="append", default=[], metavar="NAME=VALUE,NAME=[A,B]")
     parser.add_argument("--add-config-file", metavar="FILE")
     parser.add_argument("--delete-config", action="append", default=[], metavar="NAME,NAME")

@@ -21,7 +21,7 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument("--partition", type=int)
     parser.add_argument("--from-beginning", action="store_true")
     parser.add_argument("--max-messages", type=int, default=-1)
-    parser.add_argument("--timeout-ms", type=int, help="End where no record comes for so long.")
+    parser.add_argument("--timeout-ms", type=int, help="Exit if no record arrives within this many milliseconds.")
     parser.add_argument("--property", "--formatter-property", action="append", default=[], metavar="NAME=VALUE")
     options = parser.parse(arguments)
     properties = parse_tool_properties(parser, options.property, ("print.key", "key.separator"))
@@ -46,7 +46,7 @@ def main(arguments: Sequence[str]) -> int:
                 sys.stdout.flush()
                 count += 1
         except TimeoutError:
-            print(f"no record for {options.timeout_ms} ms", file=sys.stderr)
+            print(f"No record received within {options.timeout_ms} ms", file=sys.stderr)
         finally:
             print(f"Processed a total of {count} messages", file=sys.stderr)
 

@@ -29,6 +29,6 @@ def main(arguments: Sequence[str]) -> int:
                     print(f"Expected {options.brokers} brokers but found only {found}.")
                     await asyncio.sleep(1)
         except TimeoutError:
-            raise ValueError(f"not ready after {options.timeout:g} s") from None
+            raise ValueError(f"the cluster is not ready after {options.timeout:g} s") from None
 
     return run_with_client(options, wait, options.timeout)

@@ -11,7 +11,7 @@ def main(arguments: Sequence[str]) -> int:
     """Run the tool and return its exit code."""
     import socket
 
-    parser = ArgumentParser("nc", description="Whether somebody listens on a port: nothing else is served here.")
+    parser = ArgumentParser("nc", description="Check whether a TCP port is open. Only -z is supported.")
     parser.add_argument("-z", action="store_true", required=True)
     for ignored in "vn4":
         parser.add_argument(f"-{ignored}", action="store_true")
