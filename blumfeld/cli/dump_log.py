@@ -39,7 +39,7 @@ _NAMED = 8
 def command(files: tuple[str, ...], records: bool, values: str, verifying: bool, as_json: bool) -> None:
     """Print the batches, records, indexes, snapshots and checkpoints in log files. Each FILE can also be a directory.
 
-    \\b
+    \b
     Examples:
       blumfeld dump-log --records ./data/1/orders-0
       blumfeld dump-log --verify ./data

@@ -56,7 +56,7 @@ async def command(
     The preferred replica is the first in the replica list, and is only elected while it is in sync. An unclean election
     leaves partitions that have a leader unchanged. The exit code is 1 if an election fails.
 
-    \\b
+    \b
     Examples:
       blumfeld elect-leaders --all
       blumfeld elect-leaders --unclean --topic orders --partition 0

@@ -21,7 +21,7 @@ def command() -> None:
 
     The cluster must have control ports enabled (blumfeld.control.port).
 
-    \\b
+    \b
     Example:
       blumfeld fault add produce --delay 2 --data ./data
     """
@@ -57,7 +57,7 @@ def command() -> None:
 def add(nodes: Controls, api: str, as_json: bool, **what: Any) -> None:
     """Add a fault for requests of API, or of all APIs. Inter-broker requests are not affected.
 
-    \\b
+    \b
     Examples:
       blumfeld fault add produce --error NOT_LEADER_OR_FOLLOWER --times 2 --data ./data
       blumfeld fault add EndTxn --close reply --nth 1 --control localhost:9999
@@ -73,7 +73,7 @@ def add(nodes: Controls, api: str, as_json: bool, **what: Any) -> None:
 def list_command(nodes: Controls, as_json: bool) -> None:
     """List the faults of each broker and how often each was injected.
 
-    \\b
+    \b
     Example:
       blumfeld fault list --data ./data
     """
@@ -87,7 +87,7 @@ def list_command(nodes: Controls, as_json: bool) -> None:
 def remove(nodes: Controls, fault: str | None, as_json: bool) -> None:
     """Remove the fault with the ID FAULT, or all faults.
 
-    \\b
+    \b
     Example:
       blumfeld fault remove --data ./data
     """

@@ -30,7 +30,7 @@ async def command(
 
     Some upgrades cannot be reverted. The dry run warns about those.
 
-    \\b
+    \b
     Examples:
       blumfeld features
       blumfeld features --release 4.3 --execute

@@ -123,7 +123,7 @@ def command(
     `blumfeld up` formats new directories automatically. Use this command to choose the cluster ID, initial voters,
     users or feature levels.
 
-    \\b
+    \b
     Examples:
       blumfeld format --brokers 3 --data ./cluster
       blumfeld format --config server.properties --standalone

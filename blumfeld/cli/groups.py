@@ -27,7 +27,7 @@ async def command(cluster: ClusterClient, group: str | None, as_json: bool, **ch
 
     With --reset, reset the offsets of an inactive group. The reset is a dry run unless --execute is given.
 
-    \\b
+    \b
     Examples:
       blumfeld groups
       blumfeld groups billing

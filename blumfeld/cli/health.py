@@ -37,7 +37,7 @@ def command(profile: str, config_file: str | None, settings: tuple[str, ...], ti
 
     The listener is taken from the KAFKA_* environment variables, --config and --set.
 
-    \\b
+    \b
     Example:
       blumfeld health --config server.properties
     """

@@ -107,7 +107,7 @@ def cli(**for_the_command: object) -> None:
 
     Use `blumfeld COMMAND --help` for the options of a command.
 
-    \\b
+    \b
     Examples:
       blumfeld up
       blumfeld produce orders hello

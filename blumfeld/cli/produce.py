@@ -132,7 +132,7 @@ async def command(
 
     A missing topic is created if the cluster allows automatic topic creation.
 
-    \\b
+    \b
     Examples:
       blumfeld produce orders first second
       blumfeld produce orders --key customer-1 '{"amount": 10}'

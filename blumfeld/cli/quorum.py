@@ -52,7 +52,7 @@ def _address(context: click.Context, parameter: click.Parameter, text: str | Non
 async def command(cluster: ClusterClient, add: tuple[int, str, int] | None, remove: int | None, as_json: bool) -> None:
     """Show the voters and observers of the controller quorum with their lag, or add or remove a voter.
 
-    \\b
+    \b
     Examples:
       blumfeld quorum
       blumfeld quorum --add 4@localhost:9193

@@ -54,7 +54,7 @@ def _entity(user: str | None, client_id: str | None, ip: str | None) -> Entity:
 def command(context: click.Context, as_json: bool, bootstrap: str, command_config: str | None) -> None:
     """List, set and remove client quotas. Without a subcommand, list all quotas.
 
-    \\b
+    \b
     Examples:
       blumfeld quotas
       blumfeld quotas set --user alice producer_byte_rate=1000000
@@ -69,7 +69,7 @@ def command(context: click.Context, as_json: bool, bootstrap: str, command_confi
 async def list_command(cluster: ClusterClient, as_json: bool) -> None:
     """List the quotas of all users, client IDs and IP addresses.
 
-    \\b
+    \b
     Example:
       blumfeld quotas list --json
     """
@@ -98,7 +98,7 @@ async def set_command(
 ) -> None:
     """Set quotas for a user, client ID or IP address. Each broker enforces them separately.
 
-    \\b
+    \b
     Examples:
       blumfeld quotas set --user alice producer_byte_rate=1000000
       blumfeld quotas set --user '*' --client-id reports request_percentage=20
@@ -117,7 +117,7 @@ async def remove(
 ) -> None:
     """Remove the named quotas of a user, client ID or IP address, or all of its quotas if no NAME is given.
 
-    \\b
+    \b
     Example:
       blumfeld quotas remove --user alice producer_byte_rate
     """

@@ -87,7 +87,7 @@ async def command(
     Prints a plan that respects racks and copies as few replicas as possible. With --execute, applies the plan and waits
     until it is complete. Clients keep working during a reassignment.
 
-    \\b
+    \b
     Examples:
       blumfeld reassign --execute    # rebalance all topics
       blumfeld reassign --replication-factor 3 --execute

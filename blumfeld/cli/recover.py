@@ -98,7 +98,7 @@ def command() -> None:
     Select the nodes as for `up`: with --data, --config, --set or KAFKA_* variables. Every subcommand is a dry run
     unless --execute is given, and backs up the metadata before it changes anything.
 
-    \\b
+    \b
     Example:
       blumfeld recover quorum --data ./data
     """
@@ -119,7 +119,7 @@ def quorum(node: int | None, metadata: str | None, execute: bool, **where: Any) 
 
     All controllers must be stopped. Metadata changes that only the lost voters had are lost.
 
-    \\b
+    \b
     Example:
       blumfeld recover quorum --data ./data --execute
     """
@@ -140,7 +140,7 @@ def quorum(node: int | None, metadata: str | None, execute: bool, **where: Any) 
 def rejoin(node: int | None, cluster_id: str | None, execute: bool, **where: Any) -> None:
     """Clear a former voter's metadata so that it can join the rebuilt quorum. Its partition logs are kept.
 
-    \\b
+    \b
     Example:
       blumfeld recover rejoin --config server.properties
     """
@@ -166,7 +166,7 @@ def strays(topics: tuple[str, ...], new_name: str | None, execute: bool, **where
 
     An existing log that has records is never replaced.
 
-    \\b
+    \b
     Example:
       blumfeld recover strays --data ./data --topic orders
     """
@@ -185,7 +185,7 @@ def strays(topics: tuple[str, ...], new_name: str | None, execute: bool, **where
 def copy(port: int | None, cluster_id: str | None, execute: bool, **where: Any) -> None:
     """Give a copied data directory its own cluster ID, quorum and ports, so that it can run alongside the original.
 
-    \\b
+    \b
     Example:
       blumfeld recover copy --data ./data --execute
     """

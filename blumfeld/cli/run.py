@@ -58,7 +58,7 @@ def _run(words: Sequence[str], for_up: Sequence[str]) -> None:
     Accepts the options of `blumfeld up`. The exit code is that of CMD. If the cluster is secured,
     $BLUMFELD_COMMAND_CONFIG is the path of a client properties file.
 
-    \\b
+    \b
     Examples:
       blumfeld run -- pytest
       blumfeld run --brokers 3 -- npm test

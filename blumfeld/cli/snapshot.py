@@ -19,7 +19,7 @@ def command() -> None:
 
     Brokers keep snapshots in memory. The cluster must have control ports enabled (blumfeld.control.port).
 
-    \\b
+    \b
     Example:
       blumfeld snapshot save before-test --data ./data
     """
@@ -31,7 +31,7 @@ def command() -> None:
 def save(nodes: Controls, name: str) -> None:
     """Save the cluster's state as NAME, replacing any snapshot with that name. The default NAME is `snapshot`.
 
-    \\b
+    \b
     Example:
       blumfeld snapshot save before-test --data ./data
     """
@@ -44,7 +44,7 @@ def save(nodes: Controls, name: str) -> None:
 def restore(nodes: Controls, name: str) -> None:
     """Restore the snapshot NAME and discard all later changes. Clients stay connected.
 
-    \\b
+    \b
     Example:
       blumfeld snapshot restore before-test --data ./data
     """
@@ -57,7 +57,7 @@ def restore(nodes: Controls, name: str) -> None:
 def list_command(nodes: Controls, as_json: bool) -> None:
     """List the saved snapshots of each broker.
 
-    \\b
+    \b
     Example:
       blumfeld snapshot list --data ./data
     """

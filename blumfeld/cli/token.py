@@ -38,7 +38,7 @@ def _seconds(context: click.Context, parameter: click.Parameter, text: str) -> f
 def command(name: str, expires: float, scopes: tuple[str, ...], data: str | None, bootstrap: str) -> None:
     """Print an OAuth bearer token for the user NAME, valid for a local cluster started with `blumfeld up --oauth`.
 
-    \\b
+    \b
     Example:
       blumfeld token alice --expires 10m
     """

@@ -42,7 +42,7 @@ def command(context: click.Context, as_json: bool, internal: bool, bootstrap: st
 
     Options can be given before or after the subcommand. The one after it takes precedence.
 
-    \\b
+    \b
     Examples:
       blumfeld topics
       blumfeld topics create orders --partitions 3
@@ -60,7 +60,7 @@ def command(context: click.Context, as_json: bool, internal: bool, bootstrap: st
 async def list_topics(cluster: ClusterClient, as_json: bool, internal: bool) -> None:
     """List topics with their partition count and replication factor.
 
-    \\b
+    \b
     Example:
       blumfeld topics list --internal
     """
@@ -105,7 +105,7 @@ async def create(
 ) -> None:
     """Create a topic and wait until its partition leaders are ready.
 
-    \\b
+    \b
     Example:
       blumfeld topics create orders --partitions 3 --config retention.ms=86400000
     """
@@ -139,7 +139,7 @@ async def alter(
 
     Adding partitions changes which partition a key is written to. `blumfeld reassign` changes the replication factor.
 
-    \\b
+    \b
     Example:
       blumfeld topics alter orders --partitions 6 --config retention.ms=3600000
     """
@@ -175,7 +175,7 @@ async def alter(
 async def delete(cluster: ClusterClient, name: tuple[str, ...], as_json: bool) -> None:
     """Delete topics and their records. If one deletion fails, the other topics are still deleted.
 
-    \\b
+    \b
     Example:
       blumfeld topics delete orders
     """

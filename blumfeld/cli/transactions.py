@@ -30,7 +30,7 @@ async def command(cluster: ClusterClient, transaction: str | None, abort: bool, 
     TRANSACTION is a transactional ID. A hanging transaction, which no coordinator knows about, is identified by its
     producer ID.
 
-    \\b
+    \b
     Examples:
       blumfeld transactions
       blumfeld transactions payments-1 --abort

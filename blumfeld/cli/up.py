@@ -139,7 +139,7 @@ def command(
 ) -> None:
     """Start a broker or a cluster, by default on 127.0.0.1:9092. Press Ctrl-C to stop.
 
-    \\b
+    \b
     Examples:
       blumfeld up
       blumfeld up --brokers 3 --data ./cluster --console

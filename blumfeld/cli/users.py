@@ -22,7 +22,7 @@ PASSWORD = "BLUMFELD_PASSWORD"  # noqa: S105  a variable name, not a secret
 def command(context: click.Context, as_json: bool, bootstrap: str, command_config: str | None) -> None:
     """List, create and remove SCRAM users, and change their passwords. Without a subcommand, list the users.
 
-    \\b
+    \b
     Examples:
       blumfeld users
       blumfeld users set alice --password secret
@@ -37,7 +37,7 @@ def command(context: click.Context, as_json: bool, bootstrap: str, command_confi
 async def list_command(cluster: ClusterClient, as_json: bool) -> None:
     """List SCRAM users and their mechanisms.
 
-    \\b
+    \b
     Example:
       blumfeld users list --json
     """
@@ -75,7 +75,7 @@ async def list_command(cluster: ClusterClient, as_json: bool) -> None:
 async def set_command(cluster: ClusterClient, name: str, password: str, mechanism: str) -> None:
     """Create the user NAME, or change that user's password.
 
-    \\b
+    \b
     Example:
       blumfeld users set alice --password secret
     """
@@ -89,7 +89,7 @@ async def set_command(cluster: ClusterClient, name: str, password: str, mechanis
 async def remove(cluster: ClusterClient, name: str) -> None:
     """Remove all SCRAM credentials of the user NAME.
 
-    \\b
+    \b
     Example:
       blumfeld users remove alice
     """
