@@ -1,1 +1,1 @@
-"""The console: web pages about one cluster, from a process of its own. `docs/console.md` says how a page is added."""
+"""The web console for one cluster, which runs in its own process."""

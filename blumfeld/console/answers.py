@@ -1,6 +1,9 @@
-"""What several browsers ask at once is asked once, and kept for a moment: ten cost the brokers what one does.
+"""A short-lived cache of broker responses, shared by all browsers.
 
-Owns the questions that are on their way. Invariant: after `forget`, nobody gets what was asked for before.
+Concurrent lookups of the same key share one request, so ten browsers load the brokers no more than one. The cache owns
+the tasks of its in-flight requests.
+
+Invariant: after `invalidate`, no new lookup returns the result of a request that started earlier.
 """
 
 from __future__ import annotations
@@ -17,18 +20,18 @@ T = TypeVar("T")
 
 KEPT_S: Final = 3.0
 MOST: Final = 200
-"""Answers that are kept; the oldest go first."""
+"""The maximum number of cached results. The oldest are evicted first."""
 
 
 class _Answer:
     def __init__(self, task: asyncio.Future[Any]) -> None:
         self.task = task
         self.until: float | None = None
-        """When it is too old; None while it is awaited."""
+        """The monotonic time at which the entry expires, or None while its request is in flight."""
 
 
 class Answers:
-    """Answers by what was asked."""
+    """A cache of request results that expire after `TTL_S` seconds."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -36,7 +39,10 @@ class Answers:
         self._asking: set[asyncio.Future[Any]] = set()
 
     async def of(self, question: Hashable, ask: Callable[[], Awaitable[T]]) -> T:
-        """What `ask` answers, or answered a moment ago to somebody else. A failure is told to those who wait for it."""
+        """Return the cached result for `key`, or call `load` and cache its result.
+
+        An exception propagates to all current waiters and is not cached.
+        """
         known = self._known.get(question)
         if known is None or (known.until is not None and known.until < self._clock.monotonic()):
             self._known.pop(question, None)
@@ -56,11 +62,11 @@ class Answers:
             del self._known[question]
 
     def forget(self) -> None:
-        """Something was changed."""
+        """Drop all cached results, for example after a change to the cluster."""
         self._known.clear()
 
     async def close(self) -> None:
-        """End what is still asked."""
+        """Cancel the in-flight requests and wait for them to finish."""
         asking = list(self._asking)
         for task in asking:
             task.cancel()

@@ -1,6 +1,6 @@
-"""The console as an ASGI app: the pages, what ships with them, and the door before all of it.
+"""The console's ASGI application: pages and static files behind the security middleware.
 
-Owns the headers of every answer, and what is said where there is no page or where we have a defect.
+This module also sets the headers of every response and handles unknown paths and unexpected exceptions.
 """
 
 from __future__ import annotations
@@ -30,11 +30,11 @@ if TYPE_CHECKING:
 _log = logging.getLogger(__name__)
 
 _OPEN = ("/login", "/static/")
-"""What somebody gets who has not logged in."""
+"""The path prefixes that are served without authentication."""
 
 
 def make_app(console: Console) -> ASGIApp:
-    """The app of one console."""
+    """Create the ASGI application for a console."""
     first = next(page.path for page in console.pages if page.title and not page.menu)
 
     async def start(request: Request) -> Response:
@@ -57,7 +57,7 @@ def make_app(console: Console) -> ASGIApp:
 
 
 class _Guarded:
-    """Asks the door first."""
+    """ASGI middleware that checks origin and authentication, adds security headers and handles unexpected errors."""
 
     def __init__(self, app: ASGIApp, console: Console) -> None:
         self._app = app
@@ -83,8 +83,8 @@ class _Guarded:
             response = self._refusal(request) or self._app
             await response(scope, receive, answer)
         except ClientDisconnect:
-            pass  # whoever asked has gone
-        except Exception:  # noqa: BLE001  it is logged, and the others' pages go on
+            pass  # the client disconnected
+        except Exception:  # noqa: BLE001  log the error and keep serving other requests
             _log.exception("a page failed: %s", request.url.path)
             if not has_begun:
                 why = "The console has a defect: its log says more. Nothing is known to have been changed."
@@ -92,12 +92,12 @@ class _Guarded:
                 await PlainTextResponse(why, status)(scope, receive, answer)
 
     def _refusal(self, request: Request) -> Response | None:
-        """What is answered instead of a page; None: nothing."""
+        """Return a 403 response or a login redirect if the request is not allowed, or None if it is."""
         door = self._console.door
         why = door.refusal(request.method, request.headers)
         if why:
             return PlainTextResponse(why, HTTPStatus.FORBIDDEN)
-        path: str = request.scope["path"]  # that of `request.url` is up to the Host header in older Starlettes
+        path: str = request.scope["path"]  # older Starlette versions let the Host header alter `request.url.path`
         if door.knows(request.cookies.get(door.cookie, "")) or path.startswith(_OPEN):
             return None
         wanted = f"{path}?{request.url.query}" if request.url.query else path

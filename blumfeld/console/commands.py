@@ -1,4 +1,4 @@
-"""The command lines that do the same as a page, for who wants to do it again or in a script."""
+"""Build the CLI commands that pages show as the equivalent of their actions."""
 
 from __future__ import annotations
 
@@ -10,10 +10,13 @@ if TYPE_CHECKING:
 
 
 def command(visit: Visit, *words: object) -> str:
-    """`command(visit, "groups", "kitchen")` → `blumfeld groups kitchen -b HOST:PORT`, as shells take it."""
+    """Return a shell-quoted `blumfeld` command line with the bootstrap servers appended.
+
+    For example, `command(visit, "groups", "kitchen")` returns `blumfeld groups kitchen -b HOST:PORT`.
+    """
     return shlex.join(("blumfeld", *map(str, words), "-b", visit.servers))
 
 
 def controlling(visit: Visit, *words: object) -> str:
-    """The same for what goes by control ports: `controlling(visit, "clock", "freeze")`."""
+    """Return a shell-quoted command line for a command that uses the control ports, such as `clock freeze`."""
     return shlex.join(("blumfeld", *map(str, words), *visit.controls.options))

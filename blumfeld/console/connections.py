@@ -1,6 +1,7 @@
-"""Clients, as several brokers know their connections: one client is who has the same name, software, address and user.
+"""Group the connections that brokers report into clients.
 
-Pure. What brokers tell is that of the control ports' verb `clients`.
+Connections belong to the same client if they have the same client ID, software, host and user. The input is the
+response of the control ports' `clients` endpoint. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from typing import Any, Final, NamedTuple
 from blumfeld.protocol.errors import ErrorCode
 
 LATELY_MS: Final = 60_000
-"""An error, or a wait, is one of now for so long."""
+"""How long an error or a throttle counts as recent."""
 
 _CURES: Final[Mapping[str, str]] = {
     "NOT_ENOUGH_REPLICAS": "Nothing was written, as fewer replicas are in sync than min.insync.replicas wants.",
@@ -29,11 +30,11 @@ _CURES: Final[Mapping[str, str]] = {
     "TOPIC_AUTHORIZATION_FAILED": "No ACL allows it, or one forbids it.",
     "GROUP_AUTHORIZATION_FAILED": "No ACL allows it, or one forbids it.",
 }
-"""What errors mean to who uses a client, where Kafka's own words do not tell."""
+"""Explanations of the error codes whose standard Kafka message is not helpful to application developers."""
 
 
 class Who(NamedTuple):
-    """What makes a client one."""
+    """The fields that identify a client across connections and brokers."""
 
     client_id: str
     software: str
@@ -42,7 +43,7 @@ class Who(NamedTuple):
 
 
 class Connection(NamedTuple):
-    """One connection of a client."""
+    """One connection between a client and a broker."""
 
     broker: int
     port: int
@@ -55,7 +56,7 @@ class Connection(NamedTuple):
 
 @dataclass(slots=True)
 class Refusal:
-    """What a client was refused, once or again and again."""
+    """All occurrences of one error code that a client received from one API."""
 
     api: str
     error: str
@@ -66,14 +67,17 @@ class Refusal:
 
     @property
     def why(self) -> str:
-        """What it means."""
+        """An explanation of the error code, or an empty string if the code is unknown."""
         known = ErrorCode.__members__.get(self.error)
         return _CURES.get(self.error) or ("" if known is None else known.text)
 
 
 @dataclass(slots=True)
 class Client:
-    """A client, by all of its connections. Topics and groups come with when it last had to do with them."""
+    """A client's activity, merged from all of its connections.
+
+    `writes` and `reads` map each topic to the time of the last access, in Unix milliseconds.
+    """
 
     who: Who
     connections: list[Connection] = field(default_factory=list)
@@ -82,31 +86,31 @@ class Client:
     groups: set[str] = field(default_factory=set)
     transactions: set[str] = field(default_factory=set)
     throttled: tuple[int, int] = (0, 0)
-    """When a quota had it wait last, and for how long (ms)."""
+    """The time and the duration of the most recent quota throttle, both in milliseconds."""
     refusals: dict[tuple[str, str], Refusal] = field(default_factory=dict)
 
     @property
     def is_open(self) -> bool:
-        """Whether it is there."""
+        """Whether the client has at least one open connection."""
         return any(each.is_open for each in self.connections)
 
     @property
     def last_ms(self) -> int:
-        """When it last asked for something; 0: not since brokers look."""
+        """The time of the client's last request, or 0 if it has sent none since request logging began."""
         return max(each.last_ms for each in self.connections)
 
     def throttled_ms(self, now_ms: int) -> int:
-        """For how long a quota had it wait just now; 0: none did."""
+        """Return the duration of the last quota throttle if it was recent, or 0 otherwise."""
         at_ms, wait_ms = self.throttled
         return wait_ms if now_ms - at_ms < LATELY_MS else 0
 
     @property
     def last_refusal(self) -> Refusal | None:
-        """The newest."""
+        """The most recent error that the client received, if any."""
         return max(self.refusals.values(), key=lambda each: each.last_ms, default=None)
 
     def add(self, broker: int, told: Mapping[str, Any]) -> None:
-        """One more connection."""
+        """Merge one connection, as reported by `broker`, into this client."""
         self.connections.append(
             Connection(
                 broker,
@@ -139,7 +143,7 @@ class Client:
 
 
 def clients(told: Mapping[int, Iterable[Mapping[str, Any]]]) -> list[Client]:
-    """All clients; `told`: what the verb answered, by broker."""
+    """Build the list of clients from each broker's response to the `clients` endpoint."""
     found: dict[Who, Client] = {}
     for broker, answer in told.items():
         for each in answer:
@@ -150,7 +154,7 @@ def clients(told: Mapping[int, Iterable[Mapping[str, Any]]]) -> list[Client]:
 
 
 def some(names: Iterable[str], most: int = 3) -> str:
-    """`orders, bills and 4 more`."""
+    """Join the first `limit` names in sorted order and count the rest, as in `bills, orders and 4 more`."""
     known = sorted(names)
     more = len(known) - most
     return ", ".join(known[:most]) + (f" and {more} more" if more > 0 else "")

@@ -1,4 +1,4 @@
-"""What all visits of one console share."""
+"""The state that all requests to one console share."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ READERS: Final = 2
 
 
 class Console:
-    """One console of one cluster.
+    """The web console of one cluster.
 
     Args:
-        connect: makes a client of the cluster. There are two: one for what pages ask, one for the overview.
-        door: who is answered.
-        is_read_only: whether nothing may be changed.
-        controls: the control ports, where there are some.
-        schemas: how records are read that are neither text nor JSON.
+        connect: Creates a cluster client. It is called twice: once for page requests and once for the overview.
+        auth: Decides which HTTP requests are allowed.
+        is_read_only: Whether to reject all changes to the cluster.
+        controls: The nodes' control ports, if they have any.
+        schemas: The Avro and Protobuf schemas for decoding records.
     """
 
     def __init__(
@@ -50,12 +50,12 @@ class Console:
         self.disturbances = Disturbances(self.controls, self.answers)
         self.schemas = Schemas() if schemas is None else schemas
         self.turns = asyncio.Semaphore(READERS)
-        """Of who reads records: one answer of a broker may have many megabytes."""
+        """Limits concurrent record scans, because one fetch response can take many megabytes."""
         self.pages = pages()
         self.templates = Templates(self.pages)
 
     async def close(self) -> None:
-        """End what is on its way, and the connections."""
+        """Cancel in-flight requests and close the broker connections."""
         await self.answers.close()
         await self.overview.close()
         await self.cluster.close()

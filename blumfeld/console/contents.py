@@ -1,6 +1,8 @@
-"""Keys and values as pages show them: what their bytes are, and that as text, JSON in folds, or hex.
+"""Detect the format of record keys and values, and render them as text, collapsible JSON or a hex dump.
 
-Pure. Invariant: whatever the bytes are, what comes out is a few thousand characters at most, and says where it was cut.
+This module does no I/O.
+
+Invariant: the output has a bounded size for any input and is marked if it was truncated.
 """
 
 from __future__ import annotations
@@ -11,24 +13,24 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 VIEWS: Final = {"": "as it is", "text": "as text", "json": "as JSON", "hex": "as bytes"}
-"""What a URL may ask for, and what it is called."""
+"""The values of the `as` query parameter and their labels."""
 LARGEST_JSON: Final = 1 << 20
-"""Bytes; a larger text is shown as text."""
+"""The size in bytes above which JSON is shown as plain text."""
 LINE: Final = 250
-"""Characters of the line that stands for all."""
+"""The maximum number of characters in a one-line summary."""
 MOST_FOLDS: Final = 400
 DEEPEST: Final = 30
 OPEN_DEPTH: Final = 2
-"""How deep folds are open at first."""
+"""The number of JSON nesting levels that are expanded initially."""
 _HEX_ROW: Final = 16
 _SIGNED: Final = {4: "int32", 8: "int64"}
 _CONTROLS: Final = {chr(code) for code in range(32)} - set("\t\n\r\x1b")
 _FRAME: Final = 5
-"""Bytes before what a schema registry's client has written: a zero, and the schema's id."""
+"""The length of the schema registry prefix: a zero magic byte and a four-byte schema ID."""
 
 
 class Fold(NamedTuple):
-    """A line of JSON: "line", or one that "opens" and one that "closes" what can be folded."""
+    """One line of rendered JSON. `kind` is "line", or "opens" or "closes" for the ends of a collapsible block."""
 
     kind: str
     text: str
@@ -36,19 +38,19 @@ class Fold(NamedTuple):
 
 
 class Seen(NamedTuple):
-    """Bytes as they are shown: in `folds` where there are some, else as `text`."""
+    """A key or value prepared for display: collapsible JSON lines if there are any, and `text` otherwise."""
 
     kind: str
     line: str
     text: str = ""
     folds: Sequence[Fold] = ()
     is_cut: bool = False
-    """Whether there is more than is shown."""
+    """Whether the content was truncated."""
     trouble: str = ""
 
 
 class Opened(NamedTuple):
-    """What a schema, or Kafka itself, makes of bytes, as `plain` has it; or why it cannot."""
+    """The result of decoding bytes with a schema or an internal record format: a JSON-like value or an error."""
 
     kind: str
     value: Any = None
@@ -56,7 +58,7 @@ class Opened(NamedTuple):
 
 
 def seen(data: bytes | None, view: str = "", most: int = 4096, opened: Opened | None = None) -> Seen:
-    """Show bytes: the first `most`."""
+    """Prepare a key or value for display in the given view, truncated to `limit` bytes."""
     if data is None:
         return Seen("null", "null")
     trouble = ""
@@ -64,7 +66,7 @@ def seen(data: bytes | None, view: str = "", most: int = 4096, opened: Opened | 
         trouble = opened.trouble
         if not trouble:
             return _json(opened.kind, opened.value, most)
-    framed = schema_id(data) if len(data) not in _SIGNED else None  # a number is more likely
+    framed = schema_id(data) if len(data) not in _SIGNED else None  # 4 or 8 bytes are more likely an integer
     if not view:
         view = _recognised(data, framed is not None)
     start = data[:most]
@@ -92,14 +94,14 @@ def seen(data: bytes | None, view: str = "", most: int = 4096, opened: Opened | 
 
 
 def schema_id(data: bytes) -> int | None:
-    """The id in front of what a schema registry's client has written; None where it does not look like that."""
+    """Return the schema ID from a schema registry prefix, or None if the data has no such prefix."""
     if len(data) <= _FRAME or data[0]:
         return None
     return int.from_bytes(data[1:_FRAME], "big") or None
 
 
 def _recognised(data: bytes, is_framed: bool) -> str:
-    """How to show it where nobody has said so."""
+    """Choose the view that suits the data: "json", "number", "hex" or "text"."""
     start = data[:4096]
     try:
         text = codecs.getincrementaldecoder("utf-8")().decode(start, len(start) == len(data))
@@ -108,7 +110,7 @@ def _recognised(data: bytes, is_framed: bool) -> str:
     if is_framed and data[_FRAME:].lstrip()[:1] in (b"{", b"["):
         return "json"
     if "\0" in text or sum(letter in _CONTROLS for letter in text) * 8 > len(text):
-        is_small = data[0] in (0, 255)  # positive or negative; others are more likely something else
+        is_small = data[0] in (0, 255)  # small integers of either sign start with 0x00 or 0xff
         return "number" if len(data) in _SIGNED and is_small else "hex"
     return "json" if text.lstrip()[:1] in ("{", "[") and text and _is_json(data) else "text"
 
@@ -124,13 +126,13 @@ def _is_json(data: bytes) -> bool:
 
 
 def _line(text: str) -> str:
-    """Its beginning in one line."""
+    """Return the start of `text` as a single line with collapsed whitespace."""
     short = " ".join(text[: LINE * 2].split())
     return short if len(short) <= LINE and len(text) <= LINE * 2 else f"{short[:LINE]} …"
 
 
 def hex_dump(data: bytes) -> str:
-    """Sixteen bytes a line: where they are, what they are, and as letters."""
+    """Format a hex dump with 16 bytes per line: the offset, the hex values and the printable characters."""
     lines = []
     for start in range(0, len(data), _HEX_ROW):
         row = data[start : start + _HEX_ROW]
@@ -139,23 +141,23 @@ def hex_dump(data: bytes) -> str:
     return "\n".join(lines)
 
 
-# --- JSON in folds -----------------------------------------------------------------------------------------------
+# --- Collapsible JSON ---
 
 
 class Number(str):
-    """A number as it was written: `1.10`, `NaN`, and any count of digits."""
+    """A JSON number kept as its source text, which preserves `1.10`, `NaN` and arbitrary precision."""
 
     __slots__ = ()
 
 
 class Pairs(list[tuple[str, Any]]):
-    """An object as it was written, with names that are there twice."""
+    """A JSON object kept as a list of name-value pairs, which preserves duplicate names."""
 
     __slots__ = ()
 
 
 def plain(value: Any) -> Any:
-    """Values of other formats as JSON has them: bytes as text, or in hex."""
+    """Convert a decoded value to JSON-compatible types. Bytes become UTF-8 text if possible, and hex otherwise."""
     if isinstance(value, Mapping):
         return Pairs((str(key), plain(each)) for key, each in value.items())
     if isinstance(value, list | tuple | set):
@@ -170,7 +172,7 @@ def plain(value: Any) -> Any:
 
 
 def written(value: Any) -> str:
-    """JSON in one line."""
+    """Serialize a value as a single line of JSON."""
     return "".join(_written(value))
 
 
@@ -195,7 +197,7 @@ def _written(value: Any) -> Iterator[str]:
 
 
 def _json(kind: str, value: Any, most: int) -> Seen:
-    """A value in folds: at most so many characters of them."""
+    """Render a value as collapsible JSON lines of about `limit` characters in total."""
     line = ""
     try:
         for piece in _written(value):
@@ -211,7 +213,10 @@ def _json(kind: str, value: Any, most: int) -> Seen:
 
 
 def _fold(value: Any, name: str, end: str, depth: int, folds: list[Fold], room: list[int]) -> None:
-    """Add the lines of one value. `room`: the characters that are left; below 0, something was left out."""
+    """Append the rendered lines of one JSON value.
+
+    `budget[0]` is the number of characters left. It becomes negative when content is omitted.
+    """
     if isinstance(value, list) and any(isinstance(_own(each), list) or len(value) > 4 for each in value):
         brackets = "{}" if isinstance(value, Pairs) else "[]"
         folds.append(Fold("opens", name + brackets[0], depth < OPEN_DEPTH))
@@ -234,5 +239,5 @@ def _fold(value: Any, name: str, end: str, depth: int, folds: list[Fold], room: 
 
 
 def _own(each: Any) -> Any:
-    """An element, or what stands behind a name."""
+    """Return the value of an object's name-value pair, or an array element unchanged."""
     return each[1] if isinstance(each, tuple) else each

@@ -1,6 +1,7 @@
-"""What somebody has done to the brokers for a test, and how it is taken back: every page says so while it lasts.
+"""Track the active faults and clock changes on all nodes, so that every page can show and undo them.
 
-Owns what was found last. Asks when a page is shown, once for all browsers, and holds up none for longer than a moment.
+The list is refreshed when a page is rendered, with one request shared by all browsers. A page waits for it for at most
+`REFRESH_WAIT_S` seconds.
 """
 
 from __future__ import annotations
@@ -18,13 +19,16 @@ if TYPE_CHECKING:
 
 MOMENT_S: Final = 0.3
 AHEAD_MS: Final = 1000
-"""So far a clock may be from ours without a word."""
+"""The largest offset of a node's clock from real time that is not reported as a fault."""
 FAULT, TROUBLE, CLOCK = "fault", "trouble", "clock"
 _UNDO: Final = {FAULT: "faults/remove", TROUBLE: "troubles/end", CLOCK: "clock/resume"}
 
 
 class Disturbance(NamedTuple):
-    """One thing that is not as it would be. `command`: what does it again; nothing: there is no command for it."""
+    """One active request fault, cluster fault or clock change on a node.
+
+    `command` holds the CLI arguments that recreate the fault. It is empty if the CLI has no such command.
+    """
 
     node: int
     kind: str
@@ -34,17 +38,17 @@ class Disturbance(NamedTuple):
 
 
 class Disturbances:
-    """All that is known of one cluster."""
+    """The active faults of one cluster, as of the last refresh."""
 
     def __init__(self, controls: Controls, answers: Answers) -> None:
         self._controls = controls
         self._answers = answers
         self.known: Sequence[Disturbance] = ()
         self.clocks: Mapping[int, Mapping[str, Any]] = {}
-        """What time it is for each node."""
+        """The state of each node's clock, by node ID."""
 
     async def look(self) -> None:
-        """Ask, if nobody did just now. What a broker says that is slow is known to the next page."""
+        """Refresh the faults unless a recent result is cached. A slow broker's response appears on the next page load."""
         if self._controls:
             with suppress(TimeoutError):
                 async with asyncio.timeout(MOMENT_S):
@@ -62,7 +66,7 @@ class Disturbances:
         ]
 
     async def undo(self, only: str = "") -> int:
-        """Take back all, or what has that id; how many there were."""
+        """Remove all faults, or only the fault whose ID is `only`, and return the number removed."""
         self._answers.forget()
         await self._ask()
         found = [each for each in self.known if not only or each.id == only]

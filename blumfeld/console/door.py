@@ -1,10 +1,10 @@
-"""Who is answered: people and programs of this machine, or who knows the password; and no other web site.
+"""Access control for the console: password authentication, session cookies and cross-site request checks.
 
-Owns the password, the cookie that stands for it, and the token that every form carries. Knows no page.
-
-Invariants: nothing changes by GET (`page.py`), so a link from elsewhere may lead to a page. No script, frame or form of
-another site, nor of another port of this host, is answered. Without a password only addresses and `localhost` are names
-of ours: a page whose name was made to lead here (DNS rebinding) is refused. With one it has no cookie.
+Invariants:
+- GET requests never change anything (see `page.py`), so links from other sites are allowed.
+- Scripts, frames and forms of other sites, including other ports of this host, are rejected.
+- Without a password, the Host header must be `localhost` or an IP address, which prevents DNS rebinding. With a
+  password any host name is allowed, because a rebound page has no session cookie.
 """
 
 from __future__ import annotations
@@ -28,24 +28,28 @@ HEADERS: Final = (
     (b"content-security-policy", _POLICY),
     (b"x-content-type-options", b"nosniff"),
     (b"x-frame-options", b"DENY"),
-    (b"referrer-policy", b"same-origin"),  # with none at all, browsers would not say where a form comes from
+    (b"referrer-policy", b"same-origin"),  # with no-referrer, browsers would hide the origin of forms
     (b"cross-origin-resource-policy", b"same-origin"),
 )
-"""Of every answer."""
+"""The security headers that are added to every response."""
 SESSION_S: Final = 7 * 86_400
 GUESS_S: Final = 1.0
-"""How long a wrong password takes; the next one waits for it."""
+"""The delay after a wrong password. Login attempts are serialized, so the next attempt waits too."""
 MOST_GUESSES: Final = 10
-"""That wait."""
+"""The maximum number of login attempts that can be queued."""
 _READING: Final = ("GET", "HEAD")
 
 
 class Busy(Exception):
-    """Too many passwords are being tried."""
+    """Too many login attempts are in progress."""
 
 
 class Door:
-    """The rules of one console. `password`: empty where there is none; `port`: keeps cookies of consoles apart."""
+    """The authentication and cross-site checks of one console.
+
+    `password` is empty if authentication is disabled. `port` is part of the cookie name, so that consoles on the same
+    host do not share cookies.
+    """
 
     def __init__(self, env: Env, password: str, port: int) -> None:
         self._clock = env.clock
@@ -54,15 +58,18 @@ class Door:
         self._guess = asyncio.Lock()
         self._guesses = 0
         self.cookie = f"blumfeld-{port}"
-        """The name of the cookie that stands for the password."""
+        """The name of the session cookie."""
 
     @property
     def has_password(self) -> bool:
-        """Whether one has to log in."""
+        """Whether users must log in."""
         return bool(self._password)
 
     def refusal(self, method: str, headers: Mapping[str, str]) -> str:
-        """Why a request is not answered, whoever it comes from; empty: it is. `headers`: by names in lower case."""
+        """Check the Host, Origin and Sec-Fetch headers, and return the reason for rejection or an empty string.
+
+        The header names must be lowercase.
+        """
         host = headers.get("host", "")
         if not self._is_ours(host):
             return (
@@ -91,7 +98,9 @@ class Door:
         return True
 
     async def admits(self, password: str) -> bool:
-        """Whether it is the right one. One is tried after the other. Raises Busy."""
+        """Return whether the password is correct. Attempts run one at a time; raises `TooManyAttempts` if too many
+        wait.
+        """
         if self._guesses >= MOST_GUESSES:
             raise Busy("Others are trying passwords just now. Try again in a minute.")
         self._guesses += 1
@@ -105,12 +114,12 @@ class Door:
             self._guesses -= 1
 
     def session(self) -> str:
-        """A cookie for who knew the password."""
+        """Create a signed session cookie value for a user who has logged in."""
         until = str(self._clock.time_ms() // 1000 + SESSION_S)
         return f"{until}.{self._signed('session', until)}"
 
     def knows(self, cookie: str) -> bool:
-        """Whether it is a cookie of ours that is still good; anyone is known where there is no password."""
+        """Return whether the session cookie is genuine and unexpired. Without a password, always return True."""
         if not self._password:
             return True
         until, _, signature = cookie.partition(".")
@@ -118,11 +127,11 @@ class Door:
         return is_ours and int(until) > self._clock.time_ms() // 1000
 
     def token(self, cookie: str) -> str:
-        """What forms carry that we gave to who has this cookie."""
+        """Return the CSRF token for forms that are served to the session with this cookie."""
         return self._signed("form", cookie)
 
     def is_token(self, token: str, cookie: str) -> bool:
-        """Whether a form is one of those."""
+        """Return whether a form's CSRF token belongs to the session with this cookie."""
         return compare_digest(token.encode(errors="replace"), self.token(cookie).encode())
 
     def _signed(self, use: str, text: str) -> str:

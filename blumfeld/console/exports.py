@@ -1,8 +1,12 @@
-"""Records as files: JSON lines, which `blumfeld produce --json` and seed files read again, and CSV for spreadsheets.
+"""Export records as CSV for spreadsheets, or as JSON lines for `blumfeld produce --json` and seed files.
 
-Pure. Invariants: a line says all that its record has, byte for byte (JSON) or as text (CSV). A large value is written
-in pieces, so that it costs no more memory than it has. In CSV a text that a spreadsheet would compute begins with `'`;
-nothing else is changed, and texts stand in quotes, so that an empty one is not a null.
+This module does no I/O.
+
+Invariants:
+- A line holds the complete record: byte for byte in JSON, and as text in CSV.
+- A large value is written in chunks, so it is never copied as a whole.
+- In CSV, text that a spreadsheet would evaluate as a formula gets a leading `'`. Text is always quoted, so that an
+  empty string differs from null.
 """
 
 from __future__ import annotations
@@ -20,14 +24,14 @@ from blumfeld.client.record_json import to_fields
 from blumfeld.console import texts
 
 LARGE: Final = 256 << 10
-"""Bytes; from here on a value is written in pieces."""
-_PIECE: Final = 3 << 14  # a multiple of three, as base64 wants it
+"""The size in bytes from which a value is written in chunks."""
+_PIECE: Final = 3 << 14  # a multiple of three, so base64 chunks need no padding
 _COMPUTED: Final = re.compile(r"[=+\-@\t\r\n＝＋－＠]")
 _NUMBER: Final = re.compile(r"[+-]?[0-9]+(?:\.[0-9]+)?")
 
 
 def json_line(record: Consumed) -> Iterator[bytes]:
-    """One record as `blumfeld consume --json` writes it."""
+    """Yield one record as a JSON line in the format of `blumfeld consume --json`."""
     value = record.value
     if value is None or len(value) < LARGE:
         yield json.dumps(to_fields(record), ensure_ascii=False).encode() + b"\n"
@@ -45,7 +49,7 @@ def json_line(record: Consumed) -> Iterator[bytes]:
 
 
 def csv_line(record: Consumed) -> Iterator[bytes]:
-    """One record as a row of a spreadsheet."""
+    """Yield one record as a CSV row."""
     yield f'"{texts.moment(record.timestamp)}",{record.partition},{record.offset},'.encode()
     yield from _cell(record.key)
     yield b","
@@ -59,7 +63,7 @@ def csv_line(record: Consumed) -> Iterator[bytes]:
 
 
 def _cell(data: bytes | None) -> Iterator[bytes]:
-    """Text in quotes; nothing for null."""
+    """Yield a quoted CSV cell, or nothing for null."""
     if data is None:
         return
     yield b'"'
@@ -73,7 +77,7 @@ def _cell(data: bytes | None) -> Iterator[bytes]:
 
 
 def _text(data: bytes) -> Iterator[str]:
-    r"""Bytes as text, in pieces; `\xff` for what is not UTF-8."""
+    """Decode bytes as UTF-8 in chunks, with backslash escapes for invalid bytes."""
     decoder = codecs.getincrementaldecoder("utf-8")("backslashreplace")
     for start in range(0, len(data), _PIECE):
         piece = decoder.decode(data[start : start + _PIECE], start + _PIECE >= len(data))
@@ -92,7 +96,7 @@ def _is_text(data: bytes) -> bool:
 
 
 class Format(NamedTuple):
-    """A kind of file."""
+    """An export file format."""
 
     title: str
     media_type: str
@@ -105,8 +109,8 @@ FORMATS: Final = {
     "csv": Format(
         "CSV",
         "text/csv; charset=utf-8",
-        codecs.BOM_UTF8 + b'"time","partition","offset","key","value","headers"\r\n',  # or Excel takes it for Latin
+        codecs.BOM_UTF8 + b'"time","partition","offset","key","value","headers"\r\n',  # the BOM makes Excel read UTF-8
         csv_line,
     ),
 }
-"""By the end of the file's name."""
+"""The export formats by file extension."""

@@ -1,4 +1,4 @@
-"""What goes wrong between the console and the cluster, in words that say what to do."""
+"""Translate client errors into the status, title and advice that an error page shows."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from blumfeld.client.errors import (
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 
 TROUBLES: Final = (ClientError, LinkError, ProtocolError)
-"""What the client raises where a cluster does not answer, or not as it was asked to."""
+"""The exceptions that the client raises when the cluster is unreachable or rejects a request."""
 _MISSING: Final = {
     ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
     ErrorCode.GROUP_ID_NOT_FOUND,
@@ -37,7 +37,7 @@ _FORBIDDEN: Final = {
 
 
 class Failure(NamedTuple):
-    """What a page says where it cannot show what was asked for."""
+    """An error as a page shows it: the HTTP status, a title, the cause and an optional hint."""
 
     status: HTTPStatus
     title: str
@@ -46,7 +46,7 @@ class Failure(NamedTuple):
 
 
 def explained(error: Exception, servers: str) -> Failure:
-    """Why there is no answer. `servers`: whom the console asks."""
+    """Describe an exception for display. `servers` is the console's list of bootstrap servers."""
     refused = error if isinstance(error, LoginFailed | HandshakeFailed) else error.__cause__
     if isinstance(refused, LoginFailed | HandshakeFailed):
         cure = "How the console gets in is in the file that it was given by --command-config."

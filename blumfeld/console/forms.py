@@ -1,4 +1,4 @@
-"""What somebody typed into a form. What is wrong with it is a ValueError in words for them, shown above the form."""
+"""Parse and validate submitted forms. Invalid input raises a ValueError, whose message is shown above the form."""
 
 from __future__ import annotations
 
@@ -11,15 +11,15 @@ if TYPE_CHECKING:
     from starlette.requests import Request
 
 LARGEST: Final = 16 << 20
-"""Bytes of a form, of which each character may take nine."""
+"""The maximum size of a form in bytes. URL encoding can take nine bytes per character."""
 LARGEST_OF_STRANGERS: Final = 16 << 10
-"""The same before somebody has logged in."""
+"""The maximum size in bytes of a form from a user who has not logged in."""
 MOST_FIELDS: Final = 10_000
 PATIENCE_S: Final = 30.0
 
 
 class Form(Mapping[str, str]):
-    """The fields by name; one that is not there is empty. Lines end with `\\n`, whatever the browser sends."""
+    """The fields of a submitted form. A missing field reads as an empty string, and CRLF is normalized to LF."""
 
     def __init__(self, fields: Mapping[str, str]) -> None:
         self._fields = {name: value.replace("\r\n", "\n") for name, value in fields.items()}
@@ -37,7 +37,7 @@ class Form(Mapping[str, str]):
         return len(self._fields)
 
     def number(self, name: str, *, least: int = 0, otherwise: int | None = None) -> int:
-        """A whole number; `otherwise` where nothing was typed."""
+        """Parse a field as an integer of at least `least`. Return `default`, if given, for an empty field."""
         typed = self[name].strip()
         if not typed and otherwise is not None:
             return otherwise
@@ -47,7 +47,7 @@ class Form(Mapping[str, str]):
         return int(text)
 
     def pairs(self, name: str) -> dict[str, str]:
-        """Lines of `name=value`."""
+        """Parse a field of `name=value` lines into a dictionary."""
         found = {}
         for line in filter(None, map(str.strip, self[name].split("\n"))):
             key, equals, value = line.partition("=")
@@ -58,7 +58,7 @@ class Form(Mapping[str, str]):
 
 
 async def read(request: Request, largest: int = LARGEST) -> Form:
-    """The form of a POST. Raises ValueError for one that is too large, too slow, or none."""
+    """Read the form in a POST request. Raises ValueError if it is too large, too slow or not URL-encoded."""
     if not request.headers.get("content-type", "").startswith("application/x-www-form-urlencoded"):
         raise ValueError("a form is sent as application/x-www-form-urlencoded")
     body = bytearray()

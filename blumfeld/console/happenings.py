@@ -1,4 +1,4 @@
-"""What happened in the cluster of late, in words: elections, replicas that fall behind, brokers that go and come."""
+"""Describe recent cluster events: leader elections, ISR changes, and brokers going offline or online."""
 
 from __future__ import annotations
 
@@ -12,21 +12,24 @@ MOST: Final = 20
 
 
 class Happening(NamedTuple):
-    """One of them. `at_ms`: Unix time."""
+    """One cluster event. `at_ms` is its Unix time in milliseconds."""
 
     at_ms: int
     words: str
 
 
 async def happenings(visit: Visit, topic: str | None = None) -> list[Happening]:
-    """The last ones, the newest first; none without control ports. All nodes hear the same, some since longer."""
+    """Return the most recent cluster events, newest first. The list is empty without control ports.
+
+    All nodes see the same events, so the node with the longest history is used.
+    """
     told = await visit.controls.ask_each("changes", topic=topic, last=MOST)
     longest: list[dict[str, Any]] = max(told.answers.values(), key=len, default=[])
     return [Happening(change["at_ms"], words) for change in reversed(longest) for words in said(change)][:MOST]
 
 
 def said(change: Mapping[str, Any]) -> Iterator[str]:
-    """One change, as the control port's verb `changes` has it."""
+    """Yield the sentences that describe one entry of the control port's `changes` endpoint."""
     if "term" in change:
         who = change["controller"]
         yield f"The quorum has a new leader{'' if who is None else f', controller {who}'}, in term {change['term']}."

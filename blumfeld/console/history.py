@@ -1,7 +1,8 @@
-"""The lags of all groups over the last hour, as the overview has seen them, and the curve that a page draws of one.
+"""The lag history of all groups over the last hour, and the chart that a page draws from it.
 
-Owns at most `MOST` points of each group, a quarter of a minute apart; the newest moves along until then. A group that
-goes is forgotten. While nobody looked, nothing was seen: the curve has a gap there. Pure.
+Each group keeps at most `MAX_POINTS` samples, `STEP_S` seconds apart; the newest sample is overwritten until that
+interval has passed. A deleted group's history is dropped. Samples are taken only while a page is open, so a chart can
+have gaps. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -15,38 +16,38 @@ from typing import Final, NamedTuple, TypeAlias
 STEP_S: Final = 15.0
 MOST: Final = 240
 LATELY: Final = 5
-"""Points: a minute."""
+"""The number of samples used to compute lag growth, which is about one minute."""
 GAP_S: Final = 90.0
-"""What is further apart is not joined by a line."""
+"""The largest interval between two samples that the chart connects with a line."""
 WIDTH: Final = 600
 HEIGHT: Final = 60
-"""Of the picture, in its own units: pages stretch it."""
+"""The chart's size in SVG units. Pages stretch it to fit."""
 
 Points: TypeAlias = Sequence[tuple[float, int]]
-"""Moments (s) and lags."""
+"""A series of (time in seconds, lag) samples."""
 
 
 class Curve(NamedTuple):
-    """A group's lag, ready to be drawn."""
+    """The chart of a group's lag over time."""
 
     path: str
-    """As SVG has it."""
+    """The SVG path data."""
     top: int
-    """The greatest lag."""
+    """The largest lag in the chart."""
     span_s: float
-    """From the first point to the last."""
+    """The time between the first and the last sample."""
 
 
 class History:
-    """Lags by group."""
+    """The recent lag samples of every group."""
 
     def __init__(self) -> None:
         self._times: deque[float] = deque(maxlen=MOST)
         self._lags: dict[str, array[int]] = {}
-        """Of the last moments, as many as there are."""
+        """Each group's samples, aligned with the end of `_times`."""
 
     def add(self, now_s: float, lags: Mapping[str, int]) -> None:
-        """The groups that there are now."""
+        """Record the current lag of each group, and drop the groups that are not in `lags`."""
         is_next = len(self._times) < 2 or self._times[-1] - self._times[-2] >= STEP_S
         if not is_next:
             self._times.pop()
@@ -62,12 +63,12 @@ class History:
         self._lags = seen
 
     def of(self, group: str) -> Points:
-        """What is known of one."""
+        """Return the lag samples of a group, oldest first."""
         lags = self._lags.get(group, ())
         return list(zip(list(self._times)[len(self._times) - len(lags) :], lags, strict=True))
 
     def growth(self, group: str) -> float | None:
-        """By how many records a second its lag has grown of late; None: nobody knows yet."""
+        """Return a group's recent lag growth in records per second, or None if it has fewer than two samples."""
         lags = self._lags.get(group)
         if lags is None or len(lags) < 2:
             return None
@@ -76,7 +77,7 @@ class History:
 
 
 def curve(points: Points) -> Curve | None:
-    """None: there is nothing to draw a line through."""
+    """Build the chart for a series of lag samples, or return None if there are fewer than two."""
     if len(points) < 2:
         return None
     first, last = points[0][0], points[-1][0]

@@ -1,6 +1,6 @@
-"""Records of Kafka's own topics as what they mean: committed offsets, groups, transactions, share groups' states.
+"""Decode the records of Kafka's internal topics: offsets, group metadata, transaction state and share state.
 
-Pure. What a newer broker has written, and we do not know, is shown as its bytes.
+Unknown record types, such as those written by a newer broker, are shown as raw bytes. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ TOPICS: Final = ("__consumer_offsets", "__transaction_state", "__share_group_sta
 
 
 def opened(topic: str, key: bytes | None, value: bytes | None) -> tuple[Opened, Opened] | None:
-    """Key and value of a record; None where they are not known."""
+    """Decode the key and value of an internal record, or return None if the topic or record type is unknown."""
     if topic not in TOPICS or key is None:
         return None
     types = _types(topic)
@@ -46,7 +46,7 @@ def _types(topic: str) -> RecordTypes:
 
 
 def _fields(value: Any) -> Any:
-    """A message as names and values."""
+    """Convert a protocol message to nested dictionaries and lists."""
     if isinstance(value, list):
         return [_fields(each) for each in value]
     if not isinstance(value, Struct):
@@ -55,7 +55,7 @@ def _fields(value: Any) -> Any:
     for field in type(value).fields:
         own = getattr(value, field.name)
         found[field.name] = uuid_to_text(own) if field.type == "Uuid" and not field.is_array else _fields(own)
-    if "subscription" in found and "assignment" in found:  # what consumers say to each other, in a classic group
+    if "subscription" in found and "assignment" in found:  # a classic group member's embedded consumer protocol
         from blumfeld.protocol.messages import consumer_protocol as of_consumers
         from blumfeld.protocol.messages.coordinator_log import decode_versioned
 
@@ -66,5 +66,5 @@ def _fields(value: Any) -> Any:
             try:
                 found[name] = _fields(decode_versioned(kind, found[name]))
             except ProtocolError:
-                continue  # another kind of group
+                continue  # the group does not use the consumer protocol
     return found

@@ -1,20 +1,8 @@
-"""What a module of `pages/` adds to the console: addresses, and its place in a menu.
+"""The `Page` class, with which a module in `pages/` registers its routes and its menu entry.
 
-```python
-page = Page("Groups", "/groups", order=20)
-
-@page.get("/groups")
-async def groups(visit: Visit) -> Response:
-    return visit.show("groups.html", groups=Table(COLUMNS, visit.overview.groups.values(), visit.query))
-
-@page.post("/groups/delete", on=groups)
-async def delete(visit: Visit) -> Response:
-    await GroupOffsets(visit.cluster, visit.form["group"], …).delete()
-    return visit.go("/groups", "It is gone.")
-```
-
-GET reads; POST changes, and is refused here where the console only reads. Where a POST cannot be done, the page that it
-came `on` is shown again, with what was typed and what is wrong.
+A GET handler only reads. A POST handler makes changes and is rejected if the console is read-only. If a POST handler
+fails, the page given as `on` is rendered again with the submitted values and the error. `pages/group_changes.py` has
+examples of both.
 """
 
 from __future__ import annotations
@@ -43,14 +31,14 @@ READ_ONLY = "This console only reads: it was started with --read-only."
 
 
 class Page:
-    """A page, or a family of them.
+    """A console page or a group of related pages.
 
     Args:
-        title: in the menu; empty: in none.
-        path: where its entry leads; with the parameters of the page that `menu` belongs to.
-        order: of the entries, from left to right.
-        menu: "" for the main one; "topic" for the tabs of each topic (`/topics/{topic}/…`).
-        needs_control: shown only where control ports are known.
+        title: The label of the menu entry. An empty title adds no entry.
+        path: The link of the menu entry. It may contain parameters of the page that shows the menu.
+        order: The position in the menu, from left to right.
+        menu: "" for the main menu, or "topic", "group" or "access" for the tabs of those pages.
+        needs_control: Whether to show the menu entry only if the cluster has control ports.
     """
 
     def __init__(self, title: str, path: str, *, order: int = 0, menu: str = "", needs_control: bool = False) -> None:
@@ -62,7 +50,7 @@ class Page:
         self.routes: list[Route] = []
 
     def get(self, path: str) -> Callable[[Handler], Handler]:
-        """Serve an address, as Starlette writes it: `/topics/{topic}`, `/brokers/{broker:int}`."""
+        """Return a decorator that registers a GET handler for a Starlette path such as `/topics/{topic}`."""
 
         def add(handler: Handler) -> Handler:
             async def answer(request: Request) -> Response:
@@ -75,7 +63,13 @@ class Page:
         return add
 
     def post(self, path: str, *, on: Handler, changes: bool = True) -> Callable[[Handler], Handler]:
-        """Do what a form of the page `on` asks for. `changes`: something in the cluster."""
+        """Return a decorator that registers a POST handler for a form.
+
+        Args:
+            path: The Starlette path that the form is submitted to.
+            on: The GET handler of the page with the form. It is rendered again if the POST handler fails.
+            changes: Whether the handler modifies the cluster. A read-only console rejects such forms.
+        """
 
         def add(handler: Handler) -> Handler:
             async def answer(request: Request) -> Response:
@@ -94,7 +88,7 @@ def _console(request: Request) -> Console:
 
 
 async def _shown(handler: Handler, visit: Visit) -> Response:
-    """What a page shows; or why it cannot."""
+    """Run a GET handler, and render an error page if the cluster or the input causes it to fail."""
     overview = visit.overview
     try:
         if visit.is_let_in:
@@ -108,7 +102,7 @@ async def _shown(handler: Handler, visit: Visit) -> Response:
 
 
 async def _done(handler: Handler, on: Handler, visit: Visit, *, changes: bool) -> Response:
-    """What came of a form."""
+    """Read a form, check its CSRF token and run the POST handler. Render `on` with the error if the handler fails."""
     try:
         visit.form = await forms.read(visit.request, forms.LARGEST if visit.is_let_in else forms.LARGEST_OF_STRANGERS)
     except ValueError as error:

@@ -1,4 +1,4 @@
-"""The pages, a module each: whatever module is here is served. Each has a `page`; `docs/console.md` says more."""
+"""The console's pages. Every module in this package is served and must define a `Page` named `page`."""
 
 from __future__ import annotations
 
@@ -11,6 +11,6 @@ if TYPE_CHECKING:
 
 
 def pages() -> list[Page]:
-    """All of them, in the order of the menus."""
+    """Import all page modules and return their pages in menu order."""
     found: list[Page] = [import_module(f"{__name__}.{module.name}").page for module in iter_modules(__path__)]
     return sorted(found, key=lambda page: page.order)

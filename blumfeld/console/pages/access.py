@@ -1,4 +1,4 @@
-"""Who gets in, and may do what: the entry of the menu, and how its pages say why they have nothing to show."""
+"""The Access menu entry, and the notices that its pages show when a security feature is unavailable."""
 
 from __future__ import annotations
 
@@ -35,13 +35,13 @@ WHY: Final = {
 
 
 class Told(NamedTuple):
-    """Why there is nothing to show."""
+    """The reason why a security feature is disabled or not accessible to the console."""
 
     why: str
 
 
 async def told(visit: Visit, question: Hashable, ask: Callable[[], Awaitable[T]]) -> T | Told:
-    """What `ask` answers, asked once for all browsers; or why this cluster has no answer, or none for us."""
+    """Return the cached result of `load`, or `Unavailable` if the feature is disabled or access is denied."""
     try:
         return await visit.shared(question, ask)
     except RequestFailed as error:
@@ -52,5 +52,5 @@ async def told(visit: Visit, question: Hashable, ask: Callable[[], Awaitable[T]]
 
 @page.get("/access")
 async def first(visit: Visit) -> Response:
-    """The first of its pages."""
+    """Redirect to the ACL page."""
     return visit.go("/access/acls")

@@ -1,4 +1,4 @@
-"""Access control lists: who may do what, or may not; new ones and the end of some are shown before they are done."""
+"""Pages that list, add and remove ACLs. Every change is previewed before it is applied."""
 
 from __future__ import annotations
 
@@ -32,10 +32,10 @@ from blumfeld.console.visit import Visit
 page = Page("ACLs", "/access/acls", menu="access", order=10)
 
 FIELDS: Final = ("principal", "permission", "operation", "resource", "name", "pattern", "host")
-"""Of `Rule.words`."""
+"""The names of the elements of `Rule.words`."""
 PRODUCE: Final = "produce"
 CONSUME: Final = "consume"
-"""What takes several: the options `--producer` and `--consumer`."""
+"""Shorthands for several ACLs, like the `--producer` and `--consumer` options of the CLI."""
 _O, _R = Operation, ResourceType
 _ROLES: Final[Mapping[str, tuple[tuple[ResourceType, Operation], ...]]] = {
     PRODUCE: ((_R.TOPIC, _O.WRITE), (_R.TOPIC, _O.DESCRIBE), (_R.TOPIC, _O.CREATE)),
@@ -65,7 +65,7 @@ def _columns(*, has_links: bool) -> tuple[Column[Rule], ...]:
 
 
 def _choices() -> Iterator[tuple[str, str]]:
-    """What can be allowed, as a form has it."""
+    """Yield the value and label of each operation that the form offers."""
     yield PRODUCE, "produce to a topic"
     yield CONSUME, "consume a topic in a group"
     for kind in SUPPORTED:
@@ -80,7 +80,7 @@ def _choices() -> Iterator[tuple[str, str]]:
 
 @page.get("/access/acls")
 async def acls(visit: Visit) -> Response:
-    """All of them."""
+    """Show all ACLs."""
     found = await told(visit, "acls", lambda: list_acls(visit.cluster, Filter()))
     why, rules = (found.why, []) if isinstance(found, Told) else ("", sorted(found, key=lambda rule: rule.words))
     table = Table(_columns(has_links=True), rules, visit.query, text=lambda rule: " ".join(rule.words))
@@ -89,13 +89,13 @@ async def acls(visit: Visit) -> Response:
 
 @page.get("/access/acls/new")
 async def new(visit: Visit) -> Response:
-    """The form for some."""
+    """Show the form for new ACLs."""
     return visit.show("new_acl.html", choices=list(_choices()))
 
 
 @page.post("/access/acls/new", on=new, changes=False)
 async def show(visit: Visit) -> Response:
-    """The ACLs that it comes to."""
+    """Preview the ACLs that the form would create."""
     form = visit.form
     who, name, group = (form[field].strip() for field in ("who", "name", "group"))
     principal = who if ":" in who else f"User:{who}"
@@ -128,7 +128,7 @@ async def show(visit: Visit) -> Response:
 
 
 def _words(what: str, rules: list[Rule]) -> list[str]:
-    """Them as options of `blumfeld acls`, which name nothing else."""
+    """Return the options of `blumfeld acls` that select exactly these rules."""
     first = rules[0]
     who = first.words[1]
     words = [f"--{who}-principal", first.principal, f"--{who}-host", first.host]
@@ -140,7 +140,7 @@ def _words(what: str, rules: list[Rule]) -> list[str]:
 
 @page.post("/access/acls/add", on=new)
 async def add(visit: Visit) -> Response:
-    """Make exactly those that were shown."""
+    """Create the previewed ACLs."""
     rules = _shown(visit)
     await create_acls(visit.cluster, rules)
     return visit.go(url("access", "acls", q=rules[0].principal), f"{rules[0].principal} has {_count(rules)} more.")
@@ -148,7 +148,7 @@ async def add(visit: Visit) -> Response:
 
 @page.get("/access/acls/remove")
 async def farewell(visit: Visit) -> Response:
-    """The ACLs that the URL describes, by some of their words."""
+    """Ask for confirmation before removing the ACLs that match the query parameters."""
     wanted = {field: visit.query[field] for field in FIELDS if field in visit.query}
     found = await visit.shared("acls", lambda: list_acls(visit.cluster, Filter()))
     rules = [rule for rule in found if wanted.items() <= dict(zip(FIELDS, rule.words, strict=True)).items()]
@@ -166,7 +166,7 @@ async def farewell(visit: Visit) -> Response:
 
 @page.post("/access/acls/remove", on=farewell)
 async def remove(visit: Visit) -> Response:
-    """Remove exactly those that were shown."""
+    """Remove the previewed ACLs."""
     gone = await delete_acls(visit.cluster, [Filter(*rule) for rule in _shown(visit)])
     return visit.go("/access/acls", f"{_count(gone)} {'is' if len(gone) == 1 else 'are'} gone.")
 
