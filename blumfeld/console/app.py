@@ -43,7 +43,7 @@ def make_app(console: Console) -> ASGIApp:
     async def nothing(request: Request, error: Exception) -> Response:
         assert isinstance(error, HTTPException)
         status = HTTPStatus(error.status_code)
-        why = f"Nothing is at {request.url.path}." if status == HTTPStatus.NOT_FOUND else error.detail
+        why = f"There is no page at {request.url.path}." if status == HTTPStatus.NOT_FOUND else error.detail
         return Visit(console, request).fail(Failure(status, status.phrase, why))
 
     routes = [
@@ -64,7 +64,7 @@ class _Guarded:
         self._console = console
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        assert scope["type"] == "http", "the server is told to serve nothing else"
+        assert scope["type"] == "http", "the server is configured for HTTP only"
         is_static = scope["path"].startswith("/static/") and bool(scope["query_string"])
         has_begun = False
 
@@ -85,9 +85,12 @@ class _Guarded:
         except ClientDisconnect:
             pass  # the client disconnected
         except Exception:  # noqa: BLE001  log the error and keep serving other requests
-            _log.exception("a page failed: %s", request.url.path)
+            _log.exception("Failed to render the page %s", request.url.path)
             if not has_begun:
-                why = "The console has a defect: its log says more. Nothing is known to have been changed."
+                why = (
+                    "The console hit an internal error. See its log for details, and check whether your change "
+                    "was applied."
+                )
                 status = HTTPStatus.INTERNAL_SERVER_ERROR
                 await PlainTextResponse(why, status)(scope, receive, answer)
 

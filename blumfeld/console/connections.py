@@ -16,19 +16,23 @@ LATELY_MS: Final = 60_000
 """How long an error or a throttle counts as recent."""
 
 _CURES: Final[Mapping[str, str]] = {
-    "NOT_ENOUGH_REPLICAS": "Nothing was written, as fewer replicas are in sync than min.insync.replicas wants.",
-    "NOT_ENOUGH_REPLICAS_AFTER_APPEND": "It was written, but fewer replicas have it than min.insync.replicas wants.",
-    "NOT_LEADER_OR_FOLLOWER": "Another broker leads that partition by now; clients look who, and go on there.",
-    "OFFSET_OUT_OF_RANGE": "It wants to read where there is no record: auto.offset.reset says where it goes on.",
-    "INVALID_PRODUCER_EPOCH": "Another producer with the same transactional id has taken over, or its transaction took"
-    " too long.",
-    "PRODUCER_FENCED": "Another producer with the same transactional id has taken over.",
-    "UNKNOWN_MEMBER_ID": "The group went on without it: it was silent for longer than its session, or took longer than"
-    " max.poll.interval.ms.",
-    "ILLEGAL_GENERATION": "The group was rebalanced meanwhile; it joins again.",
-    "UNKNOWN_TOPIC_OR_PARTITION": "There is no such topic, or none that it may see.",
-    "TOPIC_AUTHORIZATION_FAILED": "No ACL allows it, or one forbids it.",
-    "GROUP_AUTHORIZATION_FAILED": "No ACL allows it, or one forbids it.",
+    "NOT_ENOUGH_REPLICAS": "The write was rejected because fewer replicas are in sync than min.insync.replicas requires.",
+    "NOT_ENOUGH_REPLICAS_AFTER_APPEND": "The records were written, but to fewer in-sync replicas than min.insync.replicas requires.",
+    "NOT_LEADER_OR_FOLLOWER": "The partition has a new leader. Clients refresh their metadata and retry automatically.",
+    "OFFSET_OUT_OF_RANGE": (
+        "The fetch offset is outside the log. The consumer's auto.offset.reset setting decides where it resumes."
+    ),
+    "INVALID_PRODUCER_EPOCH": (
+        "The producer was fenced by another producer with the same transactional ID, or its transaction timed out."
+    ),
+    "PRODUCER_FENCED": "The producer was fenced by another producer with the same transactional ID.",
+    "UNKNOWN_MEMBER_ID": (
+        "The member was removed from the group because it exceeded its session timeout or max.poll.interval.ms."
+    ),
+    "ILLEGAL_GENERATION": "The group has rebalanced since the member last joined. The member will rejoin.",
+    "UNKNOWN_TOPIC_OR_PARTITION": "The topic or partition does not exist, or the client is not authorized to see it.",
+    "TOPIC_AUTHORIZATION_FAILED": "No ACL allows this operation on the topic, or an ACL denies it.",
+    "GROUP_AUTHORIZATION_FAILED": "No ACL allows this operation on the group, or an ACL denies it.",
 }
 """Explanations of the error codes whose standard Kafka message is not helpful to application developers."""
 

@@ -12,7 +12,7 @@ import json
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-VIEWS: Final = {"": "as it is", "text": "as text", "json": "as JSON", "hex": "as bytes"}
+VIEWS: Final = {"": "auto-detect", "text": "text", "json": "JSON", "hex": "hex"}
 """The values of the `as` query parameter and their labels."""
 LARGEST_JSON: Final = 1 << 20
 """The size in bytes above which JSON is shown as plain text."""
@@ -78,10 +78,10 @@ def seen(data: bytes | None, view: str = "", most: int = 4096, opened: Opened | 
                 value = json.loads(
                     body, object_pairs_hook=Pairs, parse_float=Number, parse_int=Number, parse_constant=Number
                 )
-                return _json("JSON" if body is data else f"JSON of schema {framed}", value, most)
-            trouble = trouble or "It is too large to be shown as JSON."
+                return _json("JSON" if body is data else f"JSON with schema ID {framed}", value, most)
+            trouble = trouble or "The content is too large to show as JSON."
         except (ValueError, RecursionError):
-            trouble = trouble or "This is no JSON."
+            trouble = trouble or "The content is not valid JSON."
         view = "text"
     if view == "number":
         number = str(int.from_bytes(data, "big", signed=True))
@@ -89,7 +89,7 @@ def seen(data: bytes | None, view: str = "", most: int = 4096, opened: Opened | 
     if view == "text":
         text = codecs.getincrementaldecoder("utf-8")("backslashreplace").decode(start, not is_cut)
         return Seen("text", _line(text), text, is_cut=is_cut, trouble=trouble)
-    kind = "bytes" if framed is None else f"bytes of schema {framed}"
+    kind = "bytes" if framed is None else f"bytes with schema ID {framed}"
     return Seen(kind, start[: LINE // 3].hex(" "), hex_dump(start), is_cut=is_cut, trouble=trouble)
 
 
@@ -208,7 +208,7 @@ def _json(kind: str, value: Any, most: int) -> Seen:
         room = [most]
         _fold(value, "", "", 0, folds, room)
     except RecursionError:
-        return Seen(kind, _line(line), line, is_cut=True, trouble="It is nested too deeply.")
+        return Seen(kind, _line(line), line, is_cut=True, trouble="The content is nested too deeply to show.")
     return Seen(kind, line if len(line) <= LINE else f"{line[:LINE]} …", folds=folds, is_cut=room[0] < 0)
 
 

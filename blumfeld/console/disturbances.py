@@ -86,40 +86,40 @@ def _of_fault(node: int, fault: Mapping[str, Any]) -> Disturbance:
 def _whom(fault: Mapping[str, Any]) -> str:
     words = f"{fault['api'].replace(',', ', ')} requests" if "api" in fault else "all requests"
     if "client_id" in fault:
-        words += f" of {fault['client_id']}"
+        words += f" from {fault['client_id']}"
     if "topic" in fault:
-        words += f" about {fault['topic']}" + (f"-{fault['partition']}" if "partition" in fault else "")
+        words += f" for {fault['topic']}" + (f"-{fault['partition']}" if "partition" in fault else "")
     return words
 
 
 def _effect(fault: Mapping[str, Any]) -> str:
     effects = []
     if "error" in fault:
-        effects.append(f"are answered with {fault['error']}" + (", though they are done" if "applied" in fault else ""))
+        effects.append(f"fail with {fault['error']}" + (" after being applied" if "applied" in fault else ""))
     if "delay" in fault:
-        effects.append(f"wait for {fault['delay']:g} s")
+        effects.append(f"are delayed by {fault['delay']:g} s")
     if "drop" in fault:
-        effects.append("are lost" if fault["drop"] == "request" else "are done, and their answers lost")
+        effects.append("are dropped" if fault["drop"] == "request" else "are applied, but their responses are dropped")
     if "close" in fault:
-        effects.append("end the connection" + ("" if fault["close"] == "request" else " when they are done"))
+        effects.append("close the connection" + ("" if fault["close"] == "request" else " after being applied"))
     if "throttle" in fault:
-        effects.append(f"are held back by {fault['throttle']:g} s")
+        effects.append(f"are throttled for {fault['throttle']:g} s")
     words = " and ".join(effects)
     if "times" in fault:
-        words += f", {fault['times']} in all"
+        words += f", limit {fault['times']}"
     if "probability" in fault:
-        words += f", {fault['probability'] * 100:g} % of them"
-    return f"{words}; {fault['done']} so far"
+        words += f", with {fault['probability'] * 100:g}% probability"
+    return f"{words}; {fault['done']} affected so far"
 
 
 def _of_trouble(node: int, trouble: Mapping[str, Any]) -> Disturbance:
     match trouble:
         case {"trouble": "cut", "to": to}:
-            words = f"nothing goes to {_others(to)}"
+            words = f"the link to {_others(to)} is cut"
         case {"trouble": "delay", "to": to, "seconds": seconds}:
-            words = f"requests to {_others(to)} are late by {seconds:g} s"
+            words = f"requests to {_others(to)} are delayed by {seconds:g} s"
         case {"trouble": "isr", "topic": topic, "partition": partition, "isr": isr}:
-            words = f"only {', '.join(map(str, isr))} may be in sync in {topic}-{partition}"
+            words = f"the ISR of {topic}-{partition} is restricted to {', '.join(map(str, isr))}"
         case _:
             words = ", ".join(str(value) for name, value in trouble.items() if name != "id")
     return Disturbance(node, TROUBLE, trouble["id"], words)
@@ -134,5 +134,5 @@ def _of_clock(node: int, clock: Mapping[str, Any]) -> list[Disturbance]:
     ahead = f"{span(abs(ahead_ms) / 1000)} {'ahead' if ahead_ms > 0 else 'behind'}" if abs(ahead_ms) > AHEAD_MS else ""
     if not (clock["frozen"] or ahead):
         return []
-    words = " and ".join(filter(None, ("stands still" if clock["frozen"] else "", f"is {ahead}" if ahead else "")))
+    words = " and ".join(filter(None, ("is frozen" if clock["frozen"] else "", f"is {ahead}" if ahead else "")))
     return [Disturbance(node, CLOCK, f"clock-{node}", f"the clock {words}")]

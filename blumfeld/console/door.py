@@ -73,8 +73,8 @@ class Door:
         host = headers.get("host", "")
         if not self._is_ours(host):
             return (
-                f"This console answers as localhost, or by an address, but not as {host or 'nobody'!r}."
-                " With a password it has any name."
+                f"The host name {host!r} is not allowed. Open the console as localhost or by IP address, or "
+                "start it with a password to allow any host name."
             )
         origin = headers.get("origin")
         is_link = (
@@ -84,7 +84,7 @@ class Door:
         )
         is_foreign = headers.get("sec-fetch-site", "none") not in ("same-origin", "none") and not is_link
         if is_foreign or (origin is not None and origin.partition("://")[2] != host):
-            return "Another site asked for this. Open the console itself, and do it there."
+            return "Cross-site requests are not allowed. Open the console directly and try again."
         return ""
 
     def _is_ours(self, host: str) -> bool:
@@ -102,7 +102,7 @@ class Door:
         wait.
         """
         if self._guesses >= MOST_GUESSES:
-            raise Busy("Others are trying passwords just now. Try again in a minute.")
+            raise Busy("Too many login attempts are in progress. Try again in a minute.")
         self._guesses += 1
         try:
             async with self._guess:

@@ -49,31 +49,33 @@ def explained(error: Exception, servers: str) -> Failure:
     """Describe an exception for display. `servers` is the console's list of bootstrap servers."""
     refused = error if isinstance(error, LoginFailed | HandshakeFailed) else error.__cause__
     if isinstance(refused, LoginFailed | HandshakeFailed):
-        cure = "How the console gets in is in the file that it was given by --command-config."
-        return Failure(HTTPStatus.BAD_GATEWAY, "The cluster does not let the console in", str(refused), cure)
+        cure = "Check the TLS and SASL settings in the file passed to --command-config."
+        return Failure(HTTPStatus.BAD_GATEWAY, "Authentication with the cluster failed", str(refused), cure)
     if isinstance(error, OutOfReach):
-        cure = "If it runs, its advertised.listeners must name an address that can be reached from here."
-        return Failure(HTTPStatus.BAD_GATEWAY, "A broker cannot be reached", str(error), cure)
+        cure = "If the broker is running, check that its advertised.listeners address is reachable from the console."
+        return Failure(HTTPStatus.BAD_GATEWAY, "Broker unreachable", str(error), cure)
     if isinstance(error, NoBroker | NoKafka) and isinstance(error.__cause__, Closed):
         cure = (
-            "It may be starting or stopping: this page comes back by itself. A listener with TLS or a login ends"
-            f" connections so, too: `blumfeld doctor {servers}` says what it wants."
+            "The broker may be starting or stopping; this page reloads automatically. The listener may "
+            f"also require TLS or SASL: run `blumfeld doctor {servers}` to check."
         )
-        return Failure(HTTPStatus.SERVICE_UNAVAILABLE, "The broker hung up", str(error), cure)
+        return Failure(HTTPStatus.SERVICE_UNAVAILABLE, "The broker closed the connection", str(error), cure)
     if isinstance(error, NoBroker | NoKafka):
-        cure = f"Asked was {servers}. This page comes back by itself as soon as a broker answers there."
-        return Failure(HTTPStatus.SERVICE_UNAVAILABLE, "No broker answers", str(error), cure)
+        cure = f"The console tried {servers}. This page reloads automatically when a broker responds."
+        return Failure(HTTPStatus.SERVICE_UNAVAILABLE, "No broker is responding", str(error), cure)
     if isinstance(error, RequestFailed) and error.code in _MISSING:
-        return Failure(HTTPStatus.NOT_FOUND, "It is not there", str(error), "It may have been deleted, or never was.")
+        return Failure(
+            HTTPStatus.NOT_FOUND, "Not found", str(error), "It may have been deleted, or the name may be wrong."
+        )
     if isinstance(error, RequestFailed) and error.code in _FORBIDDEN:
-        cure = "ACLs of the cluster say what the user may do as whom the console logs in."
-        return Failure(HTTPStatus.FORBIDDEN, "The cluster does not allow it", str(error), cure)
+        cure = "Add an ACL that allows this operation for the user that the console authenticates as."
+        return Failure(HTTPStatus.FORBIDDEN, "Not authorized", str(error), cure)
     if isinstance(error, UnsupportedByPeer):
-        return Failure(HTTPStatus.NOT_IMPLEMENTED, "This cluster is too old for that", str(error))
+        return Failure(HTTPStatus.NOT_IMPLEMENTED, "Not supported by this cluster's version", str(error))
     if isinstance(error, RequestFailed):
-        return Failure(HTTPStatus.BAD_REQUEST, "The cluster refused", str(error))
+        return Failure(HTTPStatus.BAD_REQUEST, "The cluster rejected the request", str(error))
     if isinstance(error, HasMembers):
-        return Failure(HTTPStatus.CONFLICT, "Somebody is in the group", str(error))
+        return Failure(HTTPStatus.CONFLICT, "The group has active members", str(error))
     if isinstance(error, TROUBLES):
-        return Failure(HTTPStatus.BAD_GATEWAY, "A broker did not answer", str(error))
-    return Failure(HTTPStatus.BAD_REQUEST, "That cannot be done", str(error))
+        return Failure(HTTPStatus.BAD_GATEWAY, "A broker did not respond", str(error))
+    return Failure(HTTPStatus.BAD_REQUEST, "Invalid request", str(error))

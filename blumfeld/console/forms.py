@@ -43,7 +43,7 @@ class Form(Mapping[str, str]):
             return otherwise
         text = typed.replace(",", "").replace(" ", "")
         if not text.removeprefix("-").isdecimal() or len(text) > 19 or int(text) < least:
-            raise ValueError(f"{name.replace('_', ' ')}: a whole number from {least} on, not {typed!r}")
+            raise ValueError(f"{name.replace('_', ' ')}: expected an integer of at least {least}, got {typed!r}")
         return int(text)
 
     def pairs(self, name: str) -> dict[str, str]:
@@ -52,7 +52,7 @@ class Form(Mapping[str, str]):
         for line in filter(None, map(str.strip, self[name].split("\n"))):
             key, equals, value = line.partition("=")
             if not equals or not key.strip():
-                raise ValueError(f"{name.replace('_', ' ')}: {line!r} is not written as name=value")
+                raise ValueError(f"{name.replace('_', ' ')}: expected name=value, got {line!r}")
             found[key.strip()] = value.strip()
         return found
 
@@ -60,15 +60,15 @@ class Form(Mapping[str, str]):
 async def read(request: Request, largest: int = LARGEST) -> Form:
     """Read the form in a POST request. Raises ValueError if it is too large, too slow or not URL-encoded."""
     if not request.headers.get("content-type", "").startswith("application/x-www-form-urlencoded"):
-        raise ValueError("a form is sent as application/x-www-form-urlencoded")
+        raise ValueError("the form's content type must be application/x-www-form-urlencoded")
     body = bytearray()
     try:
         async with asyncio.timeout(PATIENCE_S):
             async for piece in request.stream():
                 body += piece
                 if len(body) > largest:
-                    raise ValueError(f"a form has at most {largest:,} bytes")
+                    raise ValueError(f"the form exceeds the limit of {largest:,} bytes")
     except TimeoutError:
-        raise ValueError(f"the form did not arrive within {PATIENCE_S:.0f} s") from None
+        raise ValueError(f"timed out after {PATIENCE_S:.0f} s waiting for the form data") from None
     fields = parse_qsl(body.decode("latin-1"), keep_blank_values=True, max_num_fields=MOST_FIELDS)
     return Form(dict(fields))

@@ -32,15 +32,18 @@ def said(change: Mapping[str, Any]) -> Iterator[str]:
     """Yield the sentences that describe one entry of the control port's `changes` endpoint."""
     if "term" in change:
         who = change["controller"]
-        yield f"The quorum has a new leader{'' if who is None else f', controller {who}'}, in term {change['term']}."
+        yield (
+            f"The controller quorum elected a new leader{'' if who is None else f', controller {who},'} in "
+            f"epoch {change['term']}."
+        )
     elif "broker" in change:
-        yield f"Broker {change['broker']} {'is there' if change['lives'] else 'is gone'}."
+        yield f"Broker {change['broker']} {'is online' if change['lives'] else 'is offline'}."
     else:
         before, where = change["before"], f"{change['topic']}-{change['partition']}"
         if change["leader"] != before["leader"]:
-            leader = f"broker {change['leader']} leads" if change["leader"] >= 0 else "nobody leads"
-            former = f", in place of broker {before['leader']}" if before["leader"] >= 0 else ""
-            yield f"{where}: {leader} from epoch {change['epoch']} on{former}."
+            leader = f"broker {change['leader']} is the leader" if change["leader"] >= 0 else "no leader"
+            former = f" (previously broker {before['leader']})" if before["leader"] >= 0 else ""
+            yield f"{where}: {leader} in epoch {change['epoch']}{former}."
         lost, back = (
             sorted({*some} - {*others})
             for some, others in ((before["isr"], change["isr"]), (change["isr"], before["isr"]))

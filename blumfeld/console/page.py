@@ -27,7 +27,7 @@ _log = logging.getLogger(__name__)
 
 Handler: TypeAlias = Callable[[Visit], Awaitable[Response]]
 
-READ_ONLY = "This console only reads: it was started with --read-only."
+READ_ONLY = "The console is read-only because it was started with --read-only."
 
 
 class Page:
@@ -108,14 +108,14 @@ async def _done(handler: Handler, on: Handler, visit: Visit, *, changes: bool) -
     except ValueError as error:
         return visit.fail(explained(error, visit.servers))
     if not visit.is_our_form:
-        why = "The console was started anew since this page was opened, or you have logged out. Open the page again."
-        return visit.fail(Failure(HTTPStatus.FORBIDDEN, "This form is too old", why))
+        why = "The console was restarted or you logged out after this page was loaded. Reload the page and try again."
+        return visit.fail(Failure(HTTPStatus.FORBIDDEN, "This form has expired", why))
     if changes and visit.is_read_only:
         return visit.fail(Failure(HTTPStatus.FORBIDDEN, "Nothing was changed", READ_ONLY))
     try:
         response = await handler(visit)
     except (*TROUBLES, ValueError) as error:
-        _log.info("refused: %s", error)
+        _log.info("Rejected a form submission: %s", error)
         visit.failure = explained(error, visit.servers)
         response = await _shown(on, visit)
         response.status_code = max(response.status_code, visit.failure.status)

@@ -18,18 +18,18 @@ page = Page("Access", "/access", order=50)
 
 WHY: Final = {
     ErrorCode.SECURITY_DISABLED: (
-        "This cluster has no authorizer: whoever reaches it may do everything. With authorizer.class.name on all nodes,"
-        " ACLs say who may do what."
+        "This cluster has no authorizer, so every client is allowed to do everything. Set "
+        "authorizer.class.name on all nodes to enable ACLs."
     ),
     ErrorCode.CLUSTER_AUTHORIZATION_FAILED: (
-        "The cluster does not tell this to the user as whom the console logs in: an ACL has to allow it to describe the"
-        " cluster."
+        "The console's user is not authorized to view this page. Add an ACL that allows it to describe the cluster."
     ),
     ErrorCode.DELEGATION_TOKEN_AUTH_DISABLED: (
-        "This cluster has no delegation tokens: delegation.token.secret.key on all nodes would allow them."
+        "Delegation tokens are disabled. Set delegation.token.secret.key on all nodes to enable them."
     ),
     ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED: (
-        "Delegation tokens are for who has logged in by a name and a password or a certificate. The console has not."
+        "Delegation tokens require a connection that is authenticated with a password or a certificate. "
+        "Pass credentials to the console with --command-config."
     ),
 }
 

@@ -55,19 +55,19 @@ def _columns(*, has_links: bool) -> tuple[Column[Rule], ...]:
         return url("access", "acls", "remove", **dict(zip(FIELDS, rule.words, strict=True))) if has_links else ""
 
     return (
-        Column("who", lambda rule: rule.principal, link=home),
-        Column("may", lambda rule: rule.words[1], state=lambda rule: "bad" if rule.words[1] == "deny" else ""),
-        Column("do", lambda rule: rule.words[2].replace("_", " ")),
-        Column("to", lambda rule: rule.words[3].replace("_", " ")),
+        Column("principal", lambda rule: rule.principal, link=home),
+        Column("permission", lambda rule: rule.words[1], state=lambda rule: "bad" if rule.words[1] == "deny" else ""),
+        Column("operation", lambda rule: rule.words[2].replace("_", " ")),
+        Column("resource type", lambda rule: rule.words[3].replace("_", " ")),
         Column("name", lambda rule: f"{rule.resource_name}…" if rule.words[5] == "prefixed" else rule.resource_name),
-        Column("from", lambda rule: "everywhere" if rule.host == WILDCARD else rule.host),
+        Column("host", lambda rule: "any" if rule.host == WILDCARD else rule.host),
     )
 
 
 def _choices() -> Iterator[tuple[str, str]]:
     """Yield the value and label of each operation that the form offers."""
     yield PRODUCE, "produce to a topic"
-    yield CONSUME, "consume a topic in a group"
+    yield CONSUME, "consume from a topic with a group"
     for kind in SUPPORTED:
         what = _R(kind).name.lower()
         operations = [_O.ALL, *(operation for operation in _O if SUPPORTED[kind] >> operation & 1)]
@@ -103,12 +103,14 @@ async def show(visit: Visit) -> Response:
     host = form["host"].strip() or WILDCARD
     pattern = PatternType.PREFIXED if form["pattern"] == "prefixed" else PatternType.LITERAL
     if not who:
-        raise ValueError("Who? Everybody is *.")
+        raise ValueError("Enter a principal, or * for all users.")
     if form["what"] not in dict(_choices()):
-        raise ValueError(f"{form['what']!r} cannot be allowed")
+        raise ValueError(f"{form['what']!r} is not a valid operation")
     parts = _ROLES.get(form["what"])
     if parts is not None and permission is Permission.DENY:
-        raise ValueError("To deny, choose a single thing: nobody consumes who may not read the topic.")
+        raise ValueError(
+            "A deny ACL needs a single operation. For example, deny read on a topic to block its consumers."
+        )
     if parts is None:
         kind, _, single = form["what"].partition(".")
         parts = ((_R[kind.upper()], _O[single.upper()]),)
@@ -116,7 +118,7 @@ async def show(visit: Visit) -> Response:
     for on, operation in parts:
         of = CLUSTER_NAME if on is _R.CLUSTER else group if on is _R.GROUP and form["what"] == CONSUME else name
         if not of:
-            raise ValueError(f"Which {on.name.lower().replace('_', ' ')}? All are *.")
+            raise ValueError(f"Enter the {on.name.lower().replace('_', ' ')} name, or * for all.")
         kept = PatternType.LITERAL if on is _R.CLUSTER else pattern
         rules.append(Rule(on, of, kept, principal, host, operation, permission))
     return visit.show(
@@ -143,7 +145,7 @@ async def add(visit: Visit) -> Response:
     """Create the previewed ACLs."""
     rules = _shown(visit)
     await create_acls(visit.cluster, rules)
-    return visit.go(url("access", "acls", q=rules[0].principal), f"{rules[0].principal} has {_count(rules)} more.")
+    return visit.go(url("access", "acls", q=rules[0].principal), f"Added {_count(rules)} for {rules[0].principal}.")
 
 
 @page.get("/access/acls/remove")
@@ -153,7 +155,7 @@ async def farewell(visit: Visit) -> Response:
     found = await visit.shared("acls", lambda: list_acls(visit.cluster, Filter()))
     rules = [rule for rule in found if wanted.items() <= dict(zip(FIELDS, rule.words, strict=True)).items()]
     if not rules:
-        raise ValueError("there is no such ACL any more")
+        raise ValueError("no matching ACL exists; it may already have been removed")
     return visit.show(
         "remove_acl.html",
         acls=Table(_columns(has_links=False), rules, {}),
@@ -168,7 +170,7 @@ async def farewell(visit: Visit) -> Response:
 async def remove(visit: Visit) -> Response:
     """Remove the previewed ACLs."""
     gone = await delete_acls(visit.cluster, [Filter(*rule) for rule in _shown(visit)])
-    return visit.go("/access/acls", f"{_count(gone)} {'is' if len(gone) == 1 else 'are'} gone.")
+    return visit.go("/access/acls", f"Removed {_count(gone)}.")
 
 
 def _shown(visit: Visit) -> list[Rule]:
@@ -177,7 +179,7 @@ def _shown(visit: Visit) -> list[Rule]:
     except (KeyError, TypeError, ValueError, AttributeError):
         rules = []
     if not rules:
-        raise ValueError("nothing was shown that could be done: begin here")
+        raise ValueError("the form contains no valid ACLs; preview the change again")
     return rules
 
 
