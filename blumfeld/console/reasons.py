@@ -1,4 +1,4 @@
-"""Why a group does not get on, or was rebalanced: sentences, out of what brokers know already."""
+"""Diagnose why a group is not making progress or why it rebalanced."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ if TYPE_CHECKING:
     from blumfeld.console.visit import Visit
 
 MOST: Final = 5
-"""Partitions that are named, and transactions that are looked for."""
+"""The maximum number of partitions or clients that a diagnosis covers."""
 
 
 class Reason(NamedTuple):
-    """One sentence, where it leads, and its colour: "warn", or nothing where all is well."""
+    """One diagnosis, with an optional link. Its severity is "warn", or empty if it is only informational."""
 
     words: str
     link: str = ""
@@ -33,7 +33,7 @@ class Reason(NamedTuple):
 
 
 async def reasons(visit: Visit, group: Group, places: Sequence[Standing]) -> list[Reason]:
-    """All that are known of one group; the gravest come first."""
+    """Return all diagnoses for a group, the most severe first."""
     held, slow, rebalanced = await asyncio.gather(
         _transactions(visit, [place for place in places if place.is_held and group.members]),
         _clients(visit, group),
@@ -43,7 +43,7 @@ async def reasons(visit: Visit, group: Group, places: Sequence[Standing]) -> lis
 
 
 def _unread(group: Group, places: Sequence[Standing]) -> list[Reason]:
-    """Records that nobody reads."""
+    """Report partitions that have lag but are not assigned to any member."""
     waiting = [place for place in places if place.lag]
     if not group.members:
         return [Reason("Nobody is in the group: what is there stays unread until somebody joins.")] if waiting else []
@@ -64,7 +64,7 @@ def _is_settled(group: Group) -> bool:
 
 
 async def _transactions(visit: Visit, held: list[Standing]) -> list[Reason]:
-    """Whose transactions hold up who reads committed records."""
+    """Report the open transactions that block the group's read_committed consumers."""
     if not held:
         return []
 
@@ -97,7 +97,7 @@ async def _transactions(visit: Visit, held: list[Standing]) -> list[Reason]:
 
 
 async def _clients(visit: Visit, group: Group) -> list[Reason]:
-    """What the members' clients were refused just now, and whether a quota holds them back."""
+    """Report the recent errors and quota throttling of the group's clients."""
     if not (visit.controls and group.members):
         return []
     seen: Seen = await look(visit)
@@ -115,7 +115,7 @@ async def _clients(visit: Visit, group: Group) -> list[Reason]:
 
 
 async def _rebalances(visit: Visit, group: Group) -> list[Reason]:
-    """The last ones."""
+    """Report the causes of the group's recent rebalances."""
     if group.coordinator not in visit.controls.nodes:
         return []
 

@@ -1,11 +1,12 @@
-"""Schemas by which keys and values are read: Avro and Protobuf, given by hand or as files of a directory.
+"""Avro and Protobuf schemas for decoding keys and values, entered in the console or read from a directory.
 
-They are named as schema registries name their subjects: `orders-value.avsc`, `orders-key.avsc`, `orders-value.7.proto`
-for what was written with schema id 7, `orders-value.shop.Order.proto` where a file has several messages. Bytes may have
-the frame of a registry's client before them, or none.
+Schema files are named like schema registry subjects: `orders-value.avsc` and `orders-key.avsc`, `orders-value.7.proto`
+for records written with schema ID 7, and `orders-value.shop.Order.proto` to select one of several messages. The data
+may or may not start with a schema registry prefix.
 
-Invariant: bytes that are not as a schema says are shown as bytes, with a word about it. The libraries are imported, and
-the compiler of Protobuf runs, only where there is a schema; they are the extra `schemas`, without which that is said.
+Invariants:
+- Data that does not match its schema is shown undecoded, with an error message.
+- The libraries of the `schemas` extra are imported, and the Protobuf compiler runs, only when a schema is used.
 """
 
 from __future__ import annotations
@@ -30,22 +31,25 @@ from blumfeld.protocol.primitives import decode_varint
 PARTS: Final = ("value", "key")
 FORMATS: Final = {"avsc": "Avro", "proto": "Protobuf"}
 LARGEST: Final = 1 << 20
-"""Characters of a schema."""
+"""The maximum length of a schema in characters."""
 MOST: Final = 1000
-"""Schemas in memory, and readers that are kept."""
+"""The maximum number of in-memory schemas, and of cached readers."""
 PATIENCE_S: Final = 20.0
-"""For the compiler."""
+"""The timeout of the Protobuf compiler."""
 _FRAME: Final = 5
 _UNKNOWN: Final = -1
 _NAME: Final = r"-(key|value)(?:\.([0-9]{1,10}))?(?:\.([A-Za-z_][A-Za-z0-9_.]*))?\.(avsc|proto)"
 _MESSAGE: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_.]*")
 
 Read: TypeAlias = Callable[[bytes, bool], Any]
-"""Bytes as the value that a schema makes of them; True: behind a frame. Raises ValueError where they are none."""
+"""A function that decodes bytes or raises ValueError. Its flag is True if the data had a schema registry prefix."""
 
 
 class Schema(NamedTuple):
-    """One schema of a topic. `id`: of what was written with it; `message`: of Protobuf, empty for the first."""
+    """A schema for a topic's keys or values.
+
+    `id` restricts it to records written with that schema ID. `message` names a Protobuf message; empty means the first.
+    """
 
     part: str
     format: str
@@ -54,18 +58,18 @@ class Schema(NamedTuple):
     message: str = ""
 
     def file_name(self, topic: str) -> str:
-        """What it is called in a directory."""
+        """Return the name of this schema's file in the schema directory."""
         middle = "".join(f".{each}" for each in (self.id, self.message) if each not in (None, ""))
         return f"{topic}-{self.part}{middle}.{self.format}"
 
     @property
     def kind(self) -> str:
-        """What pages call it."""
+        """The schema's format and Protobuf message name, for display."""
         return " ".join(filter(None, (FORMATS[self.format], self.message)))
 
 
 class Decoder:
-    """Reads keys and values of one topic."""
+    """A decoder for the keys and values of one topic."""
 
     def __init__(self, readers: Sequence[tuple[Schema, Read | ValueError]]) -> None:
         self._readers = readers
@@ -74,7 +78,7 @@ class Decoder:
         return bool(self._readers)
 
     def open(self, part: str, data: bytes | None) -> Opened | None:
-        """What a schema makes of bytes; None: none is for them."""
+        """Decode a key or value with the first schema that fits. Return None if no schema applies."""
         if data is None:
             return None
         framed = schema_id(data)
@@ -97,7 +101,7 @@ class Decoder:
 
 @contextmanager
 def _explained() -> Iterator[None]:
-    """What is wrong with files is no defect of ours: a ValueError tells it."""
+    """Convert an OSError to a ValueError, so that it is shown to the user instead of logged as a bug."""
     try:
         yield
     except OSError as error:
@@ -105,7 +109,7 @@ def _explained() -> Iterator[None]:
 
 
 class Schemas:
-    """The schemas of all topics: in a directory, or in memory for as long as the console runs."""
+    """The schemas of all topics, stored in a directory or in memory until the console stops."""
 
     def __init__(self, directory: str | None = None) -> None:
         self._directory = None if directory is None else Path(directory)
@@ -114,12 +118,12 @@ class Schemas:
 
     @property
     def place(self) -> str:
-        """Where they are kept; empty: in memory."""
+        """The path of the schema directory, or an empty string if schemas are kept in memory."""
         return "" if self._directory is None else str(self._directory)
 
     @_explained()
     def of(self, topic: str) -> list[Schema]:
-        """Those of a topic."""
+        """Return the schemas of a topic."""
         found = []
         pattern = re.compile(re.escape(topic) + _NAME)
         names = list(self._texts) if self._directory is None else [path.name for path in self._directory.iterdir()]
@@ -136,7 +140,7 @@ class Schemas:
         return (self._directory / name).read_text(encoding="utf-8", errors="replace")[: LARGEST + 1]
 
     async def put(self, topic: str, schema: Schema) -> None:
-        """Have one, in place of one of the same name. Raises ValueError where nothing can be read by it."""
+        """Store a schema, replacing any with the same file name. Raises ValueError if the schema is invalid."""
         if schema.message and (schema.format != "proto" or not _MESSAGE.fullmatch(schema.message)):
             raise ValueError(f"{schema.message!r} is no name of a Protobuf message")
         reader = await self._reader(schema)
@@ -153,7 +157,7 @@ class Schemas:
 
     @_explained()
     def remove(self, topic: str, name: str) -> None:
-        """Forget one."""
+        """Remove the topic's schema with the given file name, if it exists."""
         if name in [schema.file_name(topic) for schema in self.of(topic)]:
             if self._directory is None:
                 del self._texts[name]
@@ -161,11 +165,11 @@ class Schemas:
                 (self._directory / name).unlink(missing_ok=True)
 
     async def decoder(self, topic: str) -> Decoder:
-        """What reads a topic."""
+        """Return a decoder for the topic's current schemas."""
         return Decoder([(schema, await self._reader(schema)) for schema in self.of(topic)])
 
     async def _reader(self, schema: Schema) -> Read | ValueError:
-        """Made once; or why it cannot be."""
+        """Return the cached reader for a schema, or the ValueError that prevented creating it."""
         if schema not in self._readers:
             while len(self._readers) >= MOST:
                 self._readers.pop(next(iter(self._readers)))
@@ -178,27 +182,27 @@ class Schemas:
                     self._readers[schema] = await protobuf(schema.text, schema.message, self.place)
             except ValueError as error:
                 if isinstance(error, Missing):
-                    return error  # it may be installed by the next time
+                    return error  # not cached, because the library may be installed later
                 self._readers[schema] = error
         return self._readers[schema]
 
 
 class Missing(ValueError):
-    """A library is not installed."""
+    """An optional library that a schema format needs is not installed."""
 
 
 def _need(what: str, *modules: str) -> None:
-    """Raise Missing unless all of them are there."""
+    """Raise `MissingDependency` unless all of the modules can be imported."""
     try:
         if all(map(find_spec, modules)):
             return
-    except ModuleNotFoundError:  # not even the package around it
+    except ModuleNotFoundError:  # the parent package is missing too
         pass
     raise Missing(f"{what} needs more than is installed: pip install 'blumfeld[schemas]', then start the console anew")
 
 
 def avro(text: str) -> Read:
-    """What reads Avro. Raises ValueError."""
+    """Create a reader for an Avro schema. Raises ValueError if the schema is invalid."""
     _need("Avro", "fastavro")
     from fastavro import parse_schema, schemaless_reader
     from fastavro.schema import SchemaParseException, UnknownType
@@ -209,16 +213,14 @@ def avro(text: str) -> Read:
         _least_bytes(schema, sizes)
     except (SchemaParseException, UnknownType, ValueError, TypeError, KeyError, RecursionError) as error:
         raise ValueError(f"This is no Avro schema: {error or type(error).__name__}") from None
-    if (
-        None in sizes.values()
-    ):  # the quick reader ends the process where a record is nested deeply; this one raises an error
+    if None in sizes.values():  # the compiled reader crashes on deeply nested records; the Python reader raises
         from fastavro._read_py import schemaless_reader
 
     def read(data: bytes, is_framed: bool) -> Any:
         stream = BytesIO(data)
         try:
             value = schemaless_reader(stream, schema, None)
-        except Exception as error:  # noqa: BLE001  the library raises what it comes upon
+        except Exception as error:  # noqa: BLE001  fastavro raises many exception types on bad data
             raise ValueError(str(error) or type(error).__name__) from None
         if stream.tell() != len(data):
             raise ValueError(f"{len(data) - stream.tell()} bytes are left over")
@@ -228,9 +230,10 @@ def avro(text: str) -> Read:
 
 
 def _least_bytes(schema: Any, sizes: dict[str, int | None]) -> int:
-    """How many bytes a value takes at least. `sizes`: of named types; None: of one that contains itself.
+    """Return the minimum encoded size of a value in bytes.
 
-    Raises ValueError for lists whose elements may take none: a few bytes could claim any number of them.
+    `sizes` collects the sizes of named types, with None for recursive types. Raises ValueError for an array whose items
+    can be zero bytes long, because a few bytes could then claim any number of items.
     """
     if isinstance(schema, str):
         if schema in sizes:
@@ -266,7 +269,10 @@ def _least_bytes(schema: Any, sizes: dict[str, int | None]) -> int:
 
 
 async def protobuf(text: str, message: str, imports: str = "") -> Read:
-    """What reads Protobuf: `message`, or the first of the file. `imports`: where files are that it names."""
+    """Create a reader for a Protobuf message, or for the file's first message if `message` is empty.
+
+    `imports` is the directory in which imported files are looked up.
+    """
     _need("Protobuf", "google.protobuf", "grpc_tools")
     from google.protobuf import descriptor_pb2, descriptor_pool, json_format, message_factory, unknown_fields
     from google.protobuf.message import DecodeError
@@ -308,7 +314,7 @@ async def protobuf(text: str, message: str, imports: str = "") -> Read:
 
 
 def _message_path(data: bytes) -> tuple[list[int], bytes]:
-    """Which message of the file it is, as a registry's client says before it, and what follows."""
+    """Parse the message indexes that follow a schema registry prefix, and return them with the remaining data."""
     try:
         count, position = decode_varint(data, 0)
         path = []
@@ -325,13 +331,13 @@ def _message_path(data: bytes) -> tuple[list[int], bytes]:
 
 
 def _compiled(text: str, imports: str) -> bytes:
-    """A file's descriptors, and those of what it imports. Raises ValueError with what the compiler says."""
+    """Compile a Protobuf file and its imports to a descriptor set. Raises ValueError with the compiler's errors."""
     with tempfile.TemporaryDirectory(prefix="blumfeld-") as scratch:
         Path(scratch, "schema.proto").write_text(text, encoding="utf-8", errors="replace")
         places = ["-I.", f"-I{Path(imports).absolute()}"] if imports else ["-I."]
         options = [*places, "--include_imports", "--descriptor_set_out=set", "schema.proto"]
         try:
-            done = subprocess.run(  # noqa: S603  the compiler that the extra brings
+            done = subprocess.run(  # noqa: S603  runs the compiler of the schemas extra
                 [sys.executable, "-P", "-m", "grpc_tools.protoc", *options],
                 cwd=scratch,
                 stdin=subprocess.DEVNULL,
@@ -342,7 +348,7 @@ def _compiled(text: str, imports: str) -> bytes:
         except subprocess.TimeoutExpired:
             raise ValueError(f"The compiler did not end within {PATIENCE_S:.0f} s.") from None
         if done.returncode:
-            said = done.stderr.decode(errors="replace").splitlines()  # with warnings of its own
+            said = done.stderr.decode(errors="replace").splitlines()  # includes unrelated warnings
             why = [line.removeprefix("schema.proto:") for line in said if line.startswith("schema.proto:")] or said
             raise ValueError(f"This is no Protobuf file: line {'; line '.join(why)[:500]}")
         return Path(scratch, "set").read_bytes()

@@ -1,4 +1,4 @@
-"""The console's HTTP server: uvicorn on a socket that is there already, until it is told to stop."""
+"""The console's HTTP server, which runs uvicorn on an existing listening socket."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ if TYPE_CHECKING:
 
 MOST_CONNECTIONS: Final = 200
 SILENCE_S: Final = 10.0
-"""How long a request may take to arrive. Who says nothing would keep others out."""
+"""How long a client may take to send a request. Idle clients would otherwise use up the connection limit."""
 FAREWELL_S: Final = 1
-"""How long pages that are on their way may take when it ends."""
+"""How long in-flight requests may take to finish at shutdown."""
 
 
 class _Connection(H11Protocol):
-    """Closed where no request arrives in time; between two of them uvicorn waits for less."""
+    """An HTTP connection that closes if a request does not arrive in time. Uvicorn's timeout covers only keep-alive."""
 
     _patience: asyncio.TimerHandle | None = None
 
@@ -51,7 +51,7 @@ class _Connection(H11Protocol):
 
 
 class _Server(uvicorn.Server):
-    """Costs nothing while nobody asks, where uvicorn's looks around ten times a second; and leaves signals alone."""
+    """A uvicorn server that installs no signal handlers and waits for an event instead of polling ten times a second."""
 
     def __init__(self, config: uvicorn.Config, stopping: asyncio.Event) -> None:
         super().__init__(config)
@@ -66,10 +66,10 @@ class _Server(uvicorn.Server):
 
 
 async def serve(console: Console, listening: socket, stopping: asyncio.Event) -> None:
-    """Answer browsers until `stopping` is set, then close the console."""
+    """Serve HTTP requests until `stopping` is set, then close the console."""
     logging.getLogger("uvicorn.error").setLevel(
         logging.CRITICAL
-    )  # bad requests are ordinary; defects are told by `app`
+    )  # malformed requests are routine, and `app` logs real errors
     config = uvicorn.Config(
         make_app(console),
         http=_Connection,

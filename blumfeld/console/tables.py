@@ -1,7 +1,8 @@
-"""Tables of thousands of rows, of which a page shows some: searched, sorted and cut here, as the URL says.
+"""Server-side search, sorting and pagination of tables, controlled by the query string.
 
-`?q=order&sort=-lag&page=2`: a link to what somebody sees. A page with several tables names them: `?groups.sort=lag`.
-Pure. Whatever a URL says, there is a table: an unknown column is no order, and after the last page comes the last page.
+A URL such as `?q=order&sort=-lag&page=2` reproduces a view. A page with several tables prefixes the parameters with the
+table's name, as in `?groups.sort=lag`. Invalid parameters never fail: an unknown sort column is ignored, and the page
+number is clamped. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -17,20 +18,20 @@ from blumfeld.console import texts
 Row = TypeVar("Row")
 
 ROWS: Final = 100
-"""On one page."""
+"""The number of rows on one page."""
 
 
 @dataclass(frozen=True, slots=True)
 class Column(Generic[Row]):
-    """One column: `Column("lag", lambda group: group.lag, texts.count)`.
+    """A table column, such as `Column("lag", lambda group: group.lag, texts.count)`.
 
     Args:
-        name: its title, and its name in the URL.
-        value: of a row; None: nobody knows. Rows are sorted by it.
-        show: what the cell says.
-        link: where the cell leads.
-        hint: what the title says to who asks.
-        state: of a row: "bad" or "warn" colours the cell.
+        name: The column's title, also used in the `sort` query parameter.
+        value: Returns a row's value, or None if it is unknown. Rows are sorted by this value.
+        show: Formats the value as the cell's text.
+        link: Returns the URL that a row's cell links to.
+        hint: A description for the header's tooltip and the table's legend.
+        state: Returns "bad" or "warn" to colour a row's cell, or an empty string.
     """
 
     name: str
@@ -42,12 +43,12 @@ class Column(Generic[Row]):
 
     @property
     def is_number(self) -> bool:
-        """Whether it stands at the right, and begins with the largest when sorted."""
+        """Whether the column is numeric. Numeric columns are right-aligned and sort in descending order first."""
         return self.show in texts.NUMBERS
 
 
 class Head(NamedTuple):
-    """A column's title. `order`: "ascending", "descending", or "none"; `url` turns it round."""
+    """A column header. `order` is "ascending", "descending" or "none", and `url` toggles the sort order."""
 
     column: Column[Any]
     order: str
@@ -55,9 +56,10 @@ class Head(NamedTuple):
 
 
 class Cell(NamedTuple):
-    """What stands in one row and column.
+    """A rendered table cell.
 
-    `exact`: the number, where `text` is shorter. `state`: that of the column; or "none" and "zero", which step back.
+    `exact` is the full number if `text` abbreviates it. `state` is the CSS class from the column's `state` function, or
+    "none" or "zero" for dimmed values.
     """
 
     column: Column[Any]
@@ -68,15 +70,15 @@ class Cell(NamedTuple):
 
 
 class Table(Generic[Row]):
-    """Those rows that the URL asks for.
+    """A table that is searched, sorted and paginated according to the query string.
 
     Args:
-        columns: from left to right; the first names the row.
-        rows: all of them.
-        query: of the URL.
-        text: of a row, where words are looked for; without it there is no search.
-        name: of this table, where a page has several.
-        sort: the order without a word in the URL: a column's name, with `-` from the largest on.
+        columns: The columns from left to right. The first one identifies the row.
+        rows: All rows, before searching and pagination.
+        query: The request's query parameters.
+        text: Returns a row's searchable text. Without it, the table has no search box.
+        name: The prefix of this table's query parameters, for pages with several tables.
+        sort: The name of the default sort column, with a leading `-` for descending order.
     """
 
     def __init__(
@@ -96,7 +98,7 @@ class Table(Generic[Row]):
         self._prefix = f"{name}." if name else ""
         found = list(rows)
         self.total = len(found)
-        """Rows without the search."""
+        """The number of rows before the search is applied."""
         self.words = self._asked("q")
         words = self.words.lower().split()
         if text is not None and words:
@@ -112,30 +114,30 @@ class Table(Generic[Row]):
         self.page = min(max(int(asked), 1), self.pages) if asked.isdecimal() and len(asked) < 10 else 1
         self.first = (self.page - 1) * ROWS
         self.shown: list[Row] = found[self.first : self.first + ROWS]
-        """The rows of this page."""
+        """The rows of the current page."""
 
     def _asked(self, name: str) -> str:
         return self._query.get(self._prefix + name, "")
 
     def url(self, **changes: object) -> str:
-        """This page with other `q`, `sort` or `page`; "" takes one out."""
+        """Return the current URL with new values for `q`, `sort` or `page`. An empty value removes a parameter."""
         query = self._query | {self._prefix + name: str(value) for name, value in changes.items()}
         return "?" + urlencode({name: value for name, value in query.items() if value})
 
     @property
     def others(self) -> dict[str, str]:
-        """What else the URL says: a search keeps it."""
+        """The query parameters that the search form must preserve."""
         mine = {self._prefix + "q", self._prefix + "page"}
         return {name: value for name, value in self._query.items() if name not in mine}
 
     @property
     def field(self) -> str:
-        """The name of the search in the URL."""
+        """The name of the query parameter that holds the search text."""
         return f"{self._prefix}q"
 
     @property
     def heads(self) -> list[Head]:
-        """The titles."""
+        """The column headers with their sort links."""
         now = self._sort.removeprefix("-")
         heads = []
         for column in self.columns:
@@ -147,7 +149,7 @@ class Table(Generic[Row]):
 
     @property
     def rows(self) -> list[list[Cell]]:
-        """What this page shows."""
+        """The rendered cells of the current page, row by row."""
         return [[_cell(column, row) for column in self.columns] for row in self.shown]
 
 
@@ -163,7 +165,7 @@ def _cell(column: Column[Row], row: Row) -> Cell:
 
 
 def _sorted(rows: list[Row], value: Callable[[Row], Any], *, from_largest: bool) -> list[Row]:
-    """In order; those of which nobody knows come last either way."""
+    """Sort rows by `value`. Rows whose value is None come last in both directions."""
     pairs = [(value(row), row) for row in rows]
     known = [pair for pair in pairs if pair[0] is not None]
     known.sort(key=itemgetter(0), reverse=from_largest)

@@ -1,4 +1,4 @@
-"""Templates: all that they put out is escaped, and what is invisible in the texts of others is shown."""
+"""Jinja template rendering, with HTML escaping and visible escapes for control characters in all output."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ STATIC: Final = HERE / "static"
 
 
 class Entry(NamedTuple):
-    """One link of a menu."""
+    """One link in a menu."""
 
     title: str
     url: str
@@ -30,7 +30,7 @@ class Entry(NamedTuple):
 
 
 class Templates:
-    """The templates of this room."""
+    """The console's Jinja environment, with its filters and global functions."""
 
     def __init__(self, pages: Sequence[Page]) -> None:
         self._pages = pages
@@ -49,11 +49,11 @@ class Templates:
         self._environment.globals.update(asset=asset, url=url, menu=self.menu)
 
     def render(self, template: str, **context: Any) -> str:
-        """A page."""
+        """Render a template to HTML."""
         return self._environment.get_template(template).render(context)
 
     def menu(self, visit: Visit, name: str = "") -> list[Entry]:
-        """The entries of a menu, for who is on that page."""
+        """Return the entries of the named menu, with the entry of the current page marked."""
         words = {key: quote(str(value), safe="") for key, value in {**visit.query, **visit.path}.items()}
         links = [
             (page.title, page.path.format_map(words))
@@ -68,11 +68,14 @@ class Templates:
 
 @cache
 def asset(name: str) -> str:
-    """The address of a file in `static/`; another one when its content is: browsers keep it for ever."""
+    """Return the URL of a static file. It includes a content hash, so browsers can cache the file indefinitely."""
     return f"/static/{name}?{hashlib.sha256((STATIC / name).read_bytes()).hexdigest()[:12]}"
 
 
 def url(*parts: object, **query: object) -> str:
-    """`url("topics", name)`: an address. Names that may be any text, `..` too, go into the query."""
+    """Build a console URL from path segments and query parameters, as in `url("topics", name)`.
+
+    Pass arbitrary names, such as group IDs, as query parameters, because a name like `..` is unsafe in a path.
+    """
     path = "/" + "/".join(quote(str(part), safe="") for part in parts)
     return f"{path}?{urlencode({name: str(value) for name, value in query.items()})}" if query else path

@@ -1,4 +1,4 @@
-"""How numbers, times and the texts of others are written on pages. Pure; None is what nobody knows."""
+"""Format numbers, times and untrusted text for display. None, meaning unknown, is shown as a dash."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ _SPANS: Final = (("day", 86_400), ("h", 3_600), ("min", 60), ("s", 1))
 
 
 def visible(value: Any) -> Any:
-    """Text in which nothing is hidden and nothing turns the direction: control characters and the like as `\\x1b`.
+    """Replace control, invisible and bidirectional characters with visible backslash escapes.
 
-    Applied to all that a template puts out. What is no plain text stays as it is.
+    Templates apply this function to all output. Values that are not plain strings are returned unchanged.
     """
     return _INVISIBLE.sub(_escaped, value) if type(value) is str else value
 
@@ -29,31 +29,31 @@ def _escaped(found: re.Match[str]) -> str:
 
 
 def count(value: float | None) -> str:
-    """`12,345`, `1.23 M`."""
+    """Format a count, such as `12,345` or `1.23 M`."""
     if value is None:
         return NOTHING
     return f"{value:,.0f}" if abs(value) < 1_000_000 else _scaled(value)
 
 
 def size(value: float | None) -> str:
-    """Bytes: `1.23 MB`."""
+    """Format a size in bytes, such as `1.23 MB`."""
     return NOTHING if value is None else f"{_scaled(value)}B" if value >= 1000 else f"{value:.0f} B"
 
 
 def rate(value: float | None) -> str:
-    """So many in a second."""
+    """Format a rate per second, such as `2.5/s`."""
     if value is None:
         return NOTHING
     return f"{value:.1f}/s" if 0 < value < 10 else f"{count(value)}/s"
 
 
 def growth(value: float | None) -> str:
-    """So many more in a second, or fewer: `+12/s`."""
+    """Format a signed change per second, such as `+12/s`."""
     return NOTHING if value is None else f"{round(value):+,}/s" if round(value) else "0/s"
 
 
 def _scaled(value: float) -> str:
-    """Three digits and a prefix."""
+    """Format a number with three significant digits and an SI prefix."""
     step = 0
     while abs(value) >= 999.5 and step < len(_SCALE) - 1:
         value /= 1000
@@ -62,7 +62,7 @@ def _scaled(value: float) -> str:
 
 
 def span(seconds: float | None) -> str:
-    """`4 s`, `3 min`, `2 days`: the largest unit that fits."""
+    """Format a duration in the largest unit that fits, such as `4 s`, `3 min` or `2 days`."""
     if seconds is None:
         return NOTHING
     for name, length in _SPANS:
@@ -73,21 +73,21 @@ def span(seconds: float | None) -> str:
 
 
 def moment(time_ms: int | None) -> str:
-    """A time of records and brokers (ms), in UTC; the page's script shows the reader's."""
+    """Format Unix milliseconds as an ISO 8601 time in UTC. The page's script converts it to local time."""
     if time_ms is None or time_ms < 0:
         return NOTHING
     try:
         return datetime.fromtimestamp(time_ms / 1000, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
-    except (ValueError, OverflowError, OSError):  # records carry any number
+    except (ValueError, OverflowError, OSError):  # a record's timestamp can be any integer
         return str(time_ms)
 
 
 NUMBERS: Final[frozenset[Callable[..., str]]] = frozenset({count, size, rate, growth})
-"""What is written so stands at the right."""
+"""The formatters whose columns are numeric and right-aligned."""
 
 
 class Trouble(NamedTuple):
-    """What is wrong with something, as a cell: the worst are the largest. `grade`: "" where all is well."""
+    """A health status for a table cell. A larger `weight` is more severe, and an empty text means healthy."""
 
     weight: int
     words: str = ""
@@ -97,20 +97,20 @@ class Trouble(NamedTuple):
 
     @property
     def grade(self) -> str:
-        """How a page colours it."""
+        """The CSS class that colours the status: "bad", "warn" or an empty string."""
         return "" if not self.words else "bad" if self.weight >= BAD else "warn"
 
 
 BAD: Final = 1 << 32
-"""The weight from which on something does not work; below, it works."""
+"""The weight from which a status means unavailable rather than degraded."""
 
 
 LONGEST: Final = (1 << 63) - 1
-"""What configs say that have no limit."""
+"""The config value that means no limit (Java's `Long.MAX_VALUE`)."""
 
 
 def meaning(name: str, value: str | None) -> str:
-    """What a config's number comes to, if that helps: `604800000` ms are 7 days, `1073741824` bytes 1 GiB."""
+    """Return a readable form of a duration or size config, such as `7 days` or `1 GiB`, or an empty string."""
     if value is None or not value.isdecimal() or len(value) > 19:
         return ""
     number = int(value)

@@ -1,4 +1,4 @@
-"""One request of a browser, as a page sees it: what it may ask the cluster, and how it is answered."""
+"""The `Visit` class, which gives a page handler access to the request, the cluster and response helpers."""
 
 from __future__ import annotations
 
@@ -24,100 +24,106 @@ T = TypeVar("T")
 
 READING_S: Final = 3.0
 CHANGING_S: Final = 15.0
-"""How long what failed is tried again."""
+"""How long a POST request retries failed broker requests. `READ_RETRY_S` is the same limit for a GET request."""
 ANSWERING_MS: Final = 3000
-"""How long a broker may take to answer a page that only reads."""
+"""The broker request timeout for pages that only read."""
 SAID_S: Final = 30
 LONGEST_SAID: Final = 600
-"""Characters of a message that goes with a redirect."""
+"""The maximum length of a flash message, which is shown once after a redirect."""
 
 
 class Visit:
-    """One request. Templates have it as `visit`."""
+    """The context of one HTTP request. Templates access it as `visit`."""
 
     def __init__(self, console: Console, request: Request) -> None:
         self.console = console
         self.request = request
         self.form = Form({})
-        """What was typed, where a form was sent."""
+        """The submitted form, which is empty for a GET request."""
         self.failure: Failure | None = None
-        """What is wrong with it."""
+        """The error to show above the page's content, if any."""
         self._cookie = request.cookies.get(console.door.cookie, "")
 
-    # --- what was asked ----------------------------------------------------------------------------------------
+    # --- The request ---
 
     @property
     def path(self) -> Mapping[str, Any]:
-        """What stands in the address: `/topics/{topic}` has `visit.path["topic"]`."""
+        """The path parameters. For example, the route `/topics/{topic}` provides `visit.path["topic"]`."""
         return self.request.path_params
 
     @property
     def query(self) -> Mapping[str, str]:
-        """What stands behind its question mark."""
+        """The query parameters."""
         return self.request.query_params
 
     @property
     def is_reading(self) -> bool:
-        """Whether the address may be asked again, by a script or a reload."""
+        """Whether this is a GET or HEAD request, which is safe to repeat."""
         return self.request.method in ("GET", "HEAD")
 
     @property
     def is_let_in(self) -> bool:
-        """Whether who asks may see the cluster."""
+        """Whether the user has logged in or the console has no password."""
         return self.console.door.knows(self._cookie)
 
     @property
     def is_read_only(self) -> bool:
-        """Whether nothing may be changed: forms are not shown then."""
+        """Whether the console is read-only. Forms that change the cluster are then hidden."""
         return self.console.is_read_only
 
     @property
     def token(self) -> str:
-        """What a form carries."""
+        """The CSRF token to include in forms."""
         return self.console.door.token(self._cookie)
 
     @property
     def is_our_form(self) -> bool:
-        """Whether it carries that."""
+        """Whether the submitted form contains this session's CSRF token."""
         return self.console.door.is_token(self.form["token"], self._cookie)
 
-    # --- the cluster -------------------------------------------------------------------------------------------
+    # --- The cluster ---
 
     @property
     def servers(self) -> str:
-        """Whom the console asks first."""
+        """The bootstrap servers of the cluster."""
         return self.console.cluster.bootstrap_servers
 
     @property
     def cluster(self) -> ClusterClient:
-        """The client: a page waits shorter than a change, and not at all where no broker has answered just now."""
+        """The cluster client, with a retry timeout that suits this request.
+
+        A read retries for less time than a change, and not at all if the last overview refresh failed.
+        """
         if not self.is_reading:
             return self.console.cluster.patient(CHANGING_S)
         return self.console.cluster.patient(0.0 if self.overview.failure else READING_S, ANSWERING_MS)
 
     @property
     def overview(self) -> Overview:
-        """What is known of all topics, brokers and groups, without asking."""
+        """The cached overview of topics, brokers and groups. Reading it sends no requests."""
         return self.console.overview
 
     @property
     def controls(self) -> Controls:
-        """The control ports of our own brokers, where there are some."""
+        """The client for the nodes' control ports. It is falsy if the cluster has none."""
         return self.console.controls
 
     async def shared(self, question: Hashable, ask: Callable[[], Awaitable[T]]) -> T:
-        """What `ask` answers, once for all who ask the same within seconds. Pages that refresh themselves ask so."""
+        """Return the result of calling `ask`, cached for a few seconds under the key `question`.
+
+        All browsers share the cache, so pages that refresh themselves should load their data through this method.
+        """
         return await self.console.answers.of(question, ask)
 
     def changed(self) -> None:
-        """Something in the cluster is different now: the next page is to show it."""
+        """Invalidate all cached data, so that the next page shows a change to the cluster."""
         self.console.answers.forget()
         self.overview.changed()
 
-    # --- answers -----------------------------------------------------------------------------------------------
+    # --- Responses ---
 
     def show(self, template: str, status: int = HTTPStatus.OK, **context: Any) -> Response:
-        """A page, by a template."""
+        """Render a template as an HTML response, including any pending flash message."""
         said = unquote(self.request.cookies.get(self._said, "")) if self.is_reading else ""
         text = self.console.templates.render(template, visit=self, said=said, **context)
         response = HTMLResponse(text, status)
@@ -126,11 +132,11 @@ class Visit:
         return response
 
     def fail(self, failure: Failure) -> Response:
-        """A page that says why there is no other."""
+        """Render the error page for a failure."""
         return self.show("failure.html", failure.status, what=failure)
 
     def go(self, url: str, said: str = "") -> Response:
-        """On to another page of ours, which says `said` once."""
+        """Redirect to another console page, which shows `said` once as a flash message."""
         response = RedirectResponse(url, HTTPStatus.SEE_OTHER)
         if said:
             text = quote(said[:LONGEST_SAID].encode(errors="replace"))

@@ -1,4 +1,4 @@
-"""Brokers and their disks, the quorum that keeps the metadata, and one broker's configs."""
+"""Pages for the brokers with their disk usage, the controller quorum, and a single broker's configs."""
 
 from __future__ import annotations
 
@@ -25,24 +25,24 @@ page = Page("Brokers", "/brokers", order=40)
 
 
 class Disks(NamedTuple):
-    """Bytes of the volumes of a broker's log directories. None: it does not say."""
+    """The total and free bytes of the volumes that hold a broker's log directories, or None if unknown."""
 
     total: int | None = None
     free: int | None = None
 
 
 LARGEST = 1 << 60
-"""Bytes of a volume. A broker that keeps its logs in memory names more."""
+"""The largest plausible volume size in bytes. A broker that stores its logs in memory reports more."""
 
 
 async def disks_of(cluster: ClusterClient, broker: int) -> Disks:
-    """What one broker says of its disks, if it does."""
+    """Return a broker's disk capacity. The values are None if the request fails."""
     try:
         found = await volumes(cluster, broker)
     except TROUBLES:
         return Disks()
     known = [(each.total_bytes, each.usable_bytes) for each in found if 0 <= each.total_bytes < LARGEST]
-    of_one = dict.fromkeys(known)  # directories on one volume say the same
+    of_one = dict.fromkeys(known)  # count directories on the same volume once
     return Disks(*map(sum, zip(*of_one, strict=True)))
 
 
@@ -55,7 +55,7 @@ async def _quorum(cluster: ClusterClient) -> Quorum | None:
 
 @page.get("/brokers")
 async def brokers(visit: Visit) -> Response:
-    """All brokers, and the quorum."""
+    """Show all brokers and the controller quorum."""
     known = visit.overview.brokers
 
     async def ask() -> tuple[dict[int, Disks], Quorum | None]:
@@ -114,7 +114,7 @@ def _replicas(visit: Visit, found: Quorum) -> Table[Replica]:
 
 @page.get("/brokers/{broker:int}")
 async def broker(visit: Visit) -> Response:
-    """One broker's configs."""
+    """Show a broker's configs."""
     node = visit.path["broker"]
     found = await settings(visit, Owner.BROKER, str(node))
     return visit.show("broker.html", broker=node, configs=table(visit, Owner.BROKER, str(node), found))

@@ -1,4 +1,4 @@
-"""Who is connected: by which software, from where, as whom; what each client writes and reads, and what goes wrong."""
+"""Pages for the connected clients: their software, host and user, the topics they use, and their errors."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ _NOBODY: Final = "ANONYMOUS"
 
 
 class Seen(NamedTuple):
-    """Clients, and why some brokers do not tell of theirs."""
+    """The clients that brokers reported, and the errors of the brokers that did not respond."""
 
     clients: list[Client]
     failures: list[str]
 
 
 async def look(visit: Visit, topic: str | None = None) -> Seen:
-    """All clients, or those of a topic."""
+    """Load all clients, or only those that produce to or consume from `topic`."""
 
     async def ask() -> Seen:
         told = await visit.controls.ask_each("clients", topic=topic)
@@ -43,12 +43,12 @@ async def look(visit: Visit, topic: str | None = None) -> Seen:
 
 
 def home(who: Who) -> str:
-    """The page of one."""
+    """Return the URL of a client's page."""
     return url("clients", "client", **who._asdict())
 
 
 def name_of(client: Client) -> str:
-    """What it calls itself, or its software does."""
+    """Return a client's display name: its client ID, or its software name if the ID is empty."""
     return client.who.client_id or client.who.software or "without a name"
 
 
@@ -57,7 +57,7 @@ def _ago(visit: Visit, at_ms: int) -> float | None:
 
 
 def trouble(visit: Visit, client: Client) -> texts.Trouble:
-    """What is wrong with it now."""
+    """Return a client's current status: a recent error, throttled, disconnected or healthy."""
     refusal, now_ms = client.last_refusal, visit.cluster.env.clock.time_ms()
     if refusal is not None and now_ms - refusal.last_ms < LATELY_MS:
         return texts.Trouble(texts.BAD, refusal.error)
@@ -67,7 +67,7 @@ def trouble(visit: Visit, client: Client) -> texts.Trouble:
 
 
 def table(visit: Visit, found: list[Client]) -> Table[Client]:
-    """Clients, the last that asked for something first."""
+    """Build the table of clients, with the most recently active first."""
     user: Column[Client] = Column("user", lambda client: client.who.user)
     has_users = any(client.who.user != _NOBODY for client in found)
     columns: list[Column[Client]] = [
@@ -94,7 +94,7 @@ def _grade(found: texts.Trouble) -> str:
 
 @page.get("/clients")
 async def everybody(visit: Visit) -> Response:
-    """All of them."""
+    """Show all clients."""
     if not visit.controls:
         return visit.show("clients.html", clients=None, failures=[])
     seen = await look(visit)
@@ -103,7 +103,7 @@ async def everybody(visit: Visit) -> Response:
 
 @page.get("/clients/client")
 async def client(visit: Visit) -> Response:
-    """One of them: why it gets nowhere, what it has to do with, and what it asked last."""
+    """Show one client's errors, topics, groups, connections and recent requests."""
     who = Who(*(visit.query.get(part, "") for part in Who._fields))
     found = next((each for each in (await look(visit)).clients if each.who == who), None)
     if found is None:
@@ -153,7 +153,10 @@ async def client(visit: Visit) -> Response:
 async def refusals(
     visit: Visit, found: list[Client], topic: str = ""
 ) -> list[tuple[str, Refusal, float | None, list[str]]]:
-    """What clients were refused, the last first: whose it is, how long ago that was, and how it is now."""
+    """Return the clients' most recent errors, newest first.
+
+    Each entry holds the client's name, the error, its age in seconds, and sentences about the current ISR state.
+    """
     known = [
         (client, refusal)
         for client in found
@@ -168,7 +171,7 @@ async def refusals(
 
 
 async def _now(visit: Visit, refusal: Refusal, only: str) -> list[str]:
-    """How it is now with what a write was refused for."""
+    """Describe the current ISR state of the topics of a NOT_ENOUGH_REPLICAS error. Other errors yield no text."""
     if not refusal.error.startswith("NOT_ENOUGH_REPLICAS"):
         return []
     return [

@@ -1,4 +1,4 @@
-"""Configs of topics and brokers: what is set where, and one of them changed."""
+"""Pages that list the configs of topics and brokers with their sources, and change a single config."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ HIDDEN: Final = "(secret)"
 
 
 async def settings(visit: Visit, owner: Owner, name: str) -> list[Setting]:
-    """All configs of a topic, a broker or a group."""
+    """Return all configs of a topic, broker or group."""
     living = {str(broker.id) for broker in visit.overview.brokers.values() if broker.is_alive}
     if owner is Owner.BROKER and name not in living:
         raise ValueError(f"broker {name} does not live, and it alone knows its configs")
@@ -36,7 +36,7 @@ async def settings(visit: Visit, owner: Owner, name: str) -> list[Setting]:
 
 
 def table(visit: Visit, owner: Owner, name: str, found: list[Setting]) -> Table[Setting]:
-    """Them as a table: first what was set here, each with a way to change it."""
+    """Build the table of configs, with the most specific overrides first and a link to edit each config."""
 
     def link(setting: Setting) -> str:
         return url("config", of=owner.name.lower(), id=name, name=setting.name)
@@ -55,7 +55,7 @@ def table(visit: Visit, owner: Owner, name: str, found: list[Setting]) -> Table[
 
 @page.get("/topics/{topic}/configs")
 async def of_topic(visit: Visit) -> Response:
-    """Configs of a topic."""
+    """Show a topic's configs."""
     name = visit.path["topic"]
     found = await settings(visit, Owner.TOPIC, name)
     return visit.show("topic_configs.html", topic=name, configs=table(visit, Owner.TOPIC, name, found))
@@ -63,7 +63,7 @@ async def of_topic(visit: Visit) -> Response:
 
 @page.get("/config")
 async def config(visit: Visit) -> Response:
-    """One config: what it means, what it is, and what it is to be."""
+    """Show one config's documentation, its current value and a form to change it."""
     owner, name, setting = await _asked(visit)
     return visit.show(
         "config.html",
@@ -79,7 +79,7 @@ async def config(visit: Visit) -> Response:
 
 @page.post("/config", on=config)
 async def change(visit: Visit) -> Response:
-    """Set it, or take away what was set."""
+    """Set a config, or remove its override."""
     owner, name, setting = await _asked(visit)
     value = None if visit.form["reset"] else visit.form["value"].strip()
     whose = EVERY_BROKER if visit.form["for_all"] else name
@@ -89,7 +89,7 @@ async def change(visit: Visit) -> Response:
 
 
 def _home(owner: Owner, name: str) -> str:
-    """The page that lists it."""
+    """Return the URL of the page that lists the resource's configs."""
     match owner:
         case Owner.TOPIC:
             return url("topics", name, "configs")
@@ -100,7 +100,7 @@ def _home(owner: Owner, name: str) -> str:
 
 
 async def _asked(visit: Visit) -> tuple[Owner, str, Setting]:
-    """Whose config the URL names, and which."""
+    """Return the resource type, resource name and config that the query parameters select."""
     query = visit.query
     try:
         owner = Owner[query.get("of", "").upper()]

@@ -1,4 +1,4 @@
-"""Faults for clients, the brokers' clock, and snapshots, as buttons: for who tries out what a program makes of them."""
+"""The page for injecting request faults, controlling the brokers' clock, and saving and restoring snapshots."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ ALL: Final = "all"
 
 
 def _nodes(visit: Visit) -> list[int]:
-    """Whom there is to ask."""
+    """Return the IDs of the nodes that have a control port. Raises ValueError if there are none."""
     if not visit.controls:
         raise ValueError("this console knows no control ports: start the cluster with blumfeld.control.port=0")
     return visit.controls.nodes
@@ -38,7 +38,7 @@ def _nodes(visit: Visit) -> list[int]:
 
 @page.get("/faults")
 async def faults(visit: Visit) -> Response:
-    """What there is, and forms for more."""
+    """Show the active faults, the clocks and the snapshots, with forms to change them."""
     nodes = _nodes(visit)
 
     async def ask() -> dict[str, dict[str, Any]]:
@@ -78,7 +78,7 @@ async def faults(visit: Visit) -> Response:
 
 @page.post("/faults/add", on=faults)
 async def add(visit: Visit) -> Response:
-    """One more fault, at each broker that is meant."""
+    """Add a fault on the selected broker, or on all brokers."""
     _nodes(visit)
     form, what = visit.form, _asked(visit)
     if form["broker"] in ("", ALL):
@@ -93,7 +93,7 @@ async def add(visit: Visit) -> Response:
 
 
 def _asked(visit: Visit) -> dict[str, Any]:
-    """The arguments of the verb."""
+    """Convert the form to the arguments of the `faults/add` endpoint."""
     form = visit.form
     effect, _, lost = form["effect"].partition(" ")
     what: dict[str, Any] = {"api": form["api"].strip()}
@@ -114,14 +114,14 @@ def _asked(visit: Visit) -> dict[str, Any]:
 
 @page.post("/faults/undo", on=faults)
 async def undo(visit: Visit) -> Response:
-    """Take back one, or all."""
+    """Remove one fault, or all faults if the form names none."""
     count = await visit.console.disturbances.undo(visit.form["id"])
     return visit.go("/faults", "It is taken back." if count == 1 else "All is as it was." if count else "It was over.")
 
 
 @page.post("/faults/clock", on=faults)
 async def clock(visit: Visit) -> Response:
-    """Hold it, set it forward, or let it go, at all nodes alike that answer."""
+    """Freeze, advance or resume the clock on all nodes that respond."""
     _nodes(visit)
     controls, verb = visit.controls, visit.form["verb"]
     what: dict[str, Any] = {}
@@ -141,7 +141,7 @@ async def clock(visit: Visit) -> Response:
 
 @page.post("/faults/save", on=faults)
 async def save(visit: Visit) -> Response:
-    """Remember what the cluster has."""
+    """Save a snapshot of the cluster."""
     name = visit.form["name"].strip() or "snapshot"
     await visit.controls.take(snapshots.save(_nodes(visit), name))
     return visit.go("/faults", f"{name} is saved, for as long as the brokers run.")
@@ -149,14 +149,14 @@ async def save(visit: Visit) -> Response:
 
 @page.get("/faults/restore")
 async def farewell(visit: Visit) -> Response:
-    """What will be lost."""
+    """Ask for confirmation before restoring a snapshot."""
     name = visit.query.get("name", "")
     return visit.show("restore.html", name=name, command=controlling(visit, "snapshot", "restore", name))
 
 
 @page.post("/faults/restore", on=farewell)
 async def restore(visit: Visit) -> Response:
-    """Have again what was saved, and nothing else."""
+    """Restore a snapshot and discard all later changes."""
     name = visit.query.get("name", "")
     await visit.controls.take(snapshots.restore(_nodes(visit), name))
     return visit.go("/topics", f"All is as it was when {name} was saved.")

@@ -1,4 +1,4 @@
-"""One group: how far it is in each partition, who reads what, and how its lag went."""
+"""The page of one group: its offsets and lag per partition, its members' assignments, and its lag history."""
 
 from __future__ import annotations
 
@@ -24,25 +24,25 @@ from blumfeld.console.visit import Visit
 page = Page("Lag", "/groups/group?id={id}", menu="group", order=10)
 
 MOST_TOPICS: Final = 10
-"""That are named of what a member has."""
+"""The maximum number of topics listed in a member's assignment."""
 
 
 class Place(NamedTuple):
-    """One partition: how far the group is there, and who reads it."""
+    """A group's offsets in one partition, and the member that the partition is assigned to."""
 
     at: Standing
     reader: Member | None
 
 
 class Seen(NamedTuple):
-    """A group, and where it is."""
+    """A group's description and its offsets in each partition."""
 
     group: Group
     places: list[Place]
 
 
 def asked(visit: Visit) -> str:
-    """The group that the URL names."""
+    """Return the group ID from the query string. Raises ValueError if it is missing."""
     name = visit.query.get("id", "")
     if not name:
         raise ValueError("which group? The address has no id")
@@ -50,7 +50,7 @@ def asked(visit: Visit) -> str:
 
 
 async def look(visit: Visit, name: str) -> Seen:
-    """What its coordinator and the leaders of its partitions say. Raises RequestFailed where there is no such group."""
+    """Load a group's members, offsets and lag. Raises `RequestFailed` if the group does not exist."""
 
     async def ask(cluster: ClusterClient) -> Seen:
         found = await group(cluster, name)
@@ -63,7 +63,7 @@ async def look(visit: Visit, name: str) -> Seen:
 
 
 def ranges(places: Iterable[Partition]) -> str:
-    """`orders 0–3, 5; audit 0`."""
+    """Format partitions as ranges per topic, such as `audit 0; orders 0–3, 5`."""
     topics: dict[str, list[int]] = {}
     for topic, partition in sorted(places):
         topics.setdefault(topic, []).append(partition)
@@ -137,7 +137,7 @@ def _members(visit: Visit, seen: Seen) -> Table[Member]:
 
 @page.get("/groups/group")
 async def overview(visit: Visit) -> Response:
-    """Its partitions and its members."""
+    """Show a group's partitions and members."""
     name = asked(visit)
     seen = await look(visit, name)
     return visit.show(
@@ -163,7 +163,7 @@ async def _member(visit: Visit) -> Member:
 
 @page.get("/groups/member")
 async def member(visit: Visit) -> Response:
-    """What becomes of a member that is sent away."""
+    """Ask for confirmation before removing a member from the group."""
     name, found = asked(visit), await _member(visit)
     same = command(visit, "groups", name, "--remove-member", found.instance_id or found.id)
     return visit.show("group_member.html", group=name, member=found, reads=ranges(found.has), command=same)
@@ -171,7 +171,7 @@ async def member(visit: Visit) -> Response:
 
 @page.post("/groups/member", on=member)
 async def leave(visit: Visit) -> Response:
-    """Have the group go on without one."""
+    """Remove a member from the group."""
     name, found = asked(visit), await _member(visit)
     await remove_member(visit.cluster, name, found)
     return visit.go(home(name), f"{found.instance_id or found.id} is out of the group.")

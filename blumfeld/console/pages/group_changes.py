@@ -1,4 +1,4 @@
-"""A group that goes on elsewhere, forgets a topic, or ends: shown first, and refused while somebody is in it."""
+"""Pages that reset a group's offsets, delete its offsets or delete the group, after a preview or confirmation."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ WHERE: Final = {
     "duration": "the first record of the last …",
     "shift": "so many records on, or back",
 }
-"""Where a group may go on."""
+"""The offset reset strategies and their labels."""
 _OPTIONS: Final = {
     "datetime": "--to-datetime",
     "duration": "--by-duration",
@@ -62,7 +62,7 @@ COLUMNS: Final[tuple[Column[Move], ...]] = (
 
 
 def destination(form: Form, now_ms: int) -> Destination:
-    """What was chosen. Raises ValueError."""
+    """Parse the form's reset strategy and value. Raises ValueError if they are invalid."""
     value = form["value"].strip()
     match form["to"]:
         case "earliest":
@@ -83,7 +83,7 @@ def destination(form: Form, now_ms: int) -> Destination:
 
 @page.get("/groups/reset")
 async def reset(visit: Visit) -> Response:
-    """Where shall it go on? The URL may say it already."""
+    """Show the form for resetting offsets, prefilled from the query string."""
     name = asked(visit)
     seen = await look(visit, name)
     return visit.show("group_reset.html", group=name, members=len(seen.group.members), where=WHERE.items())
@@ -91,7 +91,7 @@ async def reset(visit: Visit) -> Response:
 
 @page.post("/groups/reset", on=reset, changes=False)
 async def show(visit: Visit) -> Response:
-    """What that comes to, partition by partition."""
+    """Preview the new offset of each partition. The group must have no active members."""
     name, form = asked(visit), visit.form
     offsets = await _offsets(visit, name)
     await offsets.check_empty()
@@ -113,7 +113,7 @@ async def show(visit: Visit) -> Response:
 
 @page.post("/groups/move", on=reset)
 async def move(visit: Visit) -> Response:
-    """Do exactly what was shown."""
+    """Commit the previewed offsets."""
     name = asked(visit)
     try:
         shown = [
@@ -129,7 +129,7 @@ async def move(visit: Visit) -> Response:
 
 @page.get("/groups/delete")
 async def farewell(visit: Visit) -> Response:
-    """What will be forgotten."""
+    """Ask for confirmation before deleting a group or its offsets for one topic."""
     name = asked(visit)
     seen = await look(visit, name)
     topics = sorted({place.at.topic for place in seen.places if place.at.next is not None})
@@ -145,7 +145,7 @@ async def farewell(visit: Visit) -> Response:
 
 @page.post("/groups/delete", on=farewell)
 async def delete(visit: Visit) -> Response:
-    """Forget it, or what it has committed for one topic."""
+    """Delete a group, or only its committed offsets for one topic."""
     name, topic = asked(visit), visit.form["topic"]
     offsets = await _offsets(visit, name)
     if topic:

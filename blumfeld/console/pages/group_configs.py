@@ -1,4 +1,4 @@
-"""Configs of one group, which the brokers' newer protocols go by."""
+"""The page for a group's configs, which apply to the consumer, share and streams group protocols."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ page = Page("Configs", "/groups/configs?id={id}", menu="group", order=90)
 
 @page.get("/groups/configs")
 async def configs(visit: Visit) -> Response:
-    """All of them; each leads to where it is changed."""
+    """Show a group's configs, each with a link to edit it."""
     name = asked(visit)
     found = await settings(visit, Owner.GROUP, name)
     return visit.show("group_configs.html", group=name, configs=table(visit, Owner.GROUP, name, found))

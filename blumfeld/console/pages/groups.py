@@ -1,4 +1,4 @@
-"""All groups, whatever their kind: who is in them, and how far they are behind."""
+"""The page that lists groups of all types with their member counts and lag."""
 
 from __future__ import annotations
 
@@ -15,26 +15,26 @@ page = Page("Groups", "/groups", order=20)
 
 
 def kind(group: Summary) -> str:
-    """What its members are to each other. Without a protocol there never were any: somebody keeps offsets there."""
+    """Return a group's type for display. A classic group without a protocol only stores offsets."""
     if group.kind != CLASSIC or group.protocol == "consumer":
         return group.kind
     return group.protocol or "offsets only"
 
 
 def trouble(group: Summary) -> texts.Trouble:
-    """Whether something is left unread that nobody reads."""
+    """Return a group's state, flagged as a warning if the group has lag but no members."""
     is_left = group.lag > 0 and not group.members
     return texts.Trouble(int(is_left), group.state)
 
 
 def home(name: str) -> str:
-    """The page of one."""
+    """Return the URL of a group's page."""
     return url("groups", "group", id=name)
 
 
 @page.get("/groups")
 async def groups(visit: Visit) -> Response:
-    """The list."""
+    """Show all groups."""
     history = visit.overview.history
     columns: tuple[Column[Summary], ...] = (
         Column("group", lambda group: group.group_id, link=lambda group: home(group.group_id)),

@@ -1,4 +1,4 @@
-"""Logging in, where the console has a password, and out."""
+"""The login and logout pages, used when the console has a password."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ page = Page("", "/login")
 
 @page.get("/login")
 async def login(visit: Visit) -> Response:
-    """The form."""
+    """Show the login form, or redirect if the user is already logged in."""
     if visit.is_let_in:
         return visit.go(_wanted(visit))
     return visit.show("login.html", HTTPStatus.OK, to=_wanted(visit))
@@ -24,7 +24,7 @@ async def login(visit: Visit) -> Response:
 
 @page.post("/login", on=login, changes=False)
 async def enter(visit: Visit) -> Response:
-    """With the right password, on to the page that was wanted."""
+    """Check the password, set the session cookie and redirect to the requested page."""
     door = visit.console.door
     try:
         is_right = await door.admits(visit.form["password"])
@@ -39,13 +39,13 @@ async def enter(visit: Visit) -> Response:
 
 @page.post("/logout", on=login, changes=False)
 async def leave(visit: Visit) -> Response:
-    """Forget the cookie."""
+    """Log out by deleting the session cookie."""
     response = visit.go("/login")
     response.delete_cookie(visit.console.door.cookie)
     return response
 
 
 def _wanted(visit: Visit) -> str:
-    """A page of ours, whatever the link said."""
+    """Return the path to redirect to after login. Targets outside the console are replaced with `/`."""
     to = visit.form["to"] or visit.query.get("to", "/")
     return to if to.startswith("/") and not to.startswith(("//", "/\\")) and to.isprintable() else "/"

@@ -1,4 +1,4 @@
-"""Producers that the logs of a topic know: idempotent ones and those of transactions, which hold readers up."""
+"""The page that lists a topic's idempotent and transactional producers and their open transactions."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ page = Page("Producers", "/topics/{topic}/producers", menu="topic", order=40)
 
 
 class Seen(NamedTuple):
-    """Who has written, and the transactional ids by producer."""
+    """A topic's active producers, and their transactional IDs by producer ID."""
 
     producers: list[Active]
     names: Mapping[int, str]
@@ -33,7 +33,7 @@ async def _look(visit: Visit, name: str) -> Seen:
 
 @page.get("/topics/{topic}/producers")
 async def producers(visit: Visit) -> Response:
-    """Partition by partition."""
+    """Show the active producers of each partition."""
     name, now_ms = visit.path["topic"], visit.cluster.env.clock.time_ms()
     seen = await visit.shared(("producers", name), lambda: _look(visit, name))
 

@@ -1,4 +1,4 @@
-"""Quotas of users, client ids and addresses: which there are, other ones, none any more."""
+"""Pages that list, set and remove the quotas of users, client IDs and IP addresses."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from blumfeld.console.visit import Visit
 page = Page("Quotas", "/access/quotas", menu="access", order=30)
 
 ANY: Final = "*"
-"""How whoever has none of their own is written, here and for `blumfeld quotas`."""
+"""The name of the default entity, both in the console and in `blumfeld quotas`."""
 NAMES: Final = {
     "producer_byte_rate": "bytes a second that they produce, at each broker",
     "consumer_byte_rate": "bytes a second that they consume, from each broker",
@@ -38,7 +38,7 @@ NAMES: Final = {
     "controller_mutation_rate": "partitions a second that they make and delete, in the whole cluster",
     "connection_creation_rate": "connections a second, at each broker",
 }
-"""What each quota limits."""
+"""The description of each quota type."""
 
 
 def _said(entity: Entity) -> dict[str, str]:
@@ -46,7 +46,7 @@ def _said(entity: Entity) -> dict[str, str]:
 
 
 def _entity(visit: Visit) -> Entity:
-    """Whom the URL, or the form, names. Raises ValueError."""
+    """Return the quota entity from the query string or the form. Raises ValueError if it is invalid."""
     typed = {kind: visit.query.get(kind) or visit.form[kind].strip() for kind in (USER, CLIENT_ID, IP)}
     entity = {kind: None if name == ANY else name for kind, name in typed.items() if name}
     if not entity or (IP in entity and len(entity) > 1):
@@ -71,7 +71,7 @@ COLUMNS: Final[tuple[Column[Quota], ...]] = (
 
 @page.get("/access/quotas")
 async def quotas(visit: Visit) -> Response:
-    """All of them."""
+    """Show all quotas."""
     found = await told(visit, "quotas", lambda: list_quotas(visit.cluster))
     why, known = (found.why, []) if isinstance(found, Told) else ("", found)
     table = Table(COLUMNS, known, visit.query, text=lambda quota: words(quota.entity), sort="whose")
@@ -80,7 +80,7 @@ async def quotas(visit: Visit) -> Response:
 
 @page.get("/access/quotas/quota")
 async def quota(visit: Visit) -> Response:
-    """What somebody has, or the form for somebody new."""
+    """Show the form for an entity's quotas, or for a new entity."""
     is_new = not any(visit.query.get(kind) for kind in (USER, CLIENT_ID, IP))
     entity = {} if is_new else _entity(visit)
     known = await visit.shared("quotas", lambda: list_quotas(visit.cluster))
@@ -99,7 +99,7 @@ async def quota(visit: Visit) -> Response:
 
 @page.post("/access/quotas/quota", on=quota)
 async def save(visit: Visit) -> Response:
-    """Set what was typed, and take away what was left empty."""
+    """Set the submitted quotas and remove those whose fields are empty."""
     entity = _entity(visit)
     changes: dict[str, float | None] = {}
     for name in OF_ADDRESSES if IP in entity else OF_CLIENTS:

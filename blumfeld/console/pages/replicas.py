@@ -1,4 +1,4 @@
-"""Where the copies of a topic are: a picture of leaders and followers, as they change."""
+"""The page that shows a topic's leaders and followers on each broker, updated live."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ page = Page("Replicas", "/topics/{topic}/replicas", menu="topic", order=15)
 LEADER, IN_SYNC, BEHIND, GONE = "● leader", "○ in sync", "◌ behind", "✕ gone"
 COLOURS = {LEADER: "accent", BEHIND: "warn", GONE: "bad"}
 MOST_LIVE: Final = 100
-"""Partitions of a topic that is looked at every second."""
+"""The largest partition count for which the page refreshes every second."""
 
 Copies: TypeAlias = Mapping[int, Mapping[int, Mapping[str, Any]]]
-"""What brokers with control ports say of their copies, by broker and partition."""
+"""The responses of the control ports' `replicas` endpoint, by broker and partition."""
 
 
 def column(broker: int, copies: Copies, *, is_alive: bool) -> Column[Partition]:
-    """What a broker has of each partition."""
+    """Build the column that shows a broker's role and log end offset for each partition."""
 
     def role(partition: Partition) -> str | None:
         if broker not in partition.replicas:
@@ -45,7 +45,7 @@ def column(broker: int, copies: Copies, *, is_alive: bool) -> Column[Partition]:
 
 @page.get("/topics/{topic}/replicas")
 async def replicas(visit: Visit) -> Response:
-    """A column for each broker that has some of it; with control ports, how far each copy is, and what happened."""
+    """Show a topic's replicas with one column per broker. Control ports add log end offsets and recent events."""
     name = visit.path["topic"]
     known = visit.overview.topics.get(name)
     is_live = bool(visit.controls) and known is not None and known.partitions <= MOST_LIVE
@@ -55,7 +55,8 @@ async def replicas(visit: Visit) -> Response:
         visit.shared(("copies", name, second), lambda: _copies(visit, name)),
         visit.shared(("happenings", name, second), lambda: happenings(visit, name)),
     )
-    silent = {*visit.controls.nodes} - copies.keys() if copies else set()  # known sooner than by the others
+    # a control port timeout reveals a failed broker before the metadata does
+    silent = {*visit.controls.nodes} - copies.keys() if copies else set()
     living = {broker.id for broker in visit.overview.brokers.values() if broker.is_alive} - silent
     brokers = sorted({broker for partition in found for broker in partition.replicas})
 

@@ -1,4 +1,4 @@
-"""The schemas by which a topic's keys and values are read."""
+"""The page for managing the schemas that decode a topic's keys and values."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ page = Page("", "/topics/{topic}/messages/schemas")
 
 @page.get("/topics/{topic}/messages/schemas")
 async def schemas(visit: Visit) -> Response:
-    """Those that are there, and a form for one more."""
+    """Show a topic's schemas and a form to add one."""
     name = visit.path["topic"]
     known = visit.console.schemas
     return visit.show("schemas.html", topic=name, found=known.of(name), place=known.place, parts=PARTS, formats=FORMATS)
@@ -22,7 +22,7 @@ async def schemas(visit: Visit) -> Response:
 
 @page.post("/topics/{topic}/messages/schemas", on=schemas, changes=False)
 async def add(visit: Visit) -> Response:
-    """Read the topic by this one from now on. Nothing of the cluster is changed."""
+    """Add a schema for decoding the topic's records. This changes only the console, not the cluster."""
     name, form = visit.path["topic"], visit.form
     text = form["schema"].strip()
     if not text:
@@ -41,6 +41,6 @@ async def add(visit: Visit) -> Response:
 
 @page.post("/topics/{topic}/messages/schemas/forget", on=schemas, changes=False)
 async def forget(visit: Visit) -> Response:
-    """Read it as bytes again."""
+    """Remove a schema."""
     visit.console.schemas.remove(visit.path["topic"], visit.form["name"])
     return visit.go(url("topics", visit.path["topic"], "messages", "schemas"), f"{visit.form['name']} is gone.")

@@ -1,4 +1,4 @@
-"""A record sent by hand: a new one, or one that is there already, changed or as it is."""
+"""The page for producing a new record, or a copy of an existing record."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ from blumfeld.console.visit import CHANGING_S, Visit
 page = Page("", "/topics/{topic}/messages/new")
 
 LARGEST_TYPED: Final = 1 << 20
-"""Bytes; what is larger is sent as it is, or not from here."""
+"""The largest key or value, in bytes, that the form can edit. A larger one can only be resent unchanged."""
 FORMS: Final = {"text": "text", "base64": "bytes, in base64", "null": "nothing (null)", "same": "as it was"}
 
 
 @page.get("/topics/{topic}/messages/new")
 async def new(visit: Visit) -> Response:
-    """The form: empty, or with a record of the topic (`?partition=0&offset=5`)."""
+    """Show the produce form, either empty or prefilled from the record named by `?partition=0&offset=5`."""
     name = visit.path["topic"]
     await visit.cluster.topic(name, leading=())
     record = await _copied(visit)
@@ -52,7 +52,7 @@ async def new(visit: Visit) -> Response:
 
 @page.post("/topics/{topic}/messages/new", on=new)
 async def send(visit: Visit) -> Response:
-    """Send it, and show it where it is."""
+    """Produce the record and redirect to its page."""
     name, form = visit.path["topic"], visit.form
     record = await _copied(visit)
     count = len((await visit.cluster.topic(name, leading=())).partitions)
@@ -74,7 +74,7 @@ async def send(visit: Visit) -> Response:
 
 
 async def _copied(visit: Visit) -> Consumed | None:
-    """The record that the URL names."""
+    """Fetch the record that the query string names, or return None if it names none."""
     query = visit.query
     if not query.get("offset"):
         return None
@@ -84,11 +84,11 @@ async def _copied(visit: Visit) -> Consumed | None:
 
 
 def _typed(data: bytes | None) -> tuple[str, str]:
-    """Bytes as one can type them, and how: only what a form gives back unchanged is text."""
+    """Return the form text and encoding for a key or value. Text that a browser would alter is shown as base64."""
     if data is None:
         return "", "null"
     if not data:
-        return "", "base64"  # an empty text is no key
+        return "", "base64"  # an empty key in text encoding would mean null
     if len(data) > LARGEST_TYPED:
         return "", "same"
     try:
@@ -101,7 +101,7 @@ def _typed(data: bytes | None) -> tuple[str, str]:
 
 
 def _bytes(name: str, typed: str, form: str, same: bytes | None) -> bytes | None:
-    """What was meant."""
+    """Convert a form field to bytes according to its selected encoding."""
     if form == "null":
         return None
     if form == "same":
@@ -115,7 +115,7 @@ def _bytes(name: str, typed: str, form: str, same: bytes | None) -> bytes | None
 
 
 def _lines(headers: Sequence[tuple[str, bytes | None]]) -> str | None:
-    """Headers as lines of name=value; None where that does not say them exactly."""
+    """Format headers as `name=value` lines, or return None if that format cannot represent them exactly."""
     lines = [f"{name}={(value or b'').decode(errors='replace')}" for name, value in headers]
     text = "\n".join(lines)
     is_exact = texts.visible(text) == text and "\r" not in text and _headers(text) == tuple(map(tuple, headers))
@@ -123,7 +123,7 @@ def _lines(headers: Sequence[tuple[str, bytes | None]]) -> str | None:
 
 
 def _headers(text: str) -> tuple[tuple[str, bytes | None], ...]:
-    """Lines of name=value; the same name may be there twice."""
+    """Parse `name=value` lines into headers. Duplicate names are allowed."""
     found = []
     for line in filter(None, text.split("\n")):
         name, equals, value = line.partition("=")

@@ -1,4 +1,4 @@
-"""Delegation tokens: who has some made for them, a new one, more time for one, its end."""
+"""Pages that list, create, renew and expire delegation tokens."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ page = Page("Tokens", "/access/tokens", menu="access", order=40)
 
 @page.get("/access/tokens")
 async def tokens(visit: Visit) -> Response:
-    """Those that the console's user may see; their secrets are not shown."""
+    """Show the tokens that the console's user may describe, without their HMACs."""
     now_ms = visit.cluster.env.clock.time_ms()
     columns: tuple[Column[Token], ...] = (
         Column("token", lambda token: token.id, link=lambda token: url("access", "tokens", "token", id=token.id)),
@@ -37,7 +37,7 @@ async def tokens(visit: Visit) -> Response:
 
 @page.post("/access/tokens", on=tokens)
 async def make(visit: Visit) -> Response:
-    """Make one for the console's user. This answer alone has its secret."""
+    """Create a token for the console's user. This response is the only one that shows the token's HMAC."""
     typed = visit.form["lifetime"].strip()
     lifetime_ms = duration(typed) if typed else AS_LONG_AS_POSSIBLE
     made = await make_token(visit.cluster, visit.form["renewers"].split(), lifetime_ms)
@@ -55,13 +55,13 @@ async def _asked(visit: Visit) -> Token:
 
 @page.get("/access/tokens/token")
 async def token(visit: Visit) -> Response:
-    """One of them."""
+    """Show one delegation token."""
     return visit.show("token.html", asked=await _asked(visit))
 
 
 @page.post("/access/tokens/renew", on=token)
 async def renew(visit: Visit) -> Response:
-    """Have it count longer."""
+    """Renew a delegation token."""
     asked = await _asked(visit)
     ends_ms = await renew_token(visit.cluster, asked)
     return visit.go("/access/tokens", f"{asked.id} counts until {texts.moment(ends_ms)}.")
@@ -69,7 +69,7 @@ async def renew(visit: Visit) -> Response:
 
 @page.post("/access/tokens/end", on=token)
 async def end(visit: Visit) -> Response:
-    """Have it count no more."""
+    """Expire a delegation token immediately."""
     asked = await _asked(visit)
     await end_token(visit.cluster, asked)
     return visit.go("/access/tokens", f"{asked.id} counts no more.")

@@ -1,4 +1,4 @@
-"""One topic: its partitions; more of them; its end."""
+"""Pages that show a topic's partitions, add partitions and delete the topic."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ page = Page("Partitions", "/topics/{topic}", menu="topic", order=10)
 
 @dataclass(frozen=True, slots=True)
 class Partition:
-    """One partition as its cluster has it. `start`, `end`: None where its leader does not say."""
+    """A partition's metadata and offsets. `start` and `end` are None if the leader did not report them."""
 
     index: int
     leader: int
@@ -34,12 +34,12 @@ class Partition:
 
     @property
     def records(self) -> int | None:
-        """By the offsets."""
+        """The record count estimated from the start and end offsets."""
         return None if self.start is None or self.end is None else self.end - self.start
 
     @property
     def trouble(self) -> texts.Trouble:
-        """What is wrong with it."""
+        """The partition's health: offline, under-replicated or healthy."""
         if self.leader < 0:
             return texts.Trouble(texts.BAD, "no leader")
         missing = sorted(set(self.replicas) - set(self.isr))
@@ -83,7 +83,7 @@ COLUMNS: tuple[Column[Partition], ...] = (
 
 
 async def partitions_of(cluster: ClusterClient, name: str) -> list[Partition]:
-    """The partitions of one topic. Raises ClientError."""
+    """Fetch the metadata and offsets of a topic's partitions. Raises `ClientError` if the topic cannot be described."""
     found = (await cluster.topic(name, leading=())).partitions
     led: dict[int, list[int]] = {}
     for each in found:
@@ -91,7 +91,7 @@ async def partitions_of(cluster: ClusterClient, name: str) -> list[Partition]:
             led.setdefault(each.leader_id, []).append(each.partition_index)
 
     async def at(timestamp: int) -> dict[int, int]:
-        """What the leaders say; one that was lost just now holds up none of the others."""
+        """List the offsets for `timestamp` from all leaders concurrently, omitting leaders that fail."""
         answers = await asyncio.gather(*(_told(cluster, name, *each, timestamp) for each in led.items()))
         return {partition: offset for answer in answers for partition, offset in answer.items()}
 
@@ -123,7 +123,7 @@ async def _told(
 
 @page.get("/topics/{topic}")
 async def topic(visit: Visit) -> Response:
-    """Its partitions."""
+    """Show a topic's partitions."""
     name = visit.path["topic"]
     found = await visit.shared(("partitions", name), lambda: partitions_of(visit.cluster, name))
     return visit.show("topic.html", topic=name, partitions=Table(COLUMNS, found, visit.query), count=len(found))
@@ -131,7 +131,7 @@ async def topic(visit: Visit) -> Response:
 
 @page.post("/topics/{topic}/partitions", on=topic)
 async def add(visit: Visit) -> Response:
-    """Have it have more partitions."""
+    """Increase a topic's partition count."""
     name, count = visit.path["topic"], visit.form.number("partitions", least=1)
     await visit.cluster.add_partitions(name, count)
     return visit.go(url("topics", name), f"{name} has {count} partitions now.")
@@ -139,7 +139,7 @@ async def add(visit: Visit) -> Response:
 
 @page.get("/topics/{topic}/delete")
 async def farewell(visit: Visit) -> Response:
-    """What will be lost."""
+    """Ask for confirmation before deleting a topic, and show the records and groups that are affected."""
     name = visit.path["topic"]
     found = await visit.shared(("partitions", name), lambda: partitions_of(visit.cluster, name))
     records = sum(partition.records or 0 for partition in found)
@@ -149,7 +149,7 @@ async def farewell(visit: Visit) -> Response:
 
 @page.post("/topics/{topic}/delete", on=farewell)
 async def delete(visit: Visit) -> Response:
-    """Delete it, for who has typed its name."""
+    """Delete a topic if the user has confirmed by typing its name."""
     name = visit.path["topic"]
     if visit.form["name"].strip() != name:
         raise ValueError(f"Nothing was deleted: type {name} to delete it.")

@@ -1,4 +1,4 @@
-"""Who writes to a topic, and who reads it."""
+"""The page that lists the clients that produce to or consume from a topic."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ page = Page("Clients", "/topics/{topic}/clients", menu="topic", order=35)
 
 @page.get("/topics/{topic}/clients")
 async def clients(visit: Visit) -> Response:
-    """Those that did so since brokers look."""
+    """Show the clients that have used the topic since request logging began."""
     name = visit.path["topic"]
     if not visit.controls:
         return visit.show("topic_clients.html", topic=name, clients=None)

@@ -1,4 +1,4 @@
-"""Who reads a topic, and how far behind they are."""
+"""The page that lists the groups that consume a topic, with their lag."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ page = Page("Groups", "/topics/{topic}/groups", menu="topic", order=30)
 
 @page.get("/topics/{topic}/groups")
 async def groups(visit: Visit) -> Response:
-    """The groups that have offsets of it."""
+    """Show the groups that have committed offsets for the topic."""
     name = visit.path["topic"]
     readers = [group for group in (visit.overview.groups or {}).values() if name in group.lags]
     columns: tuple[Column[Summary], ...] = (

@@ -1,4 +1,4 @@
-"""All topics, with what tells trouble at a glance; and a new one."""
+"""Pages that list all topics with their health, and create a topic."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ page = Page("Topics", "/topics", order=10)
 
 
 def trouble(topic: Topic) -> texts.Trouble:
-    """What is wrong with a topic."""
+    """Return a topic's health, based on its offline and under-replicated partitions."""
     if topic.leaderless:
         return texts.Trouble(texts.BAD + topic.leaderless, f"{topic.leaderless} without leader")
     return texts.Trouble(topic.incomplete, f"{topic.incomplete} under-replicated" if topic.incomplete else "")
@@ -45,7 +45,7 @@ COLUMNS: tuple[Column[Topic], ...] = (
 
 @page.get("/topics")
 async def topics(visit: Visit) -> Response:
-    """The list; internal topics too where the URL has `internal`."""
+    """Show all topics. Internal topics are included if the query string contains `internal`."""
     known = visit.overview.topics.values()
     rows = [topic for topic in known if not topic.is_internal or "internal" in visit.query]
     table = Table(COLUMNS, rows, visit.query, text=lambda topic: topic.name, sort="topic")
@@ -54,13 +54,13 @@ async def topics(visit: Visit) -> Response:
 
 @page.get("/new-topic")
 async def new_topic(visit: Visit) -> Response:
-    """The form for one."""
+    """Show the form for a new topic."""
     return visit.show("new_topic.html")
 
 
 @page.post("/new-topic", on=new_topic)
 async def create(visit: Visit) -> Response:
-    """Create it, and show it."""
+    """Create a topic and redirect to its page."""
     form = visit.form
     name = form["name"].strip()
     if not name:

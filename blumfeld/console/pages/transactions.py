@@ -1,4 +1,4 @@
-"""Transactions: which are open, for how long, who waits for them; those that hang; and how one is ended."""
+"""Pages that list transactions, show the groups that they block, find hanging transactions and abort them."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def _open_s(visit: Visit, found: Transaction) -> float | None:
 
 @page.get("/transactions")
 async def transactions(visit: Visit) -> Response:
-    """All transactional ids, and what each does."""
+    """Show all transactional IDs and their states."""
 
     def is_late(found: Transaction) -> bool:
         open_s = _open_s(visit, found)
@@ -48,12 +48,12 @@ async def transactions(visit: Visit) -> Response:
 
 
 def home_of(name: str) -> str:
-    """The page of one."""
+    """Return the URL of a transaction's page."""
     return url("transactions", "transaction", id=name)
 
 
 async def _asked(visit: Visit) -> tuple[Transaction, list[Held]]:
-    """The transaction that the URL names: by its id, or as it hangs in one partition."""
+    """Load the transaction that the query string names, by transactional ID or as hanging in one partition."""
     name, topic, partition = (visit.query.get(part, "") for part in ("id", "topic", "partition"))
 
     async def ask() -> tuple[Transaction, list[Held]]:
@@ -72,7 +72,7 @@ async def _asked(visit: Visit) -> tuple[Transaction, list[Held]]:
 
 @page.get("/transactions/transaction")
 async def transaction(visit: Visit) -> Response:
-    """Where one is open, and who waits for it."""
+    """Show a transaction's partitions and the groups that it blocks."""
     found, held = await _asked(visit)
     columns: tuple[Column[Held], ...] = (
         Column("topic", lambda place: place.topic, link=lambda place: url("topics", place.topic, "producers")),
@@ -97,7 +97,7 @@ async def transaction(visit: Visit) -> Response:
 
 @page.post("/transactions/transaction", on=transaction)
 async def abort(visit: Visit) -> Response:
-    """End it."""
+    """Abort an open transaction."""
     found, _ = await _asked(visit)
     if not found.is_open:
         raise ValueError(f"nothing to abort: {found.name} has nothing open")
@@ -107,7 +107,7 @@ async def abort(visit: Visit) -> Response:
 
 @page.post("/transactions/hanging", on=transactions, changes=False)
 async def hanging(visit: Visit) -> Response:
-    """Ask all partitions for transactions that no coordinator knows. That is some work, so it is asked for by hand."""
+    """Search all partitions for transactions that no coordinator tracks. This is expensive, so it runs only on request."""
     found = [
         (transaction, topic, partition)
         for transaction in await Transactions(visit.cluster).hanging()

@@ -1,4 +1,4 @@
-"""Users who log in by SCRAM: new ones, other passwords, none any more. No page ever shows a password."""
+"""Pages that list, create and remove SCRAM users and change their passwords. Passwords are never displayed."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ COLUMNS: tuple[Column[User], ...] = (
 
 @page.get("/access/users")
 async def users(visit: Visit) -> Response:
-    """All of them."""
+    """Show all SCRAM users."""
     found = await told(visit, "users", lambda: list_users(visit.cluster))
     why, known = (found.why, []) if isinstance(found, Told) else ("", found)
     table = Table(COLUMNS, known, visit.query, text=lambda user: user.name)
@@ -32,7 +32,7 @@ async def users(visit: Visit) -> Response:
 
 @page.get("/access/users/user")
 async def user(visit: Visit) -> Response:
-    """One user, or the form for a new one."""
+    """Show one user, or the form for a new user."""
     name = visit.query.get("name", "")
     known = {user.name: user for user in await visit.shared("users", lambda: list_users(visit.cluster))}
     return visit.show(
@@ -47,7 +47,7 @@ async def user(visit: Visit) -> Response:
 
 @page.post("/access/users/user", on=user)
 async def save(visit: Visit) -> Response:
-    """Give a user a password."""
+    """Set a user's SCRAM password, which creates the user if necessary."""
     form = visit.form
     name = visit.query.get("name") or form["name"].strip()
     await set_password(visit.cluster, name, form["password"], form["mechanism"])
@@ -56,7 +56,7 @@ async def save(visit: Visit) -> Response:
 
 @page.post("/access/users/remove", on=user)
 async def remove(visit: Visit) -> Response:
-    """Have one log in no more."""
+    """Remove all SCRAM credentials of a user."""
     name = visit.query.get("name", "")
     found = next((user for user in await list_users(visit.cluster) if user.name == name), None)
     if found is None:
