@@ -46,7 +46,11 @@ def _unread(group: Group, places: Sequence[Standing]) -> list[Reason]:
     """Report partitions that have lag but are not assigned to any member."""
     waiting = [place for place in places if place.lag]
     if not group.members:
-        return [Reason("Nobody is in the group: what is there stays unread until somebody joins.")] if waiting else []
+        return (
+            [Reason("The group has no active members, so its lag will remain until a consumer joins.")]
+            if waiting
+            else []
+        )
     if group.kind == SHARE:
         return []
     read = {place for member in group.members for place in member.has}
@@ -55,8 +59,8 @@ def _unread(group: Group, places: Sequence[Standing]) -> list[Reason]:
         return []
     names = ", ".join(f"{place.topic}-{place.partition}" for place in alone[:MOST])
     more = f" and {len(alone) - MOST} more partitions" if len(alone) > MOST else ""
-    why = "the group is being rebalanced" if not _is_settled(group) else "no member has subscribed to them"
-    return [Reason(f"Nobody reads {names}{more}, though records wait there: {why}.")]
+    why = "the group is rebalancing" if not _is_settled(group) else "no member subscribes to the topic"
+    return [Reason(f"There are unconsumed records in {names}{more}, but no member is assigned: {why}.")]
 
 
 def _is_settled(group: Group) -> bool:
@@ -83,13 +87,13 @@ async def _transactions(visit: Visit, held: list[Standing]) -> list[Reason]:
         here = [each for each in found if (each.topic, each.partition) == (place.topic, place.partition)]
         for first in sorted(here, key=lambda each: each.first_offset)[:1]:
             name = names.get(first.producer_id)
-            who = f"transaction {name}" if name else "a transaction that no coordinator knows"
+            who = f"transaction {name}" if name else "a hanging transaction"
             link = url("transactions", "transaction", id=name) if name else url("topics", place.topic, "producers")
             where = f"{place.topic}-{place.partition}"
             said.append(
                 Reason(
-                    f"Who reads committed records waits in {where} at offset {first.first_offset:,}: {who} of producer"
-                    f" {first.producer_id} is open there.",
+                    f"Consumers with read_committed are blocked in {where} at offset "
+                    f"{first.first_offset:,}: {who} of producer {first.producer_id} is still open.",
                     link,
                 )
             )
@@ -106,10 +110,10 @@ async def _clients(visit: Visit, group: Group) -> list[Reason]:
         if group.id not in client.groups:
             continue
         if client.throttled_ms(now_ms):
-            said.append(Reason(f"{name_of(client)} is held back by a quota.", home(client.who)))
+            said.append(Reason(f"{name_of(client)} is throttled by a quota.", home(client.who)))
         refusal = client.last_refusal
         if refusal is not None and now_ms - refusal.last_ms < LATELY_MS:
-            words = f"{name_of(client)} was refused just now: {refusal.error}. {refusal.why}"
+            words = f"{name_of(client)} recently received the error {refusal.error}. {refusal.why}"
             said.append(Reason(words, home(client.who)))
     return said[:MOST]
 

@@ -95,7 +95,7 @@ class Decoder:
                 try:
                     return Opened(schema.kind, plain(read(data[_FRAME:] if is_framed else data, is_framed)))
                 except (ValueError, RecursionError) as error:
-                    trouble = trouble or f"It is not what the schema says ({schema.kind}): {error}"
+                    trouble = trouble or f"The data does not match the schema ({schema.kind}): {error}"
         return Opened("", trouble=trouble) if trouble else None
 
 
@@ -105,7 +105,7 @@ def _explained() -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        raise ValueError(f"Schemas are files here, and that fails: {error}") from error
+        raise ValueError(f"Failed to access the schema directory: {error}") from error
 
 
 class Schemas:
@@ -142,7 +142,7 @@ class Schemas:
     async def put(self, topic: str, schema: Schema) -> None:
         """Store a schema, replacing any with the same file name. Raises ValueError if the schema is invalid."""
         if schema.message and (schema.format != "proto" or not _MESSAGE.fullmatch(schema.message)):
-            raise ValueError(f"{schema.message!r} is no name of a Protobuf message")
+            raise ValueError(f"{schema.message!r} is not a valid Protobuf message name")
         reader = await self._reader(schema)
         if isinstance(reader, ValueError):
             raise reader
@@ -153,7 +153,9 @@ class Schemas:
         elif len(self._texts) < MOST or name in self._texts:
             self._texts[name] = schema.text
         else:
-            raise ValueError(f"The console keeps at most {MOST} schemas: start it with --schemas DIR for more.")
+            raise ValueError(
+                f"The console keeps at most {MOST} schemas in memory. Start it with --schemas DIR to store more."
+            )
 
     @_explained()
     def remove(self, topic: str, name: str) -> None:
@@ -175,7 +177,7 @@ class Schemas:
                 self._readers.pop(next(iter(self._readers)))
             try:
                 if len(schema.text) > LARGEST:
-                    raise ValueError(f"A schema has at most {LARGEST >> 20} MB.")
+                    raise ValueError(f"The schema exceeds the limit of {LARGEST >> 20} MB.")
                 if schema.format == "avsc":
                     self._readers[schema] = avro(schema.text)
                 else:
@@ -198,7 +200,10 @@ def _need(what: str, *modules: str) -> None:
             return
     except ModuleNotFoundError:  # the parent package is missing too
         pass
-    raise Missing(f"{what} needs more than is installed: pip install 'blumfeld[schemas]', then start the console anew")
+    raise Missing(
+        f"{what} support requires the schemas extra. Run pip install '.[schemas]' in a Blumfeld checkout, then "
+        "restart the console."
+    )
 
 
 def avro(text: str) -> Read:
@@ -212,7 +217,7 @@ def avro(text: str) -> Read:
         schema = parse_schema(json.loads(text))
         _least_bytes(schema, sizes)
     except (SchemaParseException, UnknownType, ValueError, TypeError, KeyError, RecursionError) as error:
-        raise ValueError(f"This is no Avro schema: {error or type(error).__name__}") from None
+        raise ValueError(f"Invalid Avro schema: {error or type(error).__name__}") from None
     if None in sizes.values():  # the compiled reader crashes on deeply nested records; the Python reader raises
         from fastavro._read_py import schemaless_reader
 
@@ -223,7 +228,7 @@ def avro(text: str) -> Read:
         except Exception as error:  # noqa: BLE001  fastavro raises many exception types on bad data
             raise ValueError(str(error) or type(error).__name__) from None
         if stream.tell() != len(data):
-            raise ValueError(f"{len(data) - stream.tell()} bytes are left over")
+            raise ValueError(f"{len(data) - stream.tell()} bytes remain after the decoded value")
         return value
 
     return read
@@ -253,7 +258,7 @@ def _least_bytes(schema: Any, sizes: dict[str, int | None]) -> int:
             return size
         case "array":
             if not _least_bytes(schema["items"], sizes):
-                raise ValueError("a list of what takes no bytes cannot be read safely")
+                raise ValueError("arrays of zero-length items cannot be decoded safely")
             return 1
         case "map":
             _least_bytes(schema["values"], sizes)
@@ -284,13 +289,13 @@ async def protobuf(text: str, message: str, imports: str = "") -> Read:
     own = pool.FindFileByName(files.file[-1].name)
     messages = list(own.message_types_by_name.values())
     if not messages:
-        raise ValueError("There is no message in this file.")
+        raise ValueError("The Protobuf file defines no message.")
     if message:
         try:
             plain = pool.FindMessageTypeByName(message)
         except KeyError:
             names = ", ".join(each.full_name for each in messages[:10])
-            raise ValueError(f"There is no message {message} in this file: it has {names}") from None
+            raise ValueError(f"The Protobuf file has no message {message}. It defines: {names}") from None
     else:
         plain = messages[0]
 
@@ -305,10 +310,10 @@ async def protobuf(text: str, message: str, imports: str = "") -> Read:
         try:
             found.ParseFromString(data)
             if data and not found.ListFields() and len(unknown_fields.UnknownFieldSet(found)):
-                raise ValueError(f"{kind.full_name} has none of its fields")
+                raise ValueError(f"the data contains none of the fields of {kind.full_name}")
             return json_format.MessageToDict(found, preserving_proto_field_name=True, descriptor_pool=pool)
         except (DecodeError, json_format.Error, TypeError) as error:
-            raise ValueError(str(error) or "it is damaged") from None
+            raise ValueError(str(error) or "the data is corrupt") from None
 
     return read
 
@@ -319,14 +324,14 @@ def _message_path(data: bytes) -> tuple[list[int], bytes]:
         count, position = decode_varint(data, 0)
         path = []
         if not 0 <= count <= 100:
-            raise ValueError("no message is named before it")
+            raise ValueError("the schema registry prefix has invalid message indexes")
         for _ in range(count):
             index, position = decode_varint(data, position)
             if index < 0:
-                raise ValueError("no message is named before it")
+                raise ValueError("the schema registry prefix has invalid message indexes")
             path.append(index)
     except (IndexError, ProtocolError):
-        raise ValueError("no message is named before it") from None
+        raise ValueError("the schema registry prefix has invalid message indexes") from None
     return path or [0], data[position:]
 
 
@@ -346,9 +351,9 @@ def _compiled(text: str, imports: str) -> bytes:
                 check=False,
             )
         except subprocess.TimeoutExpired:
-            raise ValueError(f"The compiler did not end within {PATIENCE_S:.0f} s.") from None
+            raise ValueError(f"The Protobuf compiler timed out after {PATIENCE_S:.0f} s.") from None
         if done.returncode:
             said = done.stderr.decode(errors="replace").splitlines()  # includes unrelated warnings
             why = [line.removeprefix("schema.proto:") for line in said if line.startswith("schema.proto:")] or said
-            raise ValueError(f"This is no Protobuf file: line {'; line '.join(why)[:500]}")
+            raise ValueError(f"Invalid Protobuf file: line {'; line '.join(why)[:500]}")
         return Path(scratch, "set").read_bytes()

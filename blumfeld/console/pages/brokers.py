@@ -73,20 +73,20 @@ async def brokers(visit: Visit) -> Response:
         Column("broker", lambda broker: broker.id, link=lambda broker: url("brokers", broker.id)),
         Column("address", lambda broker: f"{broker.host}:{broker.port}" if broker.is_alive else None),
         Column("rack", lambda broker: broker.rack),
+        Column("leaders", lambda broker: broker.leads, texts.count, hint="number of partitions that this broker leads"),
         Column(
-            "leads", lambda broker: broker.leads, texts.count, hint="partitions that are written to and read from there"
+            "replicas", lambda broker: broker.replicas, texts.count, hint="number of partition replicas on this broker"
         ),
-        Column("replicas", lambda broker: broker.replicas, texts.count, hint="copies of partitions that it keeps"),
         Column(
             "free disk",
             lambda broker: of(broker).free,
             texts.size,
-            hint="on the volumes of its logs, if they are on any",
+            hint="free space on the volumes of the log directories",
         ),
-        Column("disk", lambda broker: of(broker).total, texts.size),
+        Column("total disk", lambda broker: of(broker).total, texts.size),
         Column(
             "state",
-            lambda broker: texts.Trouble(0) if broker.is_alive else texts.Trouble(texts.BAD, "gone"),
+            lambda broker: texts.Trouble(0) if broker.is_alive else texts.Trouble(texts.BAD, "offline"),
             state=lambda broker: "" if broker.is_alive else "bad",
         ),
     )
@@ -105,9 +105,9 @@ def _replicas(visit: Visit, found: Quorum) -> Table[Replica]:
 
     columns: tuple[Column[Replica], ...] = (
         Column("node", lambda replica: replica.node_id),
-        Column("role", role, hint="voters choose their leader, who decides for the cluster; observers follow"),
-        Column("end", lambda replica: replica.end, texts.count, hint="of its copy of the metadata"),
-        Column("behind", lambda replica: replica.lag, texts.count, hint="records that it has yet to get"),
+        Column("role", role, hint="voters elect the active controller; observers only replicate the metadata"),
+        Column("end offset", lambda replica: replica.end, texts.count, hint="end offset of this node's metadata log"),
+        Column("lag", lambda replica: replica.lag, texts.count, hint="number of metadata records behind the leader"),
     )
     return Table(columns, found.replicas, visit.query, name="quorum")
 

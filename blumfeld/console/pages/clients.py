@@ -36,7 +36,7 @@ async def look(visit: Visit, topic: str | None = None) -> Seen:
 
     async def ask() -> Seen:
         told = await visit.controls.ask_each("clients", topic=topic)
-        failures = [why for why in told.failures.values() if "is a controller alone" not in why]
+        failures = [why for why in told.failures.values() if "is a controller-only node" not in why]
         return Seen(clients(told.answers), failures)
 
     return await visit.shared(("clients", topic), ask)
@@ -49,7 +49,7 @@ def home(who: Who) -> str:
 
 def name_of(client: Client) -> str:
     """Return a client's display name: its client ID, or its software name if the ID is empty."""
-    return client.who.client_id or client.who.software or "without a name"
+    return client.who.client_id or client.who.software or "(unnamed)"
 
 
 def _ago(visit: Visit, at_ms: int) -> float | None:
@@ -62,8 +62,8 @@ def trouble(visit: Visit, client: Client) -> texts.Trouble:
     if refusal is not None and now_ms - refusal.last_ms < LATELY_MS:
         return texts.Trouble(texts.BAD, refusal.error)
     if client.throttled_ms(now_ms):
-        return texts.Trouble(2, "held back by a quota")
-    return texts.Trouble(0) if client.is_open else texts.Trouble(1, "gone")
+        return texts.Trouble(2, "throttled by a quota")
+    return texts.Trouble(0) if client.is_open else texts.Trouble(1, "disconnected")
 
 
 def table(visit: Visit, found: list[Client]) -> Table[Client]:
@@ -72,13 +72,17 @@ def table(visit: Visit, found: list[Client]) -> Table[Client]:
     has_users = any(client.who.user != _NOBODY for client in found)
     columns: list[Column[Client]] = [
         Column("client", name_of, link=lambda client: home(client.who)),
-        Column("software", lambda client: client.who.software or None, hint="and its version, as it says itself"),
-        Column("from", lambda client: client.who.host),
+        Column(
+            "software",
+            lambda client: client.who.software or None,
+            hint="client library and version, as reported by the client",
+        ),
+        Column("host", lambda client: client.who.host),
         *([user] if has_users else []),
-        Column("writes", lambda client: some(client.writes) or None),
-        Column("reads", lambda client: some(client.reads) or None),
+        Column("produces to", lambda client: some(client.writes) or None),
+        Column("consumes from", lambda client: some(client.reads) or None),
         Column("connections", lambda client: sum(each.is_open for each in client.connections), texts.count),
-        Column("asked", lambda client: _ago(visit, client.last_ms), texts.span, hint="for something, so long ago"),
+        Column("idle", lambda client: _ago(visit, client.last_ms), texts.span, hint="time since the last request"),
         Column("state", lambda client: trouble(visit, client), state=lambda client: _grade(trouble(visit, client))),
     ]
 
@@ -107,7 +111,9 @@ async def client(visit: Visit) -> Response:
     who = Who(*(visit.query.get(part, "") for part in Who._fields))
     found = next((each for each in (await look(visit)).clients if each.who == who), None)
     if found is None:
-        raise ValueError(f"{who.client_id or 'that client'} has gone, and brokers know nothing of it any more")
+        raise ValueError(
+            f"{who.client_id or 'the client'} has disconnected, and the brokers no longer have its history"
+        )
 
     async def ask() -> list[dict[str, Any]]:
         told = await visit.controls.ask_each("requests", client_id=who.client_id, last=LAST_REQUESTS)
@@ -117,24 +123,26 @@ async def client(visit: Visit) -> Response:
 
     requests = await visit.shared(("requests", who), ask)
     connections: tuple[Column[Connection], ...] = (
-        Column("from port", lambda each: each.port),
-        Column("to broker", lambda each: each.broker, link=lambda each: url("brokers", each.broker)),
+        Column("client port", lambda each: each.port),
+        Column("broker", lambda each: each.broker, link=lambda each: url("brokers", each.broker)),
         Column("listener", lambda each: each.listener),
-        Column("requests", lambda each: each.requests, texts.count, hint="since brokers look"),
-        Column("last", lambda each: each.last_api or None),
-        Column("asked", lambda each: _ago(visit, each.last_ms), texts.span, hint="so long ago"),
+        Column(
+            "requests", lambda each: each.requests, texts.count, hint="number of requests since request logging began"
+        ),
+        Column("last request", lambda each: each.last_api or None),
+        Column("idle", lambda each: _ago(visit, each.last_ms), texts.span, hint="time since the last request"),
         Column("state", lambda each: "" if each.is_open else "closed"),
     )
     lines: tuple[Column[dict[str, Any]], ...] = (
         Column("request", lambda line: line["api"]),
-        Column("about", lambda line: some(line["topics"]) or None),
+        Column("topics", lambda line: some(line["topics"]) or None),
         Column("broker", lambda line: line["broker"]),
-        Column("asked", lambda line: _ago(visit, line["at_ms"]), texts.span, hint="so long ago"),
+        Column("age", lambda line: _ago(visit, line["at_ms"]), texts.span, hint="time since the request arrived"),
         Column(
-            "took",
+            "duration",
             lambda line: line["took_ms"],
             lambda ms: f"{ms:.1f} ms",
-            hint="a fetch waits for records, half a second as a rule",
+            hint="a fetch request usually waits up to 500 ms for new records",
         ),
         Column("errors", lambda line: ", ".join(line["errors"]), state=lambda line: "bad" if line["errors"] else ""),
     )
@@ -190,10 +198,10 @@ async def _in_sync(visit: Visit, topic: str) -> list[str]:
     least = int(next((each.value for each in configs if each.name == "min.insync.replicas"), None) or 1)
     few = [each for each in found if len(each.isr) < least]
     if not few:
-        return [f"{topic} has enough of them now."]
+        return [f"{topic} now has enough in-sync replicas."]
     worst = min(few, key=lambda each: len(each.isr))
     missing = ", ".join(str(each) for each in worst.replicas if each not in worst.isr)
     return [
-        f"{topic}-{worst.index} has {len(worst.isr)} in sync now, and min.insync.replicas is {least}:"
-        + (f" broker {missing} is missing." if missing else " it has too few replicas.")
+        f"{topic}-{worst.index} now has an ISR of size {len(worst.isr)}, and min.insync.replicas is {least}:"
+        + (f" broker {missing} is out of sync." if missing else " the replication factor is too low.")
     ]

@@ -20,7 +20,7 @@ SOURCES: Final[Mapping[int, str]] = {
     Source.TOPIC: "this topic",
     Source.BROKER: "this broker",
     Source.ALL_BROKERS: "all brokers",
-    Source.FILE: "the broker's file",
+    Source.FILE: "broker properties file",
     Source.DEFAULT: "default",
     Source.GROUP: "this group",
 }
@@ -31,7 +31,7 @@ async def settings(visit: Visit, owner: Owner, name: str) -> list[Setting]:
     """Return all configs of a topic, broker or group."""
     living = {str(broker.id) for broker in visit.overview.brokers.values() if broker.is_alive}
     if owner is Owner.BROKER and name not in living:
-        raise ValueError(f"broker {name} does not live, and it alone knows its configs")
+        raise ValueError(f"broker {name} is offline, so its configs cannot be read")
     return await visit.shared(("configs", owner, name), lambda: Configs(visit.cluster).of(owner, name))
 
 
@@ -84,8 +84,8 @@ async def change(visit: Visit) -> Response:
     value = None if visit.form["reset"] else visit.form["value"].strip()
     whose = EVERY_BROKER if visit.form["for_all"] else name
     await Configs(visit.cluster).change(owner, whose, {setting.name: value})
-    now = "the default again" if value is None else "another one now" if setting.is_secret else f"{value} now"
-    return visit.go(_home(owner, name), f"{setting.name} is {now}.")
+    now = "reset to its default" if value is None else "updated" if setting.is_secret else f"set to {value}"
+    return visit.go(_home(owner, name), f"{setting.name} was {now}.")
 
 
 def _home(owner: Owner, name: str) -> str:
@@ -105,7 +105,7 @@ async def _asked(visit: Visit) -> tuple[Owner, str, Setting]:
     try:
         owner = Owner[query.get("of", "").upper()]
     except KeyError:
-        raise ValueError(f"{query.get('of', '')!r} has no configs: topic, broker and group have") from None
+        raise ValueError(f"unknown resource type {query.get('of', '')!r}: expected topic, broker or group") from None
     name = query.get("id", "")
     found = await settings(visit, owner, name)
     setting = next((each for each in found if each.name == query.get("name")), None)

@@ -18,13 +18,13 @@ from blumfeld.console.visit import Visit
 page = Page("Faults", "/faults", order=60, needs_control=True)
 
 EFFECTS: Final = (
-    ("error", "are answered with an error"),
-    ("delay", "wait before they are handled"),
-    ("drop request", "are lost"),
-    ("drop reply", "are done, and their answers are lost"),
-    ("close request", "end the connection"),
-    ("close reply", "are done, and end the connection"),
-    ("throttle", "are held back, as by a quota"),
+    ("error", "Return an error"),
+    ("delay", "Delay the request"),
+    ("drop request", "Drop the request"),
+    ("drop reply", "Apply the request, then drop the response"),
+    ("close request", "Close the connection"),
+    ("close reply", "Apply the request, then close the connection"),
+    ("throttle", "Throttle the client, as a quota would"),
 )
 ALL: Final = "all"
 
@@ -32,7 +32,7 @@ ALL: Final = "all"
 def _nodes(visit: Visit) -> list[int]:
     """Return the IDs of the nodes that have a control port. Raises ValueError if there are none."""
     if not visit.controls:
-        raise ValueError("this console knows no control ports: start the cluster with blumfeld.control.port=0")
+        raise ValueError("no control ports are available: start the cluster with blumfeld.control.port=0")
     return visit.controls.nodes
 
 
@@ -54,7 +54,7 @@ async def faults(visit: Visit) -> Response:
         Column("snapshot", lambda each: each["name"], link=lambda each: url("faults", "restore", name=each["name"])),
         Column("saved", lambda each: each["time_ms"], texts.moment),
         Column("topics", lambda each: each["topics"], texts.count),
-        Column("size", lambda each: each["bytes"], texts.size, hint="in the brokers' memory"),
+        Column("size", lambda each: each["bytes"], texts.size, hint="memory that the snapshot uses on the brokers"),
     )
     known, is_one = visit.console.disturbances.known, len(nodes) == 1
 
@@ -89,7 +89,7 @@ async def add(visit: Visit) -> Response:
     else:
         nodes = [form.number("broker")]
         await visit.controls.ask(nodes[0], "faults/add", **what)
-    return visit.go("/faults", f"From now on, at broker {', '.join(map(str, nodes))}.")
+    return visit.go("/faults", f"Fault added on broker {', '.join(map(str, nodes))}.")
 
 
 def _asked(visit: Visit) -> dict[str, Any]:
@@ -105,7 +105,7 @@ def _asked(visit: Visit) -> dict[str, Any]:
         try:
             what[effect] = float(form["seconds"])
         except ValueError:
-            raise ValueError(f"seconds: a number, not {form['seconds']!r}") from None
+            raise ValueError(f"seconds: expected a number, got {form['seconds']!r}") from None
     what |= {name: form[name].strip() for name in ("topic", "client_id") if form[name].strip()}
     if form["times"].strip():
         what["times"] = form.number("times", least=1)
@@ -116,7 +116,10 @@ def _asked(visit: Visit) -> dict[str, Any]:
 async def undo(visit: Visit) -> Response:
     """Remove one fault, or all faults if the form names none."""
     count = await visit.console.disturbances.undo(visit.form["id"])
-    return visit.go("/faults", "It is taken back." if count == 1 else "All is as it was." if count else "It was over.")
+    return visit.go(
+        "/faults",
+        "Fault removed." if count == 1 else "All faults removed." if count else "The fault is no longer active.",
+    )
 
 
 @page.post("/faults/clock", on=faults)
@@ -131,12 +134,12 @@ async def clock(visit: Visit) -> Response:
         told = await controls.ask_each("clock")
         what["time_ms"] = max((each["time_ms"] for each in told.answers.values()), default=None)
     elif verb != "resume":
-        raise ValueError("a clock is held, set forward, or let go")
+        raise ValueError("the clock action must be freeze, advance or resume")
     told = await controls.ask_each(f"clock/{verb}", **what)
     if not told.answers:
         raise ValueError("; ".join(told.failures.values()))
-    said = {"freeze": "The clock stands still.", "resume": "The clock is the machine's again."}
-    return visit.go("/faults", said.get(verb) or f"The clock is {texts.span(what['seconds'])} further.")
+    said = {"freeze": "The clock is frozen.", "resume": "The clock follows real time again."}
+    return visit.go("/faults", said.get(verb) or f"The clock was advanced by {texts.span(what['seconds'])}.")
 
 
 @page.post("/faults/save", on=faults)
@@ -144,7 +147,7 @@ async def save(visit: Visit) -> Response:
     """Save a snapshot of the cluster."""
     name = visit.form["name"].strip() or "snapshot"
     await visit.controls.take(snapshots.save(_nodes(visit), name))
-    return visit.go("/faults", f"{name} is saved, for as long as the brokers run.")
+    return visit.go("/faults", f"Saved snapshot {name}. It is kept until the brokers stop.")
 
 
 @page.get("/faults/restore")
@@ -159,4 +162,4 @@ async def restore(visit: Visit) -> Response:
     """Restore a snapshot and discard all later changes."""
     name = visit.query.get("name", "")
     await visit.controls.take(snapshots.restore(_nodes(visit), name))
-    return visit.go("/topics", f"All is as it was when {name} was saved.")
+    return visit.go("/topics", f"Restored snapshot {name}.")

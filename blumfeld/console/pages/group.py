@@ -45,7 +45,7 @@ def asked(visit: Visit) -> str:
     """Return the group ID from the query string. Raises ValueError if it is missing."""
     name = visit.query.get("id", "")
     if not name:
-        raise ValueError("which group? The address has no id")
+        raise ValueError("the URL has no id parameter to name the group")
     return name
 
 
@@ -98,21 +98,34 @@ def _places(visit: Visit, seen: Seen) -> Table[Place]:
     columns: list[Column[Place]] = [
         Column("topic", lambda place: place.at.topic, link=lambda place: url("topics", place.at.topic)),
         Column("partition", lambda place: place.at.partition, texts.count),
-        Column("next", lambda place: place.at.next, texts.count, link=reset, hint="the offset that it goes on with"),
-        Column("end", lambda place: place.at.end, texts.count, hint="the offset of the next new record"),
-        Column("lag", lambda place: place.at.lag, texts.count, hint="records that it has yet to read"),
-        Column("behind", age, texts.span, hint="how long ago the record was written that it reads next"),
+        Column(
+            "start offset" if is_shared else "committed offset",
+            lambda place: place.at.next,
+            texts.count,
+            link=reset,
+            hint="offset from which the group resumes consuming",
+        ),
+        Column(
+            "end offset", lambda place: place.at.end, texts.count, hint="offset that the next produced record will get"
+        ),
+        Column("lag", lambda place: place.at.lag, texts.count, hint="number of records not yet consumed"),
+        Column("time lag", age, texts.span, hint="age of the oldest record not yet consumed"),
     ]
     if is_shared:
         columns.append(
-            Column("delivering", lambda place: place.at.delivering, texts.count, hint="members have them now")
+            Column(
+                "in flight",
+                lambda place: place.at.delivering,
+                texts.count,
+                hint="number of records currently acquired by members",
+            )
         )
     else:
-        columns.append(Column("read by", lambda place: place.reader and place.reader.client_id))
+        columns.append(Column("consumer", lambda place: place.reader and place.reader.client_id))
     columns.append(
         Column(
             "state",
-            lambda place: "waits for a transaction" if is_held(place) else "",
+            lambda place: "blocked by an open transaction" if is_held(place) else "",
             link=lambda place: url("topics", place.at.topic, "producers") if is_held(place) else "",
             state=lambda place: "warn" if is_held(place) else "",
         )
@@ -129,7 +142,7 @@ def _members(visit: Visit, seen: Seen) -> Table[Member]:
         Column("member", lambda member: member.instance_id or member.id, link=leave),
         Column("client", lambda member: member.client_id),
         Column("host", lambda member: member.host),
-        Column("reads", lambda member: ranges(member.has) or "nothing"),
+        Column("assignment", lambda member: ranges(member.has) or "none"),
         Column("state", lambda member: "" if member.is_settled else "rebalancing"),
     )
     return Table(columns, seen.group.members, visit.query, name="members")
@@ -157,7 +170,7 @@ async def _member(visit: Visit) -> Member:
     found = (await look(visit, asked(visit))).group.members
     member = next((member for member in found if member.id == wanted), None)
     if member is None:
-        raise ValueError(f"{wanted!r} is in the group no more")
+        raise ValueError(f"{wanted!r} is no longer a member of the group")
     return member
 
 
@@ -174,4 +187,4 @@ async def leave(visit: Visit) -> Response:
     """Remove a member from the group."""
     name, found = asked(visit), await _member(visit)
     await remove_member(visit.cluster, name, found)
-    return visit.go(home(name), f"{found.instance_id or found.id} is out of the group.")
+    return visit.go(home(name), f"Removed {found.instance_id or found.id} from the group.")

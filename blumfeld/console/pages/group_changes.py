@@ -31,12 +31,12 @@ from blumfeld.env.times import moment
 page = Page("", "/groups/reset")
 
 WHERE: Final = {
-    "earliest": "the first record that there is",
-    "latest": "the end: what comes from now on",
-    "offset": "this offset",
-    "datetime": "the first record since this time",
-    "duration": "the first record of the last …",
-    "shift": "so many records on, or back",
+    "earliest": "Earliest offset",
+    "latest": "Latest offset",
+    "offset": "Specific offset",
+    "datetime": "Date and time",
+    "duration": "Duration ago",
+    "shift": "Shift by a number of records",
 }
 """The offset reset strategies and their labels."""
 _OPTIONS: Final = {
@@ -50,14 +50,14 @@ _FAR: Final = 1 << 62
 COLUMNS: Final[tuple[Column[Move], ...]] = (
     Column("topic", lambda move: move.topic),
     Column("partition", lambda move: move.partition, texts.count),
-    Column("now", lambda move: move.committed if move.committed >= 0 else None, texts.count),
+    Column("current offset", lambda move: move.committed if move.committed >= 0 else None, texts.count),
     Column(
-        "then",
+        "new offset",
         lambda move: move.offset,
         texts.count,
         state=lambda move: "" if move.offset == move.committed else "good",
     ),
-    Column("lag then", lambda move: move.lag, texts.count, hint="records that it will have to read"),
+    Column("new lag", lambda move: move.lag, texts.count, hint="number of records to consume after the reset"),
 )
 
 
@@ -78,7 +78,7 @@ def destination(form: Form, now_ms: int) -> Destination:
         case "duration":
             return AtTime(max(now_ms - duration(value), 0))
         case other:
-            raise ValueError(f"where to? {other!r} is none of {', '.join(WHERE)}")
+            raise ValueError(f"unknown reset strategy {other!r}: expected one of {', '.join(WHERE)}")
 
 
 @page.get("/groups/reset")
@@ -98,7 +98,7 @@ async def show(visit: Visit) -> Response:
     wanted = dict(map(places, form["places"].split()))
     moves = await offsets.plan(destination(form, visit.cluster.env.clock.time_ms()), wanted or None)
     if not moves:
-        raise ValueError(f"{name} has no offsets yet: say in which topics it shall have some")
+        raise ValueError(f"{name} has no committed offsets: enter the topics to set offsets for")
     option = _OPTIONS.get(form["to"], f"--to-{form['to']}")
     words = [option, form["value"].strip()] if form["to"] in _OPTIONS else [option]
     only = [word for place in form["places"].split() for word in ("--topic", place)]
@@ -120,11 +120,11 @@ async def move(visit: Visit) -> Response:
             (str(topic), int(partition), int(offset)) for topic, partition, offset in json.loads(visit.form["moves"])
         ]
     except (TypeError, ValueError):
-        raise ValueError("nothing was shown that could be done: begin here") from None
+        raise ValueError("the form contains no valid offsets; preview the reset again") from None
     offsets = await _offsets(visit, name)
     await offsets.check_empty()
     await offsets.move([Move(topic, partition, -1, offset, offset) for topic, partition, offset in shown])
-    return visit.go(home(name), f"{name} goes on where it was shown.")
+    return visit.go(home(name), f"Reset the offsets of {name}.")
 
 
 @page.get("/groups/delete")
@@ -138,7 +138,7 @@ async def farewell(visit: Visit) -> Response:
         group=name,
         members=len(seen.group.members),
         topics=topics,
-        choices=[("", "the whole group"), *((topic, f"only its offsets of {topic}") for topic in topics)],
+        choices=[("", "the whole group"), *((topic, f"only its offsets for {topic}") for topic in topics)],
         command=command(visit, "groups", name, "--delete"),
     )
 
@@ -150,9 +150,9 @@ async def delete(visit: Visit) -> Response:
     offsets = await _offsets(visit, name)
     if topic:
         await offsets.forget({topic: None})
-        return visit.go(home(name), f"{name} has no offsets of {topic} any more.")
+        return visit.go(home(name), f"Deleted the offsets of {name} for {topic}.")
     await offsets.delete()
-    return visit.go("/groups", f"{name} is gone.")
+    return visit.go("/groups", f"Deleted group {name}.")
 
 
 async def _offsets(visit: Visit, name: str) -> GroupOffsets:

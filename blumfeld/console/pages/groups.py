@@ -39,14 +39,14 @@ async def groups(visit: Visit) -> Response:
     columns: tuple[Column[Summary], ...] = (
         Column("group", lambda group: group.group_id, link=lambda group: home(group.group_id)),
         Column("type", kind),
-        Column("topics", lambda group: len(group.lags), texts.count, hint="of which it has read something"),
+        Column("topics", lambda group: len(group.lags), texts.count, hint="number of topics with committed offsets"),
         Column("members", lambda group: group.members, texts.count),
-        Column("lag", lambda group: group.lag, texts.count, hint="records that it has yet to read"),
+        Column("lag", lambda group: group.lag, texts.count, hint="number of records not yet consumed"),
         Column(
             "growth",
             lambda group: history.growth(group.group_id),
             texts.growth,
-            hint="of its lag, over the last minute: above 0 it reads more slowly than others write",
+            hint="change in lag over the last minute; a positive value means that the group is falling behind",
         ),
         Column("state", trouble, state=lambda group: "warn" if trouble(group).weight else ""),
     )

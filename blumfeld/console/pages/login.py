@@ -29,9 +29,9 @@ async def enter(visit: Visit) -> Response:
     try:
         is_right = await door.admits(visit.form["password"])
     except Busy as busy:
-        return visit.fail(Failure(HTTPStatus.TOO_MANY_REQUESTS, "Not now", str(busy)))
+        return visit.fail(Failure(HTTPStatus.TOO_MANY_REQUESTS, "Too many login attempts", str(busy)))
     if not is_right:
-        raise ValueError("This is not the password.")
+        raise ValueError("Incorrect password.")
     response = visit.go(_wanted(visit))
     response.set_cookie(door.cookie, door.session(), max_age=SESSION_S, httponly=True, samesite="lax")
     return response

@@ -46,15 +46,25 @@ async def producers(visit: Visit) -> Response:
 
     columns: tuple[Column[Active], ...] = (
         Column("producer", lambda producer: producer.producer_id),
-        Column("transaction", transaction, link=link, hint="its transactional id"),
+        Column("transaction", transaction, link=link, hint="the producer's transactional ID"),
         Column("partition", lambda producer: producer.partition, texts.count),
-        Column("epoch", lambda producer: producer.producer_epoch, texts.count, hint="how often it has begun anew"),
-        Column("wrote", lambda producer: max(now_ms - producer.last_ms, 0) / 1000, texts.span, hint="so long ago"),
         Column(
-            "open from",
+            "epoch",
+            lambda producer: producer.producer_epoch,
+            texts.count,
+            hint="producer epoch, which increases when the producer is reinitialized",
+        ),
+        Column(
+            "last write",
+            lambda producer: max(now_ms - producer.last_ms, 0) / 1000,
+            texts.span,
+            hint="time since the last write",
+        ),
+        Column(
+            "transaction start offset",
             lambda producer: producer.first_offset if producer.first_offset >= 0 else None,
             texts.count,
-            hint="readers of committed records get no further",
+            hint="first offset of the open transaction; read_committed consumers stop there",
             state=lambda producer: "warn" if producer.first_offset >= 0 else "",
         ),
     )

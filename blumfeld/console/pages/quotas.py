@@ -32,11 +32,11 @@ page = Page("Quotas", "/access/quotas", menu="access", order=30)
 ANY: Final = "*"
 """The name of the default entity, both in the console and in `blumfeld quotas`."""
 NAMES: Final = {
-    "producer_byte_rate": "bytes a second that they produce, at each broker",
-    "consumer_byte_rate": "bytes a second that they consume, from each broker",
-    "request_percentage": "percent of each broker's time",
-    "controller_mutation_rate": "partitions a second that they make and delete, in the whole cluster",
-    "connection_creation_rate": "connections a second, at each broker",
+    "producer_byte_rate": "bytes produced per second, per broker",
+    "consumer_byte_rate": "bytes consumed per second, per broker",
+    "request_percentage": "percentage of each broker's request handling time",
+    "controller_mutation_rate": "partitions created or deleted per second, across the cluster",
+    "connection_creation_rate": "new connections per second, per broker",
 }
 """The description of each quota type."""
 
@@ -50,7 +50,7 @@ def _entity(visit: Visit) -> Entity:
     typed = {kind: visit.query.get(kind) or visit.form[kind].strip() for kind in (USER, CLIENT_ID, IP)}
     entity = {kind: None if name == ANY else name for kind, name in typed.items() if name}
     if not entity or (IP in entity and len(entity) > 1):
-        raise ValueError("A quota is of a user, a client id, both together, or an address.")
+        raise ValueError("A quota applies to a user, a client ID, a user and client ID together, or an IP address.")
     return entity
 
 
@@ -61,7 +61,7 @@ def _rate(name: str) -> Column[Quota]:
 
 COLUMNS: Final[tuple[Column[Quota], ...]] = (
     Column(
-        "whose",
+        "entity",
         lambda quota: words(quota.entity),
         link=lambda quota: url("access", "quotas", "quota", **_said(quota.entity)),
     ),
@@ -74,7 +74,7 @@ async def quotas(visit: Visit) -> Response:
     """Show all quotas."""
     found = await told(visit, "quotas", lambda: list_quotas(visit.cluster))
     why, known = (found.why, []) if isinstance(found, Told) else ("", found)
-    table = Table(COLUMNS, known, visit.query, text=lambda quota: words(quota.entity), sort="whose")
+    table = Table(COLUMNS, known, visit.query, text=lambda quota: words(quota.entity), sort="entity")
     return visit.show("quotas.html", why=why, quotas=table, command=command(visit, "quotas"))
 
 
@@ -106,4 +106,4 @@ async def save(visit: Visit) -> Response:
         typed = visit.form[name].replace(",", "").strip()
         changes[name] = rate(typed) if typed else None
     await change_quotas(visit.cluster, entity, changes)
-    return visit.go("/access/quotas", f"The quotas of {words(entity)} are changed.")
+    return visit.go("/access/quotas", f"Updated the quotas of {words(entity)}.")

@@ -17,7 +17,7 @@ from blumfeld.console.visit import Visit
 
 page = Page("Replicas", "/topics/{topic}/replicas", menu="topic", order=15)
 
-LEADER, IN_SYNC, BEHIND, GONE = "● leader", "○ in sync", "◌ behind", "✕ gone"
+LEADER, IN_SYNC, BEHIND, GONE = "● leader", "○ in sync", "◌ out of sync", "✕ offline"
 COLOURS = {LEADER: "accent", BEHIND: "warn", GONE: "bad"}
 MOST_LIVE: Final = 100
 """The largest partition count for which the page refreshes every second."""
@@ -68,11 +68,23 @@ async def replicas(visit: Visit) -> Response:
         Column("partition", lambda partition: partition.index),
         *(column(broker, copies, is_alive=broker in living) for broker in brokers),
         *(
-            [Column("committed", committed, texts.count, hint="readers get what comes before: all in sync have it")]
+            [
+                Column(
+                    "high watermark",
+                    committed,
+                    texts.count,
+                    hint="consumers read up to this offset; all in-sync replicas have the records before it",
+                )
+            ]
             if copies
             else []
         ),
-        Column("epoch", lambda partition: partition.epoch, texts.count, hint="how often the leader has changed"),
+        Column(
+            "epoch",
+            lambda partition: partition.epoch,
+            texts.count,
+            hint="leader epoch, which increases with each leader change",
+        ),
     )
     return visit.show(
         "replicas.html",

@@ -26,7 +26,7 @@ async def add(visit: Visit) -> Response:
     name, form = visit.path["topic"], visit.form
     text = form["schema"].strip()
     if not text:
-        raise ValueError("schema: paste one, or drop its file into the field")
+        raise ValueError("schema: paste a schema or drop a schema file into the field")
     number = form.number("id", least=1, otherwise=-1)
     schema = Schema(
         "key" if form["part"] == "key" else "value",
@@ -36,11 +36,11 @@ async def add(visit: Visit) -> Response:
         form["message"].strip(),
     )
     await visit.console.schemas.put(name, schema)
-    return visit.go(url("topics", name, "messages"), f"Read as {schema.kind} from now on.")
+    return visit.go(url("topics", name, "messages"), f"Schema added. Records are now decoded as {schema.kind}.")
 
 
 @page.post("/topics/{topic}/messages/schemas/forget", on=schemas, changes=False)
 async def forget(visit: Visit) -> Response:
     """Remove a schema."""
     visit.console.schemas.remove(visit.path["topic"], visit.form["name"])
-    return visit.go(url("topics", visit.path["topic"], "messages", "schemas"), f"{visit.form['name']} is gone.")
+    return visit.go(url("topics", visit.path["topic"], "messages", "schemas"), f"Removed schema {visit.form['name']}.")

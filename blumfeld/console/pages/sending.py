@@ -21,7 +21,7 @@ page = Page("", "/topics/{topic}/messages/new")
 
 LARGEST_TYPED: Final = 1 << 20
 """The largest key or value, in bytes, that the form can edit. A larger one can only be resent unchanged."""
-FORMS: Final = {"text": "text", "base64": "bytes, in base64", "null": "nothing (null)", "same": "as it was"}
+FORMS: Final = {"text": "text", "base64": "base64", "null": "null", "same": "unchanged"}
 
 
 @page.get("/topics/{topic}/messages/new")
@@ -58,7 +58,7 @@ async def send(visit: Visit) -> Response:
     count = len((await visit.cluster.topic(name, leading=())).partitions)
     partition = form.number("partition", otherwise=-1) if form["partition"].strip() else None
     if partition is not None and partition >= count:
-        raise ValueError(f"There is no partition {partition}: {name} has 0 to {count - 1}.")
+        raise ValueError(f"Partition {partition} does not exist: {name} has partitions 0 to {count - 1}.")
     key = _bytes("key", form["key"], form["key_as"], None if record is None else record.key)
     if form["key_as"] == "text" and not form["key"]:
         key = None
@@ -70,7 +70,9 @@ async def send(visit: Visit) -> Response:
         placed = outcome.placed()
     finally:
         await producer.close()
-    return visit.go(url("topics", name, "messages", *placed), f"Sent: partition {placed[0]}, offset {placed[1]:,}.")
+    return visit.go(
+        url("topics", name, "messages", *placed), f"Produced to partition {placed[0]} at offset {placed[1]:,}."
+    )
 
 
 async def _copied(visit: Visit) -> Consumed | None:
@@ -79,7 +81,7 @@ async def _copied(visit: Visit) -> Consumed | None:
     if not query.get("offset"):
         return None
     if not (query["offset"] + query.get("partition", "0")).isdecimal():
-        raise ValueError("This link names no record.")
+        raise ValueError("The partition and offset in this link must be non-negative integers.")
     return await one_record(visit, visit.path["topic"], int(query.get("partition", "0")), int(query["offset"]))
 
 
@@ -110,7 +112,7 @@ def _bytes(name: str, typed: str, form: str, same: bytes | None) -> bytes | None
         try:
             return b64decode("".join(typed.split()), validate=True)
         except ValueError:
-            raise ValueError(f"{name}: this is no base64") from None
+            raise ValueError(f"{name}: invalid base64") from None
     return typed.encode(errors="replace")
 
 
@@ -128,6 +130,6 @@ def _headers(text: str) -> tuple[tuple[str, bytes | None], ...]:
     for line in filter(None, text.split("\n")):
         name, equals, value = line.partition("=")
         if not equals or not name:
-            raise ValueError(f"headers: {line!r} is not written as name=value")
+            raise ValueError(f"headers: expected name=value, got {line!r}")
         found.append((name, value.encode(errors="replace")))
     return tuple(found)

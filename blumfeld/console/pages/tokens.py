@@ -26,8 +26,8 @@ async def tokens(visit: Visit) -> Response:
         Column("token", lambda token: token.id, link=lambda token: url("access", "tokens", "token", id=token.id)),
         Column("owner", lambda token: token.owner),
         Column("renewers", lambda token: ", ".join(token.renewers)),
-        Column("ends in", lambda token: max(token.ends_ms - now_ms, 0) / 1000, texts.span),
-        Column("at the latest in", lambda token: max(token.latest_ms - now_ms, 0) / 1000, texts.span),
+        Column("expires in", lambda token: max(token.ends_ms - now_ms, 0) / 1000, texts.span),
+        Column("renewable for", lambda token: max(token.latest_ms - now_ms, 0) / 1000, texts.span),
     )
     found = await told(visit, "tokens", lambda: list_tokens(visit.cluster))
     why, known = (found.why, []) if isinstance(found, Told) else ("", found)
@@ -49,7 +49,7 @@ async def _asked(visit: Visit) -> Token:
     found = await visit.shared("tokens", lambda: list_tokens(visit.cluster))
     token = next((token for token in found if token.id == wanted), None)
     if token is None:
-        raise ValueError(f"there is no token {wanted} any more")
+        raise ValueError(f"token {wanted} does not exist or has expired")
     return token
 
 
@@ -64,7 +64,7 @@ async def renew(visit: Visit) -> Response:
     """Renew a delegation token."""
     asked = await _asked(visit)
     ends_ms = await renew_token(visit.cluster, asked)
-    return visit.go("/access/tokens", f"{asked.id} counts until {texts.moment(ends_ms)}.")
+    return visit.go("/access/tokens", f"Renewed token {asked.id} until {texts.moment(ends_ms)}.")
 
 
 @page.post("/access/tokens/end", on=token)
@@ -72,4 +72,4 @@ async def end(visit: Visit) -> Response:
     """Expire a delegation token immediately."""
     asked = await _asked(visit)
     await end_token(visit.cluster, asked)
-    return visit.go("/access/tokens", f"{asked.id} counts no more.")
+    return visit.go("/access/tokens", f"Token {asked.id} has been expired.")

@@ -55,29 +55,36 @@ COLUMNS: tuple[Column[Partition], ...] = (
     Column(
         "leader",
         lambda partition: None if partition.leader < 0 else partition.leader,
-        hint="the broker that is written to and read from",
+        hint="broker that handles produce and fetch requests for the partition",
     ),
-    Column("epoch", lambda partition: partition.epoch, texts.count, hint="how often the leader has changed"),
-    Column("replicas", lambda partition: partition.replicas, _ids, hint="brokers that have a copy"),
+    Column(
+        "epoch",
+        lambda partition: partition.epoch,
+        texts.count,
+        hint="leader epoch, which increases with each leader change",
+    ),
+    Column("replicas", lambda partition: partition.replicas, _ids, hint="brokers that store a replica"),
     Column(
         "in sync",
         lambda partition: partition.isr,
         _ids,
-        hint="those whose copy is complete: one of them leads when the leader is lost",
+        hint="in-sync replicas (ISR); one of them takes over if the leader fails",
     ),
-    Column("start", lambda partition: partition.start, texts.count, hint="the first offset"),
-    Column("end", lambda partition: partition.end, texts.count, hint="the offset of the next record"),
+    Column("start offset", lambda partition: partition.start, texts.count, hint="offset of the oldest retained record"),
+    Column(
+        "end offset", lambda partition: partition.end, texts.count, hint="offset that the next produced record will get"
+    ),
     Column(
         "records",
         lambda partition: partition.records,
         texts.count,
-        hint="by the offsets, so what was taken out since counts, too",
+        hint="estimated from offsets, so it includes compacted records and transaction markers",
     ),
     Column(
         "state",
         lambda partition: partition.trouble,
         state=lambda partition: partition.trouble.grade,
-        hint="what is wrong; nothing where all is well",
+        hint="empty if the partition is healthy",
     ),
 )
 
@@ -134,7 +141,7 @@ async def add(visit: Visit) -> Response:
     """Increase a topic's partition count."""
     name, count = visit.path["topic"], visit.form.number("partitions", least=1)
     await visit.cluster.add_partitions(name, count)
-    return visit.go(url("topics", name), f"{name} has {count} partitions now.")
+    return visit.go(url("topics", name), f"{name} now has {count} partitions.")
 
 
 @page.get("/topics/{topic}/delete")
@@ -152,6 +159,6 @@ async def delete(visit: Visit) -> Response:
     """Delete a topic if the user has confirmed by typing its name."""
     name = visit.path["topic"]
     if visit.form["name"].strip() != name:
-        raise ValueError(f"Nothing was deleted: type {name} to delete it.")
+        raise ValueError(f"The topic was not deleted. Type {name} to confirm.")
     await visit.cluster.delete_topic(name)
-    return visit.go("/topics", f"{name} is gone.")
+    return visit.go("/topics", f"Deleted topic {name}.")

@@ -25,7 +25,7 @@ async def groups(visit: Visit) -> Response:
         Column("type", kind),
         Column("members", lambda group: group.members, texts.count),
         Column(
-            "lag", lambda group: group.lags[name], texts.count, hint="records of this topic that it has yet to read"
+            "lag", lambda group: group.lags[name], texts.count, hint="number of this topic's records not yet consumed"
         ),
         Column("state", trouble, state=lambda group: "warn" if group.lags[name] and not group.members else ""),
     )

@@ -17,29 +17,29 @@ page = Page("Topics", "/topics", order=10)
 def trouble(topic: Topic) -> texts.Trouble:
     """Return a topic's health, based on its offline and under-replicated partitions."""
     if topic.leaderless:
-        return texts.Trouble(texts.BAD + topic.leaderless, f"{topic.leaderless} without leader")
+        return texts.Trouble(texts.BAD + topic.leaderless, f"{topic.leaderless} without a leader")
     return texts.Trouble(topic.incomplete, f"{topic.incomplete} under-replicated" if topic.incomplete else "")
 
 
 COLUMNS: tuple[Column[Topic], ...] = (
     Column("topic", lambda topic: topic.name, link=lambda topic: url("topics", topic.name)),
-    Column("partitions", lambda topic: topic.partitions, texts.count, hint="logs of their own, side by side"),
-    Column("replicas", lambda topic: topic.replicas, texts.count, hint="copies of each partition, on as many brokers"),
+    Column("partitions", lambda topic: topic.partitions, texts.count, hint="number of partitions"),
+    Column("replicas", lambda topic: topic.replicas, texts.count, hint="replication factor"),
     Column(
         "records",
         lambda topic: topic.records,
         texts.count,
-        hint="by the offsets, so what was taken out since counts, too",
+        hint="estimated from offsets, so it includes compacted records and transaction markers",
     ),
-    Column("size", lambda topic: topic.size, texts.size, hint="of one copy"),
-    Column("rate", lambda topic: topic.rate, texts.rate, hint="records that come in a second"),
+    Column("size", lambda topic: topic.size, texts.size, hint="size of the leader replicas"),
+    Column("rate", lambda topic: topic.rate, texts.rate, hint="records produced per second"),
     Column(
         "lag",
         lambda topic: topic.lag,
         texts.count,
-        hint="records that the group which is furthest behind has yet to read",
+        hint="largest lag of any group on this topic",
     ),
-    Column("state", trouble, state=lambda topic: trouble(topic).grade, hint="what is wrong; nothing where all is well"),
+    Column("state", trouble, state=lambda topic: trouble(topic).grade, hint="empty if the topic is healthy"),
 )
 
 
@@ -64,8 +64,8 @@ async def create(visit: Visit) -> Response:
     form = visit.form
     name = form["name"].strip()
     if not name:
-        raise ValueError("A topic needs a name.")
+        raise ValueError("Enter a topic name.")
     partitions = form.number("partitions", least=1, otherwise=-1)
     replicas = form.number("replicas", least=1, otherwise=-1)
     await visit.cluster.create_topic(name, partitions, replicas, form.pairs("configs"))
-    return visit.go(url("topics", name), f"{name} is there.")
+    return visit.go(url("topics", name), f"Created topic {name}.")

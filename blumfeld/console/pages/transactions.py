@@ -38,8 +38,18 @@ async def transactions(visit: Visit) -> Response:
             texts.span,
             state=lambda found: "bad" if is_late(found) else "warn" if found.is_open else "",
         ),
-        Column("partitions", lambda found: len(found.partitions) or None, texts.count, hint="that it has written to"),
-        Column("timeout", lambda found: found.timeout_ms / 1000, texts.span, hint="after which it is aborted"),
+        Column(
+            "partitions",
+            lambda found: len(found.partitions) or None,
+            texts.count,
+            hint="number of partitions in the current transaction",
+        ),
+        Column(
+            "timeout",
+            lambda found: found.timeout_ms / 1000,
+            texts.span,
+            hint="the transaction is aborted if it stays open longer than this",
+        ),
         Column("producer", lambda found: found.producer_id),
     )
     known = await visit.shared("transactions", lambda: Transactions(visit.cluster).listed())
@@ -64,7 +74,7 @@ async def _asked(visit: Visit) -> tuple[Transaction, list[Held]]:
         else:
             found = await asked.find(name, is_hanging=False)
         if found is None:
-            raise ValueError(f"there is no transaction {name or 'without a name'} any more")
+            raise ValueError(f"transaction {name or '(unnamed)'} does not exist")
         return found, await asked.held(found) if found.is_open else []
 
     return await visit.shared(("transaction", name, topic, partition), ask)
@@ -77,12 +87,17 @@ async def transaction(visit: Visit) -> Response:
     columns: tuple[Column[Held], ...] = (
         Column("topic", lambda place: place.topic, link=lambda place: url("topics", place.topic, "producers")),
         Column("partition", lambda place: place.partition, texts.count),
-        Column("from", lambda place: place.first_offset, texts.count, hint="readers of committed records get so far"),
         Column(
-            "waiting",
+            "first offset",
+            lambda place: place.first_offset,
+            texts.count,
+            hint="first offset of the transaction; read_committed consumers stop there",
+        ),
+        Column(
+            "blocked groups",
             lambda place: ", ".join(place.groups),
             link=lambda place: home(place.groups[0]) if len(place.groups) == 1 else "",
-            hint="groups that have read all before it",
+            hint="groups that have consumed everything before the transaction",
         ),
     )
     return visit.show(
@@ -100,9 +115,9 @@ async def abort(visit: Visit) -> Response:
     """Abort an open transaction."""
     found, _ = await _asked(visit)
     if not found.is_open:
-        raise ValueError(f"nothing to abort: {found.name} has nothing open")
+        raise ValueError(f"nothing to abort: {found.name} has no open transaction")
     await Transactions(visit.cluster).abort(found)
-    return visit.go("/transactions", f"{found.name} is aborted.")
+    return visit.go("/transactions", f"Aborted transaction {found.name}.")
 
 
 @page.post("/transactions/hanging", on=transactions, changes=False)

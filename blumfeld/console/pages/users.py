@@ -16,8 +16,12 @@ page = Page("Users", "/access/users", menu="access", order=20)
 
 COLUMNS: tuple[Column[User], ...] = (
     Column("user", lambda user: user.name, link=lambda user: url("access", "users", "user", name=user.name)),
-    Column("logs in by", lambda user: ", ".join(user.mechanisms)),
-    Column("iterations", lambda user: ", ".join(map(str, user.mechanisms.values())), hint="of its password's hash"),
+    Column("mechanisms", lambda user: ", ".join(user.mechanisms)),
+    Column(
+        "iterations",
+        lambda user: ", ".join(map(str, user.mechanisms.values())),
+        hint="iteration count of the password hash",
+    ),
 )
 
 
@@ -51,7 +55,7 @@ async def save(visit: Visit) -> Response:
     form = visit.form
     name = visit.query.get("name") or form["name"].strip()
     await set_password(visit.cluster, name, form["password"], form["mechanism"])
-    return visit.go("/access/users", f"{name} logs in by the new password from now on.")
+    return visit.go("/access/users", f"Set the password of {name}.")
 
 
 @page.post("/access/users/remove", on=user)
@@ -60,6 +64,6 @@ async def remove(visit: Visit) -> Response:
     name = visit.query.get("name", "")
     found = next((user for user in await list_users(visit.cluster) if user.name == name), None)
     if found is None:
-        raise ValueError(f"there is no user {name}")
+        raise ValueError(f"user {name} does not exist")
     await remove_user(visit.cluster, name, found.mechanisms)
-    return visit.go("/access/users", f"{name} cannot log in any more.")
+    return visit.go("/access/users", f"Removed user {name}.")
