@@ -1,6 +1,6 @@
-"""The coordinator of one group, looked up when it is needed and again when it has moved.
+"""A connection to the coordinator of one group, which is discovered on demand and again after it moves.
 
-Owns a connection of its own: answers to some requests are long in coming, and brokers answer in turn.
+The connection is dedicated because brokers respond in order, and a JoinGroup response can take a long time.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ if TYPE_CHECKING:
     from blumfeld.protocol.schema import Request
 
 MOVED: Final = frozenset({ErrorCode.NOT_COORDINATOR, ErrorCode.COORDINATOR_NOT_AVAILABLE, ErrorCode.REQUEST_TIMED_OUT})
-"""Answers after which the coordinator is to be looked up again: call `forget`."""
+"""The errors after which the caller must call `invalidate`, so that the coordinator is discovered again."""
 
 
 class GroupCoordinator:
-    """Requests to a group's coordinator."""
+    """A client for the coordinator of one group."""
 
     def __init__(self, cluster: ClusterClient, group_id: str) -> None:
         self._cluster = cluster
@@ -28,7 +28,7 @@ class GroupCoordinator:
         self._link: Link | None = None
 
     async def ask(self, request: Request, *, timeout_ms: float | None = None, max_version: int | None = None) -> Any:
-        """One attempt. Raises LinkError, NoBroker, or RequestFailed where nobody coordinates."""
+        """Send a request without retrying. Raise NoBroker or RequestFailed if the coordinator is unavailable."""
         link = self._link
         if link is None:
             link = self._link = self._cluster.connection_to(await self._cluster.coordinator(self._group_id))
@@ -40,7 +40,7 @@ class GroupCoordinator:
             raise NoBroker(f"the coordinator of group {self._group_id} does not answer: {error}") from error
 
     def forget(self) -> None:
-        """Look it up again before the next request."""
+        """Close the connection, so that the next request discovers the coordinator again."""
         link, self._link = self._link, None
         if link is not None:
             link.close()

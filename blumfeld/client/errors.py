@@ -1,14 +1,12 @@
-"""What goes wrong between this client and a cluster, as exceptions that name the error code.
+"""The exceptions that the client raises.
 
-ClientError
-├── RequestFailed      the broker answered with an error code
-│   └── Rebalanced     a commit came too late: the group has gone on
-├── CorruptRecords     a fetched batch is damaged
-├── NoKafka            what answers is no Kafka broker
-└── NoBroker           none of the bootstrap servers, or not the one needed, could be reached
-    └── OutOfReach     a broker that the cluster names, at the address that it names
+- ClientError: the base class.
+- RequestFailed: the broker returned an error code. Its subclass Rebalanced reports a commit after a rebalance.
+- CorruptRecords: a fetched batch is damaged.
+- NoKafka: the server does not speak the Kafka protocol.
+- NoBroker: no suitable broker could be reached. Its subclass OutOfReach reports an unreachable advertised address.
 
-How a conversation with one broker fails is told by `LinkError` and its kinds: they are had from here, too.
+`LinkError` and its subclasses, which report failures of a single connection, are re-exported here.
 """
 
 from __future__ import annotations
@@ -47,11 +45,11 @@ __all__ = [
 
 
 class ClientError(Exception):
-    """Base of this client's errors."""
+    """The base class of client errors."""
 
 
 class RequestFailed(ClientError):
-    """A broker refused: `code` says why, `subject` and the message what was asked."""
+    """A broker rejected a request. `code` is the error code and `subject` describes the operation or resource."""
 
     def __init__(self, code: int, what: str, message: str | None = None) -> None:
         self.code = ErrorCode(code)
@@ -60,7 +58,7 @@ class RequestFailed(ClientError):
 
 
 class Rebalanced(RequestFailed):
-    """Positions were not committed, as the group has given partitions out anew: `poll` says which are ours now."""
+    """An offset commit failed because the group has rebalanced. The next `poll` updates the assignment."""
 
 
 class CorruptRecords(ClientError):
@@ -75,7 +73,7 @@ class CorruptRecords(ClientError):
 
 
 class NoKafka(ClientError):
-    """What answers does not speak the protocol."""
+    """The server does not speak the Kafka protocol."""
 
 
 class NoBroker(ClientError):
@@ -83,11 +81,11 @@ class NoBroker(ClientError):
 
 
 class OutOfReach(NoBroker):
-    """The cluster answers, but not the broker that is needed, at the address that the cluster has for it."""
+    """The cluster is reachable, but the required broker cannot be reached at its advertised address."""
 
 
 def no_such_partition(topic: str, partition: int, known: Collection[int]) -> ValueError:
-    """What to raise where a topic was asked for a partition that it does not have."""
+    """Return the error to raise for a partition that does not exist in a topic."""
     has = "only partition 0" if len(known) == 1 else f"partitions 0 to {max(known)}" if known else "none"
     return ValueError(f"topic {topic} has no partition {partition}: it has {has}")
 

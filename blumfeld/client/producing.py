@@ -1,4 +1,4 @@
-"""Produce: records to their partitions, acknowledged as asked; and what became of each."""
+"""The plain and idempotent producers."""
 
 from __future__ import annotations
 
@@ -21,14 +21,19 @@ __all__ = ["NO_ACKS", "IdempotentProducer", "Message", "Outcome", "Producer"]
 BATCH_BYTES: Final = 16 << 10
 BUFFER_BYTES: Final = 32 << 20
 RECORD_BYTES: Final = 64
-"""What a record costs beside its key and value, roughly."""
+"""The estimated overhead of a record, in addition to its key and value."""
 DELIVERY_TIMEOUT_S: Final = 120.0
 PARTITIONS_AGE_S: Final = 300.0
 
 
 @dataclass(slots=True)
 class Message:
-    """One record to produce. `timestamp` in ms since the epoch, None for now; `partition` None: by key."""
+    """A record to produce.
+
+    Attributes:
+        timestamp: The record's timestamp (Unix ms), or None for the current time.
+        partition: The target partition, or None to let the producer choose.
+    """
 
     value: bytes | None
     key: bytes | None = None
@@ -38,7 +43,7 @@ class Message:
 
 
 def records_of(messages: Sequence[Message], now_ms: int) -> list[Record]:
-    """Messages as the records of one batch."""
+    """Convert messages to the records of one batch."""
     return [
         Record(
             delta,
@@ -52,10 +57,10 @@ def records_of(messages: Sequence[Message], now_ms: int) -> list[Record]:
 
 
 class Producer:
-    """Produces to a cluster, each call's records of a partition as one batch. Keyed records go by murmur2, others round
-    robin by call.
+    """A producer that sends one batch per partition for each call.
 
-    What is tried again may be written twice; `IdempotentProducer` writes once.
+    Keyed records are partitioned by murmur2. Records without a key go to one partition per call, round-robin. A retry
+    can write duplicates; use `IdempotentProducer` to avoid that.
     """
 
     def __init__(self, cluster: ClusterClient, delivery: Delivery | None = None) -> None:
@@ -72,10 +77,10 @@ class Producer:
         acks: int = -1,
         codec: Codec = Codec.NONE,
     ) -> list[tuple[int, int]]:
-        """Produce `messages`; returns (partition, offset) of each, in order; with acks=0 the offsets are −1.
+        """Produce `messages` and return the (partition, offset) of each, in order. With acks=0 the offsets are -1.
 
         Raises:
-            RequestFailed: refused for good, or still refused when the client's time was up.
+            RequestFailed: The broker returned a fatal error, or a retriable one until the client's timeout expired.
         """
         placed: list[tuple[int, int]] = [(-1, -1)] * len(messages)
         for partition, positions in (await self.partitions_for(topic, messages)).items():
@@ -86,7 +91,7 @@ class Producer:
         return placed
 
     async def partitions_for(self, topic: str, messages: Sequence[Message]) -> dict[int, list[int]]:
-        """Where `messages` go: partition → their positions, in order. Makes the topic, if the cluster allows."""
+        """Return the indexes of `messages` by target partition. The topic is created if auto-creation is enabled."""
         count = await self._partitions(topic)
         self._turn += 1
         by_partition: dict[int, list[int]] = {}
@@ -112,21 +117,21 @@ class Producer:
         acks: int = -1,
         codec: Codec = Codec.NONE,
     ) -> int:
-        """Produce `messages` to one partition as one batch; returns the first one's offset, −1 with acks=0."""
+        """Produce `messages` to one partition as one batch and return the base offset, or -1 with acks=0."""
         outcome = await self._delivery.deliver(topic, partition, records_of(messages, now_ms), acks=acks, codec=codec)
         return outcome.placed()[1]
 
 
 class IdempotentProducer(Producer):
-    """Writes each record once, and each partition's in the order in which they were given, several batches at a time.
+    """A producer that writes each record at most once, in order per partition, with several batches in flight.
 
-        waits = await producer.post("orders", Message(b"coffee"))
-        outcome = await waits
+        future = await producer.post("orders", Message(b"coffee"))
+        outcome = await future
 
     Args:
-        delivery_timeout_s: when the fate of a record is told at the latest.
-        batch_bytes: how large a batch of several records becomes.
-        buffer_bytes: of records without a fate; `post` waits while there are more.
+        delivery_timeout_s: The maximum time until a record's future is resolved.
+        batch_bytes: The maximum size of a batch that has more than one record.
+        buffer_bytes: The maximum size of pending records. `post` waits while the buffer is full.
     """
 
     def __init__(
@@ -147,9 +152,9 @@ class IdempotentProducer(Producer):
         self._counts: dict[str, tuple[int, float]] = {}
 
     async def post(self, topic: str, message: Message) -> asyncio.Future[Outcome]:
-        """Send a record; the future tells what became of it, and never raises.
+        """Queue a record and return a future for its outcome. The future never raises; the outcome holds any error.
 
-        Raises what `ClusterClient.topic` raises where it is not known which partitions there are.
+        If the topic's partitions cannot be looked up, this method raises the errors of `ClusterClient.topic`.
         """
         now = self._cluster.env.clock.monotonic()
         count, known_until = self._counts.get(topic, (0, now))
@@ -162,7 +167,7 @@ class IdempotentProducer(Producer):
         partition = self._partition_of(message, count)
         if message.partition is None and message.key is None:
             self._in_turn += size
-            if self._in_turn >= self._batch_bytes:  # so that batches become full (KIP-480, KIP-794)
+            if self._in_turn >= self._batch_bytes:  # Stick to a partition until a batch is full (KIP-480, KIP-794).
                 self._turn, self._in_turn = self._turn + 1, 0
         (record,) = records_of([message], self._cluster.env.clock.time_ms())
         future = self._delivery.add(topic, partition, record, size, largest=self._batch_bytes, codec=self._codec)
@@ -174,9 +179,9 @@ class IdempotentProducer(Producer):
         self._buffered -= size
 
     async def flush(self) -> None:
-        """Return when the fate of every record is known."""
+        """Wait until every queued record has been acknowledged or has failed."""
         await self._delivery.flush()
 
     async def close(self) -> None:
-        """Give up what has no fate yet; `flush` first to wait for it."""
+        """Fail all pending records. Call `flush` first to wait for their delivery."""
         await self._delivery.close()

@@ -1,8 +1,8 @@
-"""A record as a JSON object: what `consume --json` writes, and `produce --json` reads.
+"""The JSON form of a record, which `consume --json` writes and `produce --json` reads.
 
-Keys, values and headers are bytes, mostly of text. `key`, `value` and `headers` show them as text. Where text can't say
-it all, another key beside them does: `key_base64` and `value_base64` for what is not UTF-8, and `header_list` where a
-name is repeated or a value is not UTF-8. Reading goes by these where they are there, so that nothing is lost.
+`key`, `value` and `headers` hold text. Extra fields make the format lossless: `key_base64` and `value_base64` hold data
+that is not UTF-8, and `header_list` is added if a header name repeats or a header value is not UTF-8. When present, the
+extra fields are used for reading.
 """
 
 from __future__ import annotations
@@ -23,16 +23,16 @@ _BASE64 = "_base64"
 
 
 class NotARecord(ValueError):
-    """What was read is no record as it is written here; the text says why."""
+    """The input is not a valid JSON record; the message gives the reason."""
 
 
 def text(data: bytes | None) -> str | None:
-    """Bytes as text, with `\\xff` for what is not UTF-8."""
+    """Decode bytes as UTF-8, showing invalid bytes as hexadecimal escapes."""
     return None if data is None else data.decode("utf-8", "backslashreplace")
 
 
 def to_fields(record: Consumed) -> dict[str, Any]:
-    """The object of one record."""
+    """Return the JSON object for a record."""
     return {
         "topic": record.topic,
         "partition": record.partition,
@@ -60,7 +60,7 @@ def _header_list(headers: Headers) -> dict[str, Any]:
 
 
 def from_line(line: bytes) -> Message:
-    """The message of one line, with its time and partition where it names them. Raises NotARecord."""
+    """Parse one line of JSON into a message. Raise InvalidRecordJson if the line is not a valid record."""
     try:
         fields = json.loads(line.decode("utf-8"), object_pairs_hook=_object)
     except UnicodeDecodeError as error:
@@ -77,7 +77,7 @@ def from_line(line: bytes) -> Message:
 
 
 def from_fields(fields: dict[str, Any]) -> Message:
-    """The message of one object. Raises NotARecord."""
+    """Convert a JSON object into a message. Raise InvalidRecordJson if the object is not a valid record."""
     if "value" not in fields and "value_base64" not in fields:
         raise NotARecord(
             "there is no `value` in it: --json reads what `consume --json` writes; without --json each line is a value"
@@ -151,7 +151,7 @@ def _name(header: dict[str, Any]) -> str:
     name = header.get("name")
     if not isinstance(name, str):
         raise NotARecord("a header has no `name`")
-    _bytes(header, "name")  # refuses half characters
+    _bytes(header, "name")  # Rejects lone surrogates.
     return name
 
 

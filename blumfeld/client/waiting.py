@@ -1,7 +1,4 @@
-"""What tests wait for: a look at a cluster says whether it is so, and what is there instead.
-
-Owns when a group counts as assigned, and as having consumed a topic. How long to look again is the caller's.
-"""
+"""The group conditions that tests wait for. Each function checks once; the caller retries until its timeout."""
 
 from __future__ import annotations
 
@@ -18,14 +15,14 @@ if TYPE_CHECKING:
 
 
 class Seen(NamedTuple):
-    """What was seen."""
+    """Whether a condition is met, and a description of the observed state for the timeout message."""
 
     is_so: bool
     instead: str
 
 
 async def assigned(cluster: ClusterClient, group: str, members: int) -> Seen:
-    """Whether the group is stable with at least so many members that have assignments."""
+    """Check whether the group is Stable and at least `members` members have an assignment."""
     try:
         found = await Groups(cluster).members(group)
     except RequestFailed as error:
@@ -38,7 +35,7 @@ async def assigned(cluster: ClusterClient, group: str, members: int) -> Seen:
 
 
 async def consumed(cluster: ClusterClient, group: str, topic: str, ends: Mapping[int, int]) -> Seen:
-    """Whether the group has committed a topic up to these ends."""
+    """Check whether the group has committed at least the given end offsets of a topic."""
     committed = {p: at for (name, p), at in (await Groups(cluster).committed(group)).items() if name == topic}
     return Seen(
         all(committed.get(p, 0) >= end for p, end in ends.items()), f"it has committed {committed or 'nothing'}"

@@ -15,7 +15,7 @@ from re import _parser  # type: ignore[attr-defined]  # the standard library has
 from typing import Any, Final, NamedTuple
 
 MAX_NODES: Final = 2_000
-"""Characters, classes and groups of a pattern, after counted repetitions such as `a{3}` are written out."""
+"""The maximum number of characters, classes and groups after repetitions such as `a{3}` are expanded."""
 _MAX_PATTERN_LENGTH: Final = 10_000
 _START: Final = 1
 _NIBBLES: Final = bytes.maketrans(b"0123456789abcdef", bytes(range(16)))

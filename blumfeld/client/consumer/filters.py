@@ -1,11 +1,14 @@
-"""What somebody looks for in records, as a line of text: `coffee key:table-4 header.waiter=Ada .amount>10 -cancelled`.
+"""The record filter language, such as `coffee key:table-4 header.waiter=Ada .amount>10 -cancelled`.
 
-All terms must hold. A word or "several words" are looked for everywhere; `key`, `value`, `header` and `header.NAME` say
-where; `.customer.name` is a field of a value that is JSON, `key.id` one of a key, and in a list that of any element.
-`:` means contains, in small letters or capitals; there are `=`, `!=`, `<`, `<=`, `>` and `>=`; `-` before a term: not.
+A record must match all terms. A word or "quoted phrase" is searched for in the key, the value and the headers. The
+prefixes `key`, `value`, `header` and `header.NAME` restrict the search. `.customer.name` selects a field of a JSON
+value and `key.id` a field of a JSON key; in a list, any element may match. The operator `:` is a case-insensitive
+substring match; the others are `=`, `!=`, `<`, `<=`, `>` and `>=`. A leading `-` negates a term.
 
-Pure. Invariants: every text is a filter; nothing of it is run, and a record costs a few passes over its bytes, whatever
-was typed. A field that is not there is `null`.
+Invariants:
+- Any text with at most MAX_TERMS terms is a valid filter, and no part of it is executed as code.
+- Matching takes a bounded number of passes over a record's bytes, regardless of the filter.
+- A missing field equals `null`.
 """
 
 from __future__ import annotations
@@ -20,7 +23,7 @@ if TYPE_CHECKING:
     from blumfeld.protocol.records import Record
 
 LARGEST_JSON: Final = 1 << 20
-"""Bytes; fields of larger texts are not looked at."""
+"""The size above which a key or value is not parsed as JSON."""
 MOST_TERMS: Final = 20
 _TERM: Final = re.compile(
     r"""\s*(?P<negation>-(?=\S))?
@@ -34,9 +37,9 @@ _ORDERS: Final = {"<": (-1,), "<=": (-1, 0), ">": (1,), ">=": (0, 1)}
 
 
 class Content:
-    """A record as filters see it: what they ask for is worked out once.
+    """A record with cached lowercase and parsed forms of its key and value.
 
-    Who knows more of its bytes overrides `low` and `parsed`.
+    A subclass that can decode other formats overrides `low` and `parsed`.
     """
 
     __slots__ = ("_low", "_parsed", "record")
@@ -47,28 +50,28 @@ class Content:
         self._parsed: dict[str, Any] = {}
 
     def raw(self, part: str) -> bytes | None:
-        """The key or the value."""
+        """Return the bytes of `part`, which is "key" or "value"."""
         return self.record.key if part == "key" else self.record.value
 
     def low(self, part: str) -> bytes:
-        """The same in small letters; nothing where there is none."""
+        """Return the key or value in lowercase, or empty bytes if it is null."""
         if part not in self._low:
             self._low[part] = (self.raw(part) or b"").lower()
         return self._low[part]
 
     def fields(self, part: str) -> Any:
-        """The key or the value as what its JSON means; None where it is none."""
+        """Return the cached result of parsing the key or value, or None if it cannot be parsed."""
         if part not in self._parsed:
             self._parsed[part] = self.parsed(part)
         return self._parsed[part]
 
     def parsed(self, part: str) -> Any:
-        """What `fields` says."""
+        """Parse the key or value, without caching."""
         return parsed(self.raw(part))
 
 
 def parsed(data: bytes | None) -> Any:
-    """What JSON means; None for what is none, or too large."""
+    """Parse JSON. Return None if the data is empty, invalid or too large."""
     if not data or len(data) > LARGEST_JSON:
         return None
     try:
@@ -78,7 +81,7 @@ def parsed(data: bytes | None) -> Any:
 
 
 class Term(NamedTuple):
-    """One condition. `part` is empty where all of a record is meant; `needles`: the text in small letters, as bytes."""
+    """One filter condition. An empty `part` selects the whole record. `needles` is the text as lowercase bytes."""
 
     is_negated: bool
     part: str
@@ -86,11 +89,11 @@ class Term(NamedTuple):
     operator: str
     text: str
     number: float | None
-    """The text, if it is one."""
+    """The text as a number, or None if the text is not numeric."""
     needles: tuple[bytes, ...]
 
     def holds(self, content: Content) -> bool:
-        """Whether it does, for one record."""
+        """Return whether a record satisfies this term."""
         return self._is_found(content) != self.is_negated
 
     def _is_found(self, content: Content) -> bool:
@@ -146,18 +149,19 @@ class Term(NamedTuple):
         return _said(found) == self.text
 
     def needed(self) -> list[tuple[bytes, ...]]:
-        """Of each of these, one must be among a batch's bytes (in small letters), else no record of it is found."""
+        """Return groups of byte strings; a lowercased batch can match only if it contains one string of each group."""
         if self.is_negated or self.operator not in ":=" or self.text == "null" or not self.text:
             return []
         if not self.path or self.part == "header":
             return [self.needles]
-        if self.text in ("true", "false") or not _PLAIN.fullmatch(self.text):  # JSON may write it in other ways
+        # JSON may encode this text in other ways.
+        if self.text in ("true", "false") or not _PLAIN.fullmatch(self.text):
             return []
         return [self.needles]
 
 
 class Filter:
-    """The terms of a text. `text`: as it was given."""
+    """A parsed filter expression. `text` holds the original expression."""
 
     def __init__(self, text: str) -> None:
         self.text = text.strip()
@@ -168,14 +172,16 @@ class Filter:
         return bool(self.terms)
 
     def matches(self, content: Content) -> bool:
-        """Whether a record has all that is looked for. One that is nested too deeply to look into has not."""
+        """Return whether a record satisfies all terms. A record that is nested too deeply does not match."""
         try:
             return all(term.holds(content) for term in self.terms)
         except RecursionError:
             return False
 
     def may_match(self, payload: bytes) -> bool:
-        """Whether records whose bytes these are need to be opened. Not for who overrides `Content.parsed`."""
+        """Return False if no record in this payload can match. Do not use with subclasses that override
+        `Content.parsed`.
+        """
         if not self._needed:
             return True
         low = payload.lower()
@@ -191,7 +197,7 @@ def _terms(text: str) -> Iterator[Term]:
         wanted = found["text"]
         if len(wanted) > 1 and wanted[0] == wanted[-1] == '"':
             wanted = re.sub(r"\\(.)", r"\1", wanted[1:-1], flags=re.DOTALL)
-        if found["operator"] and not part and not path:  # `:)` is a text like any other
+        if found["operator"] and not part and not path:  # An operator without a field, such as `:)`, is plain text.
             operator, wanted = ":", found["operator"] + wanted
         elif path and not part:
             part = "value"
@@ -199,13 +205,13 @@ def _terms(text: str) -> Iterator[Term]:
 
 
 def _needles(text: str) -> tuple[bytes, ...]:
-    """What to look for in bytes whose ASCII letters are small: other letters may be there in either form."""
+    """Return the byte strings to find in ASCII-lowercased data, in which non-ASCII letters may have either case."""
     forms = (text.lower(), text.upper())
     return tuple(dict.fromkeys(form.encode(errors="replace").lower() for form in forms))
 
 
 def _found(value: Any, path: tuple[str, ...]) -> Iterator[Any]:
-    """What is at a path; in a list without such a number, at that path of any element."""
+    """Yield the values at a JSON path. A non-numeric path segment is applied to every element of a list."""
     if not path:
         yield value
         if isinstance(value, list):

@@ -1,14 +1,14 @@
-"""Consume as a member of a group: the partitions that the group gives us, from where it has committed.
+"""A consumer that reads its assigned partitions as a group member, starting at the committed offsets.
 
     async with GroupConsumer(cluster, "kitchen", ["orders"]) as consumer:
         while True:
             for record in await consumer.poll():
-                …
+                ...
             await consumer.commit()
 
-Owns what the member reads and commits; how it is a member is a `Membership`'s. As in Apache Kafka's consumer,
-partitions come and go only within `poll`: what it has returned can be committed before the next call. Who stops polling
-leaves the group, and joins it again with the next `poll`.
+A `Membership` implements the rebalance protocol. As in Apache Kafka's consumer, the assignment changes only inside
+`poll`, so the returned records can be committed before the next call. A consumer that stops polling leaves the group
+and rejoins on the next `poll`.
 """
 
 from __future__ import annotations
@@ -32,26 +32,26 @@ if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
 
 BY_NAME: Final = 9
-"""The last version of OffsetCommit and OffsetFetch that names topics."""
+"""The last version of OffsetCommit and OffsetFetch that identifies topics by name."""
 POLL_S: Final = 1.0
 MAX_RECORDS: Final = 500
 MAX_POLL_INTERVAL_S: Final = 300.0
 
 Listener = Callable[[Collection[Partition]], Awaitable[None]]
-"""Is called with partitions in order."""
+"""A rebalance callback, which receives a sorted list of partitions."""
 
 
 class GroupConsumer:
-    """A member that reads what its group gives it.
+    """A consumer that reads the partitions that its group assigns to it.
 
     Args:
-        membership: how it is a member; by the classic protocol if none is given.
-        reset: where to begin where the group has committed nothing (EARLIEST, LATEST); None: that is an error.
-        read_committed: leave records of open and aborted transactions out.
-        on_assigned: called with partitions that came.
-        on_revoked: called with partitions that go; until it returns, positions can be committed for them.
-        on_lost: called with partitions that are gone already, instead of `on_revoked`.
-        max_poll_interval_s: how long it may go without polling before others get its partitions (KIP-62).
+        membership: The rebalance protocol. Defaults to the classic protocol.
+        reset: Where to start if there is no valid committed offset: EARLIEST, LATEST, or None to raise an error.
+        read_committed: Skip the records of open and aborted transactions.
+        on_assigned: Called with newly assigned partitions.
+        on_revoked: Called with partitions that are being revoked. Their offsets can be committed until it returns.
+        on_lost: Called instead of `on_revoked` with partitions that the member has already lost.
+        max_poll_interval_s: The maximum time between polls before the consumer leaves the group (KIP-62).
     """
 
     def __init__(
@@ -82,11 +82,11 @@ class GroupConsumer:
         self._news = asyncio.Event()
         self._reader = Reader(cluster, self._locate, self._news.set, read_committed=read_committed)
         self._asked: deque[tuple[Listener, Collection[Partition], asyncio.Future[None]]] = deque()
-        """What the membership waits for."""
+        """Assignment changes that the membership has requested and that the next `poll` applies."""
         self._running: asyncio.Task[None] | None = None
         self._max_poll_interval_s = max_poll_interval_s
         self._absence: asyncio.TimerHandle | None = None
-        """Since the last `poll`."""
+        """The timer that fires when `max_poll_interval_s` has passed since the last `poll`."""
 
     async def __aenter__(self) -> GroupConsumer:
         return self
@@ -98,19 +98,19 @@ class GroupConsumer:
 
     @property
     def member(self) -> Member:
-        """On whose behalf positions are committed: for `TransactionalProducer.commit_offsets`, too."""
+        """The member identity for offset commits, including `TransactionalProducer.commit_offsets`."""
         return self._membership.member
 
     @property
     def positions(self) -> dict[Partition, int]:
-        """The record behind the last that `poll` has returned, by partition."""
+        """The offset after the last record that `poll` returned, by partition."""
         return self._reader.positions
 
     async def poll(self, timeout_s: float = POLL_S, max_records: int = MAX_RECORDS) -> list[Consumed]:
-        """The next records, as soon as there are some; none when the time is up. Partitions come and go meanwhile.
+        """Return records as soon as some are available, or an empty list on timeout. Rebalance callbacks run here.
 
         Raises:
-            RequestFailed: the group will not have us any more, or a partition cannot be read.
+            RequestFailed: The coordinator returned a fatal error, or a partition cannot be read.
         """
         if self._absence is not None:
             self._absence.cancel()
@@ -130,7 +130,7 @@ class GroupConsumer:
             if running.done():
                 await self._forget(self.owned)
                 running.result()
-                running = self._run(self._membership.run(self))  # it had left
+                running = self._run(self._membership.run(self))  # Rejoin after leaving because of the poll timeout.
             records = self._reader.take(max_records)
             self._reader.fetch()
             left_s = deadline - clock.monotonic()
@@ -152,23 +152,23 @@ class GroupConsumer:
             self._run(self._depart(self._running))
 
     async def _depart(self, running: asyncio.Task[None]) -> None:
-        """Nobody polls any more: leave the group, so that others get the partitions."""
+        """Leave the group after the poll interval has expired, so that the partitions are reassigned."""
         running.cancel()
         await asyncio.gather(running, return_exceptions=True)
         await self._membership.leave()
 
     def seek(self, topic: str, partition: int, offset: int) -> None:
-        """Go on from there in a partition that is ours."""
+        """Set the next offset to read in an assigned partition."""
         if (topic, partition) not in self.owned:
             raise ValueError(f"{topic}-{partition} is not assigned to this member")
         self._reader.seek((topic, partition), offset)
 
     async def commit(self, offsets: Mapping[Partition, int] | None = None) -> None:
-        """Commit positions: those given, or those behind all that `poll` has returned.
+        """Commit the given offsets, or by default the current positions.
 
         Raises:
-            Rebalanced: too late; others will read again what was read since the last commit.
-            RequestFailed: the coordinator will not have it for another reason.
+            Rebalanced: The group has rebalanced, so the records since the last commit will be consumed again.
+            RequestFailed: The coordinator rejected the commit for another reason.
         """
         committed = self.positions if offsets is None else offsets
         if not committed:
@@ -203,7 +203,7 @@ class GroupConsumer:
             raise
 
     async def close(self) -> None:
-        """Give the partitions back and leave the group."""
+        """Revoke the assigned partitions and leave the group."""
         if self._absence is not None:
             self._absence.cancel()
         is_member = self._running is not None and not self._running.done()
@@ -219,23 +219,23 @@ class GroupConsumer:
             await self._membership.leave()
             self._coordinator.forget()
 
-    # --- what a membership asks of its owner -------------------------------------------------------------------
+    # --- Callbacks for the membership ---
 
     @property
     def owned(self) -> frozenset[Partition]:
-        """The partitions that are ours."""
+        """The partitions that are assigned to this consumer."""
         return self._reader.partitions
 
     async def revoke(self, partitions: Collection[Partition]) -> None:
-        """Give partitions back, in the next `poll`."""
+        """Revoke partitions during the next `poll`."""
         await self._in_poll(self._give_back, partitions)
 
     async def lose(self, partitions: Collection[Partition]) -> None:
-        """Forget partitions, in the next `poll`."""
+        """Drop lost partitions during the next `poll`."""
         await self._in_poll(self._forget, partitions)
 
     async def assign(self, partitions: Collection[Partition]) -> None:
-        """Take partitions, in the next `poll`."""
+        """Add assigned partitions during the next `poll`."""
         await self._in_poll(self._take, partitions)
 
     async def _in_poll(self, action: Listener, partitions: Collection[Partition]) -> None:
@@ -246,7 +246,7 @@ class GroupConsumer:
 
     async def _do(self, action: Listener, partitions: Collection[Partition], done: asyncio.Future[None]) -> None:
         if done.done():
-            return  # the membership no longer waits for it
+            return  # The membership has cancelled this change.
         try:
             await action(partitions)
         finally:
@@ -271,10 +271,10 @@ class GroupConsumer:
         if self._on_assigned is not None:
             await self._on_assigned(sorted(partitions))
 
-    # --- where to begin ----------------------------------------------------------------------------------------
+    # --- Starting offsets ---
 
     async def _locate(self, places: Collection[Partition], is_lost: bool) -> dict[Partition, int]:
-        """Where the group has committed; elsewhere, and where that is no longer there, as `reset` says."""
+        """Return the committed offsets, or the `reset` offset for partitions with a missing or out-of-range offset."""
         found = {} if is_lost else await self._committed(places)
         missing = [place for place in places if place not in found]
         if missing and self._reset is None:

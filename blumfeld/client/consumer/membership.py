@@ -1,7 +1,7 @@
-"""What a consumer and a group protocol are to each other. One protocol is `classic_membership.py`'s.
+"""The interfaces between a consumer and a rebalance protocol, such as `ClassicMembership`.
 
-A protocol runs by itself, joins, and keeps the member alive. It never takes partitions or gives them back behind the
-consumer's back: it asks, and waits until the consumer says that it is done.
+A protocol runs in its own task, joins the group and sends heartbeats. It never changes the assignment directly: it asks
+the consumer to do so and waits until the consumer has finished.
 """
 
 from __future__ import annotations
@@ -12,15 +12,15 @@ from typing import NamedTuple, Protocol
 from blumfeld.protocol.errors import ErrorCode
 
 Partition = tuple[str, int]
-"""A topic's name and a partition of it."""
+"""A topic name and a partition index."""
 
 
 class Member(NamedTuple):
-    """On whose behalf a group's positions are committed, so that those who left the group are fenced (KIP-447)."""
+    """The member identity sent with offset commits, which lets the coordinator fence former members (KIP-447)."""
 
     member_id: str = ""
     generation: int = -1
-    """Or the member's epoch, in groups whose members have one (KIP-848)."""
+    """The generation ID, or the member epoch in a KIP-848 group."""
     instance_id: str | None = None
 
 
@@ -28,42 +28,42 @@ NOBODY = Member()
 
 
 class Owner(Protocol):
-    """Who reads a member's partitions."""
+    """The consumer side of a rebalance, which applies assignment changes."""
 
     @property
     def owned(self) -> frozenset[Partition]:
-        """The partitions that it reads, or still has something to commit for."""
+        """The partitions that the consumer is reading or may still commit offsets for."""
         ...
 
     async def revoke(self, partitions: Collection[Partition]) -> None:
-        """Give partitions back. Until this returns they are the member's, and it may commit for them."""
+        """Revoke partitions. The member owns them, and may commit their offsets, until this call returns."""
         ...
 
     async def lose(self, partitions: Collection[Partition]) -> None:
-        """Forget partitions that may be somebody else's already: nothing can be committed for them."""
+        """Drop partitions that another member may already own. Their offsets can no longer be committed."""
         ...
 
     async def assign(self, partitions: Collection[Partition]) -> None:
-        """Take more partitions."""
+        """Add partitions to the assignment."""
         ...
 
 
 class Membership(Protocol):
-    """One member of one group, by one protocol."""
+    """The membership of one consumer in a group, implemented for one rebalance protocol."""
 
     @property
     def member(self) -> Member:
-        """Who it is, or was last: who was expelled is then refused when it commits. NOBODY before it has joined."""
+        """The current or last identity, so that a removed member's commits are rejected; NO_MEMBER before joining."""
         ...
 
     async def run(self, owner: Owner) -> None:
-        """Be a member, until cancelled. Raises ClientError where that is no longer possible."""
+        """Take part in the group until cancelled. Raise ClientError on a fatal error."""
         ...
 
     def refused(self, member: Member, code: ErrorCode) -> bool:
-        """A commit on behalf of `member` was refused; returns whether only because the group has gone on."""
+        """Handle a failed commit by `member` and return whether the error indicates a rebalance."""
         ...
 
     async def leave(self) -> None:
-        """Leave the group, after `run` has ended and the owner has given its partitions back."""
+        """Leave the group. Call this after `run` has ended and the partitions have been revoked."""
         ...

@@ -1,16 +1,16 @@
-"""One partition's batches on their way: their order, their sequence numbers, and what an answer says of each.
+"""Ordering, sequence numbers and retry decisions for the batches of one partition (KIP-98, KIP-360).
 
-Owns no connection and no clock: told what was sent and answered, it says what may leave next. As Apache Kafka's
-producer (KIP-98, KIP-360), but nothing that may have been written is ever numbered anew: its fate is called unknown
-where Java's producer would write it a second time.
+This state machine does no I/O. Unlike the Java producer, it never gives a new sequence number to a batch that may
+already have been written. Such a batch completes with the status UNKNOWN instead of being duplicated.
 
-    waiting ──next_to_send──▶ flying ⇄ on the wire ──▶ a fate
+A batch moves from `waiting` to `in_flight`, is sent one or more times, and ends with a `DeliveryStatus`.
 
-Invariants
-- Sequence numbers go up with the order of batches, without a gap but those that `_gap` tells of.
-- A batch keeps its number until it is known that the broker has not written it.
-- Where one batch has to be sent again, it goes alone, and those behind it after it.
-- A broker that knows nothing of a producer takes any number as its first: until one batch is acknowledged, one flies.
+Invariants:
+- Sequence numbers increase in batch order, with no gaps except those that `_gap` records.
+- A batch keeps its sequence number until it is known that the broker has not written the batch.
+- A batch that must be retried is sent alone, and the later batches follow it.
+- A broker accepts any first sequence number from an unknown producer, so only one batch is in flight until the first
+  acknowledgement.
 """
 
 from __future__ import annotations
@@ -23,66 +23,67 @@ from typing import Final, Generic, NamedTuple, TypeVar
 from blumfeld.protocol.errors import ErrorCode
 
 MAX_IN_FLIGHT: Final = 5
-"""Brokers remember so many batches of a producer, and know them again."""
+"""The number of batches per producer that a broker remembers for duplicate detection."""
 LAST_SEQUENCE: Final = 0x7FFFFFFF
 LAST_EPOCH: Final = 0x7FFF - 1
-"""The one above is the coordinators', to fence with."""
+"""The highest usable epoch. The coordinator reserves the next one for fencing."""
 
 WRITTEN: Final = frozenset({ErrorCode.NONE, ErrorCode.DUPLICATE_SEQUENCE_NUMBER})
 OUT_OF_STEP: Final = frozenset(
     {ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, ErrorCode.UNKNOWN_PRODUCER_ID, ErrorCode.INVALID_PRODUCER_EPOCH}
 )
-"""The broker expects another number. That may pass, where a batch before this one is still to come."""
+"""Errors for an unexpected sequence number or epoch. A retry may succeed once an earlier batch has arrived."""
 NOT_WRITTEN: Final = frozenset({ErrorCode.NOT_ENOUGH_REPLICAS, ErrorCode.CORRUPT_MESSAGE, *OUT_OF_STEP})
-"""Of the refusals that may pass, those that come before anything is written. After others it may have been."""
+"""The retriable errors that guarantee that the batch was not written."""
 
 
 class Fate(Enum):
-    """What is known of a batch in the end."""
+    """The final delivery status of a batch."""
 
     ACKNOWLEDGED = auto()
     REFUSED = auto()
-    """It is not in the log, and will not be."""
+    """The batch is not in the log and never will be."""
     UNKNOWN = auto()
-    """It may be in the log, once, or not."""
+    """The batch may or may not be in the log, at most once."""
 
 
 class Identity(NamedTuple):
-    """Who produces; see InitProducerId."""
+    """A producer ID and epoch, as returned by InitProducerId."""
 
     producer_id: int
     epoch: int
 
 
 NOBODY: Final = Identity(-1, -1)
-"""A producer whose batches have no numbers."""
+"""The identity of a non-idempotent producer, whose batches have no sequence numbers."""
 
 
 @dataclass(slots=True, eq=False, kw_only=True)
 class Batch:
-    """Records that are written together, or not at all."""
+    """The delivery state of a record batch, which is written atomically."""
 
     count: int = 0
     identity: Identity = NOBODY
     sequence: int = -1
     order: int = -1
-    """Its place among all that flew."""
+    """The position of the batch in the send order of its partition."""
     on_wire: bool = False
     was_next: bool = False
-    """Whether nothing before it was unanswered when it left."""
+    """Whether the batch was the oldest one in flight when it was sent."""
     uncertain: bool = False
-    """Whether one of its requests may have been carried out without our knowing."""
+    """Whether an earlier attempt may have written the batch without an acknowledgement."""
 
 
 B = TypeVar("B", bound=Batch)
 
 
 class Lane(Generic[B]):
-    """The batches of one producer for one partition.
+    """The queued and in-flight batches of one producer for one partition.
 
     Args:
-        identity: NOBODY for a plain producer, whose batches all fly at once; None where it is to be given yet.
-        goes_on: whether it begins a new epoch by itself where numbers no longer fit. In a transaction it must not.
+        identity: The producer ID and epoch, or None if they are not yet known. With NO_PRODUCER_ID, the number of
+            batches in flight is unlimited.
+        may_bump_epoch: Whether to bump the epoch locally after a sequence error. Must be false for transactions.
     """
 
     def __init__(self, identity: Identity | None, *, goes_on: bool = True) -> None:
@@ -93,23 +94,23 @@ class Lane(Generic[B]):
         self._next = 0
         self._order = 0
         self._is_known = False
-        """Whether the broker has acknowledged a batch of this identity."""
+        """Whether the broker has acknowledged a batch with the current producer ID and epoch."""
         self._gap = -1
-        """The last in order that left without an acknowledgement; −1 where a later one was acknowledged."""
+        """The `order` of the latest batch that was dropped unacknowledged, or -1 once a later one is acknowledged."""
         self._is_out_of_step = False
 
     @property
     def is_busy(self) -> bool:
-        """Whether there are batches without a fate."""
+        """Whether any batch has no final status yet."""
         return bool(self.flying or self.waiting)
 
     @property
     def has_to_send(self) -> bool:
-        """Whether any batch is not on the wire."""
+        """Whether any batch is waiting to be sent or retried."""
         return bool(self.waiting) or any(not batch.on_wire for batch in self.flying)
 
     def next_to_send(self) -> B | None:
-        """The batch that is to leave now; it counts as sent."""
+        """Return the next batch that may be sent, if any, and mark it as sent."""
         if self.identity is None or self._must_renumber:
             return None
         returned = next((batch for batch in self.flying if not batch.on_wire), None)
@@ -142,16 +143,16 @@ class Lane(Generic[B]):
             batch.identity, batch.sequence = self.identity, self._next
             self._next = self._next + batch.count & LAST_SEQUENCE
 
-    # --- what became of it -------------------------------------------------------------------------------------
+    # --- Responses ---
 
     def answered(self, batch: B, code: ErrorCode) -> Fate | None:
-        """What an answer says of a batch; None: it is to be sent again."""
+        """Process the response for a batch. Return its final status, or None if the batch must be retried."""
         batch.on_wire = False
         if code in WRITTEN:
             self.flying.remove(batch)
             self._is_known = True
             if batch.order > self._gap:
-                self._gap = -1  # what was before it is there, too
+                self._gap = -1  # The broker has all earlier sequence numbers, so there is no gap.
             return Fate.ACKNOWLEDGED
         if code in OUT_OF_STEP and batch.identity != NOBODY:
             self._is_out_of_step = self._is_out_of_step or batch.was_next
@@ -163,12 +164,12 @@ class Lane(Generic[B]):
         return self.drop(batch)
 
     def returned(self, batch: B, *, unseen: bool) -> None:
-        """A batch got no answer. `unseen`: it has never left."""
+        """Record that a batch got no response. `never_sent` is true if the request was not written to the network."""
         batch.on_wire = False
         batch.uncertain = batch.uncertain or not unseen
 
     def drop(self, batch: B) -> Fate:
-        """Give a batch up; says what is known of it."""
+        """Stop trying to deliver a batch and return its final status."""
         if batch in self.waiting:
             self.waiting.remove(batch)
             return Fate.REFUSED
@@ -177,22 +178,23 @@ class Lane(Generic[B]):
             self._gap = max(self._gap, batch.order)
         return Fate.UNKNOWN if batch.uncertain or batch.on_wire else Fate.REFUSED
 
-    # --- beginning anew ----------------------------------------------------------------------------------------
+    # --- Epoch bumps ---
 
     @property
     def _must_renumber(self) -> bool:
-        """Whether the broker will take no number that follows: known where it said so, or where nobody is left to ask.
+        """Whether the sequence must restart, because the broker rejected it or a dropped batch may have left a gap.
 
-        Not while answers are due: they may tell that a batch was written.
+        The value is false while responses are pending, because they may show that a batch was written.
         """
         if self._is_out_of_step:
             return not any(batch.on_wire for batch in self.flying)
         return self._gap >= 0 and not self.flying
 
     def renumber(self) -> list[tuple[B, Fate]]:
-        """Go on with a new epoch where that is needed; returns the batches that it costs, and what is known of them.
+        """Bump the epoch if necessary, and return the batches that this drops, with their status.
 
-        The epoch is this partition's own, as brokers check it; when there is none left, `identity` is None.
+        Each partition has its own epoch, as brokers check it per partition. When the epochs are exhausted, `identity`
+        becomes None. If the epoch may not be bumped, all batches are dropped.
         """
         if not self._must_renumber:
             return []
@@ -205,7 +207,7 @@ class Lane(Generic[B]):
         return fates
 
     def begin(self, identity: Identity | None) -> None:
-        """Go on as somebody else, who has written nothing yet. No batch is on the wire."""
+        """Restart at sequence 0 with a new producer ID or epoch. No request may be outstanding."""
         self.waiting.extendleft(reversed(self.flying))
         self.flying.clear()
         self.identity = identity

@@ -1,4 +1,4 @@
-"""Which partition a key belongs to: murmur2, as Apache Kafka's default partitioner (KIP-480)."""
+"""The murmur2 key hash of Apache Kafka's default partitioner."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ _MASK = 0xFFFFFFFF
 
 
 def murmur2(data: bytes) -> int:
-    """Kafka's 32-bit murmur2 of `data`, unsigned."""
+    """Return Kafka's 32-bit murmur2 hash of `data` as an unsigned integer."""
     length = len(data)
     h = (_SEED ^ length) & _MASK
     whole = length - length % 4
@@ -24,5 +24,5 @@ def murmur2(data: bytes) -> int:
 
 
 def partition_for(key: bytes, partitions: int) -> int:
-    """The partition of `key` among `partitions`."""
+    """Return the partition for `key` in a topic with the given number of partitions."""
     return (murmur2(key) & 0x7FFFFFFF) % partitions

@@ -1,12 +1,11 @@
-"""A transactional producer: records and a group's positions that count together, or not at all.
+"""A transactional producer, which commits records and group offsets atomically.
 
-Owns one transactional id: its producer id and epoch, and which partitions the transaction has. Speaks both generations
-of the protocol: since KIP-890 (transaction version 2) the epoch rises with each transaction and a partition joins it by
-being written to; before, the producer tells the coordinator of it first.
+The producer supports both transaction protocols. With transaction version 2 (KIP-890), the epoch is bumped after each
+transaction and partitions are added implicitly. With the older protocol, the producer first sends AddPartitionsToTxn or
+AddOffsetsToTxn.
 
-    IDLE ──send, commit_offsets──▶ OPEN ──end──▶ IDLE
-
-A transaction in which something failed can only be aborted; the next one begins with a new epoch.
+`send` and `commit_offsets` open a transaction, and `end` closes it. After an error the transaction can only be aborted,
+and the next one starts with a new epoch.
 """
 
 from __future__ import annotations
@@ -36,11 +35,11 @@ if TYPE_CHECKING:
 
 TIMEOUT_MS = 60_000
 RAISING_LEVEL = 2
-"""The level of the feature transaction.version from which on epochs rise with each transaction."""
+"""The `transaction.version` level from which the epoch is bumped after each transaction."""
 
 
 class Ceilings(NamedTuple):
-    """The newest version of each request that belongs to a generation of the protocol."""
+    """The highest request versions that belong to one transaction protocol."""
 
     produce: int
     txn_offset_commit: int
@@ -50,16 +49,16 @@ class Ceilings(NamedTuple):
 OLD = Ceilings(11, 4, 4)
 RAISING = Ceilings(13, 5, 5)
 CLIENTS_ADD_PARTITIONS = 3
-"""AddPartitionsToTxn is the brokers' from version 4 on."""
+"""The last AddPartitionsToTxn version for clients. Later versions are used only between brokers."""
 
 
 class TransactionalProducer:
-    """Produces in transactions, one after the other.
+    """A producer that runs one transaction at a time.
 
     Args:
-        transactional_id: its producers before are fenced when this one begins.
-        timeout_ms: how long a transaction may be open before the coordinator aborts it.
-        old_protocol: speak as clients before KIP-890, whatever the cluster knows.
+        transactional_id: The transactional ID. Earlier producers with this ID are fenced by `begin`.
+        timeout_ms: How long a transaction may stay open before the coordinator aborts it.
+        old_protocol: Use the protocol from before KIP-890, even if the cluster supports the new one.
     """
 
     def __init__(
@@ -78,11 +77,11 @@ class TransactionalProducer:
         self._ceilings: Ceilings | None = OLD if old_protocol else None
         self._id, self._epoch = -1, -1
         self._added: set[tuple[str, int] | str] = set()
-        """Partitions and groups that the transaction has."""
+        """The partitions and group IDs in the current transaction."""
         self._failed = False
 
     async def begin(self) -> None:
-        """Fence all producers before, and end what they left open. Done by the first write otherwise."""
+        """Fence earlier producers and abort their open transaction. The first write calls this if necessary."""
         if self._ceilings is None:
             self._ceilings = RAISING if await self._level() >= RAISING_LEVEL else OLD
         request = InitProducerIdRequest(transactional_id=self.transactional_id, transaction_timeout_ms=self._timeout_ms)
@@ -98,7 +97,7 @@ class TransactionalProducer:
     async def send(
         self, topic: str, messages: Sequence[Message], *, now_ms: int, codec: Codec = Codec.NONE
     ) -> list[tuple[int, int]]:
-        """Produce within the transaction; returns (partition, offset) of each message."""
+        """Produce messages in the transaction and return the (partition, offset) of each message."""
         ceilings = await self._ready()
         placed: list[tuple[int, int]] = [(-1, -1)] * len(messages)
         by_partition = await self._producer.partitions_for(topic, messages)
@@ -125,7 +124,7 @@ class TransactionalProducer:
     async def commit_offsets(
         self, group_id: str, offsets: Mapping[tuple[str, int], int], member: Member = NOBODY
     ) -> None:
-        """Commit a group's positions, by topic and partition, with the transaction."""
+        """Commit a group's offsets, keyed by (topic, partition), as part of the transaction."""
         ceilings = await self._ready()
         try:
             if ceilings is OLD and group_id not in self._added:
@@ -168,7 +167,7 @@ class TransactionalProducer:
         await self._cluster.retry(attempt)
 
     async def end(self, *, committed: bool) -> None:
-        """Commit the transaction, or abort it; nothing happens where there is none."""
+        """Commit or abort the open transaction. Do nothing if no transaction is open."""
         if not self._added or self._ceilings is None:
             return
         if committed:
@@ -191,7 +190,7 @@ class TransactionalProducer:
         ended = await self._cluster.retry(attempt)
         self._added.clear()
         if self._failed:
-            self._id, self._failed = -1, False  # what was written of the partitions' sequences is not known
+            self._id, self._failed = -1, False  # The sequence numbers are unknown, so get a new epoch.
         elif ended.producer_id >= 0:
             self._begin_with(ended.producer_id, ended.producer_epoch)
 

@@ -1,13 +1,13 @@
 """The group coordinator, which stores its state in `__consumer_offsets`.
 
-`group_coordinator.py` is the entry point, and `share_group_service.py` that of share groups. They drive one state
-machine for each partition, which does no I/O:
+`group_coordinator` is the entry point, and `share_group_service` is the entry point for share groups. They drive one
+I/O-free state machine per partition:
 
-machine.py        the door: every request, every deadline, replay
-classic.py        a classic group: state, members, votes        member.py, state.py
-join.py, sync.py  decisions of the classic protocol             rebalance.py: what they share
-offset_store.py   committed offsets                             offsets.py: decisions about them
-overview.py       describe, list, delete; expiry.py: the sweep
-records.py        Kafka's record formats, key and value
-modern/           what groups of the newer protocols share; consumer/, share/: one folder for each kind of them
+- `machine`: dispatches requests, timeouts and replayed records.
+- `classic`, `member`, `state`: the state of a classic group.
+- `join`, `sync`, `rebalance`: the classic rebalance protocol.
+- `offset_store`, `offsets`: committed offsets and the offset APIs.
+- `overview`, `expiry`: describing, listing, deleting and expiring groups.
+- `records`: Kafka's record formats.
+- `consumer`, `share`, `streams`: the group types with broker-side assignment. `modern` has their shared code.
 """

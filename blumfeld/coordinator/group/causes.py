@@ -1,4 +1,4 @@
-"""Why groups were rebalanced of late: a few words each, for who asks. No decision looks here."""
+"""A bounded history of rebalance reasons, used only for diagnostics."""
 
 from __future__ import annotations
 
@@ -8,27 +8,27 @@ from typing import Final, NamedTuple
 
 MOST_GROUPS: Final = 1_000
 MOST_CAUSES: Final = 5
-"""Of a group; the oldest go first."""
+"""The number of reasons kept per group. The oldest reason is dropped first."""
 LONGEST: Final = 500
-"""Characters: ids of members may be long."""
+"""The maximum length of a reason in characters, since member IDs can be long."""
 
 
 class Cause(NamedTuple):
-    """What began a rebalance, and when (Unix ms)."""
+    """The reason for a rebalance and its start time (Unix ms)."""
 
     at_ms: int
     why: str
 
 
 class Causes:
-    """Those of the groups that were rebalanced last. `now_ms`: what time it is."""
+    """The rebalance reasons of the most recently rebalanced groups. `now_ms` returns the current time."""
 
     def __init__(self, now_ms: Callable[[], int] = lambda: 0) -> None:
         self._now_ms = now_ms
         self._known: dict[str, deque[Cause]] = {}
 
     def note(self, group_id: str, why: str) -> None:
-        """A group is rebalanced."""
+        """Record the reason for a rebalance of a group."""
         causes = self._known.pop(group_id, None)
         if causes is None:
             causes = deque(maxlen=MOST_CAUSES)
@@ -38,5 +38,5 @@ class Causes:
         self._known[group_id] = causes
 
     def of(self, group_id: str) -> list[Cause]:
-        """What is known of one, the last one last."""
+        """Return the recorded rebalance reasons of a group, oldest first."""
         return list(self._known.get(group_id, ()))

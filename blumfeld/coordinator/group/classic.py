@@ -1,15 +1,14 @@
-"""A classic group: its state, its members, and what follows from them by counting.
+"""The state of a classic group: members, protocol votes and generations.
 
-Owns membership, votes and generations. Decides nothing and knows no requests: `join.py`, `sync.py` and
-`rebalance.py` do. No step but taking a generation in costs more than O(1) in the number of members.
+Requests are handled in `join`, `sync` and `rebalance`. Only the steps that complete or replay a generation take more
+than O(1) time in the number of members.
 
-Invariants
-- `generation`, `protocol_*`, `leader`, `state_timestamp_ms` and the members' assignments are those of the group's
-  last record whenever the group is Empty or Stable; between, they belong to a rebalance that no record tells of.
-- `static_members` maps every member's `instance_id` to that member; `awaiting_join` counts the members with a join
-  ticket.
-- `pending_joins` were given an id but have not joined with it (KIP-394); they are no members. `pending_syncs` are
-  members.
+Invariants:
+- While the group is Empty or Stable, `generation`, `protocol_*`, `leader`, `state_timestamp_ms` and the assignments
+  match the group's last record. In other states they belong to a rebalance that is not yet persisted.
+- `static_members` maps each `instance_id` to its member ID. `awaiting_join` counts the members with a join ticket.
+- `pending_joins` holds member IDs that were issued but not yet used to join (KIP-394); these are not members. Every ID
+  in `pending_syncs` is a member.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ _PREVIOUS_STATES = {
 
 
 class ClassicGroup:
-    """One group, at first Empty."""
+    """A group that uses the classic protocol. A new group is Empty."""
 
     __slots__ = (
         "_support",
@@ -71,19 +70,20 @@ class ClassicGroup:
         self.pending_syncs: dict[str, None] = {}
         self.awaiting_join = 0
         self.metadata_bytes = 0
-        """At most so much of the group's record are the members' subscriptions."""
+        """An upper bound on the bytes that the members' subscriptions take in the group's record."""
         self.gathers_until_ms: int | None = None
-        """During the initial rebalance: when it ends at the latest, though members keep coming."""
+        """The time at which the initial rebalance delay ends even if members keep joining; None at other times."""
         self._support: dict[str, int] = {}
         self._topics: frozenset[str] | None = None
         self._topics_are_read = False
 
-    # --- what the log says -----------------------------------------------------------------------------------------
+    # --- Replay ---
 
     def replay(self, value: GroupMetadataValue) -> list[Member]:
-        """Become what the record says: Stable, or Empty without members. Returns the members that are gone.
+        """Apply a group metadata record and return the removed members. The group becomes Stable or Empty.
 
-        Members that stay keep what only the living group knows: who waits, and the protocols that were not chosen.
+        Remaining members keep the state that is not persisted: pending requests and the protocols that were not
+        selected.
         """
         protocol = value.protocol
         before, self.members = self.members, {}
@@ -120,10 +120,10 @@ class ClassicGroup:
         for member in members:
             self._count_protocols(member.protocols, 1)
 
-    # --- membership ------------------------------------------------------------------------------------------------
+    # --- Membership ---
 
     def add(self, member: Member, ticket: Ticket | None) -> None:
-        """Take a member in; the first one decides the protocol type and leads."""
+        """Add a member. The first member becomes the leader."""
         assert member.member_id not in self.members
         if not self.members:
             self.leader = member.member_id
@@ -136,7 +136,7 @@ class ClassicGroup:
         self.pending_joins.pop(member.member_id, None)
 
     def remove(self, member_id: str) -> Member | None:
-        """Let a member, or a pending one, go. If it led, another does."""
+        """Remove a member or a pending member. If the leader is removed, another member becomes the leader."""
         self.pending_joins.pop(member_id, None)
         self.pending_syncs.pop(member_id, None)
         member = self.members.pop(member_id, None)
@@ -158,7 +158,7 @@ class ClassicGroup:
         rebalance_timeout_ms: int,
         session_timeout_ms: int,
     ) -> None:
-        """What a member says of itself when it joins again."""
+        """Update the protocols and timeouts of a member that rejoins."""
         self._count_protocols(member.protocols, -1)
         member.protocols = protocols
         self._count_protocols(protocols, 1)
@@ -167,7 +167,7 @@ class ClassicGroup:
         member.stored = None
 
     def rename_static(self, old_member_id: str, new_member_id: str) -> Member:
-        """A static member came back: the same member under a new id."""
+        """Give a restarted static member its new member ID."""
         member = self.remove_for_rename(old_member_id)
         member.member_id = new_member_id
         member.stored = None
@@ -187,16 +187,16 @@ class ClassicGroup:
         return member
 
     def static_member(self, instance_id: str | None) -> str | None:
-        """The id under which that instance is a member."""
+        """Return the member ID of a static member, or None if the instance ID is unknown."""
         return None if instance_id is None else self.static_members.get(instance_id)
 
     def await_join(self, member: Member, ticket: Ticket | None) -> None:
-        """The member's join waits on `ticket` from now on; None: on nothing."""
+        """Set the ticket of the member's pending JoinGroup request, or clear it with None."""
         self.awaiting_join += (ticket is not None) - (member.join_ticket is not None)
         member.join_ticket = ticket
 
     def refusal(self, member_id: str, instance_id: str | None) -> ErrorCode:
-        """Why a request in that member's name is refused; NONE if it is not."""
+        """Validate the member ID and instance ID of a request and return an error code or NONE."""
         if instance_id is not None:
             known = self.static_members.get(instance_id)
             if known is None:
@@ -207,25 +207,25 @@ class ClassicGroup:
 
     @property
     def has_all_joined(self) -> bool:
-        """Nobody is waited for any more before the next generation."""
+        """Whether all members have rejoined and no member is pending."""
         return self.awaiting_join == len(self.members) and not self.pending_joins
 
     @property
     def rebalance_timeout_ms(self) -> int:
-        """How long the slowest member may take to join again."""
+        """The longest rebalance timeout of any member."""
         return max((member.rebalance_timeout_ms for member in self.members.values()), default=0)
 
-    # --- generations -----------------------------------------------------------------------------------------------
+    # --- Generations ---
 
     def move_to(self, state: GroupState, now_ms: int) -> None:
-        """Enter a state of a rebalance."""
+        """Transition to PreparingRebalance or CompletingRebalance."""
         assert self.state in _PREVIOUS_STATES[state], f"{self.group_id!r}: {self.state} → {state}"
         self.previous_state = self.state
         self.state = state
         self.state_timestamp_ms = now_ms
 
     def next_generation(self, now_ms: int) -> None:
-        """All who will have joined: choose the protocol."""
+        """Start the next generation after the join phase and select its protocol."""
         self.generation += 1
         self.protocol_name = self.chosen_protocol()
         self._topics_are_read = False
@@ -233,7 +233,7 @@ class ClassicGroup:
         self.move_to(GroupState.COMPLETING_REBALANCE, now_ms)
 
     def elect_leader(self) -> bool:
-        """If the leader did not join again, let one lead that did. False if nobody did."""
+        """Ensure that the leader is a member that has rejoined. Return False if no member has rejoined."""
         if self.leader is not None and self.members[self.leader].join_ticket is not None:
             return True
         for member in self.members.values():
@@ -243,17 +243,17 @@ class ClassicGroup:
         return False
 
     def supports(self, protocol_type: str, names: Iterable[str]) -> bool:
-        """Whether somebody who can do the protocols `names` could be a member."""
+        """Return whether a member with this protocol type and these protocols is compatible with the group."""
         if self.state is GroupState.EMPTY:
             return bool(protocol_type) and any(True for _ in names)
         count = len(self.members)
         return self.protocol_type == protocol_type and any(self._support.get(name, 0) == count for name in names)
 
     def chosen_protocol(self, instead: Mapping[str, tuple[MemberProtocol, ...]] | None = None) -> str:
-        """The protocol with most votes among those that all members can do.
+        """Return the protocol with the most votes among those that all members support.
 
         Args:
-            instead: protocols of members, by id, that take the place of what they said before.
+            overrides: Protocols by member ID, to use instead of the members' current protocols.
         """
         changed = instead or {}
         support = dict(self._support)
@@ -273,22 +273,22 @@ class ClassicGroup:
         self.metadata_bytes += change * largest(protocols)
         self._topics_are_read = False
 
-    # --- topics ----------------------------------------------------------------------------------------------------
+    # --- Subscriptions ---
 
     @property
     def is_consumer_group(self) -> bool:
-        """Its members are consumers, so their subscriptions can be read."""
+        """Whether the protocol type is "consumer", so that the subscriptions can be decoded."""
         return self.protocol_type == CONSUMER_PROTOCOL_TYPE
 
     def subscribed_topics(self) -> frozenset[str] | None:
-        """All topics that consumers in the group subscribe to, None where that cannot be known."""
+        """Return all topics that the members subscribe to, or None if the subscriptions cannot be decoded."""
         if not self._topics_are_read:
             self._topics = self._read_subscriptions() if self.is_consumer_group else None
             self._topics_are_read = True
         return self._topics
 
     def is_subscribed_to(self, topic: str) -> bool:
-        """Whether the topic's offsets are in use. Unreadable subscriptions of consumers count as all topics."""
+        """Return whether the group subscribes to a topic. An undecodable consumer subscription matches all topics."""
         topics = self.subscribed_topics()
         return self.is_consumer_group if topics is None else topic in topics
 
@@ -308,7 +308,7 @@ class ClassicGroup:
 
 
 def largest(protocols: Iterable[MemberProtocol]) -> int:
-    """How many bytes a member adds to the group's record at most."""
+    """Return the size of a member's largest protocol metadata, which bounds its subscription in the group record."""
     return max((len(metadata) for _, metadata in protocols), default=0)
 
 

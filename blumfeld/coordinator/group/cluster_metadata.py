@@ -1,4 +1,4 @@
-"""The cluster's metadata as groups ask for it (`group/modern/metadata.py`), over the broker's image."""
+"""An adapter that gives the group coordinator the topics and group configs of the broker's metadata image."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _NO_CONFIGS: Mapping[str, str] = {}
 
 
 class ImageMetadata:
-    """Answers from the image that the replicas have."""
+    """A view of the replica manager's current metadata image, for groups."""
 
     def __init__(self, replicas: ReplicaManager) -> None:
         self._replicas = replicas
@@ -54,7 +54,7 @@ class ImageMetadata:
 
 
 def changed_topics(delta: MetadataDelta) -> set[str]:
-    """Topics that groups have to look at again: new ones, those that are gone, those with more or other replicas."""
+    """Return the topics that were created or deleted, gained partitions, or had their replicas changed."""
     if delta.topics is None:
         return set()
     names = {topic.name for topic in delta.topics.deleted.values()}

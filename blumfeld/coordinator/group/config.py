@@ -1,4 +1,4 @@
-"""The options that groups obey, read once from the broker's configuration."""
+"""The group coordinator's settings, read from the broker configuration."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ if TYPE_CHECKING:
     from blumfeld.config.sources import Config
 
 NEW_MEMBER_JOIN_TIMEOUT_MS = 5 * 60 * 1000
-"""How long a member that has never been answered may wait in a join; Kafka has no option for it."""
+"""How long a new member may wait for its first JoinGroup response. Kafka has no config for this."""
 
 MAX_PENDING_JOINS = 10_000
-"""How many ids of one group may be given out and not yet used; Kafka has no limit."""
+"""The maximum number of issued but unused member IDs per group. Kafka has no such limit."""
 
 MEMBER_ID_PREFIX_CHARACTERS = 8_000
-"""So much of a client's or instance's id goes into a member's, which has to fit into a record; Kafka has no limit."""
+"""The maximum length of the client or instance ID in a member ID, which must fit in a record. Kafka has no limit."""
 
 
 SETTINGS: Mapping[str, int] = {
@@ -33,17 +33,19 @@ SETTINGS: Mapping[str, int] = {
     "streams.initial.rebalance.delay.ms": 3_000,
     "streams.num.standby.replicas": 0,
 }
-"""What a group may have for itself; where it has not, the broker's `group.` + name counts."""
+"""The group-level configs and their defaults. Without an override, the broker's `group.<name>` applies."""
 
 
 def settings_of(config: Config) -> dict[str, int]:
-    """The broker's values of what a group may have for itself."""
+    """Return the broker's default for each group-level config."""
     return {name: config.int(f"group.{name}") for name in SETTINGS}
 
 
 class Upheaval:
-    """Whether a test has taken groups away. Then members of groups that are not there are told to join anew; else that
-    there is no such group, as in Apache Kafka, which some clients do not survive.
+    """A flag that records whether a test has removed groups by resetting or restoring the cluster.
+
+    If set, members of a missing group are told to rejoin. Otherwise they get GROUP_ID_NOT_FOUND as in Apache Kafka,
+    which is fatal for some clients.
     """
 
     __slots__ = ("happened",)
@@ -53,7 +55,7 @@ class Upheaval:
 
 
 class GroupConfig(NamedTuple):
-    """Kafka's defaults."""
+    """The group coordinator's settings, with Apache Kafka's defaults."""
 
     min_session_timeout_ms: int = 6_000
     max_session_timeout_ms: int = 1_800_000
@@ -78,7 +80,7 @@ class GroupConfig(NamedTuple):
 
     @property
     def can_downgrade(self) -> bool:
-        """Whether a consumer group may become a classic one when its last member of the new protocol leaves."""
+        """Whether a consumer group may become a classic group when its last consumer-protocol member leaves."""
         return self.consumer_migration_policy in ("bidirectional", "downgrade")
 
     @classmethod

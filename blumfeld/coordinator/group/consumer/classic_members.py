@@ -1,8 +1,8 @@
-"""Members of consumer groups that speak the classic protocol: JoinGroup, SyncGroup, Heartbeat and LeaveGroup.
+"""JoinGroup, SyncGroup, Heartbeat and LeaveGroup for classic-protocol members of a consumer group.
 
-Owns how the one protocol looks through the other. The coordinator is the leader: a join is answered at once, with the
-member's epoch as its generation; a sync tells what the member owns; a heartbeat says REBALANCE_IN_PROGRESS when there
-is something to give up or to get, and the member joins again.
+The coordinator takes the role of the group leader. JoinGroup returns without waiting for other members and uses the
+member epoch as the generation. SyncGroup returns the member's current assignment. Heartbeat returns
+REBALANCE_IN_PROGRESS if the member has partitions to revoke or receive, which makes the member rejoin.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ PROTOCOL_TYPE = "consumer"
 
 
 class ClassicMembers:
-    """Decides about requests of the classic protocol to consumer groups. `fence`: lets members go."""
+    """The handler of classic-protocol requests for consumer groups. `fence` removes members from a group."""
 
     def __init__(
         self,
@@ -53,7 +53,7 @@ class ClassicMembers:
     # --- JoinGroup -------------------------------------------------------------------------------------------------
 
     def join(self, join: Join, group: ConsumerGroup, now_ms: int) -> Decision:
-        """Enter, or get in step with the group's epoch; answered at once."""
+        """Add or update a classic member and reconcile its assignment, without waiting for other members."""
         request = join.request
         if self._partition.config.consumer_migration_policy == "disabled":
             return join.refused(ErrorCode.INCONSISTENT_GROUP_PROTOCOL, request.member_id)
@@ -120,15 +120,15 @@ class ClassicMembers:
         return Decision(answers=answers, settled=True)
 
     def _becomes_classic(self, group: ConsumerGroup) -> bool:
-        """Whether only one member speaks the new protocol, and the group may be classic without it."""
+        """Return whether exactly one member uses the consumer protocol and the group may be downgraded without it."""
         config = self._partition.config
         are_classic = group.classic_members == len(group.members) - 1
         return are_classic and config.can_downgrade and len(group.members) <= config.max_size
 
     def _join_classic_group(self, join: Join, group: ConsumerGroup, replaced: ConsumerMember, now_ms: int) -> Decision:
-        """The last member of the new protocol comes back as a classic one: the group is classic without it.
+        """Downgrade the group because its last consumer-protocol member has restarted with the classic protocol.
 
-        Then it joins as if it were new.
+        The member then joins the classic group as a new member.
         """
         joining = self._partition.joining
         if len(group.members) == 1:
@@ -144,7 +144,7 @@ class ClassicMembers:
     # --- SyncGroup and Heartbeat -----------------------------------------------------------------------------------
 
     def sync(self, request: SyncGroupRequest, group: ConsumerGroup, ticket: Ticket) -> Decision:
-        """Tell a member what it owns."""
+        """Return the member's current assignment in a SyncGroup response."""
         try:
             member, classic = _known(group, request.member_id, request.group_instance_id)
         except Refused as refused:
@@ -173,7 +173,7 @@ class ClassicMembers:
         return Decision(answers=[Answer(ticket, response)], settled=True)
 
     def heartbeat(self, request: HeartbeatRequest, group: ConsumerGroup) -> ErrorCode:
-        """Keep the member's session; tell it to join again when there is something new for it."""
+        """Extend the member's session. Return REBALANCE_IN_PROGRESS if its assignment must be reconciled."""
         try:
             member, classic = _known(group, request.member_id, request.group_instance_id)
         except Refused as refused:
@@ -194,20 +194,20 @@ class ClassicMembers:
         return ErrorCode.REBALANCE_IN_PROGRESS
 
     def _await_join(self, group: ConsumerGroup, member: ConsumerMember) -> None:
-        """From the first time on that it is told, the member has its rebalance timeout to join again."""
+        """Start the member's rebalance timeout, unless it is already running."""
         place = (group.group_id, member.member_id)
         if place not in self._rejoining:
             self._rejoining.add(place)
             self._timers.schedule((KIND, "join", *place), member.rebalance_timeout_ms)
 
     def forget(self, group_id: str, member_id: str) -> None:
-        """The member is gone."""
+        """Discard the rejoin state of a member that was removed."""
         self._rejoining.discard((group_id, member_id))
 
     # --- LeaveGroup ------------------------------------------------------------------------------------------------
 
     def leave(self, request: LeaveGroupRequest, group: ConsumerGroup, ticket: Ticket, now_ms: int) -> Decision:
-        """Let members go, of either protocol: administrators remove static ones so."""
+        """Remove members of either protocol. Administrators use this request to remove static members."""
         response = LeaveGroupResponse(error_code=ErrorCode.NONE)
         leaving: dict[str, ConsumerMember] = {}
         for leaver in request.members:
@@ -228,7 +228,7 @@ class ClassicMembers:
 
 
 def _is_supported(group: ConsumerGroup, join: Join) -> bool:
-    """Whether the classic members have a protocol in common with this one."""
+    """Return whether the joining member shares a protocol with all classic members of the group."""
     names = [name for name, _ in join.protocols]
     return any(group.classic_protocols.get(name, 0) == group.classic_members for name in names)
 

@@ -1,9 +1,8 @@
-"""Groups that change between the classic and the consumer protocol while they have members (KIP-848).
+"""Online conversion between classic groups and consumer groups (KIP-848).
 
-Owns the records by which a group is the other one. A classic group becomes a consumer group when a member of the new
-protocol joins: the others stay, and are told to join again when there is something new for them. It becomes classic
-again when the last member of the new protocol leaves, or comes back as a classic one. `group.consumer.migration.policy`
-says which of these may be.
+A classic group is upgraded when a consumer-protocol member joins. The existing members stay and rejoin when their
+assignment changes. The group is downgraded when its last consumer-protocol member leaves or restarts with the classic
+protocol. `group.consumer.migration.policy` controls which conversions are allowed.
 """
 
 from __future__ import annotations
@@ -33,16 +32,16 @@ _log = logging.getLogger(__name__)
 
 
 class Upgraded(NamedTuple):
-    """A classic group as a consumer group: not the one that will be there, but equal to it."""
+    """The records that upgrade a classic group, and a temporary copy of the consumer group that they create."""
 
     group: ConsumerGroup
     records: list[LogRecord]
     classic: ClassicGroup | None = None
-    """Whose members may wait for a rebalance that will not be."""
+    """The original classic group, whose pending JoinGroup and SyncGroup requests still need responses."""
 
 
 def upgrade(partition: Partition, classic: ClassicGroup) -> Upgraded:
-    """What a classic group with members is as a consumer group. Refused where that may not or cannot be."""
+    """Convert a non-empty classic group. Raise RequestRejected if the upgrade is not allowed or not possible."""
     config, group_id = partition.config, classic.group_id
     if not config.can_upgrade:
         raise _stays_classic(group_id, "group.consumer.migration.policy forbids it")
@@ -74,7 +73,7 @@ def upgrade(partition: Partition, classic: ClassicGroup) -> Upgraded:
 
 
 def _assigned_hash(partition: Partition, members: list[ConsumerMember]) -> int:
-    """The hash of the topics that the leader has assigned; 0 where they have grown since, which is noticed then."""
+    """Return the metadata hash of the subscribed topics, or 0 to force a rebalance if partitions are unassigned."""
     names = {name for member in members for name in member.subscribed_topics}
     topics = [topic for name in names if (topic := partition.metadata.topic(name)) is not None]
     assigned = sum(len(partitions) for member in members for partitions in member.owned.values())
@@ -85,7 +84,7 @@ def _assigned_hash(partition: Partition, members: list[ConsumerMember]) -> int:
 def _as_consumer_member(
     partition: Partition, classic: ClassicGroup, member: Member, chosen: str, taken: set[tuple[bytes, int]]
 ) -> ConsumerMember:
-    """The member with what it owns, but for what the leader has given to two: that is in `taken` already."""
+    """Convert a classic member. Partitions in `taken`, which the leader assigned twice, are left out."""
     subscription = protocol.subscription(member.metadata(chosen) or member.protocols[0].metadata)
     owned: dict[bytes, dict[int, int]] = {}
     for topic_id, partitions in protocol.partitions(partition.metadata, member.assignment).items():
@@ -109,7 +108,7 @@ def _as_consumer_member(
 
 
 def sent_back(classic: ClassicGroup) -> list[Answer]:
-    """Whoever waits for the rebalance of the classic group is to join anew."""
+    """Fail the pending JoinGroup and SyncGroup requests of a classic group with REBALANCE_IN_PROGRESS."""
     answers = []
     for member in classic.members.values():
         if member.join_ticket is not None:
@@ -125,11 +124,11 @@ def _stays_classic(group_id: str, why: str) -> Refused:
     return Refused(ErrorCode.GROUP_ID_NOT_FOUND, f"Group {group_id} has classic members, and stays classic: {why}.")
 
 
-# --- and back --------------------------------------------------------------------------------------------------------
+# --- Downgrade ---
 
 
 def can_downgrade(partition: Partition, group: ConsumerGroup, leaving: Collection[ConsumerMember]) -> bool:
-    """Whether the group becomes classic when these members are gone: only classic ones are left then."""
+    """Return whether the group may be downgraded once the given members leave and only classic members remain."""
     left = len(group.members) - len(leaving)
     classic = group.classic_members - sum(member.classic is not None for member in leaving)
     return 0 < left <= partition.config.max_size and classic == left and partition.config.can_downgrade
@@ -141,9 +140,9 @@ def downgrade(
     leaving: Collection[ConsumerMember],
     now_ms: int,
 ) -> tuple[list[LogRecord], dict[str, ClassicMembership]]:
-    """The records by which the group is classic, without `leaving`; and what its members can do.
+    """Return the records that downgrade the group without `leaving`, and the remaining members' protocols.
 
-    It has no leader yet, which tells whoever loads it that it must rebalance: its assignment is no longer whole.
+    The record has no leader, which makes a coordinator that loads it rebalance the incomplete assignment.
     """
     stays = {m.member_id: m for m in group.members.values() if m not in leaving}
     classic = ClassicGroup(group.group_id)
@@ -178,7 +177,7 @@ def _as_classic_member(member: ConsumerMember, classic: ClassicMembership) -> Me
 
 
 def take_over(partition: Partition, group_id: str, spoken: dict[str, ClassicMembership], now_ms: int) -> Decision:
-    """The group is classic now: its members' sessions begin, and a rebalance."""
+    """Complete a downgrade: restore the members' protocols, start their sessions and trigger a rebalance."""
     group = partition.classic[group_id]
     for member in list(group.members.values()):
         group.update(
