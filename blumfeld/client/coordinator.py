@@ -37,7 +37,7 @@ class GroupCoordinator:
         except LinkError as error:
             if self._link is link:
                 self.forget()
-            raise NoBroker(f"the coordinator of group {self._group_id} does not answer: {error}") from error
+            raise NoBroker(f"the coordinator of group {self._group_id} did not respond: {error}") from error
 
     def forget(self) -> None:
         """Close the connection, so that the next request discovers the coordinator again."""

@@ -64,14 +64,16 @@ def from_line(line: bytes) -> Message:
     try:
         fields = json.loads(line.decode("utf-8"), object_pairs_hook=_object)
     except UnicodeDecodeError as error:
-        raise NotARecord(f"not UTF-8 ({error.reason} at byte {error.start}); --encoding says what it is") from None
+        raise NotARecord(
+            f"not UTF-8 ({error.reason} at byte {error.start}); use --encoding to specify the encoding"
+        ) from None
     except NotARecord:
         raise
     except (ValueError, RecursionError) as error:
         why = f"{error.msg} at character {error.pos + 1}" if isinstance(error, json.JSONDecodeError) else str(error)
-        raise NotARecord(f"no JSON object in one line ({why}); `jq -c .` writes one a line") from None
+        raise NotARecord(f"invalid JSON ({why}); expected one object per line, as written by `jq -c .`") from None
     if not isinstance(fields, dict):
-        hint = "; `jq -c '.[]'` writes what is in it a line each" if isinstance(fields, list) else ""
+        hint = "; use `jq -c '.[]'` to write one element per line" if isinstance(fields, list) else ""
         raise NotARecord(f"a JSON object was expected, not {_kind(fields)}{hint}")
     return from_fields(fields)
 
@@ -80,11 +82,12 @@ def from_fields(fields: dict[str, Any]) -> Message:
     """Convert a JSON object into a message. Raise InvalidRecordJson if the object is not a valid record."""
     if "value" not in fields and "value_base64" not in fields:
         raise NotARecord(
-            "there is no `value` in it: --json reads what `consume --json` writes; without --json each line is a value"
+            "the object has no `value` field: --json expects the output of `consume --json`; omit --json "
+            "to send each line as a value"
         )
     unknown = sorted(fields.keys() - _PLACE - _CONTENT)
     if unknown:
-        raise NotARecord(f"{unknown[0]!r} is none of {', '.join(sorted(_CONTENT | _PLACE))}")
+        raise NotARecord(f"unknown field {unknown[0]!r}: expected one of {', '.join(sorted(_CONTENT | _PLACE))}")
     return Message(
         value=_bytes(fields, "value"),
         key=_bytes(fields, "key"),
@@ -99,7 +102,7 @@ def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     if len(found) < len(pairs):
         names = [name for name, _ in pairs]
         twice = next(name for name in names if names.count(name) > 1)
-        raise NotARecord(f"{twice!r} is in it twice; headers of one name stand in `header_list`")
+        raise NotARecord(f"duplicate field {twice!r}; use `header_list` for repeated header names")
     return found
 
 
@@ -108,7 +111,7 @@ def _number(fields: dict[str, Any], name: str) -> int | None:
     if found is None or found == -1:
         return None
     if not isinstance(found, int) or isinstance(found, bool) or not 0 <= found < 1 << 63:
-        raise NotARecord(f"`{name}` must be a number from 0 on, not {json.dumps(found)}")
+        raise NotARecord(f"`{name}` must be a non-negative integer, not {json.dumps(found)}")
     return found
 
 
@@ -118,18 +121,18 @@ def _bytes(fields: dict[str, Any], name: str) -> bytes | None:
         try:
             data = b64decode(encoded, validate=True)
         except (ValueError, TypeError):
-            raise NotARecord(f"`{name}{_BASE64}` is no base64") from None
+            raise NotARecord(f"`{name}{_BASE64}` is not valid base64") from None
         if plain is not None and plain != text(data):
-            raise NotARecord(f"`{name}` and `{name}{_BASE64}` say different things: leave one out")
+            raise NotARecord(f"`{name}` and `{name}{_BASE64}` do not match: remove one of them")
         return data
     if plain is None:
         return None
     if not isinstance(plain, str):
-        raise NotARecord(f"`{name}` must be text, not {_kind(plain)}; JSON in it is written as text too")
+        raise NotARecord(f"`{name}` must be a string, not {_kind(plain)}; encode nested JSON as a string")
     try:
         return plain.encode("utf-8")
     except UnicodeEncodeError:
-        raise NotARecord(f"`{name}` has half a character in it (a lone surrogate)") from None
+        raise NotARecord(f"`{name}` contains a lone surrogate, which cannot be encoded as UTF-8") from None
 
 
 def _headers(fields: dict[str, Any]) -> Headers:
@@ -143,7 +146,7 @@ def _headers(fields: dict[str, Any]) -> Headers:
         raise NotARecord("`header_list` must be a list of objects with `name` and `value`")
     headers = tuple((_name(header), _bytes(header, "value")) for header in listed)
     if plain and plain != {name: text(value) for name, value in headers}:
-        raise NotARecord("`headers` and `header_list` say different things: leave one out")
+        raise NotARecord("`headers` and `header_list` do not match: remove one of them")
     return headers
 
 

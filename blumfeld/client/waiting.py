@@ -27,10 +27,10 @@ async def assigned(cluster: ClusterClient, group: str, members: int) -> Seen:
         found = await Groups(cluster).members(group)
     except RequestFailed as error:
         if error.code == ErrorCode.GROUP_ID_NOT_FOUND:
-            return Seen(False, "there is no such group")
+            return Seen(False, "the group does not exist")
         raise
     count = sum(found.assigned.values())
-    words = f"it is {found.state} with {len(found.assigned)} member(s), {count} assigned"
+    words = f"the group is {found.state} with {len(found.assigned)} member(s), {count} assigned"
     return Seen(found.state == "Stable" and count >= members, words)
 
 
@@ -38,5 +38,5 @@ async def consumed(cluster: ClusterClient, group: str, topic: str, ends: Mapping
     """Check whether the group has committed at least the given end offsets of a topic."""
     committed = {p: at for (name, p), at in (await Groups(cluster).committed(group)).items() if name == topic}
     return Seen(
-        all(committed.get(p, 0) >= end for p, end in ends.items()), f"it has committed {committed or 'nothing'}"
+        all(committed.get(p, 0) >= end for p, end in ends.items()), f"the group has committed {committed or 'nothing'}"
     )

@@ -59,7 +59,7 @@ class Automaton:
         self._anchors = {"begin": 0, "end": 0}
         self._nodes = 0
         if len(pattern) > _MAX_PATTERN_LENGTH:
-            raise Unsupported(f"it is longer than {_MAX_PATTERN_LENGTH} characters")
+            raise Unsupported(f"the pattern is longer than {_MAX_PATTERN_LENGTH} characters")
         try:
             parsed = _parser.parse(_RE2_ONLY.sub(_translate, pattern), re.ASCII)
             whole = self._join(_Fragment(0, _START, False), self._sequence(parsed, parsed.state.flags))
@@ -121,7 +121,7 @@ class Automaton:
             case "MAX_REPEAT" | "MIN_REPEAT":
                 least, most, inner = value
                 return self._repeat(least, most, inner, flags)
-        raise Unsupported("it has a word boundary, a lookaround, a backreference or a possessive quantifier")
+        raise Unsupported("the pattern has a word boundary, a lookaround, a backreference or a possessive quantifier")
 
     def _repeat(self, least: int, most: int, inner: Iterable[tuple[Any, Any]], flags: int) -> _Fragment:
         is_unbounded = most == _parser.MAXREPEAT
@@ -146,7 +146,7 @@ class Automaton:
     def _count(self) -> None:
         self._nodes += 1
         if self._nodes > MAX_NODES:
-            raise Unsupported("it is too large")
+            raise Unsupported("the pattern is too large")
 
     def _new_position(self) -> int:
         self._follows.append(0)
@@ -192,5 +192,5 @@ def _translate(found: re.Match[str]) -> str:
     if found[1] is not None:
         return re.escape(found[1])
     if found[0].startswith("[:") and found[0] not in _POSIX_CLASSES:
-        raise Unsupported(f"it has the class {found[0]}")
+        raise Unsupported(f"the pattern has the class {found[0]}")
     return {r"\z": r"\Z", "(?<": "(?P<", "{,": r"\{,", **_POSIX_CLASSES}.get(found[0], found[0])

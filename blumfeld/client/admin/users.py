@@ -70,7 +70,7 @@ async def set_password(
 
 
 async def remove_user(cluster: ClusterClient, name: str, mechanisms: Iterable[str]) -> None:
-    """Delete a user's credentials for the given mechanisms. A request may name a user only once, so each gets its own."""
+    """Delete a user's credentials, with one request per mechanism because a request may name a user only once."""
     for mechanism in mechanisms:
         gone = _Deletion(name=name, mechanism=KINDS[mechanism].number)
         await _alter(cluster, AlterUserScramCredentialsRequest(deletions=[gone], upsertions=[]))

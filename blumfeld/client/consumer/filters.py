@@ -191,7 +191,9 @@ class Filter:
 def _terms(text: str) -> Iterator[Term]:
     for count, found in enumerate(_TERM.finditer(text)):
         if count == MOST_TERMS:
-            raise ValueError(f"at most {MOST_TERMS} words can be looked for at once; “several words” in quotes are one")
+            raise ValueError(
+                f"a filter can have at most {MOST_TERMS} terms; put a phrase in quotes to count it as one term"
+            )
         operator, part = (found["operator"] or ":").strip(), found["part"] or ""
         path = tuple(quoted or plain for quoted, plain in _NAME.findall(found["path"] or ""))
         wanted = found["text"]

@@ -279,8 +279,8 @@ class GroupConsumer:
         missing = [place for place in places if place not in found]
         if missing and self._reset is None:
             names = ", ".join(f"{topic}-{partition}" for topic, partition in missing)
-            why = "the log no longer has the position" if is_lost else f"group {self._group_id} has committed nothing"
-            raise ClientError(f"where to begin in {names} is not known: {why}, and no reset was chosen")
+            why = "the offset is out of range" if is_lost else f"group {self._group_id} has no committed offset"
+            raise ClientError(f"cannot determine the starting offset of {names}: {why} and no reset policy is set")
         for topic in sorted({topic for topic, _ in missing}):
             partitions = [partition for name, partition in missing if name == topic]
             offsets = await self._offsets.offsets(topic, partitions, self._reset or EARLIEST)
@@ -301,12 +301,12 @@ class GroupConsumer:
         )
         request = OffsetFetchRequest(groups=[group], require_stable=True)
         answer = (await self._coordinator.ask(request, max_version=BY_NAME)).groups[0]
-        self._check(answer.error_code, f"positions of group {self._group_id}")
+        self._check(answer.error_code, f"offsets of group {self._group_id}")
         found = {}
         for topic in answer.topics:
             for partition in topic.partitions:
                 place = topic.name, partition.partition_index
-                self._check(partition.error_code, f"the position of group {self._group_id} in {place[0]}-{place[1]}")
+                self._check(partition.error_code, f"offset of group {self._group_id} in {place[0]}-{place[1]}")
                 if partition.committed_offset >= 0:
                     found[place] = partition.committed_offset
         return found

@@ -205,7 +205,7 @@ class TransactionalProducer:
 
     def _check(self) -> None:
         if self._failed:
-            raise ClientError(f"{self._name} failed: it can only be aborted")
+            raise ClientError(f"{self._name} had an error and can only be aborted")
 
     async def _ready(self) -> Ceilings:
         self._check()

@@ -264,7 +264,7 @@ class ClassicGroup:
         votes: dict[str, int] = {}
         for member in self.members.values():
             vote = _vote(changed.get(member.member_id, member.protocols), candidates)
-            assert vote is not None, "every member passed `supports`"
+            assert vote is not None, "the members have no common protocol"
             votes[vote] = votes.get(vote, 0) + 1
         return max(votes, key=lambda name: votes[name])
 

@@ -224,7 +224,9 @@ class ClassicMembers:
                     member_id=leaver.member_id, group_instance_id=leaver.group_instance_id, error_code=error
                 )
             )
-        return self._fence(group, list(leaving.values()), [Answer(ticket, response)], "it leaves", now_ms)
+        return self._fence(
+            group, list(leaving.values()), [Answer(ticket, response)], "it sent a LeaveGroup request", now_ms
+        )
 
 
 def _is_supported(group: ConsumerGroup, join: Join) -> bool:
@@ -238,7 +240,10 @@ def _known(group: ConsumerGroup, member_id: str, instance_id: str | None) -> tup
     if member is not None and instance_id is not None:
         check_instance(member, member_id, instance_id)
     if member is None or member.classic is None:
-        raise Refused(ErrorCode.UNKNOWN_MEMBER_ID, f"{member_id} is no classic member of group {group.group_id}.")
+        raise Refused(
+            ErrorCode.UNKNOWN_MEMBER_ID,
+            f"Member {member_id} is not a classic-protocol member of group {group.group_id}.",
+        )
     return member, member.classic
 
 

@@ -44,9 +44,9 @@ def upgrade(partition: Partition, classic: ClassicGroup) -> Upgraded:
     """Convert a non-empty classic group. Raise RequestRejected if the upgrade is not allowed or not possible."""
     config, group_id = partition.config, classic.group_id
     if not config.can_upgrade:
-        raise _stays_classic(group_id, "group.consumer.migration.policy forbids it")
+        raise _stays_classic(group_id, "group.consumer.migration.policy does not allow upgrades")
     if not classic.is_consumer_group:
-        raise _stays_classic(group_id, "its members are no consumers")
+        raise _stays_classic(group_id, "its protocol type is not 'consumer'")
     if len(classic.members) > config.consumer_max_size:
         raise _stays_classic(group_id, "it has more members than group.consumer.max.size")
     chosen = classic.protocol_name or classic.chosen_protocol()
@@ -56,7 +56,7 @@ def upgrade(partition: Partition, classic: ClassicGroup) -> Upgraded:
             _as_consumer_member(partition, classic, member, chosen, taken) for member in classic.members.values()
         ]
     except ProtocolError:
-        raise _stays_classic(group_id, "what its members subscribe to cannot be read") from None
+        raise _stays_classic(group_id, "the subscriptions or assignments of its members cannot be decoded") from None
     epoch = classic.generation
     to_write = [records.member(group_id, member) for member in members]
     to_write.append(records.group_epoch(group_id, epoch, _assigned_hash(partition, members)))
@@ -68,7 +68,7 @@ def upgrade(partition: Partition, classic: ClassicGroup) -> Upgraded:
     group = ConsumerGroup(group_id)
     for record in to_write:
         group.replay(record)
-    _log.info("group %s becomes a consumer group with %d classic members", group_id, len(members))
+    _log.info("Upgrading group %s to a consumer group with %d classic members", group_id, len(members))
     return Upgraded(group, [classic_records.group_tombstone(group_id), *to_write], classic)
 
 
@@ -121,7 +121,7 @@ def sent_back(classic: ClassicGroup) -> list[Answer]:
 
 
 def _stays_classic(group_id: str, why: str) -> Refused:
-    return Refused(ErrorCode.GROUP_ID_NOT_FOUND, f"Group {group_id} has classic members, and stays classic: {why}.")
+    return Refused(ErrorCode.GROUP_ID_NOT_FOUND, f"Cannot upgrade classic group {group_id} to a consumer group: {why}.")
 
 
 # --- Downgrade ---
@@ -161,7 +161,7 @@ def downgrade(
         assignments.append((kept, protocol.assignment(partition.metadata, target, subscription)))
     to_write = list(group.tombstones())
     to_write.append(classic_records.stable_group(classic, assignments, leader=None, timestamp_ms=now_ms))
-    _log.info("group %s becomes a classic group with %d members", group.group_id, len(stays))
+    _log.info("Downgrading group %s to a classic group with %d members", group.group_id, len(stays))
     return to_write, spoken
 
 
@@ -187,4 +187,4 @@ def take_over(partition: Partition, group_id: str, spoken: dict[str, ClassicMemb
             session_timeout_ms=member.session_timeout_ms,
         )
         partition.rebalances.hear_of(group, member)
-    return partition.rebalances.prepare(group, now_ms, [], "it was a consumer group")
+    return partition.rebalances.prepare(group, now_ms, [], "the group was downgraded from the consumer protocol")
