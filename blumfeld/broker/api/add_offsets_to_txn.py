@@ -1,7 +1,7 @@
-"""AddOffsetsToTxn 0–4: a group's offsets will be committed with a transaction (KIP-98).
+"""AddOffsetsToTxn 0–4: add a group's `__consumer_offsets` partition to a transaction (KIP-98).
 
-It adds the group's partition of `__consumer_offsets`. Only clients whose epoch lasts ask for it: for the others the
-group's coordinator does that when they commit (KIP-890).
+Only producers that use transaction version 1 or older send this request. With version 2, the group coordinator adds the
+partition during the offset commit (KIP-890).
 """
 
 from __future__ import annotations
@@ -20,13 +20,13 @@ if TYPE_CHECKING:
 
 FIRST_FENCED = 2
 _LIKE_VERSION = 3
-"""Of AddPartitionsToTxn."""
+"""The AddPartitionsToTxn version whose semantics this request uses."""
 
 
 def add_offsets_to_txn(
     broker: Broker, context: Context, request: AddOffsetsToTxnRequest
 ) -> Reply[AddOffsetsToTxnResponse]:
-    """Answer when the partition takes part."""
+    """Add the group's offsets partition to the transaction and respond when that is done."""
     reply = broker.transactions.add_partitions(
         request.transactional_id,
         request.producer_id,

@@ -1,11 +1,11 @@
-"""AddPartitionsToTxn 0–5: partitions take part in a transaction (KIP-98).
+"""AddPartitionsToTxn 0–5: add partitions to a transaction (KIP-98).
 
-Up to version 3 a client says so before it writes. From version 4 on brokers ask, for batches of transactions: to have
-partitions added for clients that leave it to them, or only to know whether they are in (KIP-890).
+Up to version 3, a producer sends this request before it writes to a partition. From version 4, brokers send it for
+batches of transactions, either to add partitions on a producer's behalf or only to verify that they were added
+(KIP-890).
 
-A partition that does not exist refuses the whole transaction's request: the others are told OPERATION_NOT_ATTEMPTED.
-Clients that have just made a topic may be faster than the metadata on their way to this broker: these are waited for a
-moment, unlike in Apache Kafka (librdkafka would ask again after half a second).
+If a partition does not exist, the transaction's other partitions fail with OPERATION_NOT_ATTEMPTED. Unlike Apache
+Kafka, the broker first waits briefly for the metadata of a newly created topic, which saves librdkafka a 500 ms retry.
 """
 
 from __future__ import annotations
@@ -40,12 +40,12 @@ Transaction = AddPartitionsToTxnRequest.Transaction
 def add_partitions_to_txn(
     broker: Broker, context: Context, request: AddPartitionsToTxnRequest
 ) -> Reply[AddPartitionsToTxnResponse]:
-    """Answer when every transaction of the request is decided about."""
+    """Add or verify the partitions, and respond when every transaction in the request has a result."""
     version = context.api_version
     if version >= FIRST_BATCHED:
         replies = [_add(broker, transaction, version) for transaction in request.transactions]
         if all(isinstance(reply, Mapping) for reply in replies):
-            return _batched(request, replies)  # type: ignore[arg-type]  # just looked at
+            return _batched(request, replies)  # type: ignore[arg-type]  # checked on the previous line
         return _all_batched(request, replies)
     transaction = Transaction(
         transactional_id=request.v3_and_below_transactional_id,

@@ -1,7 +1,4 @@
-"""AddRaftVoter 0–1: a controller becomes a voter of the metadata quorum (KIP-853).
-
-The controller decides; this broker passes the request on.
-"""
+"""AddRaftVoter 0–1: add a controller to the voters of the metadata quorum (KIP-853)."""
 
 from __future__ import annotations
 
@@ -15,6 +12,6 @@ if TYPE_CHECKING:
 
 
 async def add_raft_voter(broker: Broker, context: Context, request: AddRaftVoterRequest) -> AddRaftVoterResponse:
-    """Pass the request on."""
+    """Forward the request to the controller."""
     response: AddRaftVoterResponse = await forward(broker, context, request)
     return response

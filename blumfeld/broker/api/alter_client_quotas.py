@@ -1,7 +1,4 @@
-"""AlterClientQuotas 0–1: quotas of users, client ids and addresses (KIP-546).
-
-The controller decides; this broker passes the request on, and answers when it knows of the new ones itself.
-"""
+"""AlterClientQuotas 0–1: change the quotas of users, client IDs and IP addresses (KIP-546)."""
 
 from __future__ import annotations
 
@@ -20,7 +17,7 @@ if TYPE_CHECKING:
 async def alter_client_quotas(
     broker: Broker, context: Context, request: AlterClientQuotasRequest
 ) -> AlterClientQuotasResponse:
-    """Pass the request on, and wait for what was changed to arrive."""
+    """Forward the request to the controller and wait until this broker's metadata has the new quotas."""
     before = broker.image
     response: AlterClientQuotasResponse = await forward(broker, context, request)
     accepted = {_entity(entry) for entry in response.entries if not entry.error_code}
@@ -40,7 +37,7 @@ def _changed(
     request: AlterClientQuotasRequest,
     accepted: Collection[QuotaEntity],
 ) -> list[tuple[QuotaEntity, str]]:
-    """The quotas of entities that were `accepted`, as others may have been refused, which have other values now."""
+    """Return the (entity, key) pairs among the `accepted` entities whose values the request changes."""
     return [
         (entity, op.key)
         for entry in request.entries

@@ -1,7 +1,7 @@
-"""AlterConfigs 0–2: all configs of a resource are replaced. IncrementalAlterConfigs is the better choice.
+"""AlterConfigs 0–2: replace all configs of a resource. IncrementalAlterConfigs supersedes this API.
 
-This broker checks what is said about itself; the controller does the rest. Who has the answer and
-asks here next is told the new values. (Apache Kafka's broker may need a moment more.)
+The broker validates its own configs and forwards the changes to the controller. It responds once its metadata has the
+new values, so a following DescribeConfigs sees them. Apache Kafka may briefly return the old values.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 
 async def alter_configs(broker: Broker, context: Context, request: AlterConfigsRequest) -> AlterConfigsResponse:
-    """Refuse what can be refused here, pass the rest on, answer in the order asked."""
+    """Validate the changes, forward the valid ones, and return the results in request order."""
     changes = Changes(request.resources, lambda resource, wanted: _why_not(broker, resource, wanted))
     await changes.look_closer(lambda resource, wanted: _why_not_usable(broker, context, resource, wanted))
     if changes.passed_on:
@@ -53,7 +53,7 @@ def _altered(present: Mapping[str, str], wanted: AlterConfigsRequest.Resource) -
 
 def _why_not(broker: Broker, resource: ConfigResource, wanted: AlterConfigsRequest.Resource) -> ApiError | None:
     nulls = [config.name for config in wanted.configs if config.value is None]
-    if resource.type == ConfigResourceType.BROKER_LOGGER:  # only one by one
+    if resource.type == ConfigResourceType.BROKER_LOGGER:  # loggers can only be changed incrementally
         return ApiError(ErrorCode.INVALID_REQUEST, f"Unknown resource type {resource.type}")
     error = why_not_resource(broker, resource, [config.name for config in wanted.configs], nulls)
     if error is None and resource.type == ConfigResourceType.BROKER:

@@ -1,7 +1,4 @@
-"""AlterPartitionReassignments 0–1: replicas move to other brokers (KIP-455, KIP-860).
-
-The controller decides; this broker passes the request on.
-"""
+"""AlterPartitionReassignments 0–1: start or cancel moving replicas to other brokers (KIP-455, KIP-860)."""
 
 from __future__ import annotations
 
@@ -20,6 +17,6 @@ if TYPE_CHECKING:
 async def alter_partition_reassignments(
     broker: Broker, context: Context, request: AlterPartitionReassignmentsRequest
 ) -> AlterPartitionReassignmentsResponse:
-    """Pass the request on."""
+    """Forward the request to the controller."""
     response: AlterPartitionReassignmentsResponse = await forward(broker, context, request, request.timeout_ms)
     return response

@@ -1,7 +1,7 @@
-"""AlterReplicaLogDirs (key 34), versions 1–2: move replicas to other log directories of this broker (KIP-113).
+"""AlterReplicaLogDirs (key 34), versions 1–2: move replicas between this broker's log directories (KIP-113).
 
-The answer says whether a move has begun; DescribeLogDirs tells how far it is. A replica that is not here yet will be
-made in that directory. Asking for the directory that a replica is in ends its move.
+The response reports whether each move has started, and DescribeLogDirs reports its progress. A replica that does not
+exist yet will be created in the requested directory. Requesting a replica's current directory cancels its move.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ if TYPE_CHECKING:
 _Result = AlterReplicaLogDirsResponse.Result
 
 LONGEST_TOPIC: Final = 255 - len("-future") - 33
-"""What is left for topic and partition in the name of a future log's directory."""
+"""The maximum length of `topic-partition` that still fits in the name of a future log's directory."""
 
 
 def alter_replica_log_dirs(
     broker: Broker, context: Context, request: AlterReplicaLogDirsRequest
 ) -> Reply[AlterReplicaLogDirsResponse]:
-    """Begin to move what is asked for; of a replica that is named for several directories, the last one counts."""
+    """Start the requested moves. If a replica is listed for several directories, the last one is used."""
     return broker.pace.result_of(_move_all(broker, request))
 
 
@@ -67,9 +67,9 @@ def _move(broker: Broker, topic: str, index: int, path: str) -> ErrorCode:
     if partition.log.home.error is not None:
         return ErrorCode.KAFKA_STORAGE_ERROR
     if partition.log.home is not directory and any(other.offline for other in directories):
-        return ErrorCode.KAFKA_STORAGE_ERROR  # what is offline may have the replica, too
+        return ErrorCode.KAFKA_STORAGE_ERROR  # an offline directory may hold another copy of the replica
     try:
         replicas.moves.begin(partition, directory)
-    except OSError:  # the directory is offline now
+    except OSError:  # the directory has just gone offline
         return ErrorCode.KAFKA_STORAGE_ERROR
     return ErrorCode.NONE

@@ -1,4 +1,4 @@
-"""AlterShareGroupOffsets 0: have an empty share group begin elsewhere (KIP-932)."""
+"""AlterShareGroupOffsets 0: reset the start offsets of an empty share group (KIP-932)."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 def alter_share_group_offsets(
     broker: Broker, context: Context, request: AlterShareGroupOffsetsRequest
 ) -> Reply[AlterShareGroupOffsetsResponse]:
-    """Answered when the share coordinators have it."""
+    """Reset the offsets and respond once the share coordinators have stored them."""
     error = ErrorCode.NONE if broker.image.features.level(SHARE_VERSION) else ErrorCode.UNSUPPORTED_VERSION
     if not request.group_id:
         error = error or ErrorCode.INVALID_GROUP_ID

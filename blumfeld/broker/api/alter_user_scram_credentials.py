@@ -1,7 +1,7 @@
-"""AlterUserScramCredentials 0: passwords of users change (KIP-554).
+"""AlterUserScramCredentials 0: create, change or delete SCRAM credentials (KIP-554).
 
-The controller decides; this broker passes the request on, and answers when it knows of the change itself: who logs in
-here next, does so by the new password. (Apache Kafka's broker may need a moment more.)
+The broker responds once its metadata has the change, so the next authentication on this broker uses the new password.
+Apache Kafka may briefly use the old one.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ LONGEST_WAIT_MS: Final = 5_000
 async def alter_user_scram_credentials(
     broker: Broker, context: Context, request: AlterUserScramCredentialsRequest
 ) -> AlterUserScramCredentialsResponse:
-    """Pass the request on, and wait for what was changed to arrive."""
+    """Forward the request to the controller and wait until this broker's metadata has the changes."""
     response: AlterUserScramCredentialsResponse = await forward(broker, context, request)
     done = {result.user for result in response.results if result.error_code == ErrorCode.NONE}
     gone = {(d.name, d.mechanism) for d in request.deletions if d.name in done}

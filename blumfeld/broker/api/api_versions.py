@@ -1,7 +1,7 @@
-"""ApiVersions 0–5: what this broker serves (KIP-35, KIP-511 software names, KIP-482/584 features).
+"""ApiVersions 0–5: list the supported APIs and features (KIP-35, KIP-482, KIP-511, KIP-584).
 
-A version that is not known here is answered with a version-0 body and UNSUPPORTED_VERSION that lists this API's own
-range, so that the client can try again. Differs from Apache Kafka: no telemetry, hence no entries for it.
+An unsupported version gets a version 0 response with UNSUPPORTED_VERSION and the version range of ApiVersions itself,
+so that the client can retry. Unlike Apache Kafka, the broker does not support or list the telemetry APIs.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ if TYPE_CHECKING:
     from blumfeld.broker.dispatch import Api
 
 LONGEST_NAME = 249
-"""Of what a client is called, as far as it is remembered."""
+"""The maximum stored length of a client's ID, software name and software version."""
 _SOFTWARE = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?")
 
 
 def api_versions(broker: Broker, context: Context, request: ApiVersionsRequest) -> ApiVersionsResponse:
-    """Announce the table, and the finalized features of the current image."""
+    """Return the supported API versions and features, and record the client's software name and version."""
     from blumfeld.broker.api_table import SERVED
 
     response = announce(SERVED.values(), context, request)
@@ -41,7 +41,7 @@ def api_versions(broker: Broker, context: Context, request: ApiVersionsRequest) 
 
 
 def announce(served: Iterable[Api], context: Context, request: ApiVersionsRequest) -> ApiVersionsResponse:
-    """The versions of `served`, or the error that this request earns."""
+    """Return a response with the version ranges of `served`, or an error response if the request is invalid."""
     version = context.api_version
     rows = {api.key: api for api in served}
     own = rows[ApiKey.API_VERSIONS]
@@ -59,14 +59,14 @@ def _row(api: Api) -> ApiVersionsResponse.ApiVersion:
 
 
 def add_features(response: ApiVersionsResponse, member: Member, version: int) -> None:
-    """What this software supports, and what the cluster has finalized (KIP-584)."""
+    """Add the supported and finalized feature levels to the response (KIP-584)."""
     response.supported_features = [
         ApiVersionsResponse.SupportedFeature(name=name, min_version=lowest, max_version=highest)
         for name, (lowest, highest) in SUPPORTED_FEATURES.items()
-        if lowest > 0 or version >= 4  # ranges from 0 break older clients (KAFKA-17011)
+        if lowest > 0 or version >= 4  # a minimum version of 0 breaks older clients (KAFKA-17011)
     ]
     response.finalized_features_epoch = member.image.offset
-    kraft_version = member.controller.kraft_version  # raft's own: no metadata record tells it
+    kraft_version = member.controller.kraft_version  # kept by Raft, not in a metadata record
     levels = {**({KRAFT_VERSION: kraft_version} if kraft_version else {}), **member.image.features.levels}
     response.finalized_features = [
         ApiVersionsResponse.FinalizedFeature(name=name, max_version_level=level, min_version_level=level)

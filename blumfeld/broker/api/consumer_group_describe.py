@@ -1,4 +1,4 @@
-"""ConsumerGroupDescribe 0–1: state and members of consumer groups, with their assignments (KIP-848; KIP-1099 types)."""
+"""ConsumerGroupDescribe 0–1: describe consumer groups with their members and assignments (KIP-848, KIP-1099)."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 def consumer_group_describe(
     broker: Broker, context: Context, request: ConsumerGroupDescribeRequest
 ) -> ConsumerGroupDescribeResponse:
-    """Each group as it is now."""
+    """Return the current state of each requested group."""
     if not broker.groups.serves("consumer"):
         refused = [undescribed(group_id, ErrorCode.UNSUPPORTED_VERSION) for group_id in request.group_ids]
         return ConsumerGroupDescribeResponse(groups=refused)

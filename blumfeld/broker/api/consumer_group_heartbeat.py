@@ -1,6 +1,6 @@
-"""ConsumerGroupHeartbeat 0–1: a member of a consumer group joins, goes on or leaves (KIP-848; KIP-1082 own member ids).
+"""ConsumerGroupHeartbeat 0–1: join, stay in or leave a consumer group (KIP-848, KIP-1082).
 
-Served where the cluster's group.version is 1, as in Apache Kafka.
+As in Apache Kafka, the API is available only if the cluster's `group.version` is 1.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 def consumer_group_heartbeat(
     broker: Broker, context: Context, request: ConsumerGroupHeartbeatRequest
 ) -> Reply[ConsumerGroupHeartbeatResponse]:
-    """Answered once what it changed is replicated. Members are shown under their address as Java writes it."""
+    """Process a heartbeat and respond once its changes are replicated. Hosts use Java's `/address` format."""
     if not broker.groups.serves("consumer"):
         return refused_heartbeat(ErrorCode.UNSUPPORTED_VERSION)
     client_id, host = context.client_id, f"/{context.client_host}"

@@ -1,7 +1,4 @@
-"""CreateAcls 1–3: access control lists are made (KIP-140; KIP-290 prefixes; 3: of users, KIP-373).
-
-The controller decides; this broker passes the request on, and answers when it knows of the new ones itself.
-"""
+"""CreateAcls 1–3: create ACLs (KIP-140; KIP-290 prefixes; KIP-373 user resources in version 3)."""
 
 from __future__ import annotations
 
@@ -17,7 +14,7 @@ if TYPE_CHECKING:
 
 
 async def create_acls(broker: Broker, context: Context, request: CreateAclsRequest) -> CreateAclsResponse:
-    """Pass the request on, and wait for what was made to arrive."""
+    """Forward the request to the controller and wait until this broker's metadata has the new ACLs."""
     response: CreateAclsResponse = await forward(broker, context, request)
     made = [acl for acl, result in zip(request.creations, response.results, strict=False) if not result.error_code]
     if made:

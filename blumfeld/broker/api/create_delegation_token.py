@@ -1,7 +1,4 @@
-"""CreateDelegationToken 1–3: a token that stands for a principal (KIP-48, KIP-373).
-
-The controller decides; this broker passes the request on.
-"""
+"""CreateDelegationToken 1–3: create a delegation token for a principal (KIP-48, KIP-373)."""
 
 from __future__ import annotations
 
@@ -20,6 +17,6 @@ if TYPE_CHECKING:
 async def create_delegation_token(
     broker: Broker, context: Context, request: CreateDelegationTokenRequest
 ) -> CreateDelegationTokenResponse:
-    """Pass the request on."""
+    """Forward the request to the controller."""
     response: CreateDelegationTokenResponse = await forward(broker, context, request)
     return response

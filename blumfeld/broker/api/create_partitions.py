@@ -1,7 +1,6 @@
-"""CreatePartitions 0–3: topics grow (KIP-195).
+"""CreatePartitions 0–3: increase the partition counts of topics (KIP-195).
 
-The controller decides. Differs from Apache Kafka in when it answers: once the new partitions' leaders are known here,
-unless the client's timeout is over before.
+Unlike Apache Kafka, the broker responds only once it knows the new partitions' leaders or the wait times out.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ LONGEST_WAIT_MS: Final = 5_000
 async def create_partitions(
     broker: Broker, context: Context, request: CreatePartitionsRequest
 ) -> CreatePartitionsResponse:
-    """Pass the request on, and wait for what was made to arrive."""
+    """Forward the request to the controller and wait until this broker's metadata has the new partitions."""
     response: CreatePartitionsResponse = await forward(broker, context, request, request.timeout_ms)
     grown = {result.name for result in response.results if result.error_code == ErrorCode.NONE}
     counts = {topic.name: topic.count for topic in request.topics if topic.name in grown}

@@ -1,7 +1,4 @@
-"""DeleteAcls 1–3: the access control lists that match filters are removed (KIP-140; KIP-290 prefixes).
-
-The controller decides; this broker passes the request on, and answers when it knows itself that they are gone.
-"""
+"""DeleteAcls 1–3: delete the ACLs that match filters (KIP-140, KIP-290)."""
 
 from __future__ import annotations
 
@@ -17,7 +14,7 @@ if TYPE_CHECKING:
 
 
 async def delete_acls(broker: Broker, context: Context, request: DeleteAclsRequest) -> DeleteAclsResponse:
-    """Pass the request on, and wait until what was removed is gone here."""
+    """Forward the request to the controller and wait until the ACLs are gone from this broker's metadata."""
     response: DeleteAclsResponse = await forward(broker, context, request)
     deleted = [acl for result in response.filter_results for acl in result.matching_acls or ()]
     if deleted:

@@ -1,4 +1,4 @@
-"""DeleteGroups 0–3: delete groups without members, with their offsets (KIP-229)."""
+"""DeleteGroups 0–3: delete empty groups and their offsets (KIP-229)."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 def delete_groups(broker: Broker, context: Context, request: DeleteGroupsRequest) -> Reply[DeleteGroupsResponse]:
-    """Ask each partition's coordinator for its groups; waits for their tombstones to be replicated."""
+    """Delete the groups and respond once their tombstones are replicated."""
     shared = broker.groups.share_groups_of(request.groups_names)
     if shared:
         return _with_states(broker, request.groups_names, shared)
@@ -24,7 +24,7 @@ def delete_groups(broker: Broker, context: Context, request: DeleteGroupsRequest
 
 
 async def _with_states(broker: Broker, group_ids: list[str], shared: list[str]) -> DeleteGroupsResponse:
-    """Before a share group goes, its states do: a group of that name would go on where this one ended."""
+    """Delete share groups' state before the groups, so that a new group with the same ID does not inherit it."""
     assert broker.shares is not None
     groups = broker.shares.groups
     errors = zip(shared, await asyncio.gather(*(groups.forget(group_id) for group_id in shared)), strict=True)

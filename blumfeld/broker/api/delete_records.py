@@ -1,7 +1,7 @@
-"""DeleteRecords (key 21), versions 0–2: move the start of partitions forward (KIP-107).
+"""DeleteRecords (key 21), versions 0–2: advance the log start offsets of partitions (KIP-107).
 
-The leader raises its log's start at once; the answer waits until every live replica has followed, each replica's start
-being part of its fetches.
+The leader advances its log start offset immediately. The response waits until every live follower has reported the new
+start offset in a fetch.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ UNKNOWN: Final = -1
 def delete_records(
     broker: Broker, context: Context, request: DeleteRecordsRequest
 ) -> DeleteRecordsResponse | Awaitable[DeleteRecordsResponse]:
-    """Raise the starts, then wait for the replicas where there are any."""
+    """Advance the log start offsets, then wait for any followers to do the same."""
     waiting: list[tuple[Partition, int, _Answer]] = []
     response = broker.pace.result_of(_delete_all(broker, request, waiting))
     if isinstance(response, DeleteRecordsResponse):
@@ -72,7 +72,7 @@ def _delete(
 async def _wait_later(
     broker: Broker, timeout_ms: int, deleting: Awaitable[_Response], waiting: list[tuple[Partition, int, _Answer]]
 ) -> _Response:
-    response = await asyncio.shield(deleting)  # what a client has told us to delete is deleted, though it has gone
+    response = await asyncio.shield(deleting)  # finish the deletion even if the client disconnects
     return await _wait(broker, timeout_ms, response, waiting) if waiting else response
 
 

@@ -1,4 +1,4 @@
-"""DeleteShareGroupOffsets 0: have an empty share group forget topics (KIP-932)."""
+"""DeleteShareGroupOffsets 0: delete an empty share group's offsets for the given topics (KIP-932)."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 def delete_share_group_offsets(
     broker: Broker, context: Context, request: DeleteShareGroupOffsetsRequest
 ) -> Reply[DeleteShareGroupOffsetsResponse]:
-    """Answered when the share coordinators have forgotten them."""
+    """Delete the offsets and respond once the share coordinators have removed them."""
     error = ErrorCode.NONE if broker.image.features.level(SHARE_VERSION) else ErrorCode.UNSUPPORTED_VERSION
     if not request.group_id:
         error = error or ErrorCode.INVALID_GROUP_ID

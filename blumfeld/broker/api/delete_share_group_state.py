@@ -1,4 +1,4 @@
-"""DeleteShareGroupState 0: the state of partitions in a share group is forgotten (KIP-932)."""
+"""DeleteShareGroupState 0: delete the stored state of share-partitions (KIP-932)."""
 
 from __future__ import annotations
 
@@ -18,5 +18,5 @@ if TYPE_CHECKING:
 def delete_share_group_state(
     broker: Broker, context: Context, request: DeleteShareGroupStateRequest
 ) -> Reply[DeleteShareGroupStateResponse]:
-    """An answer for each partition."""
+    """Delete the state of each partition through the share coordinator."""
     return answer_each(broker, request, DeleteShareGroupStateResponse, ShareCoordinator.delete)

@@ -1,7 +1,6 @@
-"""DeleteTopics 1–6: by name, from 6 on by id too (KIP-516).
+"""DeleteTopics 1–6: delete topics by name or, from version 6, by ID (KIP-516).
 
-The controller decides. Differs from Apache Kafka in when it answers: once this broker has forgotten the topics,
-unless the client's timeout is over before.
+Unlike Apache Kafka, the broker responds only once the topics are gone from its metadata or the wait times out.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ LONGEST_WAIT_MS: Final = 5_000
 
 
 async def delete_topics(broker: Broker, context: Context, request: DeleteTopicsRequest) -> DeleteTopicsResponse:
-    """Pass the request on, and wait until the topics are gone here."""
+    """Forward the request to the controller and wait until the topics are gone from this broker's metadata."""
     present = broker.image.topics.ids
     response: DeleteTopicsResponse = await forward(broker, context, request, request.timeout_ms)
     gone = {

@@ -1,4 +1,4 @@
-"""DescribeAcls 1–3: the access control lists that match a filter, as this node has them (KIP-140; KIP-290 prefixes)."""
+"""DescribeAcls 1–3: list the ACLs in this node's metadata that match a filter (KIP-140, KIP-290)."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ FEW: Final = 200
 def describe_acls(
     member: Member, context: Context, request: DescribeAclsRequest
 ) -> Reply[DescribeAclsResponse | EncodedResponse]:
-    """By resource; where there are many, a thread looks."""
+    """Return the matching ACLs grouped by resource. A large set of ACLs is searched in a worker thread."""
     if not member.config.str("authorizer.class.name"):
         message = "No Authorizer is configured on the broker"
         return DescribeAclsResponse(error_code=ErrorCode.SECURITY_DISABLED, error_message=message, resources=[])

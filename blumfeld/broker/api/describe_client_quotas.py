@@ -1,4 +1,4 @@
-"""DescribeClientQuotas 0–1: the quotas of those entities that a filter matches (KIP-546)."""
+"""DescribeClientQuotas 0–1: list the quotas of the entities that match a filter (KIP-546)."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ ANY: Final = 2
 _MATCH_TYPES: Final = ("MATCH_TYPE_EXACT", "MATCH_TYPE_DEFAULT", "MATCH_TYPE_SPECIFIED")
 
 Filter = dict[str, tuple[str | None] | None]
-"""By entity type, the name that is wanted (in a tuple: None is the default entity's), or None for any name."""
+"""A map from entity type to the required name in a 1-tuple (None is the default entity), or to None for any name."""
 
 
 def describe_client_quotas(
     broker: Broker, context: Context, request: DescribeClientQuotasRequest
 ) -> DescribeClientQuotasResponse:
-    """Entities that have all types which the filter names; where it is strict, and no other."""
+    """Return the entities that match every filter component. A strict filter excludes entities with other types."""
     del context
     wanted = _filter(request)
     if isinstance(wanted, DescribeClientQuotasResponse):

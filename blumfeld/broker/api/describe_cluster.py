@@ -1,4 +1,7 @@
-"""DescribeCluster 0–2: brokers, or asked of a controller listener, controllers (KIP-700, KIP-919, KIP-1073)."""
+"""DescribeCluster 0–2: list the brokers or, on a controller listener, the controllers (KIP-700, KIP-919).
+
+Fenced brokers are included on request (KIP-1073).
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,7 @@ _Node = DescribeClusterResponse.Broker
 
 
 def describe_cluster(member: Member, context: Context, request: DescribeClusterRequest) -> DescribeClusterResponse:
-    """Describe the nodes of the kind that this listener belongs to."""
+    """List the brokers or controllers, depending on the listener that received the request."""
     controller_listeners = {name.upper() for name in member.config.list("controller.listener.names")}
     own_type = CONTROLLERS if context.listener in controller_listeners else BROKERS
     refused = _why_not(member, context, request.endpoint_type, own_type)

@@ -1,7 +1,7 @@
-"""DescribeConfigs 1–4: configs of topics, brokers, groups and client metrics, and their sources (KIP-226, KIP-569).
+"""DescribeConfigs 1–4: describe the configs of topics, brokers, groups and client metrics (KIP-226, KIP-569).
 
-A broker describes itself and its loggers (KIP-412); clients ask each broker about its own configs. Differs from Apache
-Kafka: options that only Apache Kafka has are not among those described.
+A broker describes only its own configs and loggers (KIP-412). Properties that exist only in Apache Kafka are not
+listed.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ FEW: Final = 10
 def describe_configs(
     member: Member, context: Context, request: DescribeConfigsRequest
 ) -> Reply[DescribeConfigsResponse | EncodedResponse]:
-    """A result for each resource; those of many topics are worked out in a thread."""
+    """Describe each requested resource. Requests for many topics are handled in a worker thread."""
     config = current_config(member)
     if len(request.resources) > FEW and all(r.resource_type == ConfigResourceType.TOPIC for r in request.resources):
         results = one_by_one(request.resources, partial(_result, member, config, request))
@@ -47,7 +47,7 @@ def describe_configs(
 
 
 def current_config(member: Member) -> Config:
-    """This broker's configuration under the cluster's dynamic configs."""
+    """Return this node's static configuration with the dynamic configs applied."""
     configs = member.image.configs
     cluster, own = configs.cluster_defaults, configs.of_broker(member.node_id)
     return member.config.with_dynamic(cluster, own) if cluster or own else member.config
@@ -135,7 +135,7 @@ def _broker(member: Member, config: Config, name: str) -> Iterable[ConfigEntry] 
 
 
 def _as_cluster_default(entry: ConfigEntry) -> ConfigEntry:
-    """The entry as it is for all brokers: only what is set for all of them counts."""
+    """Return a config entry with only its cluster-wide default value."""
     synonyms = tuple(s for s in entry.synonyms if s.source is Source.DYNAMIC_DEFAULT_BROKER)
     value = synonyms[0].value if synonyms else entry.value
     return entry._replace(value=value, source=Source.DYNAMIC_DEFAULT_BROKER, synonyms=synonyms)

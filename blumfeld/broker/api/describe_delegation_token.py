@@ -1,6 +1,6 @@
-"""DescribeDelegationToken 1–3: tokens, with the HMACs by which one acts for their owners (KIP-48, KIP-373).
+"""DescribeDelegationToken 1–3: list delegation tokens with their HMACs (KIP-48, KIP-373).
 
-Without an authorizer everybody who is logged in may ask for everybody's, as by Apache Kafka.
+As in Apache Kafka, any authenticated user can see all tokens if no authorizer is configured.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from blumfeld.protocol.messages.metadata_log import DelegationTokenRecord
 
 MANY = 100
-"""HMACs of more tokens are not made on the event loop."""
+"""The largest number of tokens whose HMACs are computed on the event loop."""
 
 _Token = DescribeDelegationTokenResponse.Token
 
@@ -31,7 +31,7 @@ _Token = DescribeDelegationTokenResponse.Token
 def describe_delegation_token(
     member: Member, context: Context, request: DescribeDelegationTokenRequest
 ) -> DescribeDelegationTokenResponse | Awaitable[DescribeDelegationTokenResponse]:
-    """The tokens that one of the principals asked for owns or may renew; all where none is named."""
+    """Return the tokens that the requested principals own or may renew, or all tokens if `owners` is null."""
     secret = member.config.optional_str("delegation.token.secret.key")
     if context.principal.by_token or context.principal == ANONYMOUS:
         return _refusal(ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED)

@@ -1,4 +1,4 @@
-"""DescribeGroups 0–6: state and members of classic groups (KIP-430 authorized operations, KIP-1043 errors)."""
+"""DescribeGroups 0–6: describe the state and members of classic groups (KIP-430, KIP-1043)."""
 
 from __future__ import annotations
 
@@ -15,19 +15,19 @@ if TYPE_CHECKING:
 
 _READ, _DELETE, _DESCRIBE, _DESCRIBE_CONFIGS, _ALTER_CONFIGS = 3, 6, 8, 10, 11
 ALL_OPERATIONS = sum(1 << code for code in (_READ, _DELETE, _DESCRIBE, _DESCRIBE_CONFIGS, _ALTER_CONFIGS))
-"""What may be done to a group by anybody, where there is no access control."""
+"""The bit mask of all group operations, reported when no ACLs restrict the client."""
 
 
 def describe_groups(
     broker: Broker, context: Context, request: DescribeGroupsRequest
 ) -> Reply[Response | EncodedResponse]:
-    """Each group as it is when its turn has come, rebalances in progress included."""
+    """Describe each requested group, including any rebalance in progress."""
     version = context.api_version
     return broker.answers.encoded(broker.pace.result_of(_describe_all(broker, context, request)), version)
 
 
 def operations_on(context: Context, group_id: str) -> int:
-    """What who asks may do to a group, as bits."""
+    """Return the bit mask of the operations that the client may perform on a group."""
     return ALL_OPERATIONS if context.access is None else context.access.on_group(group_id)
 
 

@@ -1,7 +1,7 @@
-"""DescribeLogDirs (key 35), versions 1–5: sizes and lags of the replicas in this broker's directories (KIP-113).
+"""DescribeLogDirs (key 35), versions 1–5: report the size and lag of replicas per log directory (KIP-113).
 
-KIP-784 top-level error (3), KIP-827 volume sizes (4), KIP-1066 cordoned directories (5). Replicas that are being moved
-are there twice, the second time as future ones.
+Later versions add a top-level error (3, KIP-784), volume sizes (4, KIP-827) and cordoned directories (5, KIP-1066). A
+replica that is being moved is listed twice, once as a future replica.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _Result = DescribeLogDirsResponse.Result
 def describe_log_dirs(
     broker: Broker, context: Context, request: DescribeLogDirsRequest
 ) -> Reply[DescribeLogDirsResponse]:
-    """One result per directory; with topics given, only those of their replicas that are here."""
+    """Return one result per log directory, limited to the requested partitions if any are given."""
     return broker.pace.result_of(_describe_all(broker, request))
 
 
@@ -72,7 +72,7 @@ def _describe(
 
 
 def _lag(broker: Broker, log: Log, *, is_future: bool) -> int:
-    """How far the log's end is behind the high watermark this broker knows; of a future one, behind the other log's."""
+    """Return a log's lag behind the high watermark or, for a future log, behind the current log's end offset."""
     partition = broker.replicas.find_by_name(log.topic, log.partition)
     if partition is not None and is_future:
         return partition.log_end_offset - log.log_end_offset

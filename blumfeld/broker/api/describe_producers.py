@@ -1,4 +1,4 @@
-"""DescribeProducers (key 61), version 0: the producers that a partition's log knows (KIP-664)."""
+"""DescribeProducers (key 61), version 0: list the active producers of partitions (KIP-664)."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _Answer = DescribeProducersResponse.Topic.Partition
 def describe_producers(
     broker: Broker, context: Context, request: DescribeProducersRequest
 ) -> DescribeProducersResponse:
-    """What the logs here know; a follower's lags behind its leader's, and is asked for by who looks into that."""
+    """Return the producer state of the local replicas. Followers respond too, so their state can be inspected."""
     topics = []
     for topic in request.topics:
         refusal = _why_not(broker, topic.name)

@@ -1,7 +1,4 @@
-"""DescribeQuorum 0–2: the metadata quorum's leader, voters and observers (KIP-595, KIP-853).
-
-The controller decides; this broker passes the request on.
-"""
+"""DescribeQuorum 0–2: describe the metadata quorum's leader, voters and observers (KIP-595, KIP-853)."""
 
 from __future__ import annotations
 
@@ -15,6 +12,6 @@ if TYPE_CHECKING:
 
 
 async def describe_quorum(broker: Broker, context: Context, request: DescribeQuorumRequest) -> DescribeQuorumResponse:
-    """Pass the request on."""
+    """Forward the request to the controller."""
     response: DescribeQuorumResponse = await forward(broker, context, request)
     return response

@@ -1,6 +1,6 @@
-"""DescribeTopicPartitions 0: topics in name order, a bounded number of partitions at a time (KIP-966).
+"""DescribeTopicPartitions 0: describe topics in name order, one page of partitions at a time (KIP-966).
 
-Without topics named it describes all. The cursor says where the next request goes on.
+A request without topics describes all of them. The response's cursor marks where the next page starts.
 """
 
 from __future__ import annotations
@@ -31,21 +31,21 @@ _Cursor = DescribeTopicPartitionsResponse.Cursor
 
 
 class _Question(NamedTuple):
-    """All that an answer depends on, besides the topics and the cluster of an image."""
+    """The inputs, other than the metadata image, that determine a response. Used as the response cache key."""
 
     listener: str
     names: tuple[str, ...]
-    """None named: all are asked for."""
+    """The requested topic names, or empty for all topics."""
     cursor: tuple[str, int] | None
     most: int
     access: Access | None
-    """What who asks may do; None: everything."""
+    """The client's permissions, or None if it is unrestricted."""
 
 
 def describe_topic_partitions(
     broker: Broker, context: Context, request: DescribeTopicPartitionsRequest
 ) -> Reply[DescribeTopicPartitionsResponse | EncodedResponse]:
-    """Describe from the cursor on, until the limit is reached."""
+    """Describe partitions from the cursor up to the page limit."""
     image, cursor = broker.image, request.cursor
     question = _Question(
         context.listener,

@@ -1,4 +1,4 @@
-"""DescribeTransactions 0: the state of transactional ids that are coordinated here (KIP-664)."""
+"""DescribeTransactions 0: describe transactional IDs that this broker coordinates (KIP-664)."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 def describe_transactions(
     broker: Broker, context: Context, request: DescribeTransactionsRequest
 ) -> DescribeTransactionsResponse:
-    """Each id by itself."""
+    """Return the state of each requested transactional ID."""
     transactions = broker.transactions
     return DescribeTransactionsResponse(
         transaction_states=[transactions.describe(i) for i in request.transactional_ids]

@@ -1,4 +1,4 @@
-"""DescribeUserScramCredentials 0: which mechanisms users have passwords for; never what is kept of them (KIP-554)."""
+"""DescribeUserScramCredentials 0: list users' SCRAM mechanisms and iteration counts, without secrets (KIP-554)."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _Result = DescribeUserScramCredentialsResponse.Result
 def describe_user_scram_credentials(
     member: Member, context: Context, request: DescribeUserScramCredentialsRequest
 ) -> DescribeUserScramCredentialsResponse:
-    """The users asked for, or all."""
+    """Describe the requested users, or all users if none are named."""
     known: dict[str, list[_Result.CredentialInfo]] = {}
     for (name, mechanism), credential in sorted(member.image.security.scram.items()):
         info = _Result.CredentialInfo(mechanism=mechanism, iterations=credential.iterations)

@@ -1,7 +1,4 @@
-"""ElectLeaders 0–2: preferred (KIP-183) and, from 1 on, unclean elections (KIP-460).
-
-The controller decides; this broker passes the request on.
-"""
+"""ElectLeaders 0–2: run preferred (KIP-183) or, from version 1, unclean leader elections (KIP-460)."""
 
 from __future__ import annotations
 
@@ -16,7 +13,7 @@ if TYPE_CHECKING:
 
 
 async def elect_leaders(broker: Broker, context: Context, request: ElectLeadersRequest) -> ElectLeadersResponse:
-    """Pass the request on."""
+    """Forward the request to the controller."""
     response: ElectLeadersResponse = await forward(broker, context, request, request.timeout_ms)
     fitted(response, context.api_version)
     return response

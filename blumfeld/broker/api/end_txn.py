@@ -1,7 +1,7 @@
-"""EndTxn 0–5: a transaction is committed or aborted (KIP-98).
+"""EndTxn 0–5: commit or abort a transaction (KIP-98).
 
-The answer says that the outcome is decided; partitions hear of it a moment later. From version 5 on it carries the
-producer id and epoch of the next transaction (KIP-890).
+The response confirms that the outcome is decided; the markers are written to the partitions afterwards. From version 5,
+it also carries the producer ID and epoch for the next transaction (KIP-890).
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ FIRST_FENCED = 2
 
 
 def end_txn(broker: Broker, context: Context, request: EndTxnRequest) -> Reply[EndTxnResponse]:
-    """Have the coordinator decide."""
+    """Ask the transaction coordinator to commit or abort the transaction."""
     reply = broker.transactions.end(request, context.api_version)
     if context.api_version >= FIRST_FENCED:
         return reply

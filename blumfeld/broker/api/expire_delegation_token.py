@@ -1,7 +1,4 @@
-"""ExpireDelegationToken 1–2: a token ends (KIP-48).
-
-The controller decides; this broker passes the request on.
-"""
+"""ExpireDelegationToken 1–2: expire a delegation token (KIP-48)."""
 
 from __future__ import annotations
 
@@ -20,6 +17,6 @@ if TYPE_CHECKING:
 async def expire_delegation_token(
     broker: Broker, context: Context, request: ExpireDelegationTokenRequest
 ) -> ExpireDelegationTokenResponse:
-    """Pass the request on."""
+    """Forward the request to the controller."""
     response: ExpireDelegationTokenResponse = await forward(broker, context, request)
     return response

@@ -1,8 +1,7 @@
-"""FindCoordinator 0–6: who coordinates a group or transactional id (KIP-699 several keys, KIP-932 share groups).
+"""FindCoordinator 0–6: find the coordinator of a group, transactional ID or share-partition (KIP-699, KIP-932).
 
-Where `__consumer_offsets` or `__transaction_state` does not exist yet it is created, and the answer waits for that a
-little. Differs from Apache Kafka, which answers COORDINATOR_NOT_AVAILABLE at once and lets the client try again; so do
-we when the time is up.
+If the coordinator's internal topic does not exist, the broker creates it and waits briefly before responding. It
+returns COORDINATOR_NOT_AVAILABLE only if the wait times out, whereas Apache Kafka returns that error immediately.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ _NO_NODE = Address(-1, "", -1, None)
 
 
 class CoordinatorType(IntEnum):
-    """What a key names."""
+    """The type of coordinator that a key refers to."""
 
     GROUP = 0
     TRANSACTION = 1
@@ -38,7 +37,7 @@ class CoordinatorType(IntEnum):
 def find_coordinator(
     broker: Broker, context: Context, request: FindCoordinatorRequest
 ) -> Reply[FindCoordinatorResponse]:
-    """Answer from metadata, once the internal topic exists."""
+    """Look up the coordinators in the metadata, creating the internal topic first if necessary."""
     topic = _topic(broker, context, request.key_type)
     if topic is not None and not topic.exists:
         return _after_creation(broker, context, request, topic)
@@ -56,7 +55,7 @@ def _topic(broker: Broker, context: Context, key_type: int) -> InternalTopic | N
 
 
 def _is_valid(key_type: int, key: str) -> bool:
-    """Brokers look for the coordinator of a share state by `group:topic id:partition`."""
+    """Return whether a key is well formed. A share key must have the form `group:topicId:partition`."""
     if key_type != CoordinatorType.SHARE:
         return True
     parts = key.rsplit(":", 2)

@@ -1,4 +1,4 @@
-"""Heartbeat 0–4: a member of a classic group is alive (KIP-345 static members)."""
+"""Heartbeat 0–4: keep a member of a classic group alive (KIP-345 static members)."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ if TYPE_CHECKING:
 
 
 def heartbeat(broker: Broker, context: Context, request: HeartbeatRequest) -> EncodedResponse:
-    """Answered at once; Apache Kafka lets it wait for the partition's writes in flight."""
+    """Process a heartbeat and respond immediately. Apache Kafka first waits for the partition's pending writes."""
     return _answer(broker.groups.heartbeat(request), context.header.request_api_version)
 
 
 @cache
 def _answer(error: ErrorCode, version: int) -> EncodedResponse:
-    """All who are told the same get the same bytes."""
+    """Return the cached, encoded response for an error code and version."""
     return EncodedResponse(HeartbeatResponse(error_code=error), version)

@@ -1,7 +1,7 @@
-"""IncrementalAlterConfigs 0–1: configs are set, deleted, appended to, subtracted from (KIP-339).
+"""IncrementalAlterConfigs 0–1: set, delete, append to or subtract from configs (KIP-339).
 
-This broker checks what is said about itself; the controller does the rest. Who has the answer and
-asks here next is told the new values. (Apache Kafka's broker may need a moment more.)
+The broker validates its own configs and forwards the changes to the controller. It responds once its metadata has the
+new values, so a following DescribeConfigs sees them. Apache Kafka may briefly return the old values.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ _ON_LISTS: Final = (Operation.APPEND, Operation.SUBTRACT)
 async def incremental_alter_configs(
     broker: Broker, context: Context, request: IncrementalAlterConfigsRequest
 ) -> IncrementalAlterConfigsResponse:
-    """Refuse what can be refused here, change this process's loggers, pass the rest on; answer in the order asked."""
+    """Validate the changes, apply logger levels locally, forward the rest, and return results in request order."""
     dry = request.validate_only
     changes = Changes(request.resources, lambda resource, wanted: _answer_here(broker, resource, wanted, dry=dry))
     await changes.look_closer(lambda resource, wanted: _why_not_usable(broker, context, resource, wanted))
@@ -69,7 +69,7 @@ def _altered(present: Mapping[str, str], wanted: IncrementalAlterConfigsRequest.
 def _answer_here(
     broker: Broker, resource: ConfigResource, wanted: IncrementalAlterConfigsRequest.Resource, *, dry: bool
 ) -> ApiError | None:
-    """The answer where it is not the controller's to give."""
+    """Handle a resource locally if possible. Return its result, or None if it must go to the controller."""
     nulls = [c.name for c in wanted.configs if c.value is None and c.config_operation != Operation.DELETE]
     error = why_not_resource(broker, resource, [config.name for config in wanted.configs], nulls)
     if error is None and resource.type == ConfigResourceType.BROKER_LOGGER:
@@ -88,7 +88,7 @@ def _answer_here(
 def _merged(
     broker: Broker, resource: ConfigResource, wanted: IncrementalAlterConfigsRequest.Resource
 ) -> dict[str, str] | ApiError:
-    """The resource's configs after the change."""
+    """Return the resource's configs with the changes applied."""
     present = broker.image.configs.of(resource)
     changes = incremental_changes(resource, present, wanted.configs, _default)
     if isinstance(changes, ApiError):

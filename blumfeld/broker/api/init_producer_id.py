@@ -1,8 +1,8 @@
-"""InitProducerId (key 22), versions 0–5: a producer id and epoch (KIP-98, KIP-360).
+"""InitProducerId (key 22), versions 0–5: assign a producer ID and epoch (KIP-98, KIP-360).
 
-Ids come from blocks that the controller allocates (KIP-730), so they are unique in the cluster for ever. An idempotent
-producer always gets a fresh id with epoch 0, whatever it had before. With a transactional id the transaction
-coordinator answers: the id's next epoch, so that its former producers are fenced.
+IDs come from blocks that the controller allocates (KIP-730), so they are never reused in a cluster. An idempotent
+producer always gets a new ID with epoch 0. For a transactional ID, the transaction coordinator bumps the epoch, which
+fences earlier producers.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ FIRST_FENCED = 4
 
 
 def init_producer_id(broker: Broker, context: Context, request: InitProducerIdRequest) -> Reply[InitProducerIdResponse]:
-    """Give the next id out, waiting for the controller where the block is used up; or the transactional id's epoch."""
+    """Allocate a producer ID, or pass the request to the transaction coordinator if it has a transactional ID."""
     if (request.producer_id == -1) != (request.producer_epoch == -1):
         return _refused(ErrorCode.INVALID_REQUEST)
     if request.transactional_id is None:
@@ -43,7 +43,7 @@ async def _allocate(broker: Broker) -> InitProducerIdResponse:
     try:
         producer_id = await broker.controller.next_producer_id()
     except ControllerUnavailable:
-        return _refused(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)  # as Apache Kafka: clients try again
+        return _refused(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)  # retriable, as in Apache Kafka
     if isinstance(producer_id, ErrorCode):
         return _refused(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
     return InitProducerIdResponse(error_code=ErrorCode.NONE, producer_id=producer_id, producer_epoch=0)

@@ -1,4 +1,4 @@
-"""InitializeShareGroupState 0: a share group begins in partitions, or is to begin elsewhere (KIP-932)."""
+"""InitializeShareGroupState 0: initialize or reset the state of share-partitions (KIP-932)."""
 
 from __future__ import annotations
 
@@ -18,5 +18,5 @@ if TYPE_CHECKING:
 def initialize_share_group_state(
     broker: Broker, context: Context, request: InitializeShareGroupStateRequest
 ) -> Reply[InitializeShareGroupStateResponse]:
-    """An answer for each partition."""
+    """Initialize the state of each partition through the share coordinator."""
     return answer_each(broker, request, InitializeShareGroupStateResponse, ShareCoordinator.initialize)

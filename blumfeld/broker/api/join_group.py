@@ -1,4 +1,4 @@
-"""JoinGroup 0–9: enter a classic group (KIP-394 member ids, KIP-345 static members, KIP-814 skipped assignments)."""
+"""JoinGroup 0–9: join a classic group (KIP-394 member IDs, KIP-345 static members, KIP-814 skipped assignments)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ FIRST_VERSION_WITH_NULL_PROTOCOL = 7
 
 
 def join_group(broker: Broker, context: Context, request: JoinGroupRequest) -> Reply[JoinGroupResponse]:
-    """Parked until the group's next generation is taken. Members are shown under their address as Java writes it."""
+    """Join the group and respond when its next generation starts. Hosts use Java's `/address` format."""
     client = Client(context.client_id, f"/{context.client_host}", context.connection_id)
     reply = broker.groups.join_group(request, context.api_version, client)
     if isinstance(reply, JoinGroupResponse):
@@ -28,7 +28,7 @@ async def _shaped_later(reply: Awaitable[JoinGroupResponse], context: Context) -
 
 
 def _shaped(response: JoinGroupResponse, version: int) -> JoinGroupResponse:
-    """Before version 7 no protocol is an empty one."""
+    """Replace a null protocol name with an empty string for versions before 7."""
     if version < FIRST_VERSION_WITH_NULL_PROTOCOL and response.protocol_name is None:
         response.protocol_name = ""
     return response

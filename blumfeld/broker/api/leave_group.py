@@ -1,4 +1,4 @@
-"""LeaveGroup 0–5: members leave a classic group, one (to version 2) or several (KIP-345)."""
+"""LeaveGroup 0–5: remove one member or, from version 3, several members from a classic group (KIP-345)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ FIRST_VERSION_WITH_SEVERAL_MEMBERS = 3
 
 
 def leave_group(broker: Broker, context: Context, request: LeaveGroupRequest) -> Reply[LeaveGroupResponse]:
-    """To version 2 the one member's error is the whole answer."""
+    """Remove the members. Before version 3, the single member's error becomes the top-level error."""
     if context.api_version >= FIRST_VERSION_WITH_SEVERAL_MEMBERS:
         return broker.groups.leave_group(request)
     request.members = [LeaveGroupRequest.Member(member_id=request.member_id)]

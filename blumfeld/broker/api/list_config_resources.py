@@ -1,4 +1,4 @@
-"""ListConfigResources 0–1: what may have configs (KIP-1142); version 0 lists client metrics subscriptions only."""
+"""ListConfigResources 0–1: list configurable resources (KIP-1142); version 0 lists only client metrics."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _ALL = (
 def list_config_resources(
     broker: Broker, context: Context, request: ListConfigResourcesRequest
 ) -> ListConfigResourcesResponse:
-    """Names by type; no types asked for means all that the version knows."""
+    """List the resources of the requested types, or of all types that the version supports if none is given."""
     known = _ALL if context.api_version > 0 else (ConfigResourceType.CLIENT_METRICS,)
     if any(kind not in known for kind in request.resource_types):
         return ListConfigResourcesResponse(error_code=ErrorCode.UNSUPPORTED_VERSION, config_resources=[])

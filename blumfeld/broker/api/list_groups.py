@@ -1,4 +1,4 @@
-"""ListGroups 0–5: the groups that this broker coordinates (KIP-518 by state, KIP-848 by type)."""
+"""ListGroups 0–5: list the groups that this broker coordinates, by state (KIP-518) or type (KIP-848)."""
 
 from __future__ import annotations
 
@@ -10,5 +10,5 @@ if TYPE_CHECKING:
 
 
 def list_groups(broker: Broker, context: Context, request: ListGroupsRequest) -> ListGroupsResponse:
-    """All groups that pass the filters; refused while a partition of groups is being loaded."""
+    """Return the groups that match the filters, or an error while a coordinator partition is loading."""
     return broker.groups.list_groups(request.states_filter, request.types_filter)

@@ -1,12 +1,12 @@
-"""ListOffsets (key 2), versions 1–11: which offset belongs to a timestamp.
+"""ListOffsets (key 2), versions 1–11: look up offsets by timestamp.
 
-KIP-98 isolation (2), KIP-207 OFFSET_NOT_AVAILABLE (5), KIP-320 leader epochs (4), KIP-734 largest timestamp (7),
-KIP-405 and KIP-1005 tiered storage (8, 9), KIP-1023 (11). Nothing is tiered here: the earliest local offset is the
-earliest one, and the last tiered and the earliest pending one are unknown.
+Supported features, with their first versions: KIP-98 isolation levels (2), KIP-320 leader epochs (4), KIP-207
+OFFSET_NOT_AVAILABLE (5), KIP-734 maximum timestamp (7), and the tiered storage timestamps of KIP-405 (8), KIP-1005 (9)
+and KIP-1023 (11). There is no tiered storage, so the earliest local offset is the earliest offset, and the latest
+tiered and earliest pending upload offsets are unknown.
 
-A look-up by time that would stop the event loop, as its batches or indexes are not in memory or have to be unpacked, is
-done in a thread, one partition after the other; everything else is answered by plain return. A partition that has
-moved, gone or been truncated meanwhile is answered as it is then, or with an error that clients ask again after.
+A lookup that needs disk I/O or decompression runs in a worker thread, one partition at a time. If the partition is
+moved, deleted or truncated in the meantime, the result reflects its new state or is a retriable error.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ OFFSET_NOT_AVAILABLE_VERSION: Final = 5
 
 
 def list_offsets(broker: Broker, context: Context, request: ListOffsetsRequest) -> Reply[ListOffsetsResponse]:
-    """Look every partition up; at once where nothing has to be waited for."""
+    """Look up the offset of each partition, responding immediately unless a lookup needs a worker thread."""
     work = _ListOffsets(broker, context, request)
     response = broker.pace.result_of(work.look_up())
     return response if isinstance(response, ListOffsetsResponse) and not work.cold else work.look_up_cold(response)
@@ -60,7 +60,7 @@ def list_offsets(broker: Broker, context: Context, request: ListOffsetsRequest) 
 
 @dataclass(slots=True)
 class _Cold:
-    """A look-up that waits for a thread: what was asked of whom, and where in its topic the answer belongs."""
+    """A timestamp lookup deferred to a worker thread, with the position of its result in the response."""
 
     answers: ListOffsetsResponse.Topic
     place: int
@@ -71,7 +71,7 @@ class _Cold:
 
 
 class _ListOffsets:
-    """One request on its way. `cold`: what is left for threads."""
+    """The state of one in-progress ListOffsets request. `cold` holds the lookups deferred to a worker thread."""
 
     __slots__ = ("_broker", "_request", "_version", "cold")
 
@@ -82,7 +82,7 @@ class _ListOffsets:
         self.cold: list[_Cold] = []
 
     def look_up(self) -> Generator[None, None, ListOffsetsResponse]:
-        """What can be answered without a thread; the rest is in `cold`."""
+        """Do the lookups that need no worker thread and add the others to `cold`."""
         request = self._request
         asked = Counter((topic.name, data.partition_index) for topic in request.topics for data in topic.partitions)
         response = ListOffsetsResponse(topics=[])
@@ -99,7 +99,7 @@ class _ListOffsets:
         return response
 
     async def look_up_cold(self, reply: Reply[ListOffsetsResponse]) -> ListOffsetsResponse:
-        """Do the rest, in a thread."""
+        """Run the deferred lookups in a worker thread and fill in their results."""
         response = await awaited(reply)
         for cold in self.cold:
             result = await self._broker.computing.do(cold.work)
@@ -113,7 +113,7 @@ class _ListOffsets:
         cold: _Cold | None = None,
         result: LookUpResult | None = None,
     ) -> _Answer:
-        """The answer for one partition as it is now; `result`: what a thread has found for `cold`."""
+        """Return the result for one partition. `result` is the outcome of the deferred lookup `cold`, if any."""
         replicas, index = self._broker.replicas, data.partition_index
         partition = replicas.partitions_of(answers.name).get(index)
         if partition is None:
@@ -123,14 +123,15 @@ class _ListOffsets:
             if cold is None or result is None:
                 result = self._by_time(answers, partition, data)
             elif partition is not cold.partition or partition.leader_epoch != cold.leader_epoch:
-                result = LookUpResult(error=ErrorCode.OFFSET_NOT_AVAILABLE)  # the log may be another one
+                # the log may have been replaced or truncated
+                result = LookUpResult(error=ErrorCode.OFFSET_NOT_AVAILABLE)
             answer = self._seen(partition, data, result)
         if self._version < LEADER_EPOCH_VERSION:
             answer.leader_epoch = -1
         return answer
 
     def _special(self, partition: Partition, data: _Asked) -> _Answer | None:
-        """A refusal, or the answer where no record has to be found; None for a look-up by time."""
+        """Return an error or the result for a special timestamp, or None if the log must be searched."""
         request, timestamp = self._request, data.timestamp
         if timestamp < 0 and self._version < SINCE_VERSION.get(timestamp, 1 << 15):
             return _refused(data, ErrorCode.UNSUPPORTED_VERSION)
@@ -155,7 +156,7 @@ class _ListOffsets:
         )
 
     def _by_time(self, answers: ListOffsetsResponse.Topic, partition: Partition, data: _Asked) -> LookUpResult:
-        """What the log finds; what it would have to wait for is noted."""
+        """Search the log by timestamp, and defer the search if it would block."""
         log, timestamp = partition.log, data.timestamp
         largest = timestamp == MAX_TIMESTAMP
         result = log.offset_of_max_timestamp() if largest else log.offset_for_timestamp(timestamp)
@@ -165,7 +166,7 @@ class _ListOffsets:
         return result
 
     def _seen(self, partition: Partition, data: _Asked, result: LookUpResult) -> _Answer:
-        """What was found, as far as whoever asks may see it."""
+        """Convert a lookup result into a response, hiding offsets that the client may not read yet."""
         if result.error is ErrorCode.OFFSET_NOT_AVAILABLE:
             return _refused(data, _not_available(self._version))
         if result.error is not ErrorCode.NONE:
@@ -178,14 +179,14 @@ class _ListOffsets:
 
 
 def _readable_end(partition: Partition, request: ListOffsetsRequest) -> int:
-    """What "latest" means to whoever asks: a follower sees the log's end."""
+    """Return the latest offset for this client: the log end offset, high watermark or last stable offset."""
     if request.replica_id != CONSUMER:
         return partition.log_end_offset
     return partition.last_stable_offset if request.isolation_level == READ_COMMITTED else partition.high_watermark
 
 
 def _is_behind_its_epoch(partition: Partition, request: ListOffsetsRequest) -> bool:
-    """A new leader does not know yet how far its predecessor had committed (KIP-207)."""
+    """Return whether a new leader's high watermark is still below its epoch's start offset (KIP-207)."""
     return request.replica_id == CONSUMER and partition.high_watermark < partition.leadership.epoch_start
 
 

@@ -1,7 +1,4 @@
-"""ListPartitionReassignments 0: moves that are going on (KIP-455).
-
-The controller decides; this broker passes the request on.
-"""
+"""ListPartitionReassignments 0: list the reassignments in progress (KIP-455)."""
 
 from __future__ import annotations
 
@@ -20,6 +17,6 @@ if TYPE_CHECKING:
 async def list_partition_reassignments(
     broker: Broker, context: Context, request: ListPartitionReassignmentsRequest
 ) -> ListPartitionReassignmentsResponse:
-    """Pass the request on."""
+    """Forward the request to the controller."""
     response: ListPartitionReassignmentsResponse = await forward(broker, context, request, request.timeout_ms)
     return response

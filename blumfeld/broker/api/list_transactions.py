@@ -1,6 +1,6 @@
-"""ListTransactions 0–2: the transactional ids that are coordinated here (KIP-664).
+"""ListTransactions 0–2: list the transactional IDs that this broker coordinates (KIP-664).
 
-Filters: states and producer ids; 1 how long they have been open (KIP-994); 2 a pattern of the id (KIP-1152).
+Results can be filtered by state, producer ID, duration (version 1, KIP-994) and ID pattern (version 2, KIP-1152).
 """
 
 from __future__ import annotations
@@ -13,5 +13,5 @@ if TYPE_CHECKING:
 
 
 def list_transactions(broker: Broker, context: Context, request: ListTransactionsRequest) -> ListTransactionsResponse:
-    """Those that pass the filters."""
+    """Return the transactions that match the filters."""
     return broker.transactions.list(request)

@@ -1,12 +1,12 @@
-"""Metadata 0–13: the brokers, and topics with who leads what.
+"""Metadata 0–13: describe the brokers, topics and partition leaders from this broker's metadata image.
 
-KIP-4 automatic creation is a choice (4), KIP-430 authorized operations (8–10 for the cluster), KIP-516 topic ids (10,
-12).
+Version 4 makes automatic topic creation optional (KIP-4), version 8 adds authorized operations (KIP-430; for the
+cluster only up to version 10), and versions 10 and 12 add topic IDs (KIP-516).
 
-Answers come from this broker's copy of the metadata. Where a topic is made because it was asked for, the answer waits
-a moment until it is there. Differs from Apache Kafka, which answers UNKNOWN_TOPIC_OR_PARTITION and lets the client
-ask again; so do we when the moment is over. The controller named is this broker itself, if it is alive: it passes
-admin requests on (Kafka names any broker).
+Differences from Apache Kafka:
+- The response waits briefly for an automatically created topic, instead of returning UNKNOWN_TOPIC_OR_PARTITION
+  immediately.
+- The reported controller is this broker, if it is alive, instead of a random broker. It forwards admin requests.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ _Answer: TypeAlias = MetadataResponse | EncodedResponse
 
 NEWS_TAKE_S: Final = 0.001
 SUCCESSOR_WAIT_MS: Final = 500
-"""For so long nothing need happen before we take it that no successor is being elected."""
+"""How long to wait without metadata changes before concluding that no new leader is being elected."""
 MOST_WAITS: Final = 4
 FIRST_VERSION_WITH_NULL_FOR_ALL: Final = 1
 FIRST_VERSION_WITH_LISTENER_ERRORS: Final = 6
@@ -51,7 +51,7 @@ FIRST_VERSION_WITH_TOPIC_IDS_ASKED: Final = 12
 
 
 def metadata(broker: Broker, context: Context, request: MetadataRequest) -> Reply[_Answer]:
-    """Describe the cluster and the topics asked for, making those that may be made."""
+    """Describe the cluster and the requested topics, creating missing topics if allowed."""
     contradiction = _contradiction(context, request)
     if contradiction is not None:
         return contradiction
@@ -75,7 +75,7 @@ def _has_remote_leaders(broker: Broker, request: MetadataRequest) -> bool:
 
 
 def _leaders(image: MetadataImage, topics: Iterable[MetadataRequest.Topic]) -> Iterator[int]:
-    """Who leads what is asked for by name or id."""
+    """Yield the leader ID of every partition of the requested topics."""
     for wanted in topics:
         topic = image.topics.get_by_id(wanted.topic_id) if wanted.name is None else image.topics.get(wanted.name)
         if topic is not None:
@@ -84,12 +84,13 @@ def _leaders(image: MetadataImage, topics: Iterable[MetadataRequest.Topic]) -> I
 
 
 async def _with_news(broker: Broker, context: Context, request: MetadataRequest) -> _Answer:
-    """Where a leader seems to be dying, wait a moment for its successor.
+    """Respond, but first wait briefly for a new leader if the current one appears to have failed.
 
-    A client asks at once when its connection to a leader breaks. If the answer names that leader again, clients are
-    content and come back after a second or more; so the answer waits where our own connection to it is broken too.
+    A client requests metadata as soon as its connection to a leader breaks. If the response names the same leader, the
+    client backs off for a second or more. The response is therefore delayed if this broker's connection to that leader
+    is broken too.
     """
-    await asyncio.sleep(NEWS_TAKE_S)  # the news of a broken connection may be on its way to us
+    await asyncio.sleep(NEWS_TAKE_S)  # give this broker time to notice the broken connection
     unreachable = frozenset(broker.replicas.membership.unreachable)
     if unreachable:
         await _successors(broker, request, unreachable)
@@ -97,12 +98,15 @@ async def _with_news(broker: Broker, context: Context, request: MetadataRequest)
 
 
 async def _successors(broker: Broker, request: MetadataRequest, unreachable: frozenset[int]) -> None:
-    """Wait until others lead what is asked for. Who led thousands is not replaced in one moment: as long as leaders
-    are being elected, or who elects them is, the next one may be ours."""
+    """Wait until no requested partition has an unreachable leader.
+
+    Moving thousands of leaderships takes several steps, so the wait is extended while topics or the controller epoch
+    keep changing.
+    """
     waiting = list(request.topics or ())
 
     def are_replaced(image: MetadataImage) -> bool:
-        """Called whenever metadata move, for each client that waits: what has others is not looked at again."""
+        """Return whether all leaders were replaced. Finished topics are dropped, as this runs on every update."""
         while waiting and unreachable.isdisjoint(_leaders(image, waiting[-1:])):
             waiting.pop()
         return not waiting
@@ -122,7 +126,7 @@ def _asks_for_all(context: Context, request: MetadataRequest) -> bool:
 
 
 def _contradiction(context: Context, request: MetadataRequest) -> MetadataResponse | None:
-    """Versions 10 and 11 have a field for topic ids, but cannot ask by them."""
+    """Return an error response if a request before version 12 identifies topics by ID, otherwise None."""
     if context.api_version >= FIRST_VERSION_WITH_TOPIC_IDS_ASKED or not request.topics:
         return None
     if all(topic.name is not None and topic.topic_id == ZERO_UUID for topic in request.topics):
@@ -142,12 +146,12 @@ def _missing_names(broker: Broker, context: Context, request: MetadataRequest) -
 
 
 def _ids_asked(request: MetadataRequest) -> list[bytes]:
-    """Where any topic is asked for by id, only ids count."""
+    """Return the distinct requested topic IDs. If there are any, topic names are ignored."""
     return list(dict.fromkeys(topic.topic_id for topic in request.topics or () if topic.topic_id != ZERO_UUID))
 
 
 class _Question(NamedTuple):
-    """All that an answer depends on, besides the topics and the cluster of an image."""
+    """The inputs, other than the metadata image, that determine a response. Used as the response cache key."""
 
     version: int
     listener: str
@@ -155,14 +159,14 @@ class _Question(NamedTuple):
     nodes: tuple[Address, ...]
     controller_id: int
     names: tuple[str, ...] | None
-    """None: those that `ids` names, or all."""
+    """The requested topic names, or None if topics are requested by ID or all are requested."""
     ids: tuple[bytes, ...]
     topic_operations_asked: bool
     cluster_operations: int
     access: Access | None
-    """What who asks may do, where that makes a difference."""
+    """The client's permissions, or None if they do not affect the response."""
     creates: bool
-    """What is not there would be created, if that were allowed."""
+    """True if missing topics would be created for an authorized client."""
 
 
 def _answer(broker: Broker, context: Context, request: MetadataRequest) -> Reply[_Answer]:
@@ -196,7 +200,7 @@ def _cluster_operations(context: Context) -> int:
 
 
 def _access(context: Context, request: MetadataRequest, *, is_by_name: bool) -> Access | None:
-    """None also for who sees all that others see: they are given the same answer."""
+    """Return the client's permissions, or None if it can share the cached response of unrestricted clients."""
     access = context.access
     if access is None or is_by_name or request.include_topic_authorized_operations:
         return access
@@ -236,7 +240,7 @@ def _describe(image: MetadataImage, question: _Question) -> MetadataResponse:
 
 
 def controller_id(member: Member, addresses: Iterable[Address]) -> int:
-    """Whom clients may send what is for the controller: this broker, else any that is alive, else −1."""
+    """Return the controller ID to report to clients: this broker, else any live broker, else -1."""
     ids = [address.node_id for address in addresses]
     return member.node_id if member.node_id in ids else next(iter(ids), -1)
 
@@ -247,7 +251,7 @@ def _error_topic(code: ErrorCode, name: str | None, *, topic_id: bytes = ZERO_UU
 
 
 class _Describer:
-    """Topics of one image for one question."""
+    """A builder of the topic entries of one Metadata response."""
 
     def __init__(self, image: MetadataImage, question: _Question) -> None:
         self._topics = image.topics
@@ -259,7 +263,7 @@ class _Describer:
         self._creates = question.creates
 
     def sees(self, topic: TopicImage) -> bool:
-        """Whether who asks may know that there is this topic."""
+        """Return whether the client may describe this topic."""
         return self._access is None or self._access.sees_topic(topic.name)
 
     def _operations(self, name: str) -> int:

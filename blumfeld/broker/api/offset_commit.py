@@ -1,7 +1,7 @@
-"""OffsetCommit 2–10: store a group's positions (KIP-848 topic ids from version 10 on).
+"""OffsetCommit 2–10: store a group's committed offsets (KIP-848 topic IDs from version 10).
 
-Partitions that do not exist are refused one by one, the others are committed. Each offset is kept with its topic's
-id, so that it does not count for a topic made anew under the same name.
+Unknown partitions fail individually while the others are committed. Each offset is stored with its topic ID, so it does
+not apply to a re-created topic with the same name.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _TopicAnswer = OffsetCommitResponse.Topic
 
 
 def offset_commit(broker: Broker, context: Context, request: OffsetCommitRequest) -> Reply[OffsetCommitResponse]:
-    """Commit what exists; waits for the records to be replicated."""
+    """Commit the offsets of existing partitions and respond once the records are replicated."""
     refused: list[_TopicAnswer] = []
     request.topics = _known(broker.image.topics, request.topics, context.api_version, refused)
     if refused and not request.topics:
@@ -43,7 +43,7 @@ def offset_commit(broker: Broker, context: Context, request: OffsetCommitRequest
 def _commit_in_parts(
     broker: Broker, request: OffsetCommitRequest, version: int
 ) -> Generator[None, None, list[Reply[OffsetCommitResponse]]]:
-    """Each partition's offset stands by itself; where the group moves on meanwhile, the rest is refused."""
+    """Commit a large request in parts. If the group rebalances in between, the remaining parts are rejected."""
     replies = []
     for topics in in_parts(request.topics, "partitions"):
         part = copy(request)
@@ -54,7 +54,7 @@ def _commit_in_parts(
 
 
 def _known(topics: TopicsImage, requested: list[_Topic], version: int, refused: list[_TopicAnswer]) -> list[_Topic]:
-    """The part of a request that exists, with names and ids; the rest is added to `refused`."""
+    """Return the existing topics and partitions with names and IDs filled in. Add the others to `rejected`."""
     known = []
     for topic in requested:
         by_id = version >= FIRST_VERSION_WITH_TOPIC_IDS
@@ -85,12 +85,12 @@ async def _merged_later(
     replies: Reply[list[Reply[OffsetCommitResponse]]], refused: list[_TopicAnswer]
 ) -> OffsetCommitResponse:
     if isinstance(replies, Awaitable):
-        replies = await asyncio.shield(replies)  # a client that has gone wanted its offsets committed, too
+        replies = await asyncio.shield(replies)  # finish the commit even if the client disconnects
     return _merged([await awaited(reply) for reply in replies], refused)
 
 
 def _merged(responses: list[OffsetCommitResponse], refused: list[_TopicAnswer]) -> OffsetCommitResponse:
-    """One entry for each topic, whatever became of its partitions."""
+    """Merge partial responses and rejected partitions into one entry per topic."""
     answers = {(topic.name, topic.topic_id): topic for topic in refused}
     for response in responses:
         for topic in response.topics:

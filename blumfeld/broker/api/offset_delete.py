@@ -1,4 +1,4 @@
-"""OffsetDelete 0: forget a group's positions of topics that it does not read any more (KIP-496)."""
+"""OffsetDelete 0: delete a group's committed offsets for topics that it no longer consumes (KIP-496)."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _TopicAnswer = OffsetDeleteResponse.Topic
 
 
 def offset_delete(broker: Broker, context: Context, request: OffsetDeleteRequest) -> Reply[OffsetDeleteResponse]:
-    """Delete what exists; the rest is refused, partition by partition."""
+    """Delete the offsets of existing partitions and return an error for each unknown partition."""
     refused: list[_TopicAnswer] = []
     request.topics = _known(broker.image.topics, request.topics, refused)
     reply = broker.groups.delete_offsets(request)
@@ -52,7 +52,7 @@ async def _merged_later(reply: Awaitable[OffsetDeleteResponse], refused: list[_T
 
 
 def _merged(response: OffsetDeleteResponse, refused: list[_TopicAnswer]) -> OffsetDeleteResponse:
-    """One entry for each topic. An error of the whole answer leaves no topics, as in Apache Kafka."""
+    """Merge in the rejected partitions. As in Apache Kafka, a top-level error leaves the topic list empty."""
     if response.error_code != ErrorCode.NONE:
         return OffsetDeleteResponse(error_code=response.error_code, topics=[])
     answers = {topic.name: topic for topic in refused}

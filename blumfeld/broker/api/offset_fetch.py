@@ -1,6 +1,6 @@
-"""OffsetFetch 1–10: a group's positions; several groups from version 8 on (KIP-709), topic ids from version 10 on.
+"""OffsetFetch 1–10: return committed offsets, for several groups from version 8 (KIP-709), by topic ID from 10.
 
-Null topics ask for all. Topics that no longer exist keep their positions until these expire; version 10 can't show
+A null topic list requests all topics. Offsets of deleted topics remain until they expire, but version 10 cannot report
 them.
 """
 
@@ -30,7 +30,7 @@ _PartitionAnswer = OffsetFetchResponse.Group.Topic.Partition
 
 
 def offset_fetch(broker: Broker, context: Context, request: OffsetFetchRequest) -> Reply[OffsetFetchResponse]:
-    """Ask the coordinator for each group, and put the answers into the version's shape."""
+    """Fetch each group's offsets from the coordinator and convert them to the response format of the version."""
     version = context.api_version
     if version < FIRST_VERSION_WITH_SEVERAL_GROUPS:
         request.groups = [_only_group(request)]
@@ -65,7 +65,7 @@ def offset_fetch(broker: Broker, context: Context, request: OffsetFetchRequest) 
 def _fetch(
     broker: Broker, group: _Group, *, require_stable: bool
 ) -> Generator[None, None, list[Reply[OffsetFetchResponse]]]:
-    """One answer, or where many partitions are asked for, several between which others are served."""
+    """Fetch one group's offsets. A large request is split into parts, and other requests run between them."""
     topics = group.topics
     if topics is None:
         topics = [
@@ -84,7 +84,7 @@ def _fetch(
 
 
 def _joined(parts: list[OffsetFetchResponse]) -> OffsetFetchResponse:
-    """The answer that the parts add up to; a refusal of one is the whole."""
+    """Merge the partial responses for one group. An error in any part becomes the whole response."""
     refused = next((part for part in parts if part.groups[0].error_code), None)
     if refused is not None:
         return refused
@@ -107,7 +107,7 @@ def _only_group(request: OffsetFetchRequest) -> _Group:
 
 
 def _name_topics(topics: TopicsImage, group: _Group) -> list[_GroupAnswer.Topic]:
-    """Give the topics their names. Those that do not exist are taken out of the request; returns their answers."""
+    """Resolve topic IDs to names. Remove unknown topics from the request and return their error results."""
     unknown, known = [], []
     for topic in group.topics or ():
         found = topics.get_by_id(topic.topic_id)
@@ -123,7 +123,7 @@ def _name_topics(topics: TopicsImage, group: _Group) -> list[_GroupAnswer.Topic]
 
 
 def _identified(topics: TopicsImage, answers: list[_GroupAnswer.Topic]) -> list[_GroupAnswer.Topic]:
-    """Where all topics were asked for, they have names: give them their ids, and leave out those without."""
+    """Add topic IDs to the results and drop the topics that no longer exist."""
     for answer in answers:
         found = topics.get(answer.name)
         if answer.topic_id == ZERO_UUID and found is not None:
@@ -132,7 +132,7 @@ def _identified(topics: TopicsImage, answers: list[_GroupAnswer.Topic]) -> list[
 
 
 def _of_one(answer: _GroupAnswer, asked: _Group, version: int) -> OffsetFetchResponse:
-    """The shape for one group. Version 1 has no error of its own: there each partition carries it."""
+    """Convert to the single-group format. Version 1 has no top-level error, so each partition carries it."""
     error = answer.error_code
     if error != ErrorCode.NONE and version < FIRST_VERSION_WITH_TOP_LEVEL_ERROR:
         answer.topics = [

@@ -1,4 +1,4 @@
-"""OffsetForLeaderEpoch (key 23), versions 2–4: where a leader epoch ended in this log (KIP-101, KIP-320)."""
+"""OffsetForLeaderEpoch (key 23), versions 2–4: find the end offset of a leader epoch (KIP-101, KIP-320)."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _Answer = OffsetForLeaderEpochResponse.Topic.Partition
 def offset_for_leader_epoch(
     broker: Broker, context: Context, request: OffsetForLeaderEpochRequest
 ) -> Reply[OffsetForLeaderEpochResponse]:
-    """Only a leader answers, and only within the leader epoch that the asker knows."""
+    """Return each epoch's end offset if this broker is the leader and the client's current leader epoch matches."""
     return broker.pace.result_of(_look_up(broker, request))
 
 

@@ -1,13 +1,15 @@
-"""Produce (key 0), versions 3–13: append record batches to partitions led here.
+"""Produce (key 0), versions 3–13: append record batches to partitions that this broker leads.
 
-KIP-98 (3), KIP-110 zstd (7), KIP-467 record errors (8), KIP-951 leader hints (10), KIP-890 (11, 12), KIP-516 topic ids
-(13). acks 0 and 1 are answered by plain return, without a task or a future; acks=all puts one waiter for the whole
-request into the purgatory.
-What has many partitions, or much in them, is appended in parts (`broker/produce/sliced_produce.py`).
-Of transactional requests the coordinator may have to be asked first (`broker/produce/txn_verification.py`).
+Supported features, with their first versions: KIP-98 transactions (3), KIP-110 zstd (7), KIP-467 record errors (8),
+KIP-951 leader hints (10), KIP-890 (11, 12) and KIP-516 topic IDs (13).
 
-Differences to Apache Kafka: records are not opened, so those that are not what the batch's header says are taken. A
-partition that is named twice is appended to twice.
+Requests with acks=0 or acks=1 normally complete synchronously, without a task or future. With acks=all, the whole
+request is one waiter in the purgatory. Large requests are appended in parts (`broker/produce/sliced_produce.py`), and
+transactional requests may need verification by the coordinator first (`broker/produce/txn_verification.py`).
+
+Differences from Apache Kafka:
+- Individual records are not parsed, so records that contradict their batch header are accepted.
+- A partition that is listed twice is appended to twice.
 """
 
 from __future__ import annotations
@@ -54,7 +56,7 @@ WITHOUT_LOG_START: Final = frozenset(
         ErrorCode.KAFKA_STORAGE_ERROR,
     }
 )
-"""Refusals that do not say where the log starts; the others do."""
+"""The errors whose responses omit the log start offset."""
 
 SMALLEST_BATCH: Final = 61
 SMALLEST_MESSAGE: Final = 14
@@ -64,14 +66,14 @@ AFTER_LENGTH: Final = 12
 MAGIC: Final = 16
 NEWEST_MAGIC: Final = 2
 LENGTH_MAGIC_ATTRIBUTES: Final = Struct(">8xi4xB5xB")
-"""Of the attributes the low byte: codec in bits 0–2, transactional in bit 4."""
+"""A batch's length, magic and low attribute byte (compression in bits 0–2, transactional flag in bit 4)."""
 _unpack = LENGTH_MAGIC_ATTRIBUTES.unpack_from
 ZSTD: Final = 4
 TRANSACTIONAL: Final = 0x10
 
 
 class _Produce:
-    """One request on its way: what was appended, and what is still to be waited for."""
+    """The state of one in-progress Produce request: its appends and the commits and flushes that it waits for."""
 
     __slots__ = ("appended", "confirmed", "flushes", "hints", "response", "uncommitted")
 
@@ -84,7 +86,7 @@ class _Produce:
         self.hints = False
 
     def try_commit(self, key: Hashable) -> ProduceResponse | None:
-        """The purgatory's attempt: the answer, once every append is committed, refused, or out of time."""
+        """Return the response once every append is committed, failed or timed out. Called by the purgatory."""
         waiting = []
         for partition, end, answer in self.uncommitted:
             state = partition.commit_state(end)
@@ -101,7 +103,7 @@ class _Produce:
 def produce(
     broker: Broker, context: Context, request: ProduceRequest
 ) -> ProduceResponse | Awaitable[ProduceResponse | None] | None:
-    """Append; answer at once, when all in-sync replicas have it (acks=all), or not at all (acks=0)."""
+    """Append the batches. Respond immediately (acks=1), after replication (acks=all) or not at all (acks=0)."""
     topics = request.topic_data
     if len(topics) != 1 or len(topics[0].partition_data) > 1:
         from blumfeld.broker.produce.sliced_produce import is_wide, produce_in_parts
@@ -200,7 +202,7 @@ def _append_topic(
 def _note(
     broker: Broker, partition: Partition, result: AppendResult, answer: _Answer, acks: int, work: _Produce
 ) -> None:
-    """What has to happen before this append may be acknowledged."""
+    """Record the flush and replication that must complete before this append is acknowledged."""
     if not result.duplicate:
         work.appended.append(partition)
     end = result.last_offset + 1
@@ -219,9 +221,10 @@ def _note(
 def _check(
     records: Records, partition: Partition, context: Context, request: ProduceRequest
 ) -> tuple[ErrorCode, Records]:
-    """What the request's version allows in a partition: exactly one batch, of format 2; the log checks the rest.
+    """Check that the records are exactly one format 2 batch that this request may write.
 
-    A second batch that is cut off is left out."""
+    A truncated second batch is dropped. The log does the remaining validation.
+    """
     size = len(records)
     length, magic, attributes = _unpack(records) if size >= SMALLEST_BATCH else (-1, 0, 0)
     if length + AFTER_LENGTH != size:
@@ -241,7 +244,7 @@ def _check(
 
 
 def _first_batch(records: Records) -> tuple[ErrorCode, Records]:
-    """The only whole batch of records that are not exactly one, or why there is none."""
+    """Return the first batch if it is followed only by a truncated one, otherwise an error."""
     if len(records) < UP_TO_MAGIC:
         return ErrorCode.INVALID_RECORD, records
     size = int.from_bytes(records[LENGTH], "big", signed=True)
@@ -275,7 +278,7 @@ def _explain(answer: _Answer, result: AppendResult) -> None:
 
 
 def _say_nothing(response: ProduceResponse) -> None:
-    """acks=0: no reply. An error can be told only by closing the connection: the client then asks for new metadata."""
+    """Close the connection if an acks=0 request failed, which makes the client refresh its metadata."""
     for topic in response.responses:
         for answer in topic.partition_responses:
             if answer.error_code != _NONE:
@@ -283,7 +286,7 @@ def _say_nothing(response: ProduceResponse) -> None:
 
 
 def _add_hints(broker: Broker, context: Context, response: ProduceResponse) -> None:
-    """Name the leader, and where it listens, for partitions that are led elsewhere (KIP-951)."""
+    """Add the current leader and its endpoint for partitions that another broker leads (KIP-951)."""
     leaders = set()
     for topic in response.responses:
         for answer in topic.partition_responses:
@@ -299,7 +302,7 @@ def _add_hints(broker: Broker, context: Context, response: ProduceResponse) -> N
 
 def _wait(broker: Broker, request: ProduceRequest, work: _Produce) -> Awaitable[ProduceResponse]:
     replicated = None
-    if work.uncommitted:  # waited for from now on: what moves before a coroutine begins would be missed
+    if work.uncommitted:  # register now; a coroutine would miss changes made before it starts
         keys = [partition.committed for partition, _, _ in work.uncommitted]
         replicated = broker.purgatory.wait(keys, request.timeout_ms, work.try_commit)
         if not work.flushes:
@@ -308,7 +311,7 @@ def _wait(broker: Broker, request: ProduceRequest, work: _Produce) -> Awaitable[
 
 
 async def _wait_for_disk(work: _Produce, replicated: asyncio.Future[ProduceResponse] | None) -> ProduceResponse:
-    """A flush policy wants the records on the device before they are acknowledged."""
+    """Wait for the flushes that the flush policy requires, and for replication, then return the response."""
     import asyncio
 
     try:

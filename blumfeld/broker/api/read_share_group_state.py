@@ -1,4 +1,4 @@
-"""ReadShareGroupState 0: the state of a partition in a share group, for the partition's leader (KIP-932)."""
+"""ReadShareGroupState 0: return a share-partition's stored state to the partition leader (KIP-932)."""
 
 from __future__ import annotations
 
@@ -18,5 +18,5 @@ if TYPE_CHECKING:
 def read_share_group_state(
     broker: Broker, context: Context, request: ReadShareGroupStateRequest
 ) -> Reply[ReadShareGroupStateResponse]:
-    """An answer for each partition."""
+    """Read the state of each partition from the share coordinator."""
     return answer_each(broker, request, ReadShareGroupStateResponse, ShareCoordinator.read)

@@ -1,4 +1,4 @@
-"""ReadShareGroupStateSummary 0–1: where a share group stands (KIP-932), what is done with (1, KIP-1226)."""
+"""ReadShareGroupStateSummary 0–1: return start offsets (KIP-932) and completed delivery counts (KIP-1226)."""
 
 from __future__ import annotations
 
@@ -18,5 +18,5 @@ if TYPE_CHECKING:
 def read_share_group_state_summary(
     broker: Broker, context: Context, request: ReadShareGroupStateSummaryRequest
 ) -> Reply[ReadShareGroupStateSummaryResponse]:
-    """An answer for each partition."""
+    """Read the state summary of each partition from the share coordinator."""
     return answer_each(broker, request, ReadShareGroupStateSummaryResponse, ShareCoordinator.summarize)

@@ -1,7 +1,4 @@
-"""RemoveRaftVoter 0: a controller is a voter of the metadata quorum no more (KIP-853).
-
-The controller decides; this broker passes the request on.
-"""
+"""RemoveRaftVoter 0: remove a controller from the voters of the metadata quorum (KIP-853)."""
 
 from __future__ import annotations
 
@@ -17,6 +14,6 @@ if TYPE_CHECKING:
 async def remove_raft_voter(
     broker: Broker, context: Context, request: RemoveRaftVoterRequest
 ) -> RemoveRaftVoterResponse:
-    """Pass the request on."""
+    """Forward the request to the controller."""
     response: RemoveRaftVoterResponse = await forward(broker, context, request)
     return response

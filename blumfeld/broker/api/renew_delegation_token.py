@@ -1,7 +1,4 @@
-"""RenewDelegationToken 1–2: a token is valid for another while (KIP-48).
-
-The controller decides; this broker passes the request on.
-"""
+"""RenewDelegationToken 1–2: extend the expiry time of a delegation token (KIP-48)."""
 
 from __future__ import annotations
 
@@ -17,6 +14,6 @@ if TYPE_CHECKING:
 async def renew_delegation_token(
     broker: Broker, context: Context, request: RenewDelegationTokenRequest
 ) -> RenewDelegationTokenResponse:
-    """Pass the request on."""
+    """Forward the request to the controller."""
     response: RenewDelegationTokenResponse = await forward(broker, context, request)
     return response

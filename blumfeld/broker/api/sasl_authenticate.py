@@ -1,6 +1,6 @@
-"""SaslAuthenticate 0–2: handled by `broker/network/sasl_authenticator.py` during authentication (KIP-152).
+"""SaslAuthenticate 0–2: reject requests that arrive outside a SASL exchange (KIP-152).
 
-Here it comes when there is none.
+During an exchange, `broker/network/sasl_authenticator.py` handles this API.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 def sasl_authenticate(_: object, context: Context, request: SaslAuthenticateRequest) -> SaslAuthenticateResponse:
-    """Refuse it."""
+    """Reject the request with ILLEGAL_SASL_STATE."""
     return SaslAuthenticateResponse(
         error_code=ErrorCode.ILLEGAL_SASL_STATE,
         error_message="SaslAuthenticate request received after successful authentication",

@@ -1,8 +1,6 @@
-"""SaslHandshake 0–1: begins a login (KIP-43).
+"""SaslHandshake 0–1: reject handshakes on non-SASL listeners and on authenticated connections (KIP-43).
 
-Listeners with SASL take it before any other request, and where sessions have a lifetime also later: see
-`broker/network/sasl_authenticator.py`. Here it comes where there is nothing to log in to, or somebody has logged in
-already.
+Authentication and re-authentication are handled by `broker/network/sasl_authenticator.py`.
 """
 
 from __future__ import annotations
@@ -21,7 +19,7 @@ _log = logging.getLogger("blumfeld.broker")
 
 
 def sasl_handshake(_: object, context: Context, request: SaslHandshakeRequest) -> SaslHandshakeResponse:
-    """Refuse it, and say so where it is no defect of the client."""
+    """Reject the request, and log a warning if the client appears to use the wrong security protocol."""
     if context.principal == ANONYMOUS and request.mechanism != WHICH_ONES:
         _log.warning(
             "%s (client id %r) wants to log in by %r at listener %s, where nobody has to: it needs another"

@@ -1,6 +1,6 @@
-"""ShareAcknowledge 1–2: what became of records that a member of a share group was given (KIP-932).
+"""ShareAcknowledge 1–2: acknowledge records acquired by a share group member (KIP-932).
 
-KIP-1222 renewal of locks (2).
+Version 2 adds the renewal of acquisition locks (KIP-1222).
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _Answer: TypeAlias = ShareAcknowledgeResponse.Topic.Partition
 def share_acknowledge(
     broker: Broker, context: Context, request: ShareAcknowledgeRequest
 ) -> Reply[ShareAcknowledgeResponse | EncodedResponse]:
-    """Pass on what the member says; answered when it is written."""
+    """Apply the member's acknowledgements and respond once they are persisted."""
     error = why_not(broker, request.group_id, request.member_id)
     if error is not ErrorCode.NONE:
         return _refused(error)

@@ -1,13 +1,13 @@
-"""ShareFetch 1–2: records of a share group for one of its members, and what became of earlier ones (KIP-932).
+"""ShareFetch 1–2: acquire records for a share group member and acknowledge earlier ones (KIP-932).
 
-KIP-1206 a strict number of records, KIP-1222 renewal of locks (2).
+Version 2 adds a strict record limit (KIP-1206) and the renewal of acquisition locks (KIP-1222).
 
-A fetch that gets records, or an error, is answered at once; otherwise one waiter goes into the purgatory, under the
-partitions' signals: the log has more, a record was released, a lock ran out, a state was read. What is asked of many
-partitions is done in short turns (`broker/share/sliced_share_fetch.py`).
+A fetch that gets records or an error completes immediately. Otherwise it waits in the purgatory until a log grows, a
+record is released, a lock expires or a partition's state is loaded. Fetches of many partitions are processed in time
+slices (`broker/share/sliced_share_fetch.py`).
 
-Differences to Apache Kafka: of a partition no more than `PARTITION_BYTES` are read at once; partitions without news are
-never mentioned.
+Unlike Apache Kafka, the broker reads at most `PARTITION_BYTES` per partition and omits partitions with nothing to
+report.
 """
 
 from __future__ import annotations
@@ -42,11 +42,11 @@ T = TypeVar("T")
 PARTITION_BYTES: Final = 1 << 20
 LONGEST_MEMBER_ID: Final = 36
 STRICT: Final = 1
-"""The acquire mode record_limit."""
+"""The `record_limit` acquire mode."""
 FEW: Final = 50
-"""So many partitions are looked at without a pause."""
+"""The largest number of partitions that are processed without time slicing."""
 TRIES: Final = 10
-"""So often a fetch goes on where all records that it came to were aborted."""
+"""The maximum reads per partition when the records that were read all turn out to be aborted."""
 SENT_ELSEWHERE: Final = frozenset({ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH})
 KNOWN_TO_MEMBERS: Final = frozenset(
     {
@@ -61,13 +61,13 @@ KNOWN_TO_MEMBERS: Final = frozenset(
         ErrorCode.TOPIC_AUTHORIZATION_FAILED,
     }
 )
-"""Java's consumer gives up at any other error of a partition."""
+"""The partition errors that the Java share consumer handles. Any other error is fatal to it."""
 
 
 def share_fetch(
     broker: Broker, context: Context, request: ShareFetchRequest
 ) -> Reply[ShareFetchResponse] | Awaitable[EncodedResponse]:
-    """Take what the member says of earlier records, then give it others."""
+    """Apply the member's acknowledgements, then acquire new records for it."""
     error = why_not(broker, request.group_id, request.member_id)
     if error is not ErrorCode.NONE:
         return _refused(error)
@@ -107,7 +107,7 @@ def share_fetch(
 
 
 def at_once(work: Generator[None, None, T]) -> T:
-    """Do all of it without a pause."""
+    """Run a time-sliced generator to completion without yielding, and return its result."""
     while True:
         try:
             next(work)
@@ -117,7 +117,7 @@ def at_once(work: Generator[None, None, T]) -> T:
 
 
 def why_not(broker: Broker, group_id: str | None, member_id: str | None) -> ErrorCode:
-    """Why nobody of that name can fetch for a share group, or acknowledge."""
+    """Return an error if share groups are disabled or the group or member ID is invalid, otherwise NONE."""
     if not broker.image.features.level(SHARE_VERSION):
         return ErrorCode.UNSUPPORTED_VERSION
     if group_id is None or not member_id or len(member_id) > LONGEST_MEMBER_ID:
@@ -126,14 +126,14 @@ def why_not(broker: Broker, group_id: str | None, member_id: str | None) -> Erro
 
 
 def may_read(broker: Broker, context: Context) -> Callable[[bytes], bool] | None:
-    """Which topics who asks may read, by their ids; None: all of them."""
+    """Return a predicate that tells whether the client may read a topic ID, or None if it is unrestricted."""
     access, topics = context.access, broker.image.topics
     if access is None:
         return None
 
     def may(topic_id: bytes) -> bool:
         topic = topics.get_by_id(topic_id)
-        return topic is None or access.may_read(topic.name)  # that there is none is no secret
+        return topic is None or access.may_read(topic.name)  # an unknown ID reveals nothing
 
     return may
 
@@ -164,7 +164,7 @@ def _session(
 
 
 class ShareFetching:
-    """One request on its way."""
+    """The state of one in-progress ShareFetch request."""
 
     __slots__ = ("_broker", "_context", "_epoch", "_limits", "_may_read", "_request", "_session", "_shared")
 
@@ -178,21 +178,21 @@ class ShareFetching:
         self._shared: list[SharedPartition] = []
         self._may_read = may_read(broker, context)
 
-    # --- records ---------------------------------------------------------------------------------------------------
+    # Acquiring records.
 
     def end_session(self) -> None:
-        """It was the member's last."""
+        """Close the member's share session after its final request."""
         self._broker.sharing.end_session(self._session.key)
 
     @property
     def wants_records(self) -> bool:
-        """Whether it is about more than acknowledgements."""
+        """True if the request fetches records in addition to any acknowledgements."""
         request = self._request
         limits = min(request.max_records, request.max_bytes, len(self._session.partitions))
         return limits > 0 and not request.is_renew_ack and request.share_session_epoch != FINAL_EPOCH
 
     def look(self, *, is_last: bool = False) -> Generator[None, None, News | None]:
-        """Records and errors; None where there is nothing yet to answer with. `is_last`: take what there is."""
+        """Acquire records and collect errors, or return None if there are none yet. `is_last` ignores `min_bytes`."""
         news: News = {}
         self._shared = []
         partitions = list(self._session.partitions)
@@ -229,7 +229,7 @@ class ShareFetching:
         return news or None
 
     def _take(self, shared: SharedPartition, most_bytes: int, most_records: int) -> _Answer | None:
-        """Records for the member, or an error; None where there are none for it."""
+        """Acquire records from one partition. Return its result or error, or None if no records are available."""
         topic_id, index = shared.key.topic_id, shared.key.partition
         wanted = Wanted(
             self._session.key.member_id,
@@ -260,7 +260,7 @@ class ShareFetching:
         return None
 
     def _read(self, shared: SharedPartition, most_bytes: int) -> Reading:
-        """What the log has for the group from where it is; nothing where that is not known, or has to be loaded."""
+        """Read from the share-partition's next offset. The result is empty while its state or records are loading."""
         deliveries, partition = shared.deliveries, shared.partition
         if deliveries is None or shared.is_reading:
             return unchanged(partition.log)
@@ -282,19 +282,19 @@ class ShareFetching:
             shared.load_records(reading.cold)
         return unchanged(partition.log) if reading.error is ErrorCode.OFFSET_OUT_OF_RANGE else reading
 
-    # --- waiting ---------------------------------------------------------------------------------------------------
+    # Waiting.
 
     def keys(self) -> list[Hashable]:
-        """What may move this fetch on."""
+        """Return the purgatory keys whose changes can complete this fetch."""
         return [key for shared in self._shared for key in (shared.signal, shared.partition.committed)]
 
     @property
     def is_overtaken(self) -> bool:
-        """Whether the member has asked again since, or is gone."""
+        """True if the member has sent a newer request or its session has closed."""
         return self._session.epoch != self._epoch or not self._broker.sharing.sessions.is_open(self._session)
 
     def attempt(self, key: Hashable) -> News | None:
-        """The purgatory's attempt."""
+        """Try again to acquire records. Return the results, or None to keep waiting. Called by the purgatory."""
         if self.is_overtaken:
             return {}
         if key is not EXPIRED and self._is_taken(key):
@@ -303,7 +303,7 @@ class ShareFetching:
         return {} if news is None and key is EXPIRED else news
 
     def _is_taken(self, key: Hashable) -> bool:
-        """Whether others were given what is new in the partition that moved: many may wait for one record."""
+        """Return whether other members already acquired the new records. Many fetches can wait for one record."""
         for shared in self._shared:
             if key is shared.signal or key is shared.partition.committed:
                 if shared.deliveries is None:
@@ -312,10 +312,10 @@ class ShareFetching:
                 return offset is None or offset >= shared.partition.high_watermark
         return False
 
-    # --- answering -------------------------------------------------------------------------------------------------
+    # Building the response.
 
     def respond(self, news: News | Awaitable[News], acknowledged: Answers) -> Reply[ShareFetchResponse]:
-        """Everything together: at once, or when it is there."""
+        """Combine the acquired records and acknowledgement results into a response, waiting for them if necessary."""
         if isinstance(news, dict) and not any(isinstance(answer, asyncio.Future) for answer in acknowledged.values()):
             return self._respond(news, cast("dict[TopicPartition, ErrorCode]", acknowledged))
         return self._respond_later(news, acknowledged)

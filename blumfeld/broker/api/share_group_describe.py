@@ -1,4 +1,4 @@
-"""ShareGroupDescribe 1: state and members of share groups (KIP-932)."""
+"""ShareGroupDescribe 1: describe the state and members of share groups (KIP-932)."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 def share_group_describe(
     broker: Broker, context: Context, request: ShareGroupDescribeRequest
 ) -> ShareGroupDescribeResponse:
-    """Each group as it is now."""
+    """Return the current state of each requested group."""
     if not broker.image.features.level(SHARE_VERSION):
         groups = [undescribed(group_id, ErrorCode.UNSUPPORTED_VERSION) for group_id in request.group_ids]
         return ShareGroupDescribeResponse(groups=groups)

@@ -1,4 +1,4 @@
-"""ShareGroupHeartbeat 1: the one call of a member of a share group (KIP-932)."""
+"""ShareGroupHeartbeat 1: join, stay in or leave a share group (KIP-932)."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 def share_group_heartbeat(
     broker: Broker, context: Context, request: ShareGroupHeartbeatRequest
 ) -> Reply[ShareGroupHeartbeatResponse]:
-    """Join, go on, or leave."""
+    """Validate the heartbeat and pass it to the group coordinator."""
     error = why_not(broker, request.group_id, request.member_id)
     if error is not ErrorCode.NONE:
         return refused_heartbeat(error)

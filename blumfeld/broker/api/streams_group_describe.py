@@ -1,4 +1,4 @@
-"""StreamsGroupDescribe 0: state, topology and members of streams groups, with their tasks (KIP-1071)."""
+"""StreamsGroupDescribe 0: describe the state, topology, members and tasks of streams groups (KIP-1071)."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 def streams_group_describe(
     broker: Broker, context: Context, request: StreamsGroupDescribeRequest
 ) -> StreamsGroupDescribeResponse:
-    """Each group as it is now."""
+    """Return the current state of each requested group."""
     if not broker.groups.serves("streams"):
         refused = [undescribed(group_id, ErrorCode.UNSUPPORTED_VERSION) for group_id in request.group_ids]
         return StreamsGroupDescribeResponse(groups=refused)

@@ -1,8 +1,8 @@
-"""StreamsGroupHeartbeat 0: a thread of a Kafka Streams application joins, goes on or leaves (KIP-1071).
+"""StreamsGroupHeartbeat 0: join, stay in or leave a streams group (KIP-1071).
 
-Served where the cluster's streams.version is 1, as in Apache Kafka. Internal topics that the application needs are
-created here, before the answer that they are missing: with the next heartbeat they are there. Apache Kafka creates them
-in the background, and tells why they cannot be created with a later heartbeat.
+As in Apache Kafka, the API is available only if the cluster's `streams.version` is 1. Missing internal topics are
+created before the response that reports them as missing, so they exist by the next heartbeat. Apache Kafka creates them
+in the background and reports failures in a later heartbeat.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ _ACCEPTED: Final = (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS)
 def streams_group_heartbeat(
     broker: Broker, context: Context, request: StreamsGroupHeartbeatRequest
 ) -> Reply[StreamsGroupHeartbeatResponse]:
-    """Answered once what it changed is replicated. Members are shown under their address as Java writes it."""
+    """Process a heartbeat and respond once its changes are replicated. Hosts use Java's `/address` format."""
     if not broker.groups.serves("streams"):
         return refused_beat(ErrorCode.UNSUPPORTED_VERSION).response
     try:
@@ -61,7 +61,7 @@ async def _later(broker: Broker, context: Context, beat: Awaitable[Beat]) -> Str
 
 
 async def _with_topics(broker: Broker, context: Context, beat: Beat) -> StreamsGroupHeartbeatResponse:
-    """The response, after the missing topics were created; or it says why they cannot be."""
+    """Create the missing internal topics and add any failures to the response's status."""
     why = _not_allowed(context, beat.missing)
     if beat.missing and not why:
         why = await _create(broker, beat.missing)
@@ -73,7 +73,7 @@ async def _with_topics(broker: Broker, context: Context, beat: Beat) -> StreamsG
 
 
 def _not_allowed(context: Context, topics: Sequence[NewTopic]) -> list[str]:
-    """Which topics may not be created for who asks."""
+    """Return an error message for each topic that the client may not create."""
     access = context.access
     if access is None:
         return []
@@ -81,7 +81,7 @@ def _not_allowed(context: Context, topics: Sequence[NewTopic]) -> list[str]:
 
 
 async def _create(broker: Broker, topics: Sequence[NewTopic]) -> list[str]:
-    """Why topics cannot be created, one by one; nothing where they were."""
+    """Create the topics and return an error message for each failure."""
     request = CreateTopicsRequest(topics=list(topics), timeout_ms=CREATION_WAIT_MS)
     try:
         response: CreateTopicsResponse = await broker.controller.send(request, timeout_ms=CREATION_WAIT_MS)

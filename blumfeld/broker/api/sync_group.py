@@ -1,4 +1,4 @@
-"""SyncGroup 0–5: a member's assignment (KIP-345 static members, KIP-559 protocol type and name)."""
+"""SyncGroup 0–5: distribute a classic group's assignment (KIP-345 static members, KIP-559 protocol fields)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ FIRST_VERSION_WITH_PROTOCOL = 5
 
 
 def sync_group(broker: Broker, context: Context, request: SyncGroupRequest) -> Reply[SyncGroupResponse]:
-    """Parked until the leader has assigned. Type and name of the protocol are required where there are fields."""
+    """Respond once the leader has sent the assignment. Version 5 requires the protocol type and name."""
     if context.api_version >= FIRST_VERSION_WITH_PROTOCOL and None in (request.protocol_type, request.protocol_name):
         return refused_sync(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
     return broker.groups.sync_group(request)

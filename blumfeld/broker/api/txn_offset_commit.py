@@ -1,9 +1,9 @@
-"""TxnOffsetCommit 0–5: store a group's positions that become valid when a transaction commits.
+"""TxnOffsetCommit 0–5: store offsets that take effect when a transaction commits (KIP-98).
 
-KIP-98, with leader epochs (KIP-320, version 2), the membership that fences zombies (KIP-447, version 3) and the group
-joining the transaction by the commit itself (KIP-890, version 5). Before the first commit of a transaction its
-coordinator is asked whether the group's partition of `__consumer_offsets` belongs to it. Partitions that do not exist
-are refused one by one, the others are committed.
+Version 2 adds leader epochs (KIP-320) and version 3 adds group membership for zombie fencing (KIP-447). From version 5,
+the commit itself adds the group to the transaction (KIP-890). Before a transaction's first commit, the transaction
+coordinator verifies that it includes the group's `__consumer_offsets` partition. Unknown partitions fail individually
+while the others are committed.
 """
 
 from __future__ import annotations
@@ -26,16 +26,16 @@ if TYPE_CHECKING:
     from blumfeld.cluster.metadata.topics import TopicsImage
 
 FIRST_VERSION_THAT_KNOWS_LOADING = 2
-"""Older producers may end at COORDINATOR_LOAD_IN_PROGRESS (KAFKA-7296)."""
+"""The first version whose clients handle COORDINATOR_LOAD_IN_PROGRESS (KAFKA-7296)."""
 FIRST_VERSION_THAT_KNOWS_ABORTABLE = 4
 FIRST_VERSION_THAT_ADDS = 5
-"""From this version on the commit adds the group to the transaction; before, AddOffsetsToTxn does."""
+"""The first version in which the commit adds the group to the transaction, replacing AddOffsetsToTxn."""
 
 
 def txn_offset_commit(
     broker: Broker, context: Context, request: TxnOffsetCommitRequest
 ) -> Reply[TxnOffsetCommitResponse]:
-    """Commit what exists; waits for the transaction's coordinator where it has to be asked, and for replication."""
+    """Commit the offsets of existing partitions, after verifying the transaction if necessary."""
     version = context.api_version
     known = _known(broker.image.topics, request)
     if not known.topics:
@@ -78,7 +78,7 @@ def _known(topics: TopicsImage, request: TxnOffsetCommitRequest) -> OffsetCommit
 
 
 def _begin(broker: Broker, request: TxnOffsetCommitRequest, version: int) -> Transaction | ErrorCode:
-    """What is written in; with a verification, the coordinator is to be asked before."""
+    """Return the transaction to write in, or an error. If it has a verification, the coordinator must confirm it."""
     if not request.group_id:
         return ErrorCode.INVALID_GROUP_ID
     producer = request.producer_id, request.producer_epoch
@@ -121,7 +121,7 @@ def _refused(known: OffsetCommitRequest, error: ErrorCode) -> OffsetCommitRespon
 
 
 def _answer(request: TxnOffsetCommitRequest, known: OffsetCommitResponse, version: int) -> TxnOffsetCommitResponse:
-    """The answer for all that was asked. What `known` does not tell of does not exist."""
+    """Build a response for every requested partition. Partitions missing from `known` do not exist."""
     errors = {(topic.name, p.partition_index): p.error_code for topic in known.topics for p in topic.partitions}
 
     def answer(topic: str, index: int) -> TxnOffsetCommitResponse.Topic.Partition:

@@ -1,7 +1,4 @@
-"""UnregisterBroker 0: a broker is forgotten for good (KIP-631).
-
-The controller decides; this broker passes the request on.
-"""
+"""UnregisterBroker 0: remove a broker's registration from the cluster (KIP-631)."""
 
 from __future__ import annotations
 
@@ -17,6 +14,6 @@ if TYPE_CHECKING:
 async def unregister_broker(
     broker: Broker, context: Context, request: UnregisterBrokerRequest
 ) -> UnregisterBrokerResponse:
-    """Pass the request on."""
+    """Forward the request to the controller."""
     response: UnregisterBrokerResponse = await forward(broker, context, request)
     return response

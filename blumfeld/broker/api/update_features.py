@@ -1,7 +1,4 @@
-"""UpdateFeatures 0–2: finalized feature levels move (KIP-584, KIP-778).
-
-The controller decides; this broker passes the request on.
-"""
+"""UpdateFeatures 0–2: change the finalized feature levels (KIP-584, KIP-778)."""
 
 from __future__ import annotations
 
@@ -15,6 +12,6 @@ if TYPE_CHECKING:
 
 
 async def update_features(broker: Broker, context: Context, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse:
-    """Pass the request on."""
+    """Forward the request to the controller."""
     response: UpdateFeaturesResponse = await forward(broker, context, request, request.timeout_ms)
     return response

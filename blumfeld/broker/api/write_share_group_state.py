@@ -1,4 +1,4 @@
-"""WriteShareGroupState 0–1: a leader has a share group's state kept (KIP-932), with what is done with (1, KIP-1226)."""
+"""WriteShareGroupState 0–1: persist share-partition state (KIP-932) and completed delivery counts (KIP-1226)."""
 
 from __future__ import annotations
 
@@ -18,5 +18,5 @@ if TYPE_CHECKING:
 def write_share_group_state(
     broker: Broker, context: Context, request: WriteShareGroupStateRequest
 ) -> Reply[WriteShareGroupStateResponse]:
-    """An answer for each partition."""
+    """Write the state of each partition through the share coordinator."""
     return answer_each(broker, request, WriteShareGroupStateResponse, ShareCoordinator.write)

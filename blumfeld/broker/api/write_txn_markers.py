@@ -1,8 +1,8 @@
-"""WriteTxnMarkers (key 27), versions 1–2: write how transactions ended into partitions led here (KIP-98).
+"""WriteTxnMarkers (key 27), versions 1–2: write commit and abort markers to local leader partitions (KIP-98).
 
-KIP-1228 transaction versions (2), which decide how leaders check the epoch; version 1 has those before epochs rose.
-
-Asked by transaction coordinators of the cluster, and by administrators who abort a transaction that hangs.
+Version 2 carries the transaction version, which determines how the producer epoch is checked (KIP-1228). Version 1
+implies a transaction version without epoch bumps. The request is sent by transaction coordinators, and by
+administrators to abort a hanging transaction.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _Answer = WriteTxnMarkersResponse.Marker
 def write_txn_markers(
     broker: Broker, context: Context, request: WriteTxnMarkersRequest
 ) -> Reply[WriteTxnMarkersResponse]:
-    """Write them all; answer when all in-sync replicas have each of them, or it was refused."""
+    """Write the markers and respond once each is replicated to the ISR or has failed."""
     writer = MarkerWriter(broker.replicas, broker.groups, broker.purgatory, broker.env.clock, broker.config)
     replies = [(marker.producer_id, writer.write(_markers(marker))) for marker in request.markers]
     finished = [(producer_id, reply) for producer_id, reply in replies if isinstance(reply, Mapping)]
@@ -46,14 +46,14 @@ def _markers(marker: WriteTxnMarkersRequest.Marker) -> Markers:
 
 
 async def _wait(replies: Iterable[tuple[int, Errors | Awaitable[Errors]]]) -> WriteTxnMarkersResponse:
-    """One after the other: all of them are on their way already."""
+    """Await the writes in order. They all run concurrently already."""
     return _respond(
         [(producer_id, reply if isinstance(reply, Mapping) else await reply) for producer_id, reply in replies]
     )
 
 
 def _respond(written: Iterable[tuple[int, Errors]]) -> WriteTxnMarkersResponse:
-    """By producer: clients know no other key, though one may have had several markers."""
+    """Group the results by producer ID, the only key in the response, even if a producer had several markers."""
     producers: dict[int, dict[str, dict[int, int]]] = {}
     for producer_id, errors in written:
         topics = producers.setdefault(producer_id, {})
