@@ -324,5 +324,5 @@ async def _wait_for_disk(work: _Produce, replicated: asyncio.Future[ProduceRespo
     for (_, answer), outcome in zip(work.flushes, outcomes, strict=True):
         if isinstance(outcome, BaseException):
             _refuse(answer, ErrorCode.KAFKA_STORAGE_ERROR)
-            answer.error_message = f"the records could not be made durable: {outcome}"
+            answer.error_message = f"The records could not be flushed to disk: {outcome}"
     return response

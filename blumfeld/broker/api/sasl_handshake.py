@@ -22,8 +22,8 @@ def sasl_handshake(_: object, context: Context, request: SaslHandshakeRequest) -
     """Reject the request, and log a warning if the client appears to use the wrong security protocol."""
     if context.principal == ANONYMOUS and request.mechanism != WHICH_ONES:
         _log.warning(
-            "%s (client id %r) wants to log in by %r at listener %s, where nobody has to: it needs another"
-            " security.protocol (PLAINTEXT or SSL), or another port",
+            "Client %s (client ID %r) requested SASL mechanism %r on listener %s, which does not use SASL. "
+            "Set the client's security.protocol to PLAINTEXT or SSL, or use another port",
             context.client_host,
             context.client_id[:100],
             request.mechanism[:50],

@@ -75,7 +75,9 @@ def share_fetch(
     assert request.member_id is not None
     if request.is_renew_ack and (request.max_bytes or request.min_bytes or request.max_records or request.max_wait_ms):
         return _refused(
-            ErrorCode.INVALID_REQUEST, "With is_renew_ack nothing can be fetched: all limits and the time must be 0."
+            ErrorCode.INVALID_REQUEST,
+            "A request with IsRenewAck set cannot fetch records: MaxBytes, MinBytes, MaxRecords and "
+            "MaxWaitMs must be 0.",
         )
     member = MemberKey(request.group_id, request.member_id)
     said = [((t.topic_id, p.partition_index), p.acknowledgement_batches) for t in request.topics for p in t.partitions]

@@ -77,7 +77,7 @@ def _not_allowed(context: Context, topics: Sequence[NewTopic]) -> list[str]:
     access = context.access
     if access is None:
         return []
-    return [f"{t.name}: not allowed to CREATE it" for t in topics if not access.may_create_topic(t.name)]
+    return [f"{t.name}: not authorized to CREATE the topic" for t in topics if not access.may_create_topic(t.name)]
 
 
 async def _create(broker: Broker, topics: Sequence[NewTopic]) -> list[str]:
