@@ -1,10 +1,10 @@
-"""Log end reports: a broker tells the controller where its logs of leaderless partitions end.
+"""Encodes the reports in which a broker sends the log end offsets of its leaderless partitions to the controller.
 
-The controller compares the reports when no ISR or ELR member can lead (`controller/unclean_recovery.py`). A report is
-a tagged field of BrokerHeartbeat that Apache Kafka does not define, so other controllers skip it. Heartbeats are used
+The controller compares the reports when no ISR or ELR member can lead (`controller/unclean_recovery.py`). A report is a
+tagged field of BrokerHeartbeat that Apache Kafka does not define, so other controllers skip it. Heartbeats are used
 because they are already authenticated and reach the controller before a broker is unfenced.
 
-Invariants
+Invariants:
 - Every heartbeat has the field, even when it is empty. A heartbeat without it comes from a broker that cannot report.
 - An entry names the leader epoch in which the partition has no leader. No replica appends or truncates in that epoch,
   so the entry is valid for exactly as long as the partition stays in it.
@@ -18,17 +18,17 @@ import struct
 from typing import Final, NamedTuple
 
 LOG_ENDS_TAG: Final = 10_000
-"""Far above the tags that Apache Kafka assigns, which count up from 0."""
+"""The tag of the report field. It is far above Apache Kafka's tags, which count up from 0."""
 UNUSABLE: Final = -2
 """`LogEnd.last_epoch` of a replica that lost records. Its `end_offset` is where the log ended before the loss."""
 
 MAX_ENTRIES: Final = 100_000
-"""Limits a report to 3.6 MB."""
+"""The maximum number of entries in one report, which limits its size to 3.6 MB."""
 
 _ENTRY: Final = struct.Struct(">16siiiq")
 
 PartitionKey = tuple[bytes, int]
-"""Topic id and partition index."""
+"""A topic ID and a partition index."""
 
 
 class LogEnd(NamedTuple):

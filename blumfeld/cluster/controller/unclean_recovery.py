@@ -1,22 +1,22 @@
-"""Choosing a leader by comparing logs, when no ISR or ELR member can lead (unclean recovery, KIP-966).
+"""Chooses a leader by comparing logs when no ISR or ELR member can lead (unclean recovery, KIP-966).
 
 The best log is the one whose last record has the highest leader epoch and, among those, the highest end offset. It
 holds every committed record that any other log holds. Brokers report their log ends in heartbeats (`log_ends.py`).
 
-A candidate is a replica that held every committed record when it left the ISR or ELR, but may have lost some since.
-The metadata lists the candidates as the last known ELR.
+A candidate is a replica that held every committed record when it left the ISR or ELR, but may have lost some since. The
+metadata lists the candidates as the last known ELR.
 
-Invariants
+Invariants:
 - An automatic election waits for every candidate whose log may still exist, so the start order does not matter.
 - If another replica has a better log than every candidate, the candidates may have lost records. The election then
   waits for all replicas.
-- A killed broker cannot always tell that its log was shortened. While other replicas are offline, a candidate that has
-  just started therefore waits one session timeout for them, unless a second replica has the same records.
+- A killed broker cannot always detect that its log was shortened. While other replicas are offline, a candidate that
+  has just started therefore waits one session timeout for them, unless a second replica has the same records.
 - An automatic election needs evidence that the winner is complete: a candidate's log survived, or the winner ends
-  exactly where a candidate's lost log ended at its clean shutdown. A blank log counts as a survivor only if no
-  other replica has records.
-- An unclean election waits only for the reports of active brokers, which are already on their way.
-- The log of a broker that sends no reports (Apache Kafka, older Blumfeld) is taken to be intact.
+  exactly where a candidate's lost log ended at its clean shutdown. An empty log counts as a survivor only if no other
+  replica has records.
+- An unclean election waits only for the reports of active brokers, which arrive with their next heartbeat.
+- The log of a broker that sends no reports (Apache Kafka, older Blumfeld) is assumed to be intact.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 
 
 class Status(Enum):
-    """What the controller knows about the log of a replica."""
+    """The state of a replica's log, as known to the controller."""
 
     REPORTED = auto()
     """The broker is active and has reported the end of the log."""
@@ -94,7 +94,7 @@ def survey(
 def choose_automatically(
     replicas: Sequence[Replica], candidates: Sequence[int], has_just_started: Callable[[int], bool]
 ) -> int:
-    """Return the replica that can lead without an operator's consent, or NO_LEADER."""
+    """Return the replica that can be elected without enabling unclean elections, or NO_LEADER."""
     surviving = [replica for replica in replicas if replica.status is not Status.LOST]
     absent = {replica.id for replica in surviving if replica.status is Status.OFFLINE}
     if not absent.isdisjoint(candidates):
@@ -133,7 +133,7 @@ def _best(replicas: Sequence[Replica], candidates: Sequence[int]) -> Replica | N
     """Return the best active replica. Ties go to candidates, in replica order, which keeps leaders balanced."""
     active = [replica for replica in replicas if replica.status not in (Status.OFFLINE, Status.LOST)]
     if len(active) == 1:
-        return active[0]  # there is nothing to compare it with, so its report is not needed
+        return active[0]  # A single replica needs no comparison, so its report is not required.
     if not active or any(replica.status is Status.AWAITED for replica in active):
         return None
     reported = [replica for replica in active if replica.status is Status.REPORTED]
@@ -144,7 +144,7 @@ def _best(replicas: Sequence[Replica], candidates: Sequence[int]) -> Replica | N
     unknown = next(replica for replica in active if replica.status is Status.UNKNOWN)
     if best is None:
         return unknown
-    # These two logs cannot be compared. A blank log loses, and otherwise the order of the candidates decides.
+    # These two logs cannot be compared. An empty log loses; otherwise the order of the candidates decides.
     if best.end_offset == 0 and (unknown.id in candidates or best.id not in candidates):
         return unknown
     return min(best, unknown, key=active.index)

@@ -19,12 +19,12 @@ if TYPE_CHECKING:
 _log = logging.getLogger("blumfeld.cluster.corrupt_batches")
 
 STUCK_AFTER_FETCHES: Final = 3
-"""The leader checks its log when a follower has fetched the same records this many times more."""
+"""The number of repeated fetches at one offset after which the leader checks its log for corruption."""
 _CHECKED_BYTES: Final = 1 << 20
 
 
 def report_on_follower(partition: Partition, cause: str) -> None:
-    """Log that this follower cannot get past its log end offset."""
+    """Log that this follower cannot replicate past its log end offset because of a corrupt batch."""
     name, offset = partition.log.topic_partition, partition.log_end_offset
     _log.error(
         "Cannot replicate %s from offset %d into %s: the leader has a corrupt batch (%s). Find the segment file by "

@@ -1,6 +1,6 @@
-"""The replicas of one broker, wired to their fetchers, ISR changes, directory assignments and the purgatory.
+"""Connects a broker's replica manager to its fetchers, ISR changes, directory assignments and purgatory.
 
-Owns the composition and the ISR turn. `launch/broker_role.py` starts and stops it.
+It also schedules the periodic check for lagging followers.
 """
 
 from __future__ import annotations
@@ -31,17 +31,17 @@ if TYPE_CHECKING:
 
 
 class DataPlane:
-    """Replication on one broker.
+    """The replication components of one broker.
 
     Args:
-        env: clock and network.
-        config: the broker's options.
-        node_id: this broker.
-        logs: its logs, open.
-        purgatory: where requests wait.
-        channel: the way to the controller.
-        listener: the name of the inter-broker listener.
-        access: how brokers are let in there.
+        env: Provides the clock and the network.
+        config: The broker's configuration.
+        node_id: The broker's ID.
+        logs: The broker's open log manager.
+        purgatory: The purgatory that holds delayed requests.
+        channel: The channel to the active controller.
+        listener: The name of the inter-broker listener.
+        access: The security settings for connecting to that listener.
     """
 
     def __init__(
@@ -82,13 +82,13 @@ class DataPlane:
         self._pace = Pace(env.clock.monotonic)
 
     def registered(self, broker_epoch: int) -> None:
-        """The controller knows this broker under `broker_epoch` from now on: fetch, propose, allocate with it."""
+        """Use a new broker epoch for fetches and controller requests after this broker has registered."""
         self.membership.broker_epoch = broker_epoch
         self._channel.broker_epoch = broker_epoch
         self._fetchers.registered()
 
     def reconfigure(self, config: Config, image: MetadataImage) -> None:
-        """Dynamic configs have changed."""
+        """Rebuild the replication throttles after a dynamic config change."""
         sending = fetching = None
         if _has_throttle(image.configs.cluster_defaults) or _has_throttle(image.configs.of_broker(self._node_id)):
             from blumfeld.cluster.replica.replication_throttle import throttles
@@ -98,8 +98,10 @@ class DataPlane:
         self._fetchers.throttle(fetching)
 
     def starting(self) -> Generator[None, None, None]:
-        """The metadata has caught up with our registration: lead and follow what it says from now on. Step by step, and
-        no metadata may be applied before it is through."""
+        """Start leading and following partitions, once the metadata has caught up with this broker's registration.
+
+        The generator yields between partitions. No metadata may be applied until it is exhausted.
+        """
         yield from self.replicas.beginning()
         self._schedule_turn()
 
@@ -111,7 +113,7 @@ class DataPlane:
         self._turn = asyncio.get_running_loop().call_later(self.replicas.isr_turn_s, self._isr_turn)
 
     async def stop(self) -> None:
-        """Fetch and propose nothing any more. The logs stay open: they are the log manager's."""
+        """Stop fetching and stop sending controller requests. The logs stay open, because the log manager owns them."""
         if self._turn is not None:
             self._turn.cancel()
             self._turn = None

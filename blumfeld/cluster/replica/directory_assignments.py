@@ -1,12 +1,12 @@
-"""Telling the controller in which log directory each replica lies (KIP-858).
+"""Reports the log directory of each replica to the controller (KIP-858).
 
-Owns the replicas whose directory the metadata does not know, or knows wrongly. Where a broker has one directory the
-controller knows by itself, and nothing is ever sent.
+Only replicas whose directory is missing or wrong in the metadata are reported. The controller infers the directory of a
+broker that has only one.
 
-Invariants
-- One AssignReplicasToDirs request is in flight at a time, with everything that was noted until it left.
-- What was not taken for certain is sent again; what is noted anew for a replica replaces what was noted before.
-- No task runs while nothing is noted.
+Invariants:
+- At most one AssignReplicasToDirs request is in flight.
+- An assignment is sent again until it is acknowledged. A newer assignment of a replica replaces the older one.
+- No task runs while no assignment is pending.
 """
 
 from __future__ import annotations
@@ -37,11 +37,11 @@ _Replica = tuple[bytes, int]
 
 
 class DirectoryAssignments:
-    """What the controller shall know about this broker's directories.
+    """The directory assignments that the controller has not acknowledged yet (Kafka's `AssignmentsManager`).
 
     Args:
-        channel: the way to the controller.
-        membership: who we are.
+        channel: The channel to the active controller.
+        membership: This broker's ID and epoch.
     """
 
     def __init__(self, channel: ControllerChannel, membership: Membership) -> None:
@@ -53,19 +53,19 @@ class DirectoryAssignments:
         self._acknowledged = asyncio.Event()
 
     def note(self, topic_id: bytes, index: int, directory_id: bytes) -> None:
-        """The replica of that partition lies in this directory."""
+        """Queue the assignment of a replica to a log directory."""
         self._noted[topic_id, index] = directory_id
         if self._sender is None and not self._stopped:
             self._sender = asyncio.get_running_loop().create_task(self._send())
 
     async def lost_replicas_reported(self) -> None:
-        """Wait until the controller has acknowledged every replica that was noted as lost."""
+        """Wait until the controller has acknowledged every replica that was reported as lost."""
         while LOST_DIRECTORY in self._noted.values():
             self._acknowledged.clear()
             await self._acknowledged.wait()
 
     async def stop(self) -> None:
-        """Send nothing any more."""
+        """Cancel the sender task. Assignments submitted afterwards are not sent."""
         self._stopped = True
         if self._sender is not None:
             self._sender.cancel()
@@ -105,7 +105,7 @@ class DirectoryAssignments:
         )
 
     def _settle(self, sent: dict[_Replica, bytes], response: AssignReplicasToDirsResponse) -> None:
-        """Forget what the controller has answered; a refusal means that the partition is not ours, or is gone."""
+        """Remove the acknowledged assignments. A partition error is final: the replica was moved or deleted."""
         for directory in response.directories:
             for topic in directory.topics:
                 for answer in topic.partitions:

@@ -1,13 +1,10 @@
-"""What a leader knows of its followers.
+"""Tracks a leader's view of its followers and of the brokers in the cluster.
 
-Owns one `Follower` per remote replica: how far it has fetched, when it was last caught up, and which incarnation
-(broker epoch) it was. `Membership` is the leader's view of the cluster's brokers, shared by all partitions.
-
-Invariants
-- A follower's log end offset is what it asked to fetch from, never what was sent to it: it has written all below.
-- A fetch of an earlier incarnation changes nothing: neither of one older than the metadata's (KIP-903), nor of one
-  older than that which fetched last, for a late request may come after its successor's.
-- `last_caught_up` never goes back within a leader epoch.
+Invariants:
+- A follower's log end offset is the offset that it last fetched from, not the end of the records sent to it.
+- A fetch with a stale broker epoch has no effect. An epoch is stale if it is older than the one in the metadata
+  (KIP-903) or in the previous fetch, since a delayed request can arrive after one from the restarted broker.
+- `last_caught_up` never decreases within a leader epoch.
 """
 
 from __future__ import annotations
@@ -23,14 +20,15 @@ if TYPE_CHECKING:
 UNKNOWN_OFFSET: Final = -1
 NEVER: Final = float("-inf")
 NO_BROKER_EPOCH: Final = -1
-"""A follower that does not say which incarnation it is (Fetch before version 15): not checked."""
+"""The broker epoch of a follower that does not send one (Fetch before version 15). It is not validated."""
 
 
 class Membership:
-    """Which brokers there are, as far as replication asks. `ReplicaManager` replaces `cluster` with each image.
+    """This broker's identity and its view of the other brokers, shared by all partitions.
 
-    `last_fetch` is when each broker last fetched anything from here: an incremental fetch names only the partitions
-    that moved, and is a sign of life for all the others. `access`: how brokers are let in by each other.
+    `ReplicaManager` replaces `cluster` with each metadata image. `last_fetch` is the time of each broker's last fetch
+    request; an incremental fetch omits idle partitions but still shows that their follower is alive. `access` holds the
+    security settings for inter-broker connections.
     """
 
     __slots__ = (
@@ -49,38 +47,38 @@ class Membership:
         self.node_id = node_id
         self.cluster = cluster
         self.broker_epoch = NO_BROKER_EPOCH
-        """Our own, once we are registered."""
+        """This broker's epoch, once it has registered."""
         self.isr_expands = self.isr_shrinks = 0
-        """How often partitions led here came to have more replicas in sync, or fewer."""
+        """The number of ISR expansions and shrinks of the partitions that this broker leads."""
         self.last_fetch: dict[int, float] = {}
         self.unreachable: set[int] = set()
-        """Leaders we follow whose connection broke and which have not answered since."""
+        """The leaders whose fetch connection failed and that have not responded since."""
 
     def alive_epoch(self, broker_id: int) -> int | None:
-        """The broker epoch of a registered, unfenced broker."""
+        """Return a broker's epoch, or None if the broker is fenced or not registered."""
         broker = self.cluster.brokers.get(broker_id)
         return None if broker is None or broker.fenced else broker.epoch
 
     def registered_epoch(self, broker_id: int) -> int:
-        """The newest incarnation of a broker that the metadata knows, fenced or not; −1 for none."""
+        """Return a broker's epoch in the metadata, even if it is fenced, or -1 if it is not registered."""
         broker = self.cluster.brokers.get(broker_id)
         return NO_BROKER_EPOCH if broker is None else broker.epoch
 
     def may_join_isr(self, broker_id: int, broker_epoch: int | None) -> bool:
-        """Unfenced, not shutting down, and the very incarnation that fetched."""
+        """Return whether a broker is active and registered with the epoch that it sent in its fetch."""
         broker = self.cluster.brokers.get(broker_id)
         if broker is None or not broker.active or broker_epoch is None:
             return False
         return broker_epoch in (NO_BROKER_EPOCH, broker.epoch)
 
     def has_online_directory(self, broker_id: int, directory: bytes) -> bool:
-        """Whether the broker still reads and writes what lies in that log directory."""
+        """Return whether the given log directory of a broker is online."""
         broker = self.cluster.brokers.get(broker_id)
         return broker is not None and broker.has_online_directory(directory)
 
 
 class Follower:
-    """One remote replica, in the eyes of the leader."""
+    """The leader's record of one follower's replication progress."""
 
     __slots__ = (
         "broker_epoch",
@@ -98,7 +96,7 @@ class Follower:
         self.forget(NEVER)
 
     def forget(self, last_caught_up: float) -> None:
-        """Start anew: this broker has just become leader, and the follower has not fetched yet."""
+        """Reset the follower's progress to unknown, as it is before its first fetch."""
         self.log_end_offset = UNKNOWN_OFFSET
         self.log_start_offset = UNKNOWN_OFFSET
         self.last_fetch_leader_end = UNKNOWN_OFFSET
@@ -106,17 +104,17 @@ class Follower:
         self.last_caught_up = last_caught_up
         self.broker_epoch: int | None = None
         self.repeated_fetches = 0
-        """How often in a row it has fetched the same offset again although the leader had records there."""
+        """The number of consecutive repeated fetches at one offset although the leader had records there."""
 
     def new_epoch(self, leader_end_offset: int, now: float) -> None:
-        """The same leader in a new leader epoch, for a member of the ISR."""
+        """Reset the lag timers of an ISR member when the same leader starts a new leader epoch."""
         self.last_fetch_leader_end = leader_end_offset
         self.last_fetch = self.last_caught_up = now
 
     def fetched(
         self, offset: int, log_start_offset: int, leader_end_offset: int, broker_epoch: int, now: float
     ) -> None:
-        """A fetch from `offset` came while the leader's log ended at `leader_end_offset`."""
+        """Record a fetch from `offset` that arrived while the leader's log ended at `leader_end_offset`."""
         if offset >= leader_end_offset:
             self.last_caught_up = max(self.last_caught_up, now)
         elif offset >= self.last_fetch_leader_end:
@@ -130,7 +128,7 @@ class Follower:
         self.broker_epoch = broker_epoch
 
     def is_caught_up(self, leader_end_offset: int, now: float, max_lag_s: float) -> bool:
-        """At the leader's end, or was there no longer than `max_lag_s` ago."""
+        """Return whether the follower is at the leader's log end offset, or was caught up within `max_lag_s`."""
         return self.log_end_offset == leader_end_offset or now - self.last_caught_up <= max_lag_s
 
     def __repr__(self) -> str:

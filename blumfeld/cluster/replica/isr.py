@@ -1,21 +1,14 @@
-"""The in-sync replicas of a partition that is led here, with a change that the controller has not committed yet.
+"""Tracks a partition's committed ISR and at most one proposed change that the controller has not committed yet.
 
-Owns the committed ISR, and at most one proposed change. The controller decides: a proposal is sent as AlterPartition,
-and metadata or the answer settles it.
+A proposal ends when the controller commits it, when it is rejected with INELIGIBLE_REPLICA or OPERATION_NOT_ATTEMPTED,
+or when metadata with a new partition epoch arrives. After a retriable error it is sent again.
 
-Invariants
-- At most one proposal at a time; it carries the leader epoch and partition epoch it was made in.
-- `maximal` ⊇ what the controller may take for the ISR at any moment: a replica that joins counts as soon as it is
-  proposed, one that leaves counts until that is committed. The high watermark waits for all of `maximal` (KIP-497).
-- After an answer that says neither yes nor no (fenced, unknown, …) the proposal stays: only metadata settles it.
-
-A proposal's way:
-
-    (none) ── expand / shrink ──> proposed ── answer: committed ──────────────────> (none)
-                                     │  ├──── INELIGIBLE_REPLICA, OPERATION_NOT_ATTEMPTED ──> (none, as before)
-                                     │  ├──── retriable, or no answer ──> proposed, sent again
-                                     │  └──── any other refusal ──> proposed, until
-                                     └──────── metadata (new partition epoch) ──> (none)
+Invariants:
+- There is at most one proposal at a time. It carries the leader epoch and partition epoch in which it was made.
+- The maximal ISR contains every replica that the controller may consider in sync: a joining replica as soon as it is
+  proposed, and a leaving replica until its removal is committed. The high watermark waits for all of them (KIP-497).
+- After an error that leaves the outcome unknown, such as FENCED_LEADER_EPOCH, the proposal stays until new metadata
+  arrives.
 """
 
 from __future__ import annotations
@@ -31,7 +24,7 @@ if TYPE_CHECKING:
     from blumfeld.cluster.replica.partition import Partition
 
 REFUSED_AND_NOT_APPLIED: Final = frozenset({ErrorCode.INELIGIBLE_REPLICA, ErrorCode.OPERATION_NOT_ATTEMPTED})
-"""The controller said that our partition epoch is right and that nothing was changed."""
+"""The errors that guarantee that the controller did not apply the proposal."""
 
 WAIT_FOR_METADATA: Final = frozenset(
     {
@@ -43,7 +36,7 @@ WAIT_FOR_METADATA: Final = frozenset(
         ErrorCode.NEW_LEADER_ELECTED,
     }
 )
-"""Whether the change was applied is not known, or our view is old: the maximal ISR is kept until metadata arrives."""
+"""The errors after which the local state may be stale, so the maximal ISR is kept until new metadata arrives."""
 
 
 _NOBODY: Final[frozenset[int]] = frozenset()
@@ -51,23 +44,23 @@ _NOBODY: Final[frozenset[int]] = frozenset()
 
 @lru_cache(maxsize=1000)
 def _set_of(members: tuple[int, ...]) -> frozenset[int]:
-    """The same object for thousands of partitions: few of them differ in who is in sync."""
+    """Return a shared frozenset of the members. This saves memory, because most partitions have the same few ISRs."""
     return frozenset(members)
 
 
 class IsrProposal(NamedTuple):
-    """A change of the ISR as it is sent to the controller. Compared by identity: see `Isr.is_current`."""
+    """An ISR change to send to the controller. Proposals are compared by identity in `Isr.is_current`."""
 
     partition: Partition
     leader_epoch: int
     partition_epoch: int
     isr: tuple[tuple[int, int], ...]
-    """(broker id, broker epoch; −1 where not known)."""
+    """The proposed members as (broker ID, broker epoch) pairs. The epoch is -1 if it is unknown."""
     leader_recovery_state: int
 
 
 class Answered(Enum):
-    """What became of a proposal."""
+    """The outcome of an ISR proposal."""
 
     COMMITTED = auto()
     ROLLED_BACK = auto()
@@ -76,7 +69,7 @@ class Answered(Enum):
 
 
 class Isr:
-    """Committed members and the change under way."""
+    """The committed ISR of a partition and its pending change."""
 
     __slots__ = ("committed", "heard_of", "maximal", "proposal", "unfit")
 
@@ -84,33 +77,33 @@ class Isr:
         self.commit(committed)
 
     def commit(self, members: Iterable[int]) -> None:
-        """The controller's word, from metadata or an answer; whatever was proposed is settled."""
+        """Set the ISR that the controller has committed, and drop any pending proposal."""
         self.committed = self.maximal = _set_of(tuple(members))
         self.proposal: IsrProposal | None = None
         self.unfit = _NOBODY
-        """Whom the controller would not have, by newer metadata than ours: others go first until we hear why."""
+        """The brokers that the controller rejected as ineligible. Other followers are proposed first."""
         self.heard_of = _NOBODY
-        """Of whom metadata told since the proposal: what the controller refuses them for may be over already."""
+        """The brokers whose registration changed since the proposal. A rejection of them may already be outdated."""
 
     def hear_of(self, brokers: Iterable[int]) -> None:
-        """The metadata has more to say of these: who was refused may be proposed again."""
+        """Allow previously rejected brokers to be proposed again, because their registration has changed."""
         if self.unfit:
             self.unfit = self.unfit.difference(brokers)
         if self.proposal is not None:
             self.heard_of = self.heard_of.union(brokers)
 
     def propose(self, proposal: IsrProposal) -> None:
-        """A change that the controller shall commit."""
+        """Set the pending proposal and add its members to the maximal ISR."""
         assert self.proposal is None, "one ISR change at a time"
         self.proposal = proposal
         self.maximal = self.committed.union([member for member, _ in proposal.isr])
 
     def is_current(self, proposal: IsrProposal) -> bool:
-        """Whether `proposal` is the very one under way: answers to any other are late."""
+        """Return whether `proposal` is the pending one. Responses to any other proposal are stale."""
         return self.proposal is proposal
 
     def refused(self, error: ErrorCode) -> Answered:
-        """The controller, or the way to it, refused the proposal under way."""
+        """Apply an error to the pending proposal and return the outcome."""
         if error in REFUSED_AND_NOT_APPLIED:
             unfit = self.unfit | (self.maximal - self.committed - self.heard_of)
             self.commit(self.committed)

@@ -1,19 +1,16 @@
-"""What leading a partition means: followers, the in-sync replicas, and how far records are committed.
+"""Implements the leader's side of replication: follower progress, ISR changes and the high watermark.
 
-Owns the followers (`follower_state.py`) and the ISR with a change under way (`isr.py`) of one partition, and the rules
-that connect them with the high watermark. Follower replicas have one too, with no followers in it.
+This module does no I/O and has no timers. A follower replica also has a `LeaderState`, with no followers in it.
 
-Must never know the network, timers, or who waits.
-
-Invariants
-- The high watermark is the smallest log end offset over the *maximal* ISR and all that are about to join it; it stands
-  still while the committed ISR is smaller than min.insync.replicas, and never goes back within a leader epoch.
-- A follower is proposed for the ISR when it has fetched up to the high watermark *and* to the start of this leader
-  epoch, and the metadata knows that very incarnation as unfenced and its log directory as online. (Below the start of
-  the epoch there may be committed records above the high watermark that is known here.)
-- A member is proposed to leave when it has not been caught up for replica.lag.time.max.ms.
-- Nothing is proposed while a proposal is under way.
-- What was learned of a follower counts only while nobody else can have led since.
+Invariants:
+- The high watermark is the smallest log end offset of the maximal ISR and of the caught-up followers that may join it.
+  It does not advance while the committed ISR is below min.insync.replicas, and never decreases within a leader epoch.
+- A follower is proposed for the ISR once it has reached both the high watermark and the start of this leader epoch, its
+  broker is active with the same broker epoch, and its log directory is online. The epoch start matters because earlier
+  records may be committed although they are above the local high watermark.
+- A member is proposed for removal when it has not been caught up for replica.lag.time.max.ms.
+- No change is proposed while another is pending.
+- A follower's progress is discarded if another broker may have been leader since it was recorded.
 """
 
 from __future__ import annotations
@@ -32,20 +29,20 @@ if TYPE_CHECKING:
     from blumfeld.protocol.messages.alter_partition import AlterPartitionResponse
 
 RECOVERED: Final = 0
-"""An unclean leader recovers nothing: its log is the truth from now on, and its first proposal says so."""
+"""The leader recovery state in every proposal. An uncleanly elected leader has no recovery work to do."""
 
 _NOBODY: Final[Mapping[int, Follower]] = {}
 _NOWHERE: Final = PartitionRegistration((), (), NO_LEADER, -1, -1, ())
 
 
 class Leadership:
-    """Followers and ISR of one partition.
+    """The followers and the ISR of one partition.
 
     Args:
-        partition: whose they are.
-        membership: the cluster's brokers.
-        max_lag_s: replica.lag.time.max.ms.
-        min_in_sync: min.insync.replicas of the topic.
+        partition: The partition that this state belongs to.
+        membership: This broker's view of the cluster's brokers.
+        max_lag_s: The value of replica.lag.time.max.ms, in seconds.
+        min_in_sync: The topic's min.insync.replicas.
     """
 
     __slots__ = (
@@ -68,16 +65,16 @@ class Leadership:
         self.isr = Isr()
         self.followers: Mapping[int, Follower] = _NOBODY
         self.registration = _NOWHERE
-        """What the metadata say of the replicas, on the leader."""
+        """The partition's metadata. It is set only on the leader."""
         self.epoch_start = -1
-        """Log end offset when this broker became leader in its epoch; −1 on a follower."""
+        """The log end offset at the start of the current leader epoch, or -1 on a follower."""
         self.follower_starts = 0
-        """Counts moves of followers' log starts, which DeleteRecords waits for."""
+        """A counter of changes to the followers' log start offsets, which DeleteRecords waits for."""
 
-    # --- taking and leaving office -----------------------------------------------------------------------------
+    # Leadership changes
 
     def assign(self, registration: PartitionRegistration) -> bool:
-        """The partition has these replicas: whether they are others. What is known of followers that stay is kept."""
+        """Update the replica assignment and return whether it changed. Remaining followers keep their progress."""
         before, self.registration = self.registration, registration
         if before.replicas == registration.replicas:
             return False
@@ -86,11 +83,11 @@ class Leadership:
         return True
 
     def begin(self, end_offset: int, *, follows_on: bool, now: float) -> None:
-        """A new leader epoch begins where the log ends now.
+        """Start a new leader epoch at the given log end offset.
 
-        `follows_on`: we led in the epoch right before, so what we know of followers in sync still holds. Otherwise
-        others may have led meanwhile, unheard of by us, and followers may have cut what they had from us. Who is not in
-        sync may have been removed and added again, which begins an epoch too: then it has nothing any more.
+        If `is_consecutive` is true, this broker also led the previous epoch, so the progress of ISR members is kept.
+        Otherwise another broker may have led in between, and followers may have truncated their logs. The progress of
+        replicas outside the ISR is always reset, because they may have been removed and added again with an empty log.
         """
         self.epoch_start = end_offset
         for follower in self.followers.values():
@@ -101,13 +98,13 @@ class Leadership:
                 follower.forget(now if in_sync else NEVER)
 
     def end(self, isr: Iterable[int]) -> None:
-        """Somebody else leads, or nobody."""
+        """Clear the leader state, because this broker is not the partition's leader."""
         self.epoch_start = -1
         self.followers, self.registration = _NOBODY, _NOWHERE
         self.isr.commit(isr)
 
     def commit_isr(self, members: Iterable[int]) -> None:
-        """The controller's word on who is in sync."""
+        """Set the ISR that the controller has committed, and update the expansion and shrink counters."""
         before = len(self.isr.committed)
         self.isr.commit(members)
         more = len(self.isr.committed) - before
@@ -115,19 +112,19 @@ class Leadership:
             self.membership.isr_expands += more > 0
             self.membership.isr_shrinks += more < 0
 
-    # --- commit ------------------------------------------------------------------------------------------------
+    # High watermark
 
     @property
     def is_under_min_isr(self) -> bool:
-        """Fewer committed members than min.insync.replicas: acks=all is refused, the high watermark stands."""
+        """Whether the committed ISR is too small to accept acks=all writes or advance the high watermark."""
         return self._are_too_few(len(self.isr.committed))
 
     def _are_too_few(self, members: int) -> bool:
-        """Fewer than min.insync.replicas, and than there are replicas."""
+        """Return whether an ISR of this size is below both min.insync.replicas and the replication factor."""
         return members < self.min_in_sync and members <= len(self.followers)
 
     def advance_high_watermark(self, now: float) -> bool:
-        """Raise it to the smallest end over the maximal ISR and those that are caught up and may join."""
+        """Advance the high watermark as far as the followers allow, and return whether it moved."""
         log = self.partition.log
         end = lowest = log.log_end_offset
         if end <= log.high_watermark or self.is_under_min_isr:
@@ -142,7 +139,7 @@ class Leadership:
         return lowest > log.high_watermark and log.update_high_watermark(lowest)
 
     def commit_state(self, offset: int) -> ErrorCode | None:
-        """NONE or an error once everything below `offset` is committed; None for not yet."""
+        """Return the result of an acks=all append that ends before `offset`, or None if it is not committed yet."""
         if self.partition.log.high_watermark < offset:
             return None
         if self._are_too_few(len(self.isr.maximal)):
@@ -151,17 +148,17 @@ class Leadership:
 
     @property
     def low_watermark(self) -> int:
-        """The smallest log start offset over all live replicas: below it, records are gone everywhere."""
+        """The smallest log start offset of all live replicas."""
         low = self.partition.log.log_start_offset
         for follower in self.followers.values():
             if follower.log_start_offset < low and self.membership.alive_epoch(follower.broker_id) is not None:
                 low = follower.log_start_offset
         return low
 
-    # --- followers ---------------------------------------------------------------------------------------------
+    # Follower progress
 
     def note_caught_up(self, end: int) -> None:
-        """Records are appended at `end`: followers that had everything were caught up when they last fetched at all."""
+        """Mark the followers at offset `end` as caught up at their broker's last fetch. Called on each append."""
         last_fetch = self.membership.last_fetch
         for follower in self.followers.values():
             if follower.log_end_offset == end:
@@ -172,7 +169,7 @@ class Leadership:
     def fetched(
         self, replica_id: int, offset: int, log_start_offset: int, leader_end: int, broker_epoch: int, now: float
     ) -> None:
-        """A follower has everything below `offset`: it may join the ISR, and the high watermark may rise."""
+        """Record a follower's fetch offset, then try to expand the ISR and advance the high watermark."""
         follower = self.followers[replica_id]
         moved = follower.log_end_offset != offset
         if follower.log_start_offset != log_start_offset:
@@ -182,12 +179,12 @@ class Leadership:
         if moved:
             self.advance_high_watermark(now)
 
-    # --- in and out of the ISR ---------------------------------------------------------------------------------
+    # ISR expansion and shrinking
 
     def reconsider(self, now: float) -> None:
-        """Propose followers that could not be proposed when they fetched last: fenced, or another change under way.
+        """Propose followers that could not join the ISR at their last fetch, for example because they were fenced.
 
-        An idle partition is fetched once and then not named any more, so nothing else would bring it back.
+        Incremental fetches omit idle partitions, so no later fetch would trigger the expansion.
         """
         isr, last_fetch = self.isr, self.membership.last_fetch
         for broker_id, follower in self.followers.items():
@@ -200,17 +197,16 @@ class Leadership:
 
     @property
     def is_whole(self) -> bool:
-        """All replicas are in sync, and no change is under way: whatever becomes of a broker, nothing moves here before
-        the controller says who is in sync then."""
+        """Whether all replicas are in the ISR and no change is pending. Broker changes then need no local action."""
         return self.isr.proposal is None and self.isr.committed.issuperset(self.followers)
 
     def heard_of(self, brokers: Iterable[int], now: float) -> None:
-        """The metadata has more to say of these: they may be fit to join, or nobody need wait for them any more."""
+        """Reevaluate the ISR and the high watermark after the registrations of the given brokers changed."""
         self.isr.hear_of(brokers)
         self.go_on(now)
 
     def go_on(self, now: float) -> None:
-        """Somebody is not waited for any more, or may join."""
+        """Try to advance the high watermark and expand the ISR."""
         self.advance_high_watermark(now)
         self.reconsider(now)
 
@@ -223,14 +219,14 @@ class Leadership:
             self._propose({*self.isr.committed, follower.broker_id})
 
     def _may_join(self, follower: Follower) -> bool:
-        """Whether the metadata knows that very incarnation as fit, and its log directory as online (KIP-858)."""
+        """Return whether the follower's broker is active with the same epoch and its log directory is online (KIP-858)."""
         membership = self.membership
         return membership.may_join_isr(follower.broker_id, follower.broker_epoch) and membership.has_online_directory(
             follower.broker_id, self.registration.directory(follower.broker_id)
         )
 
     def shrink(self, now: float) -> bool:
-        """Propose to drop members that lag; True when there is a proposal to send."""
+        """Propose removing lagging members from the ISR. Return whether a proposal was made."""
         if self.isr.proposal is not None or len(self.isr.committed) < 2:
             return False
         end = self.partition.log.log_end_offset
@@ -253,20 +249,20 @@ class Leadership:
         self.isr.propose(IsrProposal(partition, partition.leader_epoch, partition.partition_epoch, isr, RECOVERED))
 
     def _epoch_of(self, member: int) -> int:
-        """The incarnation that fetched; −1 (not checked) for a member that has not fetched from this leader yet."""
+        """Return a member's broker epoch, or -1 (which the controller does not check) if it has not fetched yet."""
         if member == self.membership.node_id:
             return self.membership.broker_epoch
         follower = self.followers.get(member)
         return -1 if follower is None or follower.broker_epoch is None else follower.broker_epoch
 
-    # --- the controller's word ---------------------------------------------------------------------------------
+    # Controller responses
 
     def refused(self, proposal: IsrProposal, error: ErrorCode) -> Answered:
-        """The controller refused `proposal`, or could not be asked (any retriable error)."""
+        """Apply an error to a proposal and return the outcome. A stale proposal is ignored."""
         return self.isr.refused(error) if self.isr.is_current(proposal) else Answered.WAITING
 
     def answered(self, proposal: IsrProposal, answer: AlterPartitionResponse.Topic.Partition, now: float) -> Answered:
-        """The controller committed an ISR, ours as a rule."""
+        """Apply a successful AlterPartition result and return the outcome. A stale result is ignored."""
         partition = self.partition
         if (
             not self.isr.is_current(proposal)
@@ -275,7 +271,8 @@ class Leadership:
         ):
             return Answered.WAITING
         if not self.isr.committed.issubset(answer.isr):
-            return Answered.WAITING  # for the metadata, and the min.insync.replicas by which the controller counted
+            # Apply a shrink only with the metadata, which has the matching min.insync.replicas.
+            return Answered.WAITING
         partition.partition_epoch = answer.partition_epoch
         self.commit_isr(answer.isr)
         self.go_on(now)

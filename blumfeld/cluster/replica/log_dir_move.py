@@ -1,16 +1,14 @@
-"""One replica on its way to another log directory of its broker (KIP-113, KIP-858), as a state machine.
+"""Implements the state machine that moves a replica to another log directory of its broker (KIP-113, KIP-858).
 
-Owns the order of the steps. Copying and exchanging logs is `storage/directories/future_logs.py`'s; `log_dir_mover.py`
-takes the steps, and has a thread do what waits for the device.
+A move copies the log (COPYING), asks the controller to assign the new directory (ASSIGNMENT_REQUESTED), catches up
+again once the metadata shows it (ASSIGNED), swaps the logs (SWAPPED), and ends when the swap is durable (DONE). It can
+be cancelled until the swap. `log_dir_mover.py` runs the steps.
 
-Invariants
-- The controller knows the new directory before the replica is there, and hears of the old one again should it stay:
-  so it never takes for readable what lies in a directory that failed.
-- The log is exchanged at a moment when both have the same records; nothing is appended in between.
-- A step takes about a millisecond, however much there is to copy.
-
-    COPYING ─has everything─> ASKED ─metadata say so─> NAMED ─has everything─> EXCHANGED ─durable─> OVER
-       └──────────────────────── cancelled, or a directory fails ──┴──────────────────────────────────^
+Invariants:
+- The controller learns the new directory before the replica moves, and the old one again if the move is cancelled. It
+  therefore never treats a replica in a failed directory as online.
+- The logs are swapped while both have the same records, with no append in between.
+- A step takes about a millisecond, regardless of the log's size.
 """
 
 from __future__ import annotations
@@ -33,18 +31,18 @@ if TYPE_CHECKING:
 _log = logging.getLogger("blumfeld.cluster.moving")
 
 Next: TypeAlias = "float | Callable[[], object] | None"
-"""In how many seconds to take the next step (None: when something has moved), or what a thread has to do before."""
+"""The result of a step: a delay in seconds, a function to run in a thread, or None to wait for a change."""
 
 STEP_S: Final = 0.001
-"""What is copied at once grows and shrinks so that it takes about this long."""
+"""The target duration of a step. The copy size is adjusted to meet it."""
 LEAST_BYTES: Final = 16 << 10
 MOST_BYTES: Final = 1 << 20
 AGAIN_S: Final = 0.1
-"""How long to wait for a compaction that was going on."""
+"""The delay before retrying a step that was blocked by compaction or a failed read."""
 
 
 class Stage(Enum):
-    """How far it is."""
+    """The stage of a move between log directories."""
 
     COPYING = auto()
     ASKED = auto()
@@ -54,27 +52,27 @@ class Stage(Enum):
 
 
 class Throttle:
-    """How fast moves may copy, all together. Any time is in seconds."""
+    """A limit on the combined copy rate of all moves. This base class does not throttle."""
 
     def wait_s(self, now: float) -> float:
-        """How long until there may be more."""
+        """Return the number of seconds to wait before copying more data."""
         return 0.0
 
     def record(self, size: int, now: float) -> None:
-        """So much was copied."""
+        """Record that `size` bytes were copied."""
 
 
 class Move:
-    """One replica's move.
+    """The move of one replica to another log directory.
 
     Args:
-        partition: the replica.
-        future: its log in the new directory.
-        logs: the broker's.
-        clock: measures the steps.
-        assigned: the directory in which metadata place the replica.
-        note_directory: tells the controller in which directory it is.
-        throttle: of all moves.
+        partition: The replica to move.
+        future: The future log in the destination directory.
+        logs: The broker's log manager.
+        clock: The clock used to time the steps.
+        assigned: Returns the ID of the directory that the metadata assigns to the replica.
+        report_directory: Reports the replica's directory to the controller.
+        throttle: The throttle shared by all moves.
     """
 
     __slots__ = (
@@ -112,13 +110,13 @@ class Move:
         self._generation = -1
         self._bytes = LEAST_BYTES
         self._read: ReadResult | None = None
-        """What a thread has read."""
+        """The result of a read that was done in a worker thread."""
 
     def __repr__(self) -> str:
         return f"Move({self.partition.topic}-{self.partition.index} to {self.future.home.path}, {self.stage.name})"
 
     def step(self) -> Next:
-        """Go on. Raises OSError and `StorageError` where it can't: `cancel` it then."""
+        """Run the next step. If this raises OSError or `StorageError`, the caller must cancel the move."""
         if self.stage is Stage.EXCHANGED:
             self._logs.futures.drop_former(self.partition.topic, self.partition.index)
             self.stage = Stage.OVER
@@ -130,11 +128,11 @@ class Move:
                 raise log.home.error
         if self._logs.is_compacting(current):
             return AGAIN_S
-        if current.generation != self._generation:  # records were cut off, perhaps before this move went on
+        if current.generation != self._generation:  # The log was truncated, or this is the first step.
             is_new, self._generation, self._read = self._generation < 0, current.generation, None
             future_logs.agree(future, current)
             if is_new:
-                return future.flush  # a power cut would make it forgotten
+                return future.flush  # Make the move survive a power failure.
         began = self._clock.monotonic()
         if future.log_end_offset != current.log_end_offset:
             following = self._copy(current, began)
@@ -160,20 +158,20 @@ class Move:
             return AGAIN_S
         size = len(result.records)
         if not size and future.log_end_offset >= current.log_start_offset:
-            return None  # compaction has removed the last records: it goes on with the next one
+            return None  # Compaction removed the last records; continue after the next append.
         future_logs.add(future, current, result.records)
         self._throttle.record(size, began)
         took = self._clock.monotonic() - began
         self._bytes = min(self._bytes * 2, MOST_BYTES) if took < STEP_S / 2 else self._bytes
         self._bytes = max(self._bytes // 2, LEAST_BYTES) if took > STEP_S else self._bytes
-        return took  # the other half of the time is others'
+        return took  # Leave half of the event loop time for other work.
 
     def _with_everything(self, current: Log) -> Next:
-        """Both logs have the same records."""
+        """Advance to the next stage, now that the future log has caught up."""
         partition, future = self.partition, self.future
         if self.stage is Stage.COPYING:
             if self._assigned() != current.home.id:
-                return None  # the controller is just being told where it is
+                return None  # The controller has not recorded the current directory yet.
             self._note_directory(partition.topic_id, partition.index, future.home.id)
             self.stage = Stage.ASKED
         if self.stage is Stage.ASKED:
@@ -187,13 +185,13 @@ class Move:
 
     @property
     def is_over(self) -> bool:
-        """Whether no step is left."""
+        """Whether the move has finished or was cancelled."""
         return self.stage is Stage.OVER
 
     def cancel(self) -> None:
-        """Have the replica stay where it is, unless it is in the new directory already.
+        """Cancel the move, unless the logs have already been swapped.
 
-        If its own directory has failed, the copy is kept: it may be the best there is.
+        If the source directory has failed, the future log is kept, because it may be the best remaining copy.
         """
         if self.stage in (Stage.EXCHANGED, Stage.OVER):
             return

@@ -23,7 +23,7 @@ class LogEndReporter:
         self._entries: dict[PartitionKey, bytes] | None = None
 
     def report(self) -> bytes:
-        """Return the current report. The first call must come after the replica manager has begun."""
+        """Return the current report. The replica manager must have been started before the first call."""
         if self._entries is None:
             self._entries = {}
             for topic in self._replicas.image.topics.by_id.values():
@@ -33,7 +33,7 @@ class LogEndReporter:
         return b"".join(islice(self._entries.values(), MAX_ENTRIES))
 
     def apply(self, delta: MetadataDelta) -> bool:
-        """Follow a delta that the replica manager has applied. Return whether the report has new entries."""
+        """Update the report from a delta that the replica manager has applied. Return whether it has new entries."""
         entries = self._entries
         if entries is None or delta.topics is None:
             return False
@@ -71,7 +71,7 @@ class LogEndReporter:
 
 
 def _last_epoch(log: Log) -> int:
-    """Return the epoch of the last record. An epoch without records says nothing about what the log holds."""
+    """Return the leader epoch of the last record, ignoring later epochs that have no records."""
     if log.log_end_offset == 0:
         return -1
     return log.epochs.epoch_at(max(log.log_end_offset - 1, log.log_start_offset))

@@ -1,21 +1,17 @@
-"""One replica of one partition, as a state machine.
+"""Implements the state machine of a partition's local replica: its role, its epochs, appends and reads.
 
-Owns the replica's role, its leader epoch and partition epoch, and (through `leader_state.py`) the in-sync replicas and
-the high watermark of its log.
+A replica starts as OFFLINE and then switches between LEADER and FOLLOWER. This module has no timers and does no network
+I/O. After changing a partition, the caller must call `ReplicaManager.notify_waiters`.
 
-Must never know the network, timers, or who waits: methods take `now` and return values; `ReplicaManager.settle` tells
-the waiting what has moved. The log is called synchronously.
-
-Invariants
-- Partition epochs only rise; a registration with an older one is ignored (the AlterPartition answer may come before the
-  metadata that says the same). One with an equal epoch never touches the ISR: a proposal under way stays.
-- A leader epoch is in the log's epoch history before anything is appended in it, so that every follower can find out
-  where it diverges.
-- A follower's log holds the leader's bytes; its high watermark is what the leader said, at most its own end.
-- Consumers read from a follower only what its leader has confirmed in this epoch: after a crash of the machine, what is
-  below the checkpointed high watermark may be older than a truncation that never reached the disk.
-
-    OFFLINE ──become_leader──> LEADER ──become_follower──> FOLLOWER ──become_leader──> LEADER …
+Invariants:
+- The partition epoch never decreases. Metadata with an older epoch is ignored, because an AlterPartition response can
+  arrive first. Metadata with the same epoch leaves a leader's ISR and pending proposal unchanged.
+- A leader epoch is added to the log's epoch cache before records are appended in it, so that followers can detect
+  divergence.
+- A follower stores the leader's batches unchanged. Its high watermark is the leader's, capped at its own log end
+  offset.
+- A follower serves consumers only after the leader has confirmed its log in the current epoch. After a machine crash, a
+  truncation may have been lost, leaving stale records below the checkpointed high watermark.
 """
 
 from __future__ import annotations
@@ -47,14 +43,14 @@ _log = logging.getLogger("blumfeld.cluster.partition")
 
 NO_LEADER: Final = -1
 ALL_IN_SYNC: Final = -1
-"""acks=all."""
+"""The `acks` value that waits for all in-sync replicas."""
 HIGH_WATERMARK: Final = -1
-"""DeleteRecords: up to the high watermark."""
+"""The DeleteRecords offset that stands for the high watermark."""
 _NOTHING_SENT: Final = AppendResult()
 
 
 class Role(IntEnum):
-    """What this replica is, by the metadata applied last."""
+    """The role of a replica according to the last applied metadata."""
 
     OFFLINE = 0
     FOLLOWER = 1
@@ -62,14 +58,16 @@ class Role(IntEnum):
 
 
 class Partition:
-    """One replica. Handlers and coordinators find it in `ReplicaManager` and check its role after every await.
+    """The local replica of one partition. Callers must recheck its role after every await.
 
     Args:
-        topic, topic_id, index: which partition.
-        log: its log here.
-        membership: the cluster's brokers, shared by all partitions of this broker.
-        max_lag_s: replica.lag.time.max.ms.
-        min_in_sync: min.insync.replicas of the topic.
+        topic: The topic name.
+        topic_id: The topic ID.
+        index: The partition number.
+        log: The replica's log.
+        membership: This broker's view of the cluster's brokers, shared by all partitions.
+        max_lag_s: The value of replica.lag.time.max.ms, in seconds.
+        min_in_sync: The topic's min.insync.replicas.
     """
 
     __slots__ = (
@@ -109,7 +107,7 @@ class Partition:
         self.leader_epoch = -1
         self.partition_epoch = -1
         self.confirmed_epoch = -1
-        """The leader epoch in which the leader last agreed with this follower's history."""
+        """The last leader epoch in which a fetch confirmed that this follower's log matches the leader's."""
         self.leadership = Leadership(self, membership, max_lag_s, min_in_sync)
         self.settled = Settled()
         self.watchers: tuple[PartitionWatcher, ...] = ()
@@ -122,26 +120,26 @@ class Partition:
 
     @property
     def appended(self) -> Signal:
-        """Purgatory key: the log end offset moved, or the role changed."""
+        """The purgatory key that is signalled when the log end offset or the leadership changes."""
         if self.settled.appended is None:
             self.settled.appended = Signal(f"{self.topic}-{self.index} appended")
         return self.settled.appended
 
     @property
     def committed(self) -> Signal:
-        """Purgatory key: the high watermark, the role, or on the leader the ISR moved."""
+        """The purgatory key that is signalled when the high watermark, the ISR or the leadership changes."""
         if self.settled.committed is None:
             self.settled.committed = Signal(f"{self.topic}-{self.index} committed")
         return self.settled.committed
 
     @property
     def is_leader(self) -> bool:
-        """Whether this replica leads, as far as the metadata applied here says."""
+        """Whether this replica is the leader according to the last applied metadata."""
         return self.role is Role.LEADER
 
     @property
     def high_watermark(self) -> int:
-        """All below is committed."""
+        """The offset below which all records are committed."""
         return self.log.high_watermark
 
     @property
@@ -156,23 +154,23 @@ class Partition:
 
     @property
     def last_stable_offset(self) -> int:
-        """read_committed readers see what is below."""
+        """The offset below which records are visible to read_committed consumers."""
         return self.log.last_stable_offset
 
     @property
     def isr(self) -> Isr:
-        """The in-sync replicas, as far as known here."""
+        """The ISR as known to this broker."""
         return self.leadership.isr
 
     @property
     def followers(self) -> Mapping[int, Follower]:
-        """The other replicas, on the leader; nobody elsewhere."""
+        """The followers by broker ID. The mapping is empty unless this replica is the leader."""
         return self.leadership.followers
 
-    # --- metadata ----------------------------------------------------------------------------------------------
+    # Metadata changes
 
     def become_leader(self, registration: PartitionRegistration, now: float) -> bool:
-        """Lead by the metadata's word; True when this is a new leader epoch."""
+        """Apply metadata that makes this replica the leader. Return whether a new leader epoch has started."""
         if registration.partition_epoch < self.partition_epoch:
             return False
         leadership, was_leader = self.leadership, self.role is Role.LEADER
@@ -186,7 +184,7 @@ class Partition:
         self.partition_epoch = registration.partition_epoch
         has_others = leadership.assign(registration)
         if is_known and not has_others:
-            return False  # the controller's answer has said it all
+            return False  # An AlterPartition response has already applied this change.
         if new_epoch:
             self.leader_epoch = registration.leader_epoch
             end = self.log.log_end_offset
@@ -197,7 +195,7 @@ class Partition:
         return new_epoch
 
     def become_follower(self, registration: PartitionRegistration) -> bool:
-        """Follow (or wait for a leader) by the metadata's word; True when the fetcher must start anew."""
+        """Apply metadata that makes this replica a follower. Return whether fetching must be restarted."""
         if registration.partition_epoch < self.partition_epoch:
             return False
         new_epoch = registration.leader_epoch > self.leader_epoch or self.role is not Role.FOLLOWER
@@ -209,18 +207,18 @@ class Partition:
         return new_epoch
 
     def retire(self) -> None:
-        """This broker holds no replica any more; whoever still has a reference finds that it leads nothing."""
+        """Take the replica offline, so that code that still holds a reference sees that it is not the leader."""
         self.role = Role.OFFLINE
         self.leader_id = NO_LEADER
         self.leadership.end(())
 
     def set_min_in_sync(self, min_in_sync: int, now: float) -> None:
-        """The topic's min.insync.replicas changed; a lower one may let the high watermark go on."""
+        """Update min.insync.replicas. A lower value may allow the high watermark to advance."""
         self.leadership.min_in_sync = min_in_sync
         if self.is_leader:
             self.leadership.advance_high_watermark(now)
 
-    # --- leader ------------------------------------------------------------------------------------------------
+    # Leader operations
 
     def append_as_leader(
         self,
@@ -234,18 +232,19 @@ class Partition:
         verification: Verification | None = None,
         transaction_version: int = 0,
     ) -> AppendResult:
-        """Append batches; refusals (not leader, too few in-sync replicas, a bad batch) are the result's `error`.
+        """Append record batches as the leader. Errors are returned in the result, not raised.
 
-        Call `ReplicaManager.settle(partition)` afterwards.
+        The caller must call `ReplicaManager.notify_waiters` afterwards.
 
         Args:
-            acks: 0, 1 or -1; with -1 the append is refused while the ISR is smaller than min.insync.replicas.
-            now: monotonic seconds.
-            now_ms: wall clock.
-            origin: "client" or "coordinator": who made the batches; decides what is validated.
-            leader_epoch: refused with FENCED_LEADER_EPOCH or UNKNOWN_LEADER_EPOCH unless it is ours; None: do not ask.
-            verification: what `start_verification` gave, where the coordinator has confirmed since.
-            transaction_version: of a marker's transaction.
+            acks: 0, 1 or -1. With -1, the append is rejected while the ISR is smaller than min.insync.replicas.
+            now: Monotonic time in seconds.
+            now_ms: Wall-clock time.
+            origin: The source of the batches, "client" or "coordinator", which determines how they are validated.
+            leader_epoch: The expected leader epoch, or None to skip the check. A mismatch gives FENCED_LEADER_EPOCH or
+                UNKNOWN_LEADER_EPOCH.
+            verification: The result of `start_verification`, once the coordinator has verified the transaction.
+            transaction_version: The transaction version, if the batch is a transaction marker.
         """
         if self.role is not Role.LEADER:
             return AppendResult(ErrorCode.NOT_LEADER_OR_FOLLOWER)
@@ -278,10 +277,10 @@ class Partition:
     def start_verification(
         self, producer_id: int, epoch: int, sequence: int, now_ms: int, *, bumped: bool
     ) -> Verification | ErrorCode | None:
-        """Before a transactional batch: what the coordinator's word is to be awaited for (KIP-890).
+        """Start verifying a transactional producer with its coordinator before an append (KIP-890).
 
-        None where none is needed, as the transaction has written here already. `bumped`: the client's epoch rises with
-        each transaction.
+        Return None if no verification is needed because the transaction has already written to this partition. `bumped`
+        is true if the producer's epoch increases with each transaction.
         """
         if self.role is not Role.LEADER:
             return ErrorCode.NOT_LEADER_OR_FOLLOWER
@@ -291,13 +290,15 @@ class Partition:
         return producers.start_verification(producer_id, epoch, sequence, now_ms, bumped=bumped)
 
     def commit_state(self, offset: int) -> ErrorCode | None:
-        """What an acks=all append that ends at `offset` (exclusive) is told: NONE, an error, or None for not yet."""
+        """Return the result of an acks=all append that ends before `offset`, or None if it is not committed yet."""
         if self.role is not Role.LEADER:
             return ErrorCode.NOT_LEADER_OR_FOLLOWER
         return self.leadership.commit_state(offset)
 
     def delete_records(self, offset: int) -> tuple[ErrorCode, int]:
-        """Raise the log's start to `offset` (−1: the high watermark); (error, the offset meant)."""
+        """Advance the log start offset to `offset` (-1 for the high watermark). Return the error and the resolved
+        offset.
+        """
         if self.role is not Role.LEADER:
             return ErrorCode.NOT_LEADER_OR_FOLLOWER, -1
         if not self.log.config.delete:
@@ -307,10 +308,12 @@ class Partition:
             return ErrorCode.OFFSET_OUT_OF_RANGE, -1
         return self.log.advance_log_start_offset(wanted), wanted
 
-    # --- readers -----------------------------------------------------------------------------------------------
+    # Reads
 
     def check_epoch(self, current_leader_epoch: int, *, must_lead: bool) -> ErrorCode:
-        """Whether a reader's idea of the leader epoch (−1: none) fits and this replica may serve it (KIP-320)."""
+        """Return an error if the client's leader epoch (-1 for none) is wrong or this replica cannot serve it
+        (KIP-320).
+        """
         if self.log.home.error is not None:
             return ErrorCode.KAFKA_STORAGE_ERROR
         if current_leader_epoch >= 0 and current_leader_epoch != self.leader_epoch:
@@ -321,7 +324,7 @@ class Partition:
         return ErrorCode.NOT_LEADER_OR_FOLLOWER
 
     def look(self, current_leader_epoch: int) -> Reading:
-        """Where the log stands, without records, for a reader with that idea of the leader epoch."""
+        """Check the client's leader epoch and return the log's offsets without reading records."""
         error = self.check_epoch(current_leader_epoch, must_lead=False)
         return unchanged(self.log) if error is ErrorCode.NONE else refused(error)
 
@@ -337,9 +340,9 @@ class Partition:
         at_least_one: bool,
         in_file: bool = True,
     ) -> Reading:
-        """Records below the high watermark, or below the last stable offset for read_committed.
+        """Read records below the high watermark, or below the last stable offset if `committed_only` is true.
 
-        `in_file`: many may stay where they are, for those who only send them.
+        If `in_file` is true, a large result may be returned as a file slice instead of being read into memory.
         """
         error = self.check_epoch(current_leader_epoch, must_lead=must_lead)
         if error is not ErrorCode.NONE:
@@ -374,11 +377,11 @@ class Partition:
         at_least_one: bool,
         now: float | None,
     ) -> Reading:
-        """Records up to the log's end for a follower.
+        """Read records up to the log end offset for a follower.
 
-        `now`: its progress is noted, `ReplicaManager.settle(partition)` is due afterwards: the high watermark may have
-        moved, which the reading has already, or an ISR change be proposed. None: the fetch has waited since, it says
-        nothing about the present.
+        If `now` is given, the follower's progress is recorded. This can advance the high watermark or propose an ISR
+        change, so the caller must call `ReplicaManager.notify_waiters`. Pass None when completing a delayed fetch,
+        whose offset is no longer current.
         """
         error = self._check_follower(replica_id, broker_epoch, current_leader_epoch)
         if error is not ErrorCode.NONE:
@@ -402,7 +405,7 @@ class Partition:
             return error
         follower = self.leadership.followers.get(replica_id)
         if follower is None:
-            # It may have been added in metadata that is not applied here yet: it shall ask again.
+            # The replica may have been added in metadata that is not applied yet, so make it retry.
             return ErrorCode.UNKNOWN_LEADER_EPOCH if current_leader_epoch >= 0 else ErrorCode.NOT_LEADER_OR_FOLLOWER
         is_stale = broker_epoch != NO_BROKER_EPOCH and (
             broker_epoch < self.membership.registered_epoch(replica_id)
@@ -413,7 +416,7 @@ class Partition:
     def _read(
         self, offset: int, max_bytes: int, upper: int | None, at_least_one: bool, *, in_file: bool = True
     ) -> Reading:
-        """What the log has; its offsets are those before the read, so that an append meanwhile cannot be missed."""
+        """Read from the log. The result's offsets are taken before the read, so a concurrent append is not missed."""
         log = self.log
         reading = unchanged(log)
         if offset == log.log_end_offset:
@@ -428,10 +431,10 @@ class Partition:
         return reading
 
     def _diverged(self, offset: int, last_fetched_epoch: int) -> Reading | None:
-        """Compare the reader's history with ours: None when they agree up to `offset` (KIP-595)."""
+        """Return a divergence or error result if the fetcher's log differs from this one, and None otherwise (KIP-595)."""
         log = self.log
         if last_fetched_epoch == log.latest_epoch and log.log_start_offset <= offset <= log.log_end_offset:
-            return None  # nearly always, and without a look at the history
+            return None  # The common case needs no epoch cache lookup.
         epoch, end = log.end_offset_for_epoch(last_fetched_epoch)
         if epoch < 0 or end < 0 or offset < log.log_start_offset:
             return refused(ErrorCode.OFFSET_OUT_OF_RANGE)
@@ -441,11 +444,13 @@ class Partition:
             return reading
         return None
 
-    # --- follower ----------------------------------------------------------------------------------------------
+    # Follower operations
 
     @property
     def fetch_position(self) -> tuple[int, int]:
-        """(offset, last fetched epoch) of the next fetch. Without any epoch, only what is committed is trusted."""
+        """The offset and last fetched epoch for the next fetch. A log without epochs is fetched from its high
+        watermark.
+        """
         log = self.log
         epoch = log.latest_epoch
         return (log.log_end_offset, epoch) if epoch >= 0 else (log.high_watermark, -1)
@@ -453,7 +458,7 @@ class Partition:
     def append_as_follower(
         self, records: Records, *, leader_high_watermark: int, leader_log_start: int
     ) -> AppendResult:
-        """Write what the leader sent, and take over its high watermark and start. `records` may be empty."""
+        """Append the leader's records, which may be empty, and adopt its high watermark and log start offset."""
         assert self.role is Role.FOLLOWER
         log = self.log
         self.confirmed_epoch = self.leader_epoch
@@ -473,10 +478,10 @@ class Partition:
         return result
 
     def _begins_within_a_batch(self, records: Records, leader_log_start: int) -> bool:
-        """Our log ends in the middle of the leader's first batch: begin anew with that batch.
+        """Restart the log at the first fetched batch if the local log ends inside it. Return whether it was restarted.
 
-        DeleteRecords can move a start there, the leader's or only ours. Nothing is lost: either all that we have lies
-        below the leader's start, or we have nothing. The leader's start will be ours once the high watermark is above.
+        DeleteRecords can move either replica's log start offset into a batch. No records are lost, because the local
+        log is empty or lies entirely below the leader's log start offset.
         """
         first, log = RecordBatch(records), self.log
         end = log.log_end_offset
@@ -485,7 +490,7 @@ class Partition:
         return fits and self.start_over_at(first.base_offset)
 
     def truncate_to(self, offset: int) -> bool:
-        """Drop what the leader does not have, from `offset` on; False where the disk failed (the log is offline)."""
+        """Truncate the follower's log to `offset`. Return False if the disk failed, which takes the log offline."""
         assert self.role is Role.FOLLOWER
         log, high_watermark = self.log, self.log.high_watermark
         try:
@@ -508,7 +513,7 @@ class Partition:
         return True
 
     def start_over_at(self, offset: int) -> bool:
-        """Drop everything: the leader's log starts at `offset`, above our end; False where the disk failed."""
+        """Discard the follower's log and restart it at `offset`. Return False if the disk failed."""
         assert self.role is Role.FOLLOWER
         try:
             self.log.truncate_and_start_at(offset)

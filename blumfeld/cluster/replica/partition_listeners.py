@@ -1,7 +1,7 @@
-"""How others hear that a partition moved.
+"""Defines the purgatory keys and the watcher interface through which partition changes are announced.
 
-Owns the keys under which requests wait in the purgatory, and what the waiting have been told already.
-`ReplicaManager.settle` compares and tells; a partition itself tells nobody.
+A partition does not send notifications itself. `ReplicaManager.notify_waiters` compares its state with the last
+notified state.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 class Signal:
-    """A key to wait for in the purgatory."""
+    """A purgatory key that delayed requests wait on."""
 
     __slots__ = ("name",)
 
@@ -26,24 +26,23 @@ class Signal:
 
 
 class PartitionWatcher(Protocol):
-    """Somebody who wants to know about one partition, for as long as it is watched."""
+    """A listener for the changes of one partition."""
 
     def on_append(self, partition: Partition) -> None:
-        """Its log end offset moved."""
+        """Handle a change of the partition's log end offset."""
         ...
 
     def on_commit(self, partition: Partition) -> None:
-        """Its high watermark, last stable offset or log start moved, or its ISR where it is led here."""
+        """Handle a change of the high watermark, the last stable offset, the log start offset or the leader's ISR."""
         ...
 
     def on_leadership(self, partition: Partition) -> None:
-        """Its role or leader epoch changed, or it is gone."""
+        """Handle a change of the replica's role or leader epoch, including its removal."""
         ...
 
 
 class Settled:
-    """What those who wait for a partition have been told already, and the keys under which they do: None until somebody
-    has waited."""
+    """A partition's state at the last notification, and its purgatory keys, which are created on first use."""
 
     __slots__ = (
         "appended",

@@ -1,17 +1,14 @@
-"""The only purgatory: requests that cannot be answered yet wait here.
+"""Holds delayed requests, such as long-polling fetches and acks=all produces, until they can be completed.
 
-Owns who waits for what, and until when: long-polling fetches, acks=all produces, whatever else must wait for the log
-or the cluster to move. One heap of deadlines and one timer serve all waiters; an idle purgatory costs nothing.
+A waiter has hashable keys and a callback that tries to complete it. If the callback raises, only its own request fails.
+One heap of deadlines and one timer serve all waiters.
 
-Must never know what a waiter waits for: it knows keys (any hashable) and an *attempt*, a function that tries to
-answer. An attempt must not raise; where one does, its request alone fails.
-
-Invariants
-- A waiter is answered exactly once: by the first attempt that returns an answer, by its deadline, or by cancellation.
-- At the deadline the attempt is called with `EXPIRED` and must answer with what there is.
-- A waiter that is answered or cancelled is under no key any more; the heap of deadlines holds at most as many dead
-  entries as living ones (and a few).
-- The timer is set whenever somebody waits, and never later than the earliest deadline.
+Invariants:
+- A waiter is completed exactly once: by the first result from its callback, by its deadline, or by cancellation.
+- At the deadline, the callback is called with `EXPIRED` and must return a result.
+- A completed waiter is removed from all its keys. The heap holds at most as many dead entries as live ones, plus
+  `_MAX_DEAD_ENTRIES`.
+- While there are waiters, the timer is set, and no later than the earliest deadline.
 """
 
 from __future__ import annotations
@@ -28,24 +25,27 @@ Answer = TypeVar("Answer")
 
 
 class _Expired:
-    """The type of `EXPIRED`, so that it prints well."""
+    """The type of the `EXPIRED` sentinel."""
 
     def __repr__(self) -> str:
         return "EXPIRED"
 
 
 EXPIRED: Final = _Expired()
-"""What an attempt is called with, instead of a key, when the waiter's time is up."""
+"""The value that is passed to a waiter's callback instead of a key when its deadline has passed."""
 
 Attempt = Callable[[Hashable], Answer | None]
-"""Called with the key that moved; returns the answer, or None to wait on. `EXPIRED` must be answered."""
+"""A callback that takes the signalled key and returns a result, or None to keep waiting.
+
+It must return a result when called with `EXPIRED`.
+"""
 
 _FEW: Final = 64
-"""Dead entries that the heap may hold before anybody looks."""
+"""The number of dead heap entries allowed, in addition to one per live entry, before the heap is rebuilt."""
 
 
 class Waiter(Generic[Answer]):
-    """One request that waits: its future, its keys, its attempt."""
+    """A delayed request with its future, keys and completion callback."""
 
     __slots__ = ("attempt", "deadline", "future", "keys")
 
@@ -57,10 +57,10 @@ class Waiter(Generic[Answer]):
 
 
 class Purgatory:
-    """Waiters by key, with one timer for all deadlines.
+    """Delayed requests indexed by key, with one timer for all deadlines (Kafka's `DelayedOperationPurgatory`).
 
     Args:
-        clock: monotonic seconds; deadlines are measured by it.
+        clock: The source of monotonic time for deadlines.
     """
 
     def __init__(self, clock: Clock) -> None:
@@ -73,18 +73,18 @@ class Purgatory:
         self._timer_deadline = 0.0
 
     def __len__(self) -> int:
-        """How many waiters there are."""
+        """Return the number of pending waiters."""
         return self._living
 
     def wait(self, keys: Iterable[Hashable], timeout_ms: float, attempt: Attempt[Answer]) -> asyncio.Future[Answer]:
-        """Register a waiter; the future completes with the attempt's first answer.
+        """Register a waiter and return a future for the first result of its callback.
 
-        The attempt is *not* called now: the caller has just tried. Cancelling the future forgets the waiter.
+        The callback is not called now, because the caller has just tried. Cancelling the future removes the waiter.
 
         Args:
-            keys: what may move the waiter on; `check(key)` calls the attempt with that key.
-            timeout_ms: after so many milliseconds the attempt is called with `EXPIRED`.
-            attempt: see `Attempt`.
+            keys: The keys to watch. `check(key)` calls the callback with that key.
+            timeout_ms: The time after which the callback is called with `EXPIRED`.
+            try_complete: The callback that returns the result, or None to keep waiting.
         """
         loop = asyncio.get_running_loop()
         future: asyncio.Future[Answer] = loop.create_future()
@@ -106,7 +106,7 @@ class Purgatory:
         return future
 
     def check(self, key: Hashable) -> None:
-        """Something about `key` moved: let its waiters try."""
+        """Try to complete every waiter that watches `key`."""
         at_key = self._waiters.get(key)
         if not at_key:
             return
@@ -114,11 +114,11 @@ class Purgatory:
             try:
                 if waiter.attempt is not _answered and (answer := waiter.attempt(key)) is not None:
                     self._answer(waiter, answer)
-            except Exception as error:  # noqa: BLE001  whoever moved the key has nothing to do with it
+            except Exception as error:  # noqa: BLE001  The error belongs to the waiter, not to the caller.
                 self._fail(waiter, error)
 
     def expire(self) -> None:
-        """Answer all whose time is up by the clock; the timer calls this, and tests that advance a clock by hand."""
+        """Complete the waiters whose deadline has passed. Called by the timer, and by tests with a manual clock."""
         now = self._clock.monotonic()
         while self._deadlines and self._deadlines[0][0] <= now:
             waiter = heapq.heappop(self._deadlines)[2]
@@ -128,19 +128,19 @@ class Purgatory:
                 answer = waiter.attempt(EXPIRED)
                 assert answer is not None, "an attempt must answer when its time is up"
                 self._answer(waiter, answer)
-            except Exception as error:  # noqa: BLE001  the others' time is up too
+            except Exception as error:  # noqa: BLE001  The other waiters must still expire.
                 self._fail(waiter, error)
         self._rearm()
 
     def hurry(self, is_meant: Callable[[Attempt[Any]], bool], within_s: float = 1e9) -> None:
-        """Answer those whose attempts are meant, and who have no more time than that, as if it were up."""
+        """Expire now every waiter whose callback satisfies `matches` and whose deadline is within `within_s` seconds."""
         until = self._clock.monotonic() + within_s
         for deadline, _, waiter in list(self._deadlines):
             if waiter.attempt is _answered or deadline > until or not is_meant(waiter.attempt):
                 continue
             try:
                 self._answer(waiter, waiter.attempt(EXPIRED))
-            except Exception as error:  # noqa: BLE001  its request alone fails
+            except Exception as error:  # noqa: BLE001  Fail only this waiter.
                 self._fail(waiter, error)
 
     def close(self) -> None:
@@ -205,4 +205,4 @@ class Purgatory:
 
 
 def _answered(key: Hashable) -> None:
-    """Stands in for the attempt of a waiter that is done."""
+    """Replace the callback of a completed waiter, to mark it as completed."""

@@ -1,7 +1,4 @@
-"""What a partition answers to a fetch.
-
-Owns no behaviour. A refusal is an error code in the value.
-"""
+"""Defines the result of reading from one partition for a fetch request."""
 
 from __future__ import annotations
 
@@ -17,10 +14,12 @@ if TYPE_CHECKING:
 
 
 class Reading:
-    """Records and offsets of one partition. `diverging`: (epoch, end offset) to which the reader must truncate.
+    """The records and offsets read from one partition.
 
-    `elsewhere`: the broker that a consumer shall read it from instead; −1: here.
-    `cold`: None, or the work that would have waited for the device (see `storage.results.ReadResult`).
+    Attributes:
+        diverging: The epoch and end offset to which the fetcher must truncate its log, or None.
+        preferred_read_replica: The broker that the consumer should fetch from instead, or -1.
+        blocking_read: A function to run in a thread if the read would have blocked on the disk, or None.
     """
 
     __slots__ = (
@@ -48,10 +47,10 @@ class Reading:
 
 
 def refused(error: ErrorCode) -> Reading:
-    """No records; −1 stands for all offsets of a partition in error."""
+    """Return a result with an error, no records, and -1 for all offsets."""
     return Reading(error, -1, -1, -1)
 
 
 def unchanged(log: Log) -> Reading:
-    """No records, and where the log stands now."""
+    """Return a result with the log's current offsets and no records."""
     return Reading(ErrorCode.NONE, log.high_watermark, log.last_stable_offset, log.log_start_offset)

@@ -21,15 +21,15 @@ if TYPE_CHECKING:
 
 
 class RecordedRemovals:
-    """Collects the evidence from metadata deltas for the broker `node_id`."""
+    """Collects the removals of the broker's replicas from metadata deltas."""
 
     def __init__(self, node_id: int) -> None:
         self._node_id = node_id
         self._deleted_topics: set[bytes] = set()
         self._reassigned: dict[tuple[bytes, int], int] = {}
-        """The last leader epoch in which this broker had the replica."""
+        """The last leader epoch in which this broker had each replica that was reassigned to other brokers."""
         self._recreated: dict[tuple[bytes, int, bytes], int] = {}
-        """The leader epoch of the unclean election that gave up the replica in a log directory."""
+        """The leader epoch of each unclean election that abandoned a replica's log in a given directory."""
 
     def note(self, delta: TopicsDelta, is_stored: Callable[[bytes], bool]) -> None:
         """Remember the removals in `delta` that concern the topic ids for which `is_stored` is true."""
@@ -49,7 +49,7 @@ class RecordedRemovals:
                 self._recreated[topic_id, index, before.directory(me)] = after.leader_epoch
 
     def clear(self) -> None:
-        """Drop the evidence once it has been acted on."""
+        """Discard the collected removals after they have been applied."""
         self._deleted_topics.clear()
         self._reassigned.clear()
         self._recreated.clear()

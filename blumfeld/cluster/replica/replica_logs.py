@@ -1,9 +1,9 @@
 """Matches the logs on disk with the replicas that the metadata assigns to this broker.
 
-Decides which log a replica uses, which logs are deleted or kept as strays, and what happens to a replica that has lost
-records. `docs/data-removal.md` lists the rules for operators.
+This module decides which log a replica uses, which logs are deleted or kept as strays, and what happens to a replica
+that has lost records.
 
-Invariants
+Invariants:
 - A log is deleted only if the metadata log has recorded its removal. Every other unwanted log becomes a stray.
 - A replica that has lost records is not opened, so it cannot lead or acknowledge anything. That ends when another
   replica leads, when an unclean election accepts the loss, or when the files are restored.
@@ -33,7 +33,7 @@ UNCLEAN_ELECTION: Final = "blumfeld elect-leaders --unclean --topic {topic} --pa
 
 
 def advice(topic: str, index: int, registration: PartitionRegistration) -> str:
-    """Return the ways to bring an unusable replica back, for an error message."""
+    """Return instructions for recovering an unusable replica, to be included in an error message."""
     command = UNCLEAN_ELECTION.format(topic=topic, index=index)
     accept = f"restore the files and restart this broker, or accept the loss with an unclean election: `{command}`"
     if len(registration.replicas) == 1:
@@ -42,7 +42,7 @@ def advice(topic: str, index: int, registration: PartitionRegistration) -> str:
 
 
 class ReplicaLogs:
-    """The logs of the broker `node_id`, as the replica manager needs them."""
+    """Opens and removes a broker's replica logs on behalf of the replica manager."""
 
     def __init__(self, logs: LogManager, node_id: int) -> None:
         self._logs = logs
@@ -89,7 +89,7 @@ class ReplicaLogs:
         return logs.create(topic, index, topic_id, overrides, directory_id=directory, holds_data=holds_data)
 
     def is_loss_accepted(self, registration: PartitionRegistration) -> bool:
-        """Return whether an unclean election has made this replica the leader, whatever its log contains."""
+        """Return whether an unclean election has made this replica the leader, regardless of its log's contents."""
         return (
             registration.leader == self._node_id
             and registration.leader_recovery_state == RECOVERING
@@ -97,7 +97,7 @@ class ReplicaLogs:
         )
 
     def _handle_loss(self, topic: str, index: int, registration: PartitionRegistration) -> None:
-        """Clear away a damaged log where that is safe. Otherwise it stays, and creating the replica fails."""
+        """Set aside or accept a damaged log if that is safe. Otherwise leave it, so that opening the replica fails."""
         logs, me = self._logs, self._node_id
         is_replicated = len(registration.replicas) > 1
         damage = logs.damage_of(topic, index)
@@ -139,7 +139,7 @@ class ReplicaLogs:
                 logs.set_aside(stored, "an unclean election recreated the partition while this directory was missing")
         if logs.has_futures:
             logs.futures.choose(topic, index, topic_id, directory)
-        # A power cut can lose partition.metadata and leave the records. A replica that may lead keeps serving them.
+        # A power failure can lose partition.metadata but keep the records. A possible leader keeps serving them.
         current = logs.get(topic, index)
         if current is not None and current.topic_id is None and not self._may_lead(registration):
             for stored in logs.stored_logs((topic, index)):

@@ -1,20 +1,18 @@
-"""All replicas of this broker: the table, and what metadata does to it.
+"""Manages all replicas of a broker and applies metadata changes to them.
 
-Owns the table (topic id or name, partition) → `Partition`, the ISR turn, and the telling of those who wait. Applies
-metadata deltas: creates, leads, follows and deletes. (The high-watermark checkpoint is the log manager's: it owns the
-file, each log knows its high watermark.)
+The replica manager creates, removes and looks up partitions, switches them between leader and follower, shrinks ISRs,
+and notifies the requests that wait for them. Fetching, ISR proposals and the purgatory are reached through injected
+callbacks.
 
-Must never know the wire, nor sockets: what is to be followed, proposed or woken is told to three collaborators.
-
-Invariants
-- A partition is in both tables or in none, under one topic id. Only those of a deleted topic leave the table of names
-  first, all at once: what is meant for a new topic of that name must not be taken by one that is going.
-- Before `begin` nothing is acted on: what is replayed at the start is history, in which this broker may have led in
-  epochs long gone, or have had replicas that were taken from it and given back.
-- After any change of a partition `settle` was called: nobody waits for what has happened already. (Who is in sync with
-  another broker is nothing that anybody waits for.)
+Invariants:
+- A partition is indexed both by topic ID and by topic name. The partitions of a deleted topic leave the name index
+  first, all at once, so that they cannot receive requests for a new topic with the same name.
+- Metadata is not acted on before `start`. The records replayed at startup are history, with leaderships and assignments
+  that no longer apply.
+- `notify_waiters` is called after every change of a partition, except for ISR changes on a follower, which no request
+  waits for.
 - A partition is fetched exactly while this broker follows it, it has a leader, and its log directory is online.
-- No task and no timer belongs to a partition.
+- There is no task or timer per partition.
 """
 
 from __future__ import annotations
@@ -56,34 +54,34 @@ METADATA_TOPIC: Final = "__cluster_metadata"
 
 
 class LeadershipListener(Protocol):
-    """Somebody who wants to know which partitions this broker leads: the coordinators."""
+    """A listener for the leadership changes of this broker's partitions, such as a coordinator."""
 
     def on_elected(self, partition: Partition) -> None:
-        """This broker leads the partition in a new leader epoch."""
+        """Handle this broker becoming the partition's leader in a new leader epoch."""
         ...
 
     def on_resigned(self, topic: str, index: int, leader_epoch: int | None) -> None:
-        """This broker leads it no more; the epoch is that of the new leader, None when the replica is deleted."""
+        """Handle this broker losing leadership. `leader_epoch` is the new epoch, or None if the topic was deleted."""
         ...
 
 
 class Followed(Protocol):
-    """Whoever fetches what is followed: `fetcher.Fetchers`."""
+    """The interface through which the replica manager controls the replica fetchers."""
 
     def follow(self, partition: Partition) -> None:
-        """Fetch it from its leader from now on; anew where it was fetched already."""
+        """Start or restart fetching a partition from its leader."""
         ...
 
     def unfollow(self, partition: Partition) -> None:
-        """Fetch it no more; fine where it was not."""
+        """Stop fetching a partition, if it is being fetched."""
         ...
 
     def brokers_changed(self, broker_ids: Iterable[int]) -> None:
-        """These brokers registered, went, or moved."""
+        """Handle a change of the given brokers' registrations."""
         ...
 
     def drop_idle(self) -> None:
-        """A run of metadata is through: give up what nothing is fetched over any more."""
+        """Close the fetchers that have no partitions. Called after each metadata delta."""
         ...
 
 
@@ -91,14 +89,14 @@ class ReplicaManager:
     """The replicas of one broker.
 
     Args:
-        logs: the logs here.
-        membership: this broker and its view of the others; `cluster` in it is kept current.
-        clock: monotonic seconds.
-        config: replica.lag.time.max.ms and the defaults of topics.
-        wake: tells the purgatory that a signal moved (`Purgatory.check`).
-        followed: the fetchers.
-        propose: sends ISR proposals to the controller (`IsrChanges.submit`).
-        note_directory: tells the controller where a replica lies (`DirectoryAssignments.note`).
+        logs: The broker's log manager.
+        membership: This broker's view of the cluster. The replica manager keeps its `cluster` attribute current.
+        clock: The source of monotonic time.
+        config: The broker's static configuration.
+        wake: Completes the delayed requests that wait on a key (`Purgatory.check`).
+        fetchers: The replica fetchers.
+        propose: Sends an ISR proposal to the controller.
+        report_directory: Reports a replica's log directory to the controller.
     """
 
     def __init__(
@@ -119,7 +117,7 @@ class ReplicaManager:
         self._clock = clock
         self._static = self._config = config
         self.max_lag_s = config.int("replica.lag.time.max.ms") / 1000
-        """So long a follower may be silent, or behind, and be in the ISR."""
+        """The time that a follower may lag, or not fetch, before it is removed from the ISR."""
         self.wake = wake
         self._followed = followed
         self._propose = propose
@@ -133,35 +131,35 @@ class ReplicaManager:
         self._begun = False
         self._moves: Moves | None = None
         self.throttle: ReplicationThrottle | None = None
-        """How fast replicas that are far behind may be sent to."""
+        """The leader replication throttle, or None if there is none."""
 
-    # --- looking up --------------------------------------------------------------------------------------------
+    # Lookups
 
     def find(self, topic_id: bytes, index: int) -> Partition | None:
-        """The replica here of that partition, by topic id."""
+        """Return the local replica of a partition by topic ID, or None."""
         partitions = self._by_id.get(topic_id)
         return None if partitions is None else partitions.get(index)
 
     def find_by_name(self, topic: str, index: int) -> Partition | None:
-        """The replica here of that partition, by topic name."""
+        """Return the local replica of a partition by topic name, or None."""
         partitions = self._by_name.get(topic)
         return None if partitions is None else partitions.get(index)
 
     def partitions_of(self, topic: str) -> Mapping[int, Partition]:
-        """The replicas here of a topic; empty when there are none."""
+        """Return the local replicas of a topic, keyed by partition number."""
         return self._by_name.get(topic, _NO_PARTITIONS)
 
     def partitions_of_id(self, topic_id: bytes) -> Mapping[int, Partition]:
-        """The same, by topic id."""
+        """Return the local replicas of the topic with the given ID, keyed by partition number."""
         return self._by_id.get(topic_id, _NO_PARTITIONS)
 
     def all(self) -> Iterator[Partition]:
-        """Every replica here."""
+        """Yield every local replica."""
         for partitions in self._by_id.values():
             yield from partitions.values()
 
     def why_missing(self, topic: str, index: int) -> ErrorCode:
-        """Why a partition is not here: elsewhere (NOT_LEADER_OR_FOLLOWER), nowhere, or on a disk that failed."""
+        """Return the error code for a partition that has no local replica."""
         known = self.image.topics.get(topic)
         if known is None or index not in known.partitions:
             return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
@@ -173,10 +171,13 @@ class ReplicaManager:
         """Return the end offset at the last clean shutdown of a replica that has lost records since; -1 if unknown."""
         return self.logs.lost_end_offset(topic, index)
 
-    # --- telling -----------------------------------------------------------------------------------------------
+    # Notifications
 
     def settle(self, partition: Partition) -> None:
-        """Tell those who wait for `partition` what has moved since the last time. Cheap when nothing has."""
+        """Notify delayed requests and watchers of a partition's changes, and send any new ISR proposal.
+
+        This is cheap if nothing has changed since the last call.
+        """
         told, log, leadership = partition.settled, partition.log, partition.leadership
         isr, stable = leadership.isr, log.last_stable_offset
         if isr.proposal is not told.proposal:
@@ -215,31 +216,31 @@ class ReplicaManager:
                 watcher.on_leadership(partition)
 
     def watch(self, partition: Partition, watcher: PartitionWatcher) -> None:
-        """Tell `watcher` whenever the partition moves."""
+        """Register a watcher for the changes of a partition."""
         partition.watchers = (*partition.watchers, watcher)
 
     def unwatch(self, partition: Partition, watcher: PartitionWatcher) -> None:
-        """Undo `watch`; fine where it was not watched."""
+        """Remove a watcher from a partition, if it is registered."""
         partition.watchers = tuple([other for other in partition.watchers if other is not watcher])
 
     def subscribe(self, listener: LeadershipListener) -> None:
-        """Tell `listener` of every election and resignation from now on."""
+        """Register a listener for all future leadership changes."""
         self._listeners.append(listener)
 
     def stand_before_fetchers(self, make: Callable[[Followed], Followed]) -> None:
-        """Have something between this and whoever fetches: what `make` makes of that."""
+        """Replace the fetchers with `wrap(fetchers)`, to intercept the calls to them."""
         self._followed = make(self._followed)
 
-    # --- log directories ---------------------------------------------------------------------------------------
+    # Log directories
 
     @property
     def config(self) -> Config:
-        """The broker's, as it is now."""
+        """The broker's current configuration, including dynamic configs."""
         return self._config
 
     @property
     def moves(self) -> Moves:
-        """Replicas on their way to another log directory; made when it is first asked for."""
+        """The manager of moves between log directories, created on first use."""
         if self._moves is None:
             from blumfeld.cluster.replica.log_dir_mover import Moves
 
@@ -247,7 +248,7 @@ class ReplicaManager:
         return self._moves
 
     def assigned_directory(self, partition: Partition) -> bytes:
-        """Where metadata place the replica here."""
+        """Return the ID of the log directory that the metadata assigns to the local replica."""
         topic = self.image.topics.get_by_id(partition.topic_id)
         registration = None if topic is None else topic.partitions.get(partition.index)
         me = self.membership.node_id
@@ -256,27 +257,28 @@ class ReplicaManager:
         return registration.directory(me)
 
     def _fetch_anew(self, partition: Partition) -> None:
-        """It has another log: a fetch that waits for a flush of the old one would wait for ever."""
+        """Restart fetching after a partition's log was swapped. The fetcher may be waiting for a flush of the old log."""
         if partition.role is Role.FOLLOWER and partition.leader_id != NO_LEADER and partition.log.home.error is None:
             self._followed.follow(partition)
 
     async def stop(self) -> None:
-        """Move nothing any more."""
+        """Stop the moves between log directories."""
         if self._moves is not None:
             await self._moves.stop()
 
-    # --- turns -------------------------------------------------------------------------------------------------
+    # ISR maintenance
 
     def shrink_isrs(self) -> None:
-        """Propose to drop replicas that lag; each half of replica.lag.time.max.ms.
+        """Propose removing lagging followers from the ISRs of all partitions that this broker leads.
 
-        None lags behind a leader that can't be read: it must not be left as the only one who has everything.
+        Partitions in a failed log directory are skipped, so that an unreadable leader does not become the only ISR
+        member.
         """
         for _ in self.shrinking_isrs():
             pass
 
     def shrinking_isrs(self) -> Iterator[None]:
-        """The same step by step, for who has others to serve meanwhile."""
+        """Run `shrink_isrs` as a generator that yields regularly, so that the caller can run other work."""
         for number, partition in enumerate(list(self.all())):
             is_led = partition.is_leader and partition.log.home.error is None and not partition.log.deleted
             if is_led and partition.leadership.shrink(self._clock.monotonic()):
@@ -286,18 +288,18 @@ class ReplicaManager:
 
     @property
     def isr_turn_s(self) -> float:
-        """How often `shrink_isrs` is due."""
+        """The interval between ISR shrink checks: half of replica.lag.time.max.ms."""
         return self.max_lag_s / 2
 
-    # --- metadata ----------------------------------------------------------------------------------------------
+    # Metadata changes
 
     def apply(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """Act on committed metadata: create, lead, follow, delete, reconfigure what the delta names."""
+        """Apply a committed metadata delta: create, remove and reconfigure replicas and update their roles."""
         for _ in self.applying(delta, image):
             pass
 
     def applying(self, delta: MetadataDelta, image: MetadataImage) -> Iterator[None]:
-        """The same step by step, for who has others to serve meanwhile; deltas one after the other."""
+        """Run `apply` as a generator that yields between partitions. Exhaust it before applying the next delta."""
         self.image = image
         self.membership.cluster = image.cluster
         if delta.topics is not None:
@@ -308,12 +310,12 @@ class ReplicaManager:
             yield from self._act_on(delta)
 
     def begin(self) -> None:
-        """The metadata has caught up with this broker's registration: act on what it says now, and on what comes."""
+        """Start acting on the metadata, once it has caught up with this broker's registration."""
         for _ in self.beginning():
             pass
 
     def beginning(self) -> Generator[None, None, None]:
-        """The same step by step; no metadata may be applied before it is through."""
+        """Run `start` as a generator that yields between partitions. Exhaust it before applying a delta."""
         assert not self._begun
         self._begun = True
         yield from self._act_on(difference(EMPTY_IMAGE, self.image))
@@ -329,7 +331,7 @@ class ReplicaManager:
                 for index in topic.partitions:
                     self._remove(topic.name, topic.id, index)
                     yield
-        if delta.configs is not None:  # before partitions: an ISR counts by the min.insync.replicas that it came with
+        if delta.configs is not None:  # Apply configs first: a new ISR must be judged by the new min.insync.replicas.
             mine = (ConfigResource.broker(None), ConfigResource.broker(self.membership.node_id))
             if any(resource in delta.configs.changed for resource in mine):
                 self._reconfigure_all()
@@ -345,7 +347,7 @@ class ReplicaManager:
         self._followed.drop_idle()
 
     def directory_failed(self) -> None:
-        """A log directory went offline: what lies in it is fetched no more, or leaders would take it for in sync."""
+        """Stop fetching the partitions in failed log directories, so that their leaders remove them from the ISR."""
         for partition in self.all():
             if partition.log.home.error is not None:
                 self._followed.unfollow(partition)
@@ -361,7 +363,7 @@ class ReplicaManager:
         return self._replica_logs.remove_unassigned(self.image.topics)
 
     def _reconfigure_all(self) -> None:
-        """Dynamic configs of brokers changed: topics may have other defaults."""
+        """Apply changed dynamic broker configs, which can change the defaults of every topic."""
         configs = self.image.configs
         self._config = self._static.with_dynamic(configs.cluster_defaults, configs.of_broker(self.membership.node_id))
         for warning in self._config.warnings[len(self._static.warnings) :]:
@@ -372,8 +374,11 @@ class ReplicaManager:
             self._set_min_in_sync(topic, overrides(topic))
 
     def _heard_of(self, delta: ClusterDelta) -> Iterator[None]:
-        """Brokers that are fit again may join ISRs of partitions that they have fetched already; those that are not any
-        more keep nothing from being committed, and nobody from joining. Who is fenced as before changes nothing."""
+        """Reevaluate the ISRs and high watermarks of the partitions led by this broker after other brokers changed.
+
+        An unfenced follower may now join the ISR, and a fenced one no longer holds back the high watermark. Brokers
+        that stay fenced are ignored.
+        """
         others = {
             broker_id
             for broker_id, after in delta.changed_brokers.items()
@@ -401,7 +406,7 @@ class ReplicaManager:
             return
         partition = self.find(topic_id, index)
         if partition is not None and partition.log.offline and self._replica_logs.is_loss_accepted(registration):
-            self._retire(partition, registration.leader_epoch)  # it is recreated in a directory that works
+            self._retire(partition, registration.leader_epoch)  # It will be recreated in an online directory.
             partition = None
         if partition is None:
             partition = self._create(topic, topic_id, index, registration)
@@ -409,7 +414,7 @@ class ReplicaManager:
                 return
         else:
             if registration.leader_epoch > partition.leader_epoch:
-                partition.log.expect_records()  # whoever wrote to the leader before is looking for the next one
+                partition.log.expect_records()  # The old leader's producers are about to reconnect.
             if LOST_DIRECTORY in registration.directories and registration.directory(me) == LOST_DIRECTORY:
                 self._report_found(partition)
         if registration.leader == me:
@@ -435,7 +440,7 @@ class ReplicaManager:
     def _follow(self, partition: Partition, registration: PartitionRegistration) -> None:
         led = partition.is_leader
         if not partition.become_follower(registration):
-            return  # nobody waits here for who is in sync
+            return  # No request waits for ISR changes on a follower.
         _log.debug("following %r", partition)
         if registration.leader == NO_LEADER or partition.log.home.error is not None:
             self._followed.unfollow(partition)
@@ -509,7 +514,7 @@ class ReplicaManager:
         if not self._by_id[topic_id]:
             del self._by_id[topic_id]
         named = self._by_name.get(topic)
-        if named is not None:  # else all of the topic is going
+        if named is not None:  # A deleted topic has already left this index.
             del named[index]
             if not named:
                 del self._by_name[topic]

@@ -1,10 +1,9 @@
-"""Which replica a consumer shall read from: one in its own rack (KIP-392, `replica.selector.class`).
+"""Selects a replica in the consumer's rack for follower fetching (KIP-392, `replica.selector.class`).
 
-Owns the choice, which the partition's leader makes anew for each of a consumer's fetches. Pure; imported only where a
-selector is configured.
+The partition leader makes the choice for each consumer fetch.
 
-Invariant: whoever is named can serve that very offset: it is in sync, unfenced, listens where the consumer came in, and
-has been seen at or beyond the offset. A consumer that its leader sends on is never sent back for the same reason.
+Invariant: the selected follower can serve the requested offset. It is in sync, is unfenced, has the consumer's
+listener, and its log covers the offset.
 """
 
 from __future__ import annotations
@@ -15,13 +14,13 @@ if TYPE_CHECKING:
     from blumfeld.cluster.replica.partition import Partition
 
 THE_LEADER: Final = -1
-"""Nobody is nearer: the leader answers itself."""
+"""The result that means that the leader serves the fetch itself."""
 
 
 def nearest_in_rack(partition: Partition, offset: int, rack: str, listener: str) -> int:
-    """The broker to read `partition` from at `offset`, for a client in `rack`; `THE_LEADER` where that does not matter.
+    """Return the follower that a consumer in `rack` should read from, or `NO_PREFERRED_REPLICA` for the leader.
 
-    Of several followers in the rack it is the one that is furthest, as by Apache Kafka's RackAwareReplicaSelector.
+    Like Kafka's RackAwareReplicaSelector, this picks the most caught-up follower in the rack.
     """
     brokers = partition.membership.cluster.brokers
     own = brokers.get(partition.membership.node_id)

@@ -1,7 +1,7 @@
-"""How fast replicas that are far behind may be caught up (KIP-73): what a leader sends, and what a follower fetches.
+"""Throttles the replication of out-of-sync replicas, on the leader and on the follower (KIP-73).
 
-Owns which replicas a topic's configs name, and what was replicated of them lately. Replicas that are in sync count, and
-are never held up. `kafka-reassign-partitions --throttle` sets all of this, and takes it back.
+Topic configs list the throttled replicas. The traffic of listed replicas that are in sync counts toward the rate, but
+is never delayed. `kafka-reassign-partitions --throttle` sets these configs.
 """
 
 from __future__ import annotations
@@ -23,21 +23,21 @@ EVERY: Final = "*"
 
 
 class Throttles(NamedTuple):
-    """Of one broker; None: as fast as possible."""
+    """The leader and follower throttles of one broker. None means that the direction is not throttled."""
 
     sending: ReplicationThrottle | None
     fetching: ReplicationThrottle | None
 
 
 class ReplicationThrottle:
-    """One direction of one broker's replication.
+    """The replication throttle of one broker in one direction.
 
     Args:
-        node_id: this broker.
-        limit: LEADER or FOLLOWER: the config of brokers that says how fast.
-        rate: what it says, in bytes a second.
-        config: says over which window.
-        of_topic: a topic's configs.
+        node_id: This broker's ID.
+        rate_config: The name of the rate config, `LEADER_RATE` or `FOLLOWER_RATE`.
+        rate: The limit in bytes per second.
+        config: The broker's configuration, for the quota window.
+        of_topic: Returns a topic's dynamic configs.
     """
 
     def __init__(
@@ -51,27 +51,27 @@ class ReplicationThrottle:
         self._used = SimpleRate(Window(config.int("replication.quota.window.num"), seconds * MS))
 
     def covers(self, partition: Partition) -> bool:
-        """Whether this broker's replica is among those that are throttled."""
+        """Return whether the topic's configs list this broker's replica of the partition as throttled."""
         named = _listed(self._of_topic(partition.topic).get(self._replicas, ""))
         return EVERY in named or f"{partition.index}{self._suffix}" in named
 
     def record(self, size: int, now: float) -> None:
-        """So much of a replica that is covered was replicated."""
+        """Record that `size` bytes of a throttled replica were replicated."""
         self._used.record(size, int(now * MS))
 
     def wait_s(self, now: float) -> float:
-        """How long until covered replicas may go on."""
+        """Return the number of seconds until throttled replicas may be replicated again."""
         return self._used.throttle_ms(self._rate, int(now * MS)) / MS
 
 
 @lru_cache(maxsize=100)
 def _listed(replicas: str) -> frozenset[str]:
-    """What a config lists. Asked for each partition of a topic, and as long as there are many."""
+    """Parse a list of throttled replicas. The result is cached, because the list is long and is checked per partition."""
     return frozenset(replicas.replace(" ", "").split(","))
 
 
 def throttles(node_id: int, config: Config, image: MetadataImage) -> Throttles:
-    """What the dynamic configs of brokers say."""
+    """Build a broker's replication throttles from its dynamic configs."""
     said = {**image.configs.cluster_defaults, **image.configs.of_broker(node_id)}
 
     def made(limit: str) -> ReplicationThrottle | None:

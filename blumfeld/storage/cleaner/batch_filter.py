@@ -1,16 +1,18 @@
-"""Cleaning one batch: which of its records a compaction keeps, and the batch that is left.
+"""Decides which records of a batch survive compaction, and rewrites the batch (KIP-58, KIP-98, KIP-534).
 
-Owns the rules of Kafka's cleaner (KIP-58, KIP-98, KIP-534) and the rewriting of batches. Pure: bytes in, bytes out.
-Records are copied as they are; only where a batch gets its delete horizon are their timestamps encoded anew.
+A record is kept if its key has no newer offset, unless it is a tombstone whose delete horizon has passed. Records of
+aborted transactions are removed. A transaction marker is removed once its transaction has no data left and its own
+delete horizon has passed. Records are copied unchanged, except that timestamps are re-encoded when a batch gets a
+delete horizon.
 
-A record stays if no newer one of its key is known, and it has a value or its batch's delete horizon has not come yet.
-Data of aborted transactions go; a marker goes when nothing of its transaction is left and its own horizon has come. A
-batch that has lost all its records stays, empty, where it is the last of a live producer (its sequence and epoch) or
-the last of the round (where the log ended). A live producer without a data batch in its epoch keeps its marker whole
-(Kafka empties it, and with it loses the epoch when the state is built again).
+A batch that loses all its records is kept as an empty batch if it is an active producer's last batch (to preserve its
+sequence and epoch) or the last batch of the segment (to preserve the end offset). An active producer with no data batch
+in its epoch keeps its whole marker; Kafka empties that marker and so loses the epoch when it rebuilds producer state.
 
-Invariants: offsets, producer, epochs and sequences of a batch never change; a batch that keeps everything is returned
-byte for byte; cleaning what was cleaned at the same time changes nothing.
+Invariants:
+- The offsets, producer ID, epochs and sequences of a batch never change.
+- A batch that needs no change is returned byte for byte.
+- Cleaning a batch again with the same current time changes nothing.
 """
 
 from __future__ import annotations
@@ -44,15 +46,16 @@ _CRC = Struct(">I")
 
 
 def _no_breath() -> None:
-    """Nobody waits."""
+    """Do nothing. This is the default `yield_cpu` callback."""
 
 
 class Cleaning:
-    """One round over a log.
+    """Filters the batches of a log during one compaction round.
 
-    `upper`: where the segment that is being written ends. `last_batches`: of each live producer, the last offset of its
-    newest data batch (−1 if it has none) and its epoch. `breathe` is called often, so that other threads get their
-    turn.
+    Attributes:
+        upper: The end offset of the segment that is being written.
+        last_batches: For each active producer, the last offset of its newest data batch (-1 if none) and its epoch.
+        yield_cpu: Called frequently, to let other threads run.
     """
 
     __slots__ = (
@@ -89,7 +92,11 @@ class Cleaning:
         self.records_kept = 0
 
     def clean(self, batch: RecordBatch) -> Buffer | None:
-        """What is left of `batch`: its own bytes if all is, None if nothing is. Raises ProtocolError."""
+        """Return the cleaned batch: the original buffer if it is unchanged, or None if it is removed.
+
+        Raises:
+            ProtocolError: The batch is corrupt.
+        """
         self.breathe()
         self.records_read += batch.record_count
         if batch.is_control:
@@ -153,19 +160,19 @@ class Cleaning:
         return _batch(batch, attributes, -1, batch.max_timestamp, 0, b"")
 
     def _must_stay(self, batch: RecordBatch) -> bool:
-        """Whether the batch carries more than its records."""
+        """Return whether a batch must be kept even if empty, to preserve the end offset or a producer's state."""
         if batch.next_offset == self.upper:
             return True
         last = self.last_batches.get(batch.producer_id) if batch.has_producer_id else None
         return last is not None and last[0] >= 0 and batch.last_offset == last[0]
 
     def _is_last_marker(self, batch: RecordBatch) -> bool:
-        """Whether the batch alone says which epoch a live producer has."""
+        """Return whether this marker is the only record of an active producer's current epoch."""
         last = self.last_batches.get(batch.producer_id)
         return last is not None and last[0] < 0 and batch.producer_epoch == last[1]
 
     def _rebuilt(self, batch: RecordBatch, pieces: list[bytes], *, needs_horizon: bool) -> Buffer:
-        """`batch` with some of its records; `needs_horizon`: they are to be dropped delete.retention.ms from now."""
+        """Build a copy of `batch` with the given records, adding a delete horizon if `needs_horizon` is true."""
         attributes, base_timestamp, max_timestamp = batch.attributes, batch.base_timestamp, batch.max_timestamp
         if not batch.timestamp_type:
             deltas = list(map(timestamp_delta, pieces))
@@ -182,9 +189,10 @@ class Cleaning:
 
 
 def read_slices(payload: bytes, count: int) -> list[tuple[int, bytes | None, bool, int, int]]:
-    """(offset delta, key, whether it has a value, start, end) of each record in an unpacked payload, in order.
+    """Return (offset delta, key, has value, start, end) for each record in a decompressed payload.
 
-    Raises CorruptBatch where the payload does not hold exactly `count` records.
+    Raises:
+        CorruptBatch: The payload does not contain exactly `count` records.
     """
     found: list[tuple[int, bytes | None, bool, int, int]] = []
     append = found.append
@@ -223,7 +231,7 @@ def read_slices(payload: bytes, count: int) -> list[tuple[int, bytes | None, boo
             if length >= 0:
                 key = payload[at : at + length]
                 at += length
-            has_value = not payload[at] & 1  # the least bit of a varint is its sign: a null's length is −1
+            has_value = not payload[at] & 1  # The lowest bit of a zigzag varint is its sign; null has length -1.
             if not start < at < end <= len(payload):
                 raise CorruptBatch(f"the record at {start} does not hold its key")
             append((delta >> 1 ^ -(delta & 1), key, has_value, start, end))
@@ -238,7 +246,7 @@ def read_slices(payload: bytes, count: int) -> list[tuple[int, bytes | None, boo
 
 
 def _timestamp_at(piece: bytes) -> int:
-    """Where the timestamp delta begins in a record's bytes: after its size and its attributes."""
+    """Return the position of the timestamp delta in an encoded record, after its length and attributes."""
     at = 0
     while piece[at] >= 0x80:
         at += 1
@@ -246,12 +254,12 @@ def _timestamp_at(piece: bytes) -> int:
 
 
 def timestamp_delta(piece: bytes) -> int:
-    """A record's timestamp relative to its batch's base."""
+    """Return an encoded record's timestamp relative to the base timestamp of its batch."""
     return decode_varlong(piece, _timestamp_at(piece))[0]
 
 
 def _with_base_timestamp(piece: bytes, difference: int) -> bytes:
-    """A record's bytes for a batch whose base timestamp is `difference` lower than that of its own."""
+    """Re-encode a record for a batch whose base timestamp is lower by `difference`."""
     at = _timestamp_at(piece)
     delta, rest = decode_varlong(piece, at)
     body = piece[at - 1 : at] + encode_varint(_wrapped(delta + difference)) + piece[rest:]
@@ -259,7 +267,7 @@ def _with_base_timestamp(piece: bytes, difference: int) -> bytes:
 
 
 def _wrapped(timestamp: int) -> int:
-    """As Java's 64 bits have it: a producer may send what they do not hold."""
+    """Wrap a timestamp to a signed 64-bit integer as Java does, since a producer's delta can overflow."""
     return (timestamp + _SIGN) % (2 * _SIGN) - _SIGN
 
 
@@ -286,9 +294,10 @@ def _batch(
 
 
 def fill(offsets: OffsetMap, batch: RecordBatch, start: int, transactions: CleanedTransactions) -> bool:
-    """Put the keys of a batch of the dirty part, from offset `start` on; False where there is no room for all.
+    """Add a batch's keys at or above offset `start` to the offset map. Return False if the map is full.
 
-    Raises ProtocolError.
+    Raises:
+        ProtocolError: The batch is corrupt.
     """
     if batch.is_control:
         transactions.meet_control(batch)

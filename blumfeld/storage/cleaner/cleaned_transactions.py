@@ -1,10 +1,11 @@
-"""Transactions seen by compaction as it walks over a log: what was aborted, and which markers are still needed.
+"""Tracks transactions during a compaction pass, to find aborted data and markers that are no longer needed.
 
-Owns that bookkeeping for one pass, batches coming in the order of their offsets. Knows nothing of keys and files.
+Batches must be passed in offset order.
 
-Invariants: data of an aborted transaction may go, and none behind the offset where it ended; a marker may go only when
-no batch of its transaction was met in this pass, so that no reader ever takes data for undecided or for another
-transaction's.
+Invariants:
+- A batch counts as aborted only if it lies within the offset range of an aborted transaction of its producer.
+- A marker can be removed only if the pass has seen no batch of its transaction. Otherwise consumers could treat the
+  data as undecided or as part of another transaction.
 """
 
 from __future__ import annotations
@@ -14,21 +15,24 @@ from blumfeld.storage.log.results import AbortedTransaction
 
 
 class CleanedTransactions:
-    """One pass over a log. `kept` are the aborted transactions whose markers stay, in the order of their markers."""
+    """The transaction state of one pass over a log (Kafka's `CleanedTransactionMetadata`).
+
+    `kept` lists the aborted transactions whose markers are retained, in marker order.
+    """
 
     __slots__ = ("_aborted", "_committed", "_next", "_upcoming", "kept")
 
     def __init__(self, aborted: list[AbortedTransaction]) -> None:
-        """`aborted`: those of the log that overlap the pass."""
+        """Start a pass. `aborted` lists the aborted transactions that overlap its offset range."""
         self._upcoming = sorted(aborted, key=lambda transaction: transaction.first_offset)
         self._next = 0
         self._aborted: dict[int, tuple[AbortedTransaction, bool]] = {}
-        """Producer id → its aborted transaction that the pass is in, and whether a batch of it was met."""
+        """Maps a producer ID to its current aborted transaction and whether a batch of it has been seen."""
         self._committed: set[int] = set()
         self.kept: list[AbortedTransaction] = []
 
     def meet_data(self, batch: RecordBatch) -> bool:
-        """A data batch comes; whether it belongs to an aborted transaction."""
+        """Process a data batch and return whether it belongs to an aborted transaction."""
         self._advance(batch.last_offset)
         if not batch.is_transactional:
             return False
@@ -40,7 +44,7 @@ class CleanedTransactions:
         return True
 
     def meet_control(self, batch: RecordBatch) -> bool:
-        """A control batch comes; whether it is no longer needed: its transaction has no batch left, or it is empty."""
+        """Process a control batch and return whether it can be removed: it is empty or its transaction has no data."""
         from blumfeld.protocol.records import ControlType, control_type
 
         self._advance(batch.last_offset)

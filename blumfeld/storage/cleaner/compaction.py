@@ -1,19 +1,16 @@
-"""Compaction: when a log is due, and one round over it.
+"""Decides when a log needs compaction, and runs one compaction round over it.
 
-Owns the choice of what may be cleaned, the grouping of segments, and the order of a round's steps. The rules for
-batches are `batch_filter.py`'s, replacing segments is `storage/log/removal.py`'s. A round is a generator: what it
-yields is work for a thread, what it does in between belongs to the log's owner and touches no file, so that appends
-never wait for it:
+A round is a generator. It yields functions to run in a worker thread, and the code between them runs on the event loop
+without file I/O, so appends never wait for compaction. A round first builds the offset map from the dirty section
+(thread). Then, for each group of segments, it writes a cleaned segment (thread), swaps it in (event loop) and deletes
+the old files (thread).
 
-    read the dirty part, note each key's newest offset   (thread)
-    for each group of segments: write the cleaned one    (thread)
-                                put it in their place    (owner)
-                                let the old files go     (thread)
-
-Invariants
-- Nothing at or above the last stable offset, in the active segment, or younger than min.compaction.lag.ms is touched.
-- The keys that are noted fit into the memory allowed; what does not fit waits for the next round.
-- A log that was cut, deleted, or whose segments went meanwhile keeps what it has: the round ends with `Interrupted`.
+Invariants:
+- Records at or above the last stable offset, in the active segment, or newer than min.compaction.lag.ms are not
+  compacted.
+- The offset map stays within its memory limit. Keys that do not fit are left for the next round.
+- If the log is truncated or deleted, or a segment is removed during the round, the round stops with `CompactionAborted`
+  and discards the segment that it was writing.
 """
 
 from __future__ import annotations
@@ -44,11 +41,11 @@ _logger = logging.getLogger("blumfeld.storage.compaction")
 
 
 class Interrupted(Exception):
-    """The log is not what it was when the round began."""
+    """Raised to stop a compaction round because the log has changed or the cleaner is shutting down."""
 
 
 class Due(NamedTuple):
-    """What can be cleaned of a log: from offset `first_dirty` up to `upper`, the base of a segment."""
+    """A log's cleanable range, from `first_dirty` to the segment base offset `upper`."""
 
     log: Log
     first_dirty: int
@@ -56,16 +53,16 @@ class Due(NamedTuple):
     dirty_bytes: int
     total_bytes: int
     overdue: bool
-    """Whether a record waits longer than max.compaction.lag.ms."""
+    """Whether a dirty record is older than max.compaction.lag.ms."""
 
     @property
     def ratio(self) -> float:
-        """The dirty part of what could be clean."""
+        """The ratio of dirty bytes to all cleanable bytes."""
         return self.dirty_bytes / self.total_bytes if self.total_bytes else 0.0
 
 
 class Limits(NamedTuple):
-    """What a round may use. `breathe` and `throttle` (of bytes read or written) are called in the thread."""
+    """The memory and I/O limits of a compaction round. The callbacks run in the worker thread."""
 
     map_bytes: int = 128 << 20
     buffer_bytes: int = 512 << 10
@@ -74,7 +71,7 @@ class Limits(NamedTuple):
 
 
 class Result(NamedTuple):
-    """What a round has done. `end`: the first offset that is still dirty."""
+    """The statistics of a finished compaction round. `end` is the first offset that is still dirty."""
 
     end: int
     bytes_read: int
@@ -87,7 +84,7 @@ Step = Callable[[], object]
 
 
 def assess(log: Log, first_dirty: int, now_ms: int) -> Due | None:
-    """What can be cleaned of `log`, the checkpoint being at `first_dirty`; None where that is nothing."""
+    """Return the cleanable range of a log whose cleaner checkpoint is `first_dirty`, or None if nothing is dirty."""
     if first_dirty < log.log_start_offset or first_dirty > log.log_end_offset:
         first_dirty = log.log_start_offset
     bound = min(log.last_stable_offset, log.active.base_offset)
@@ -116,7 +113,7 @@ def assess(log: Log, first_dirty: int, now_ms: int) -> Due | None:
 
 
 def is_due(due: Due) -> bool:
-    """Whether the dirty part is large enough, or has waited long enough."""
+    """Return whether the dirty ratio or max.compaction.lag.ms requires compaction."""
     return due.overdue or due.ratio > due.log.config.min_cleanable_dirty_ratio
 
 
@@ -131,10 +128,10 @@ def _end_of(log: Log, segment: Segment) -> int:
 
 
 class Round:
-    """One round over one log; run it with `steps`."""
+    """One compaction round over one log. Iterate over `steps` to run it."""
 
     def __init__(self, due: Due, now_ms: int, limits: Limits) -> None:
-        """Called by the log's owner: takes down what the thread may not look at later."""
+        """Copy the log state that the worker thread needs. This must run on the event loop."""
         log = self.log = due.log
         self._due = due
         self._limits = limits
@@ -158,9 +155,9 @@ class Round:
         self._bytes_written = 0
 
     def steps(self) -> Generator[Step, None, Result]:
-        """The round. Each step is to be called in a thread before the next is asked for; its errors come from it.
+        """Yield the steps of the round. The caller must run each step in a thread before requesting the next.
 
-        Raises `Interrupted` where the log changed. The generator may be closed at any point between two steps.
+        The generator raises `CompactionAborted` if the log has changed. It can be closed between any two steps.
         """
         yield self._prepare
         end = max(self._offsets.latest_offset + 1, self._due.first_dirty)
@@ -189,10 +186,10 @@ class Round:
         if segment not in self.log.segments:
             raise Interrupted(f"{segment} is gone")
 
-    # In a thread.
+    # The following methods run in a worker thread.
     @contextmanager
     def _reading(self, segment: Segment) -> Iterator[File]:
-        """Its data file; `Interrupted` where retention has taken it away."""
+        """Pin and yield a segment's data file. Raise `CompactionAborted` if retention has deleted the segment."""
         try:
             with segment.data.pinned() as file:
                 yield file
@@ -208,7 +205,7 @@ class Round:
         self._group()
 
     def _aborted(self) -> list[bytes]:
-        """What the transaction indexes said when the round began."""
+        """Return copies of the transaction indexes of the segments that existed when the round began."""
         copies = []
         for segment in self._sealed:
             try:
@@ -219,9 +216,9 @@ class Round:
         return [*copies, self._active_aborted]
 
     def _note_keys(self, transactions: CleanedTransactions) -> None:
-        """Put the keys of the dirty part into the map, as far as they fit.
+        """Add the keys of the dirty section to the offset map until it is full.
 
-        Flushed first: what supersedes a record, or says that it was aborted, must not be lost after the record is gone.
+        The log is flushed first, so that a crash cannot lose the newer record or abort marker that justified a removal.
         """
         self.log.flush()
         first_dirty = self._due.first_dirty
@@ -244,9 +241,9 @@ class Round:
         self._limits.throttle(size)
 
     def _rewrite(self, group: list[Segment], written: list[Segment]) -> None:
-        """Write what is left of `group` as one `.cleaned` segment, made ready to take their place, into `written`.
+        """Write the surviving records of `group` to one `.cleaned` segment, and add that segment to `written`.
 
-        A single segment of which everything is left stays as it is.
+        If the group is a single segment and nothing was removed, `written` stays empty.
         """
         log = self.log
         self._cleaning.upper = self._ends[self._segments.index(group[-1])]
@@ -259,7 +256,7 @@ class Round:
             file.truncate(0)
             changed = len(group) > 1
             for segment in group:
-                self._check_there(segment)  # markers in it end transactions
+                self._check_there(segment)  # Do not skip a segment: its markers end transactions.
                 changed = self._copy(segment, cleaned) or changed
                 self._bytes_read += segment.size
             for aborted in self._cleaning.transactions.kept[kept:]:
@@ -278,7 +275,7 @@ class Round:
         removal.prepare_replacement(log, [cleaned])
 
     def _copy(self, segment: Segment, cleaned: Segment) -> bool:
-        """Append what is left of `segment` to `cleaned`; whether that is anything else than all of it."""
+        """Append the surviving batches of `segment` to `cleaned`. Return whether any batch was changed or removed."""
         changed = False
         parts: list[Buffer] = []
         noted: list[tuple[int, int, int]] = []
@@ -288,7 +285,7 @@ class Round:
                 self._step(len(data))
                 batch = RecordBatch(data)
                 left = self._cleaning.clean(batch)
-                rewritten = not isinstance(left, memoryview)  # views are of the batch as it was
+                rewritten = not isinstance(left, memoryview)  # A memoryview is the unchanged batch.
                 changed = changed or rewritten
                 if left is None:
                     continue
@@ -307,13 +304,13 @@ class Round:
         if parts:
             data = b"".join(parts)
             self._limits.throttle(len(data))
-            self._check()  # by now the directory may be another's
+            self._check()  # The directory may belong to a new log by now.
             cleaned.append_batches(data, noted)
             parts.clear()
             noted.clear()
 
     def _discard(self, written: list[Segment]) -> None:
-        """Remove what was written for nothing; where the disk fails, the next start does."""
+        """Delete the files of unused cleaned segments. If the disk fails, the next startup deletes them."""
         log = self.log
         disk = log.home.disk
         for segment in written:
@@ -330,7 +327,7 @@ class Round:
         written.clear()
 
     def _group(self) -> None:
-        """Note the segments of the round, such that each group fits into one segment."""
+        """Split the round's segments into groups that each fit in one segment."""
         end = self._offsets.latest_offset + 1
         config = self.log.config
         size = index_bytes = time_index_bytes = 0
@@ -358,4 +355,4 @@ class Round:
         try:
             return self.log.home.disk.size(path)
         except FileNotFoundError:
-            return 0  # renamed or removed meanwhile: the round will notice
+            return 0  # The segment was renamed or removed, which the round detects later.

@@ -1,11 +1,11 @@
-"""The cleaner: one log after another gets its round of compaction, the dirtiest first.
+"""Compacts logs one at a time, starting with the log that has the highest dirty ratio.
 
-Owns the checkpoint of each log (up to where it is clean), which logs cannot be cleaned, and how a round shares the
-machine: it makes room for an append that it has interrupted, and keeps to log.cleaner.io.max.bytes.per.second. Called
-in turns by the logs' owner; steps run where `submit` takes them.
+The cleaner tracks each log's checkpoint and the logs that cannot be cleaned. Its worker thread yields to appends and is
+limited by log.cleaner.io.max.bytes.per.second. The log manager calls `poll` periodically on the event loop.
 
-Invariants: at most one round at a time; a checkpoint never lies beyond what a finished round has cleaned, nor beyond
-where a truncation cut the log.
+Invariants:
+- At most one round runs at a time.
+- A checkpoint never exceeds the end of the last finished round, or the offset to which the log was truncated.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ PAUSE_S = 0.0001
 
 
 class Pace:
-    """How fast the thread of a round may go. `stop` makes its next breath raise `Interrupted`."""
+    """Limits the speed of the compaction thread, and aborts the round after `stop` is called."""
 
     def __init__(self, clock: Clock, bytes_per_second: float, home: LogDirectory) -> None:
         self._monotonic = clock.monotonic
@@ -42,18 +42,18 @@ class Pace:
         self._wake = threading.Event()
 
     def stop(self) -> None:
-        """No further; from any thread."""
+        """Make the round abort at its next check. This can be called from any thread."""
         self._wake.set()
 
     def breathe(self) -> None:
-        """Let an append go on that waits for the interpreter: a write gives it away, and this thread took it."""
+        """Pause briefly if an append is in progress, so that it can reacquire the GIL after its write."""
         if self._home.appending:
             self._wait(PAUSE_S)
         elif self._wake.is_set():
             raise Interrupted("the cleaner stops")
 
     def throttle(self, size: int) -> None:
-        """Count `size` bytes, and wait until they are within the rate."""
+        """Record `size` bytes of I/O, and sleep if the rate limit is exceeded."""
         self._bytes += size
         if self._rate < float_info.max:
             ahead = self._bytes / self._rate - (self._monotonic() - self._started)
@@ -66,14 +66,14 @@ class Pace:
 
 
 class LogCleaner:
-    """All compaction of one broker. `checkpoints`: (topic, partition) → the first offset that is not clean."""
+    """The log cleaner of one broker. `checkpoints` maps a topic and partition to its first dirty offset."""
 
     def __init__(self, config: Config, clock: Clock, submit: Callable[[Step], Future[object]]) -> None:
         self.checkpoints: dict[tuple[str, int], int] = {}
         self.changed = False
-        """Whether `checkpoints` differs from what was last written; whoever writes it resets this."""
+        """Whether `checkpoints` has changed since it was last written. The writer resets this flag."""
         self.uncleanable: dict[tuple[str, int], str] = {}
-        """Logs whose data cannot be read, and why."""
+        """The logs that failed to compact, with their error messages."""
         self.last_result: Result | None = None
         self._clock = clock
         self._submit = submit
@@ -85,7 +85,7 @@ class LogCleaner:
         self.update_config(config)
 
     def update_config(self, config: Config) -> None:
-        """Obey `config` from the next round on."""
+        """Apply a new configuration, starting with the next round."""
         self._enabled = config.bool("log.cleaner.enable")
         load = config.double("log.cleaner.io.buffer.load.factor")
         self._map_bytes = max(4096, int(config.long("log.cleaner.dedupe.buffer.size") * load))
@@ -95,19 +95,19 @@ class LogCleaner:
 
     @property
     def busy(self) -> bool:
-        """Whether a round is going on: then `turn` wants to be called as soon as its step is done."""
+        """Whether a round is running. If so, `poll` should be called as soon as its current step finishes."""
         return self._steps is not None
 
     def cleans(self, log: Log) -> bool:
-        """Whether the round that is going on is that log's."""
+        """Return whether the given log is being compacted."""
         return self._log is log
 
     def wants_turn(self, now_ms: int) -> bool:
-        """Whether a turn could do anything."""
+        """Return whether a round is running or it is time to look for a log to compact."""
         return self._steps is not None or (self._enabled and now_ms >= self._next_look_ms)
 
     def turn(self, logs: Iterable[Log], now_ms: int, on_step: Callable[[], None] | None = None) -> None:
-        """Go on with the round, or begin one where a log is due. `on_step` is called, in the thread, after a step."""
+        """Continue the running round, or start one if a log needs it. `on_step` runs in the thread after each step."""
         if not self.wants_turn(now_ms):
             return
         if self._steps is None:
@@ -155,7 +155,7 @@ class LogCleaner:
             if not log.deleted:
                 log.home.fail(error, f"compacting {log.topic_partition}")
             self._end()
-        except Exception as error:  # noqa: BLE001  whatever is in one log, the others are cleaned
+        except Exception as error:  # noqa: BLE001  One bad log must not stop the compaction of others.
             _logger.error("%s cannot be compacted: %s", log.topic_partition, error)
             self.uncleanable[(log.topic, log.partition)] = str(error)
             self._end()
@@ -184,22 +184,22 @@ class LogCleaner:
             self._steps.close()
         self._steps = self._step = self._log = self._pace = None
 
-    # What happens to logs meanwhile.
+    # Notifications from the log manager
     def truncated(self, topic: str, partition: int, offset: int) -> None:
-        """A log is cut at `offset`: what comes there next is dirty."""
+        """Lower a log's checkpoint to the offset at which the log was truncated."""
         name = (topic, partition)
         if self.checkpoints.get(name, -1) > offset:
             self.checkpoints[name] = offset
             self.changed = True
 
     def forget(self, topic: str, partition: int) -> None:
-        """A log is gone."""
+        """Remove the checkpoint and the uncleanable mark of a deleted log."""
         self.uncleanable.pop((topic, partition), None)
         if self.checkpoints.pop((topic, partition), None) is not None:
             self.changed = True
 
     def close(self) -> None:
-        """Stop the round, waiting for the step that runs, and begin no other."""
+        """Abort the running round, wait for its current step, and disable the cleaner."""
         self._enabled = False
         if self._pace is not None:
             self._pace.stop()

@@ -1,10 +1,11 @@
-"""The newest offset of each key in the dirty part of a log, in bounded memory: what compaction goes by.
+"""Maps each key in the dirty section of a log to its latest offset, within a memory limit.
 
-Owns an estimate of what it costs. Knows no batches. Long keys are kept as digests of 40 bytes, which no shorter key can
-equal.
+Long keys are stored as 40-byte BLAKE2b digests, which cannot equal a shorter key.
 
-Invariants: `get` never answers an offset that was not put for that very key (but for a collision of BLAKE2b); what was
-put is never forgotten; `put` refuses a new key once the memory is used up, and always takes a known one.
+Invariants:
+- `get` returns only offsets that were stored for the same key, barring a hash collision.
+- Entries are never evicted.
+- `put` rejects a new key once the memory limit is reached, but always updates an existing key.
 """
 
 from __future__ import annotations
@@ -12,16 +13,16 @@ from __future__ import annotations
 from hashlib import blake2b
 
 SHORT_KEY = 40
-"""Keys below this size are kept as they are; digests of longer ones have this size."""
+"""The digest size. Shorter keys are stored unchanged."""
 _ENTRY_BYTES = 33 + 32 + 100
-"""What a key costs beside its bytes: two objects, and its share of a dict (at its largest: while it grows)."""
+"""The estimated memory overhead of an entry: two objects, and a dict slot at its peak size during a resize."""
 
 
 class OffsetMap:
-    """Key → offset.
+    """A bounded map from record keys to their latest offsets.
 
-    `offsets`: of short keys, and of the digests of long ones. `latest_offset`: everything from the dirty part's start
-    up to it has been put; −1 at first.
+    `offsets` is keyed by short keys and by the digests of long keys. `latest_offset` is the last offset of the dirty
+    section that the map covers, initially -1.
     """
 
     __slots__ = ("_left", "latest_offset", "offsets")
@@ -35,7 +36,7 @@ class OffsetMap:
         return len(self.offsets)
 
     def put(self, key: bytes, offset: int) -> bool:
-        """Note `offset` for `key`; False where there is no room for another key."""
+        """Store the offset of a key. Return False if the key is new and the map is full."""
         if len(key) >= SHORT_KEY:
             key = blake2b(key, digest_size=SHORT_KEY).digest()
         if key not in self.offsets:
@@ -47,7 +48,7 @@ class OffsetMap:
         return True
 
     def get(self, key: bytes) -> int:
-        """The newest offset of `key`, −1 if it has none in the dirty part."""
+        """Return the latest offset of a key, or -1 if the key is not in the map."""
         if len(key) >= SHORT_KEY:
             key = blake2b(key, digest_size=SHORT_KEY).digest()
         return self.offsets.get(key, -1)

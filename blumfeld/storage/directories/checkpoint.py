@@ -1,7 +1,6 @@
-"""The small text files of a log directory: offset checkpoints, identities, the clean-shutdown file.
+"""Encodes and decodes the small text files of a log directory: checkpoints, IDs and the clean shutdown marker.
 
-Owns their names and texts. Pure: bytes to values and back; whoever calls reads and writes the files atomically.
-Kafka accepts empty checkpoints, and so do we; anything malformed is an error that the caller decides about.
+This module does no I/O. As in Kafka, an empty checkpoint file is valid.
 """
 
 from __future__ import annotations
@@ -27,13 +26,13 @@ TopicPartition = tuple[str, int]
 
 
 def encode_offsets(offsets: Mapping[TopicPartition, int]) -> bytes:
-    """A root checkpoint: version 0, how many lines follow, `topic partition offset` lines."""
+    """Encode an offset checkpoint: the version (0), the entry count, and one `topic partition offset` line per entry."""
     lines = [f"{topic} {partition} {offset}" for (topic, partition), offset in sorted(offsets.items())]
     return "\n".join(["0", str(len(lines)), *lines, ""]).encode("utf-8")
 
 
 def decode_offsets(data: bytes) -> dict[TopicPartition, int]:
-    """The offsets of a root checkpoint. Raises `MalformedCheckpoint`."""
+    """Decode an offset checkpoint. Raise `MalformedCheckpoint` if it is invalid."""
     if not data.strip():
         return {}
     try:
@@ -53,12 +52,12 @@ def decode_offsets(data: bytes) -> dict[TopicPartition, int]:
 
 
 def encode_clean_shutdown(broker_epoch: int) -> bytes:
-    """`.kafka_cleanshutdown` with the epoch the broker was registered with (KIP-966)."""
+    """Encode `.kafka_cleanshutdown`, which stores the broker's last epoch (KIP-966)."""
     return json.dumps({"version": 0, "brokerEpoch": broker_epoch}, separators=(",", ":")).encode("ascii")
 
 
 def decode_clean_shutdown(data: bytes) -> int:
-    """The broker epoch in it; −1 where there is none (older Kafkas leave the file empty)."""
+    """Return the broker epoch in `.kafka_cleanshutdown`, or -1 if there is none, as with older Kafka versions."""
     try:
         content = json.loads(data)
     except ValueError:
@@ -68,26 +67,29 @@ def decode_clean_shutdown(data: bytes) -> int:
 
 
 def encode_properties(values: Mapping[str, str]) -> bytes:
-    """A Java properties file of plain names and values."""
+    """Encode a Java properties file. The names and values must not need escaping."""
     lines = ["#", *(f"{name}={value}" for name, value in sorted(values.items())), ""]
     return "\n".join(lines).encode("latin-1")
 
 
 def decode_properties(data: bytes) -> dict[str, str]:
-    """The names and values of a properties file, without spaces at their ends."""
+    """Decode a Java properties file, stripping whitespace from the values."""
     return {name: value.strip() for name, value in parse_properties(data).items()}
 
 
 def encode_partition_metadata(topic_id: bytes) -> bytes:
-    """`partition.metadata`: which topic a directory belongs to, whatever its name (KIP-516)."""
+    """Encode `partition.metadata`, which stores the topic ID of a partition directory (KIP-516)."""
     return f"version: 0\ntopic_id: {uuid_to_text(topic_id)}".encode("ascii")
 
 
 @lru_cache(maxsize=16)
 def decode_partition_metadata(data: bytes) -> bytes | None:
-    """The topic id; None of an empty file. Raises `MalformedCheckpoint`.
+    """Return the topic ID in `partition.metadata`, or None if the file is empty.
 
-    A topic's partitions are opened one after the other, and all have the same file.
+    The result is cached, because a topic's partitions are opened consecutively and have identical files.
+
+    Raises:
+        MalformedCheckpoint: The file is invalid.
     """
     if not data.strip():
         return None

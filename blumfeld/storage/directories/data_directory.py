@@ -1,15 +1,16 @@
-"""One entry of `log.dirs`: its lock, identity, root checkpoints and clean-shutdown file.
+"""Manages the root files of one `log.dirs` entry: the lock, meta.properties, checkpoints and clean shutdown marker.
 
-Owns the files at the root of a directory; the logs below are the manager's. Checkpoints are written when they have
-changed; each remembers what is on the disk, because that, not what we know, is what counts after a crash.
+Checkpoints are written only when they change. Their on-disk contents are tracked, because recovery after a crash
+depends on those and not on the state in memory.
 
-Invariants
-- One process at a time (`.lock`), one cluster and one node (`meta.properties`) for the directory's whole life.
-- `.kafka_cleanshutdown` is gone before any log is opened, and comes back only after all were closed.
-- What is read at the start is durable before anybody acts on it: the process before may have ended, or its disk have
-  failed, between giving a checkpoint its name and syncing that.
-- A recovery point on the disk is never above what is really there: it is lowered before data are cut off, and goes
-  before a partition of the same name is made anew; what a thread was given to write before that is not written."""
+Invariants:
+- One process at a time uses the directory (`.lock`), and it belongs to one cluster and node (`meta.properties`).
+- `.kafka_cleanshutdown` is removed before any log is opened, and written only after all logs are closed.
+- The directory is synced at startup before its checkpoints are used, because the previous process may have stopped
+  between renaming a checkpoint and syncing it.
+- A recovery point on disk never exceeds the durable data. It is lowered before a truncation and removed before a
+  partition with the same name is created. Checkpoint writes that were queued earlier are then skipped.
+"""
 
 from __future__ import annotations
 
@@ -43,16 +44,16 @@ _CHECKPOINTS = (
 
 
 class DataDirectory(LogDirectory):
-    """A log directory with its root files. `written` holds the root checkpoints as they are on the disk."""
+    """A log directory with its root files. `written` holds the contents of the checkpoints on disk."""
 
     _lock: Lock | None = None
     clean_epoch: int | None = None
-    """The broker epoch of the clean shutdown before this start, None after an unclean one."""
+    """The broker epoch stored by the previous clean shutdown, or None after an unclean shutdown."""
     damaged: dict[TopicPartition, CorruptLog]
-    """The logs that could not be opened: their lines stay in the checkpoints, and the shutdown is no clean one."""
+    """The logs that could not be opened. They keep their checkpoint entries and prevent a clean shutdown marker."""
 
     def take(self, cluster_id: str, node_id: int, entropy: Entropy) -> None:
-        """Lock, identify, and read the checkpoints. Raises `StorageError` and OSError."""
+        """Lock the directory, verify its identity and read its checkpoints. Raise `StorageError` or OSError on failure."""
         self.written: dict[str, dict[TopicPartition, int]] = {}
         self.damaged = {}
         self.deleted_at_start: set[TopicPartition] = set()
@@ -61,7 +62,7 @@ class DataDirectory(LogDirectory):
         self._writing = threading.Lock()
         self._version = 0
         self._newest = dict.fromkeys(_CHECKPOINTS, 0)
-        """What each checkpoint on the disk is as of, by `next_version`."""
+        """The version of the last write of each checkpoint, as issued by `next_version`."""
         make_durable_directories(self.disk, self.path)
         self._take_lock()
         try:
@@ -85,7 +86,7 @@ class DataDirectory(LogDirectory):
             ) from error
 
     def _identify(self, cluster_id: str, node_id: int, entropy: Entropy) -> None:
-        """Check `meta.properties`, or make the directory ours if it has none."""
+        """Verify the cluster and node IDs in `meta.properties`, and create or complete the file if necessary."""
         path = f"{self.path}/{checkpoint.META_PROPERTIES}"
         stored = checkpoint.decode_properties(self.disk.read_file(path)) if self.disk.exists(path) else {}
         expected = {"cluster.id": cluster_id, "node.id": str(node_id)}
@@ -107,7 +108,7 @@ class DataDirectory(LogDirectory):
             self.disk.write_file_atomically(path, checkpoint.encode_properties(wanted))
 
     def recall(self) -> None:
-        """Who the directory was, where that can still be read of one that cannot be used: others ask for it by id."""
+        """Try to read the ID of a directory that failed to open, so that it can be reported as offline."""
         with suppress(OSError, ValueError):
             stored = checkpoint.decode_properties(self.disk.read_file(f"{self.path}/{checkpoint.META_PROPERTIES}"))
             self.id = uuid_from_text(stored.get("directory.id", ""))
@@ -118,7 +119,7 @@ class DataDirectory(LogDirectory):
             return None
         epoch = checkpoint.decode_clean_shutdown(self.disk.read_file(path))
         self.disk.remove(path)
-        # `rm -r log-dir/*` leaves the hidden marker behind. Without the checkpoint, nothing says which logs existed.
+        # `rm -r log-dir/*` leaves the hidden marker behind. Without the checkpoint, missing logs cannot be detected.
         return epoch if self.disk.exists(f"{self.path}/{checkpoint.RECOVERY_POINTS}") else -1
 
     def _read_checkpoint(self, name: str) -> dict[TopicPartition, int]:
@@ -131,16 +132,16 @@ class DataDirectory(LogDirectory):
             _logger.warning("%s is passed over: %s", path, error)
             return {}
 
-    # Checkpoints.
+    # Checkpoints
     def next_version(self) -> int:
-        """For the owner, who takes offsets down to be written: the later they are, the higher."""
+        """Return an increasing version number, to order checkpoint contents that are written later by a thread."""
         self._version += 1
         return self._version
 
     def write_checkpoint(self, name: str, offsets: dict[TopicPartition, int], as_of: int | None = None) -> None:
-        """Put `offsets` on the disk, durably, unless they, or later ones, are there.
+        """Write a checkpoint durably, unless it is unchanged or a newer version has been written.
 
-        From any thread; another one than the owner's says as of which `next_version` it was given them (`as_of`).
+        A worker thread must pass `as_of`, the `next_version` value from when the offsets were collected.
         """
         with self._writing:
             version = self.next_version() if as_of is None else as_of
@@ -156,7 +157,7 @@ class DataDirectory(LogDirectory):
     def checkpoint_recovery(
         self, logs: Iterable[Log], *, closed: bool = False
     ) -> list[tuple[str, dict[TopicPartition, int]]]:
-        """What recovery points and log start offsets are now, for `write_checkpoint`.
+        """Collect the recovery points and log start offsets for `write_checkpoint`.
 
         The indexes of `closed` logs are durable, so their recovery points are exact and prove where the logs ended.
         """
@@ -166,11 +167,11 @@ class DataDirectory(LogDirectory):
             key = (log.topic, log.partition)
             points[key] = log.recovery_point if closed else log.checkpoint_point
             if log.log_start_offset > log.segments[0].base_offset or (log.log_start_offset and log.names_changed):
-                starts[key] = log.log_start_offset  # also until the files below are gone for good
+                starts[key] = log.log_start_offset  # Also needed until segment deletions are durable.
         return [(checkpoint.RECOVERY_POINTS, points), (checkpoint.LOG_START_OFFSETS, starts)]
 
     def checkpoint_high_watermarks(self, logs: Iterable[Log]) -> list[tuple[str, dict[TopicPartition, int]]]:
-        """What the high watermarks are now, for `write_checkpoint`."""
+        """Collect the high watermarks for `write_checkpoint`."""
         marks = self._of_damaged(checkpoint.HIGH_WATERMARKS)
         marks.update({(log.topic, log.partition): log.high_watermark for log in logs})
         return [(checkpoint.HIGH_WATERMARKS, marks)]
@@ -180,9 +181,9 @@ class DataDirectory(LogDirectory):
         return {key: written[key] for key in self.damaged if key in written}
 
     def lower(self, log: Log, offset: int) -> None:
-        """Before data of `log` at or above `offset` go: no checkpoint on the disk may claim them."""
+        """Lower a log's recovery point, start offset and cleaner offset on disk before it is truncated to `offset`."""
         key = (log.topic, log.partition)
-        before = max(offset - 1, 0)  # so that recovery scans the segment that is cut, should it be sealed right there
+        before = max(offset - 1, 0)  # Recovery must scan the truncated segment even if it ends exactly at `offset`.
         with self._writing:
             self._outdate()
             for name, bound in (
@@ -212,14 +213,14 @@ class DataDirectory(LogDirectory):
         return [key for key in flushed if flushed[key] and committed.get(key) and key not in self.deleted_at_start]
 
     def durable_start(self, log: Log) -> int:
-        """The start of `log` that is on the disk."""
+        """Return the log start offset that the checkpoint on disk holds for a log."""
         return self.written[checkpoint.LOG_START_OFFSETS].get((log.topic, log.partition), 0)
 
     def forget(self, key: TopicPartition, standing: Callable[[], Iterable[TopicPartition]]) -> None:
-        """Before a partition of that name is made anew: no checkpoint on the disk speaks of its predecessor.
+        """Remove a partition's checkpoint entries before a new log with the same name is created.
 
-        Nor of any other that is not among the `standing` ones: of a thousand that are made anew, the next ones have
-        nothing to wait for.
+        The entries of all other partitions that are not in `existing` are removed too, so that recreating many
+        partitions needs only one write.
         """
         with self._writing:
             self._outdate()
@@ -230,13 +231,16 @@ class DataDirectory(LogDirectory):
                     self._replace(name, {other: o for other, o in self.written[name].items() if other in known})
 
     def _outdate(self) -> None:
-        """What threads were given to write until now is not written."""
+        """Invalidate the checkpoint writes that are already queued for worker threads."""
         self._newest = dict.fromkeys(_CHECKPOINTS, self.next_version())
         self.high_watermarks_moved = True
 
-    # The end.
+    # Shutdown
     def mark_clean(self, broker_epoch: int) -> None:
-        """All logs are closed and all checkpoints written: the next start may trust them."""
+        """Write the clean shutdown marker, unless a log is damaged or the directory has failed.
+
+        All logs must be closed and all checkpoints written first.
+        """
         if self.damaged or self.error is not None:
             return
         path = f"{self.path}/{checkpoint.CLEAN_SHUTDOWN}"
@@ -247,7 +251,7 @@ class DataDirectory(LogDirectory):
         self.disk.write_file_atomically(path, checkpoint.encode_clean_shutdown(broker_epoch))
 
     def leave(self) -> None:
-        """Give the lock back."""
+        """Release the directory lock."""
         lock, self._lock = self._lock, None
         if lock is not None:
             lock.release()
