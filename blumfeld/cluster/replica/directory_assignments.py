@@ -80,7 +80,7 @@ class DirectoryAssignments:
                 try:
                     response = await self._channel.send(self._request(sent), timeout_ms=REQUEST_TIMEOUT_MS)
                 except ControllerUnavailable as error:
-                    _log.info("directory assignments wait for a controller: %s", error)
+                    _log.info("Directory assignments are delayed because the controller is unavailable: %s", error)
                     continue
                 if response.error_code == ErrorCode.NONE:
                     self._settle(sent, response)

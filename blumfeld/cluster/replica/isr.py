@@ -94,7 +94,7 @@ class Isr:
 
     def propose(self, proposal: IsrProposal) -> None:
         """Set the pending proposal and add its members to the maximal ISR."""
-        assert self.proposal is None, "one ISR change at a time"
+        assert self.proposal is None, "an ISR change is already pending"
         self.proposal = proposal
         self.maximal = self.committed.union([member for member, _ in proposal.isr])
 

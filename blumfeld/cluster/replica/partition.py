@@ -254,7 +254,9 @@ class Partition:
         if acks == ALL_IN_SYNC and leadership.is_under_min_isr:
             return AppendResult(
                 ErrorCode.NOT_ENOUGH_REPLICAS,
-                message=f"{len(self.isr.committed)} replicas in sync, min.insync.replicas={leadership.min_in_sync}",
+                message=(
+                    f"The ISR has {len(self.isr.committed)} replicas, but min.insync.replicas={leadership.min_in_sync}"
+                ),
             )
         end = log.log_end_offset
         if verification is None and not transaction_version:

@@ -126,7 +126,7 @@ class Purgatory:
                 continue
             try:
                 answer = waiter.attempt(EXPIRED)
-                assert answer is not None, "an attempt must answer when its time is up"
+                assert answer is not None, "a waiter's callback must return a result when called with EXPIRED"
                 self._answer(waiter, answer)
             except Exception as error:  # noqa: BLE001  The other waiters must still expire.
                 self._fail(waiter, error)

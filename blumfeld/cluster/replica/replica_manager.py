@@ -431,7 +431,7 @@ class ReplicaManager:
 
     def _lead(self, partition: Partition, registration: PartitionRegistration, now: float) -> None:
         if partition.become_leader(registration, now):
-            _log.debug("leading %r", partition)
+            _log.debug("Became leader: %r", partition)
             self._followed.unfollow(partition)
             for listener in self._listeners:
                 listener.on_elected(partition)
@@ -441,7 +441,7 @@ class ReplicaManager:
         led = partition.is_leader
         if not partition.become_follower(registration):
             return  # No request waits for ISR changes on a follower.
-        _log.debug("following %r", partition)
+        _log.debug("Became follower: %r", partition)
         if registration.leader == NO_LEADER or partition.log.home.error is not None:
             self._followed.unfollow(partition)
         else:
@@ -462,7 +462,9 @@ class ReplicaManager:
         except (StorageError, OSError) as error:
             unusable = self._unusable.setdefault(topic_id, {})
             if unusable.get(index) != str(error):
-                _log.error("no replica of %s-%d here: %s. %s", topic, index, error, advice(topic, index, registration))
+                _log.error(
+                    "Cannot open the replica of %s-%d: %s. %s", topic, index, error, advice(topic, index, registration)
+                )
             unusable[index] = str(error)
             if directory in (UNASSIGNED_DIRECTORY, MIGRATING_DIRECTORY, *self.logs.directory_ids()):
                 self._note_directory(topic_id, index, LOST_DIRECTORY)

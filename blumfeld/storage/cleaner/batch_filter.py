@@ -233,15 +233,15 @@ def read_slices(payload: bytes, count: int) -> list[tuple[int, bytes | None, boo
                 at += length
             has_value = not payload[at] & 1  # The lowest bit of a zigzag varint is its sign; null has length -1.
             if not start < at < end <= len(payload):
-                raise CorruptBatch(f"the record at {start} does not hold its key")
+                raise CorruptBatch(f"the record at position {start} has an invalid length")
             append((delta >> 1 ^ -(delta & 1), key, has_value, start, end))
             at = end
     except CorruptBatch:
         raise
     except (IndexError, ProtocolError):
-        raise CorruptBatch(f"{len(payload)} bytes are no {count} records") from None
+        raise CorruptBatch(f"cannot decode {count} records from {len(payload)} bytes") from None
     if at != len(payload):
-        raise CorruptBatch(f"{len(payload) - at} bytes follow the last of {count} records")
+        raise CorruptBatch(f"{len(payload) - at} unexpected bytes follow the last of {count} records")
     return found
 
 

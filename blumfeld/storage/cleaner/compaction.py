@@ -180,11 +180,11 @@ class Round:
     def _check(self) -> None:
         log = self.log
         if log.generation != self._generation or log.deleted or log.home.error is not None:
-            raise Interrupted(f"{log.topic_partition} changed while it was compacted")
+            raise Interrupted(f"{log.topic_partition} was truncated, deleted or taken offline during compaction")
 
     def _check_there(self, segment: Segment) -> None:
         if segment not in self.log.segments:
-            raise Interrupted(f"{segment} is gone")
+            raise Interrupted(f"{segment} was removed during compaction")
 
     # The following methods run in a worker thread.
     @contextmanager

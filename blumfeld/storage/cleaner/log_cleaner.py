@@ -50,7 +50,7 @@ class Pace:
         if self._home.appending:
             self._wait(PAUSE_S)
         elif self._wake.is_set():
-            raise Interrupted("the cleaner stops")
+            raise Interrupted("the log cleaner is shutting down")
 
     def throttle(self, size: int) -> None:
         """Record `size` bytes of I/O, and sleep if the rate limit is exceeded."""
@@ -62,7 +62,7 @@ class Pace:
 
     def _wait(self, seconds: float) -> None:
         if self._wake.wait(seconds):
-            raise Interrupted("the cleaner stops")
+            raise Interrupted("the log cleaner is shutting down")
 
 
 class LogCleaner:
@@ -132,7 +132,7 @@ class LogCleaner:
         return best
 
     def _begin(self, due: Due, now_ms: int) -> None:
-        _logger.debug("%s: compacting from %d to %d", due.log.topic_partition, due.first_dirty, due.upper)
+        _logger.debug("Compacting %s from offset %d to %d", due.log.topic_partition, due.first_dirty, due.upper)
         self._pace = Pace(self._clock, self._rate, due.log.home)
         limits = Limits(self._map_bytes, self._buffer_bytes, self._pace.breathe, self._pace.throttle)
         self._log = due.log
@@ -149,14 +149,14 @@ class LogCleaner:
         except StopIteration as stop:
             self._finished(log, stop.value)
         except Interrupted as reason:
-            _logger.info("%s: compaction stops: %s", log.topic_partition, reason)
+            _logger.info("Compaction of %s was aborted: %s", log.topic_partition, reason)
             self._end()
         except OSError as error:
             if not log.deleted:
                 log.home.fail(error, f"compacting {log.topic_partition}")
             self._end()
         except Exception as error:  # noqa: BLE001  One bad log must not stop the compaction of others.
-            _logger.error("%s cannot be compacted: %s", log.topic_partition, error)
+            _logger.error("Failed to compact %s; it is marked as uncleanable: %s", log.topic_partition, error)
             self.uncleanable[(log.topic, log.partition)] = str(error)
             self._end()
         else:
@@ -170,7 +170,7 @@ class LogCleaner:
         self.checkpoints[(log.topic, log.partition)] = result.end
         self.changed = True
         _logger.info(
-            "%s compacted up to offset %d: %d of %d records and %d of %d bytes are left",
+            "Compacted %s up to offset %d: kept %d of %d records and %d of %d bytes",
             log.topic_partition,
             result.end,
             result.records_kept,

@@ -38,16 +38,16 @@ def decode_offsets(data: bytes) -> dict[TopicPartition, int]:
     try:
         lines = data.decode("utf-8").split("\n")
         if int(lines[0]) != 0:
-            raise MalformedCheckpoint(f"version {lines[0]} is not 0")
+            raise MalformedCheckpoint(f"unsupported version {lines[0]} (expected 0)")
         count = int(lines[1])
         offsets: dict[TopicPartition, int] = {}
         for line in lines[2 : 2 + count]:
             topic, partition, offset = line.split()
             offsets[topic, int(partition)] = int(offset)
     except (IndexError, ValueError) as error:
-        raise MalformedCheckpoint(f"not an offset checkpoint: {error}") from error
+        raise MalformedCheckpoint(f"invalid offset checkpoint: {error}") from error
     if len(offsets) != count:
-        raise MalformedCheckpoint(f"{len(offsets)} partitions where {count} are announced")
+        raise MalformedCheckpoint(f"expected {count} partitions but found {len(offsets)}")
     return offsets
 
 
@@ -96,10 +96,10 @@ def decode_partition_metadata(data: bytes) -> bytes | None:
     values = dict(line.split(":", 1) for line in data.decode("ascii", "replace").splitlines() if ":" in line)
     try:
         if int(values["version"]) != 0:
-            raise MalformedCheckpoint(f"version {values['version'].strip()} is not 0")
+            raise MalformedCheckpoint(f"unsupported version {values['version'].strip()} (expected 0)")
         topic_id = uuid_from_text(values["topic_id"].strip())
     except (KeyError, ValueError) as error:
-        raise MalformedCheckpoint(f"not a partition.metadata: {error}") from error
+        raise MalformedCheckpoint(f"invalid partition.metadata: {error}") from error
     if topic_id == ZERO_UUID:
         raise MalformedCheckpoint("the topic id is zero")
     return topic_id

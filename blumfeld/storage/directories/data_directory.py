@@ -81,8 +81,8 @@ class DataDirectory(LogDirectory):
             self._lock = self.disk.lock(f"{self.path}/{checkpoint.LOCK}")
         except DiskBusy as error:
             raise StorageError(
-                f"log directory {self.path} is in use by another process (its {checkpoint.LOCK} is held). Stop that "
-                "broker first, or give this one a directory of its own in log.dirs"
+                f"log directory {self.path} is in use by another process (its {checkpoint.LOCK} file is "
+                "locked). Stop the other broker, or set log.dirs to a different directory"
             ) from error
 
     def _identify(self, cluster_id: str, node_id: int, entropy: Entropy) -> None:
@@ -95,14 +95,14 @@ class DataDirectory(LogDirectory):
         for name, value in expected.items():
             if stored.get(name, value) != value:
                 raise StorageError(
-                    f"{path} says that log directory {self.path} belongs to {name} {stored[name]}, but this is "
-                    f"{name} {value}. Start with the configuration it was made with, or name another directory in "
-                    "log.dirs; nothing was changed"
+                    f"log directory {self.path} belongs to {name} {stored[name]} according to {path}, but "
+                    f"this broker has {name} {value}. Use the original configuration, or set log.dirs to a "
+                    "different directory; nothing was changed"
                 )
         try:
             self.id = uuid_from_text(stored["directory.id"]) if "directory.id" in stored else entropy.uuid()
         except ValueError as error:
-            raise StorageError(f"{path}: directory.id {stored['directory.id']!r} is no id: {error}") from error
+            raise StorageError(f"{path}: directory.id {stored['directory.id']!r} is not a valid ID: {error}") from error
         wanted = {**stored, **expected, "version": "1", "directory.id": uuid_to_text(self.id)}
         if wanted != stored:
             self.disk.write_file_atomically(path, checkpoint.encode_properties(wanted))
@@ -129,7 +129,7 @@ class DataDirectory(LogDirectory):
         except FileNotFoundError:
             return {}
         except MalformedCheckpoint as error:
-            _logger.warning("%s is passed over: %s", path, error)
+            _logger.warning("Ignoring malformed checkpoint %s: %s", path, error)
             return {}
 
     # Checkpoints
