@@ -1,8 +1,8 @@
-"""The group coordinator of one broker: what handlers ask, and what leadership and metadata tell it.
+"""The group coordinator service of a broker, which connects API handlers to the group state machines.
 
-Owns the runtime over `__consumer_offsets`, that topic's creation, and the checks that need no group. Requests are
-answered with the response, or a future of it; refusals are error codes in the response. Must never know connections
-or versions' shapes: handlers do.
+The service owns the runtime and the creation of `__consumer_offsets`, and validates requests before they reach a group.
+Methods return a response or a future of one; errors are error codes in the response. Connections and version-specific
+response layouts are left to the handlers.
 """
 
 from __future__ import annotations
@@ -59,15 +59,19 @@ Reply: TypeAlias = R | Awaitable[R]
 
 OFFSETS_TOPIC = "__consumer_offsets"
 FEATURES = {"consumer": (GROUP_VERSION, 1), "streams": (STREAMS_VERSION, 1)}
-"""By kind of groups, the feature and the level from which on they are served."""
+"""The feature and minimum level that enable each group type."""
 
 
 class GroupCoordinator:
-    """Groups of the partitions of `__consumer_offsets` that this broker leads.
+    """The coordinator of the groups whose `__consumer_offsets` partitions this broker leads.
 
-    Args: env: clock and entropy. config: the broker's. replicas: the replicas here; the coordinator subscribes to
-    their leadership. controller: who creates the topic. disconnect_grace_ms: how long a member lives whose
-    connection has closed; None: its whole session, as in Kafka.
+    Args:
+        env: The clock and the source of randomness.
+        config: The broker configuration.
+        replicas: The local replicas. The coordinator subscribes to their leadership changes.
+        controller: The channel used to create the topic.
+        disconnect_grace_ms: How long a member stays in its group after its connection closes. With None, the session
+            timeout applies, as in Kafka.
     """
 
     def __init__(
@@ -114,23 +118,23 @@ class GroupCoordinator:
         replicas.subscribe(self)
 
     def serves(self, kind: str) -> bool:
-        """Whether groups of a newer protocol are served: the cluster's feature is on, and this broker may."""
+        """Return whether a group type is enabled both by the cluster's features and by this broker's config."""
         feature, level = FEATURES[kind]
         return kind in self._protocols and self._replicas.image.features.level(feature) >= level
 
     def reconfigure(self, config: Config) -> None:
-        """Dynamic configs changed: groups go by the new intervals from their next heartbeat on."""
+        """Apply changed dynamic configs. Each group uses the new values from its next heartbeat on."""
         self._settings.update(settings_of(config))
 
     async def stop(self) -> None:
-        """Refuse all who wait; end what is under way."""
+        """Fail all pending requests and stop background work."""
         await self.topic.stop()
         await self.runtime.stop()
 
-    # --- what the broker tells -------------------------------------------------------------------------------------
+    # --- Broker events ---
 
     def apply(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """Metadata was applied to the replicas: groups look at their topics, the offsets of deleted topics go."""
+        """Apply a metadata change: refresh the affected groups and delete the offsets of deleted topics."""
         if delta.topics is not None:
             self.topic.apply(image.topics)
             changed = changed_topics(delta)
@@ -143,17 +147,17 @@ class GroupCoordinator:
                 self.runtime.tell_all(lambda machine, _: machine.forget_shared_topics({i for _, i in deleted}))
 
     def on_elected(self, partition: Partition) -> None:
-        """This broker leads a partition."""
+        """Start loading a shard if this broker has become the leader of a `__consumer_offsets` partition."""
         if partition.topic == OFFSETS_TOPIC:
             self.runtime.elected(partition.index, ReplicaLog(self._replicas, partition, self._clock))
 
     def on_resigned(self, topic: str, index: int, leader_epoch: int | None) -> None:
-        """This broker leads it no more."""
+        """Unload the shard if this broker has stopped leading a `__consumer_offsets` partition."""
         if topic == OFFSETS_TOPIC:
             self.runtime.resigned(index)
 
     def connection_closed(self, connection_id: int) -> None:
-        """A client is gone. Its members need not wait for their session, where that is configured."""
+        """Shorten the sessions of the classic members on a closed connection, if a grace period is configured."""
         if self._disconnect_grace_ms is None:
             return
         for machine, _ in self.runtime.machines():
@@ -163,19 +167,19 @@ class GroupCoordinator:
                         machine.hurry(group.group_id, member.member_id, self._disconnect_grace_ms)
 
     def clock_moved(self) -> None:
-        """A test moved the clock: who still sends heartbeats has the time to send the next one."""
+        """Handle a clock jump in a test, giving live members time to send their next heartbeat."""
         self.runtime.clock_moved(lambda machine, key: machine.patience_ms(key))
 
-    # --- where groups live -----------------------------------------------------------------------------------------
+    # --- Partitioning ---
 
     def partition_for(self, group_id: str) -> int:
         """The partition of `__consumer_offsets` that the group belongs to."""
         return self.topic.partition_for(group_id)
 
-    # --- membership ------------------------------------------------------------------------------------------------
+    # --- Membership ---
 
     def join_group(self, request: JoinGroupRequest, version: int, client: Client) -> Reply[JoinGroupResponse]:
-        """JoinGroup: waits until the generation is taken."""
+        """Handle JoinGroup. The response is delayed until the join phase completes."""
         config = self.config
         if not request.group_id:
             return refused_join(ErrorCode.INVALID_GROUP_ID, request.member_id)
@@ -188,7 +192,7 @@ class GroupCoordinator:
         )
 
     def sync_group(self, request: SyncGroupRequest) -> Reply[SyncGroupResponse]:
-        """SyncGroup: waits for the leader's assignment."""
+        """Handle SyncGroup. The response is delayed until the leader has sent the assignment."""
         if not request.group_id:
             return refused_sync(ErrorCode.INVALID_GROUP_ID)
         return self.ask(
@@ -198,7 +202,7 @@ class GroupCoordinator:
         )
 
     def heartbeat(self, request: HeartbeatRequest) -> ErrorCode:
-        """Heartbeat: what the member is told. While the group is being loaded every member is alive."""
+        """Handle Heartbeat and return its error code. Every heartbeat succeeds while the shard is loading."""
         if not request.group_id:
             return ErrorCode.INVALID_GROUP_ID
         index = self.topic.partition_for(request.group_id)
@@ -209,7 +213,7 @@ class GroupCoordinator:
         return ErrorCode.NONE if error is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS else error
 
     def leave_group(self, request: LeaveGroupRequest) -> Reply[LeaveGroupResponse]:
-        """LeaveGroup, of one or several members."""
+        """Handle LeaveGroup for one or more members."""
         if not request.group_id:
             return LeaveGroupResponse(error_code=ErrorCode.INVALID_GROUP_ID)
         return self.ask(
@@ -218,10 +222,10 @@ class GroupCoordinator:
             lambda error: LeaveGroupResponse(error_code=error),
         )
 
-    # --- offsets ---------------------------------------------------------------------------------------------------
+    # --- Offsets ---
 
     def commit_offsets(self, request: OffsetCommitRequest, version: int) -> Reply[OffsetCommitResponse]:
-        """OffsetCommit of partitions that exist, with topic names and ids."""
+        """Handle OffsetCommit. The partitions must exist, and both topic names and IDs must be set."""
         return self.ask(
             request.group_id,
             lambda machine, ticket, now_ms: machine.commit(request, version, ticket, now_ms),
@@ -229,7 +233,7 @@ class GroupCoordinator:
         )
 
     def fetch_offsets(self, request: OffsetFetchRequest.Group, *, require_stable: bool) -> Reply[OffsetFetchResponse]:
-        """OffsetFetch of one group, with topic names; the response has that group alone."""
+        """Handle OffsetFetch for one group. Topics must be identified by name."""
         return self.ask(
             request.group_id,
             lambda machine, ticket, _: machine.fetch(request, ticket, require_stable=require_stable),
@@ -237,11 +241,11 @@ class GroupCoordinator:
         )
 
     def committed(self, group_id: str) -> Mapping[str, Collection[int]]:
-        """The partitions by topic for which the group has offsets; none where it is not coordinated here."""
+        """Return the partitions by topic in which a group has offsets; empty if the group is not coordinated here."""
         return self.look(group_id, lambda machine: machine.offsets.of_group(group_id), lambda error: {})
 
     def delete_offsets(self, request: OffsetDeleteRequest) -> Reply[OffsetDeleteResponse]:
-        """OffsetDelete of partitions that exist."""
+        """Handle OffsetDelete. The partitions must exist."""
         if not request.group_id:
             return OffsetDeleteResponse(error_code=ErrorCode.INVALID_GROUP_ID, topics=[])
         return self.ask(
@@ -253,7 +257,7 @@ class GroupCoordinator:
     def commit_transactional_offsets(
         self, request: OffsetCommitRequest, transaction: Transaction
     ) -> Reply[OffsetCommitResponse]:
-        """TxnOffsetCommit of partitions that exist, in a transaction that its coordinator has confirmed."""
+        """Handle TxnOffsetCommit. The partitions must exist, and the transaction must already be verified."""
         return self.runtime.request(
             self.partition_for(request.group_id),
             lambda machine, ticket, now_ms: machine.commit_in_transaction(request, ticket, now_ms),
@@ -262,13 +266,13 @@ class GroupCoordinator:
         )
 
     def end_transaction(self, partition: int, markers: Markers) -> Reply[ErrorCode]:
-        """A marker for a partition of `__consumer_offsets` led here: the producer's offsets count now, or never."""
+        """Write transaction markers to a `__consumer_offsets` partition, committing or aborting pending offsets."""
         return self.runtime.end_transaction(partition, markers)
 
-    # --- overview --------------------------------------------------------------------------------------------------
+    # --- Administration ---
 
     def describe_group(self, group_id: str, version: int) -> DescribeGroupsResponse.Group:
-        """DescribeGroups, of one."""
+        """Return the DescribeGroups result for one group."""
         return self.look(
             group_id,
             lambda machine: machine.describe(group_id, version),
@@ -276,21 +280,21 @@ class GroupCoordinator:
         )
 
     def list_groups(self, states: Collection[str], types: Collection[str]) -> ListGroupsResponse:
-        """ListGroups of the partitions led here; refused while one of them is being loaded."""
+        """Handle ListGroups. Return COORDINATOR_LOAD_IN_PROGRESS while any shard is loading."""
         if self.runtime.is_loading:
             return ListGroupsResponse(error_code=ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, groups=[])
         groups = [group for machine, _ in self.runtime.machines() for group in machine.list(states, types)]
         return ListGroupsResponse(error_code=ErrorCode.NONE, groups=groups)
 
     def delete_groups(self, group_ids: Collection[str]) -> list[Reply[DeleteGroupsResponse]]:
-        """DeleteGroups, partition by partition; each response has the groups of one."""
+        """Handle DeleteGroups and return one response per `__consumer_offsets` partition."""
         by_partition: dict[int, list[str]] = {}
         for group_id in dict.fromkeys(group_ids):
             by_partition.setdefault(self.partition_for(group_id), []).append(group_id)
         return [self._delete(partition, ids) for partition, ids in by_partition.items()]
 
     def share_groups_of(self, group_ids: Collection[str]) -> list[str]:
-        """Those that are share groups, coordinated here."""
+        """Return the given group IDs that are share groups on this coordinator."""
 
         def is_one(group_id: str) -> bool:
             return self.look(group_id, lambda machine: machine.is_share_group(group_id), lambda _: False)
@@ -305,7 +309,7 @@ class GroupCoordinator:
 
         return self.runtime.request(partition, lambda machine, ticket, _: machine.delete(group_ids, ticket), refuse)
 
-    # --- the way into the runtime ----------------------------------------------------------------------------------
+    # --- Access to the runtime ---
 
     def ask(
         self,
@@ -313,20 +317,20 @@ class GroupCoordinator:
         decide: Callable[[GroupMachine, RequestTicket[R], int], Decision],
         refuse: Callable[[ErrorCode], R],
     ) -> R | asyncio.Future[R]:
-        """Have the group's machine decide about a request."""
+        """Run a request on the state machine of the group's shard."""
         return self.runtime.request(self.partition_for(group_id), decide, refuse)
 
     def look(self, group_id: str, look: Callable[[GroupMachine], T], refuse: Callable[[ErrorCode], T]) -> T:
-        """Ask the group's machine something that changes nothing."""
+        """Run a read-only query on the state machine of the group's shard."""
         return self.runtime.look(self.partition_for(group_id), look, refuse)
 
     def glance(self, group_id: str, look: Callable[[GroupMachine], T | None]) -> T | None:
-        """What the group's machine can say without a decision; None where it has to be asked for one."""
+        """Try a fast path on the group's state machine. Return None if the request needs `submit`."""
         return self.runtime.glance(self.partition_for(group_id), look)
 
 
 def refused_fetch(group_id: str, error: ErrorCode) -> OffsetFetchResponse:
-    """OffsetFetch's answer for a group that is refused. Consumers know no COORDINATOR_NOT_AVAILABLE here."""
+    """Return an OffsetFetch error response. Consumers do not handle COORDINATOR_NOT_AVAILABLE, so it is mapped."""
     if error is ErrorCode.COORDINATOR_NOT_AVAILABLE:
         error = ErrorCode.NOT_COORDINATOR
     return OffsetFetchResponse(groups=[OffsetFetchResponse.Group(group_id=group_id, topics=[], error_code=error)])

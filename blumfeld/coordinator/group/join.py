@@ -1,6 +1,6 @@
-"""JoinGroup: who may enter a classic group, and what that starts (KIP-394 member ids, KIP-345 static members).
+"""JoinGroup handling for classic groups, including required member IDs (KIP-394) and static members (KIP-345).
 
-Owns the decisions of that one request. The group itself is `classic.py`, the phases are `rebalance.py`.
+The group state is in `classic`, and the rebalance phases are in `rebalance`.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ FIRST_VERSION_WITH_SKIP_ASSIGNMENT = 9
 
 
 class Join(NamedTuple):
-    """One JoinGroup request."""
+    """A JoinGroup request with its version, client and ticket."""
 
     request: JoinGroupRequest
     version: int
@@ -46,7 +46,7 @@ class Join(NamedTuple):
 
     @property
     def rebalance_timeout_ms(self) -> int:
-        """Version 0 had none: there the session timeout serves for both."""
+        """The rebalance timeout. Version 0 has no such field and uses the session timeout."""
         return self.request.session_timeout_ms if self.version == 0 else max(self.request.rebalance_timeout_ms, 0)
 
     def refused(self, error: ErrorCode, member_id: str = "") -> Decision:
@@ -54,7 +54,7 @@ class Join(NamedTuple):
 
 
 class Joining:
-    """Decides about JoinGroup."""
+    """The JoinGroup handler for classic groups."""
 
     def __init__(
         self,
@@ -71,7 +71,7 @@ class Joining:
         self._entropy = entropy
 
     def join(self, join: Join, now_ms: int) -> Decision:
-        """Answer, or park the request until the generation is taken."""
+        """Respond to a JoinGroup request, or hold it until the join phase completes."""
         request = join.request
         group = self._groups.get(request.group_id)
         if group is None:
@@ -89,9 +89,9 @@ class Joining:
         return self._join_new(join, group, now_ms)
 
     def create(self, join: Join, now_ms: int, before: Iterable[LogRecord] = ()) -> Decision:
-        """A group nobody knows of: write that it exists, then take its first member in.
+        """Write the record of a new group, then add its first member.
 
-        `before`: what makes room for it, where there is an empty group of another protocol.
+        `before` holds the tombstones of an empty group of another type with the same ID, if there is one.
         """
         if join.request.member_id:
             return join.refused(ErrorCode.UNKNOWN_MEMBER_ID, join.request.member_id)
@@ -101,7 +101,7 @@ class Joining:
         return Decision([*before, record], then=lambda: self.join(join, now_ms))
 
     def _has_room(self, group: ClassicGroup, member_id: str) -> bool:
-        """During a rebalance those who have joined count, so that a group above the limit sheds its last members."""
+        """Check group.max.size. In a rebalance only rejoined members count, so an oversized group drops the last ones."""
         if group.state is GroupState.EMPTY:
             return True
         member = group.members.get(member_id)
@@ -111,19 +111,19 @@ class Joining:
         return member is not None or len(group.members) < self._config.max_size
 
     def _can_be_written(self, group: ClassicGroup, join: Join) -> bool:
-        """Kafka lets anybody in, and when the record is too large every sync of the whole group fails."""
+        """Return whether the group record still fits in a batch. Kafka does not check, and then fails every SyncGroup."""
         request = join.request
         member = group.members.get(request.member_id or group.static_member(request.group_instance_id) or "")
         standing = 0 if member is None else largest(member.protocols)
         return group.metadata_bytes - standing + largest(join.protocols) <= self._max_record_bytes()
 
     def _turn_away(self, join: Join, group: ClassicGroup, now_ms: int) -> Decision:
-        """There is no room: a member that was late is none any more, and need not be waited for."""
+        """Reject a join because the group is full, and remove the member so that the rebalance does not wait for it."""
         answers = [Answer(join.ticket, refused_join(ErrorCode.GROUP_MAX_SIZE_REACHED, ""))]
         self._rebalances.drop(group, join.request.member_id, answers)
         return self._rebalances.complete_if_all_joined(group, now_ms, answers)
 
-    # --- without a member id ---------------------------------------------------------------------------------------
+    # --- Joins without a member ID ---
 
     def _join_new(self, join: Join, group: ClassicGroup, now_ms: int) -> Decision:
         member_id = self._new_member_id(join.client.client_id)
@@ -165,10 +165,10 @@ class Joining:
         self._rebalances.hear_of(group, member, NEW_MEMBER_JOIN_TIMEOUT_MS)
         return self._rebalances.prepare_or_complete(group, now_ms, [], f"member {member_id} joins{_why(request)}")
 
-    # --- static members that come back -----------------------------------------------------------------------------
+    # --- Restarted static members ---
 
     def _replace(self, join: Join, group: ClassicGroup, old_member_id: str, member_id: str, now_ms: int) -> Decision:
-        """The member gets a new id; the old one is fenced, and the group rebalances."""
+        """Give a static member a new member ID, fence the old ID, and rebalance the group."""
         answers: list[Answer] = []
         old = group.members[old_member_id]
         if old.join_ticket is not None:
@@ -184,7 +184,7 @@ class Joining:
         return self._rebalances.prepare_or_complete(group, now_ms, answers, reason)
 
     def _replace_quietly(self, join: Join, group: ClassicGroup, old_member_id: str, member_id: str) -> Decision:
-        """The group is stable and chooses as before: the new id takes the old one's place without a rebalance."""
+        """Give a static member a new member ID without a rebalance. The group is Stable and keeps its protocol."""
         old_leader = group.leader
         old = group.members[old_member_id]
         renamed = Member(
@@ -220,7 +220,7 @@ class Joining:
 
         return Decision([record], then=replaced)
 
-    # --- with a member id ------------------------------------------------------------------------------------------
+    # --- Joins with a member ID ---
 
     def _join_with_id(self, join: Join, group: ClassicGroup, now_ms: int) -> Decision:
         member_id = join.request.member_id
@@ -235,17 +235,17 @@ class Joining:
         leads = group.leader == member_id
         is_unchanged = member.protocols == join.protocols
         if group.state is GroupState.COMPLETING_REBALANCE and is_unchanged:
-            # It may not have received the answer to its join: give it again.
+            # The member may have missed its JoinGroup response, so send the response again.
             return Decision(answers=[Answer(join.ticket, joined(group, member_id, with_members=leads))])
         if group.state is GroupState.STABLE and is_unchanged and not leads:
             return Decision(answers=[Answer(join.ticket, joined(group, member_id))])
         return self._rejoin(join, group, member, now_ms)
 
     def _rejoin(self, join: Join, group: ClassicGroup, member: Member, now_ms: int) -> Decision:
-        """The member has something new to say, or it leads: a leader that joins again wants a rebalance."""
+        """Update a rejoining member and start or continue a rebalance. A rejoining leader always triggers one."""
         answers: list[Answer] = []
         if member.join_ticket is not None:
-            # Its earlier join was given up by the client; Kafka would leave it unanswered.
+            # The client has abandoned its earlier JoinGroup. Kafka would never respond to that request.
             answers.append(Answer(member.join_ticket, refused_join(ErrorCode.REBALANCE_IN_PROGRESS, member.member_id)))
         self._update(join, group, member)
         group.await_join(member, join.ticket)

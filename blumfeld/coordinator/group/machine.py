@@ -1,11 +1,10 @@
-"""The machine of one partition of `__consumer_offsets`: every group request and deadline, and replay.
+"""The state machine of one `__consumer_offsets` partition, which dispatches requests, timers and replay.
 
-Owns the groups and offsets of the partition; the decisions are its parts' (`join.py`, `sync.py`, `offsets.py`, …).
-Pure: see `coordinator/runtime/decision.py`. Groups of the newer protocols are of kinds (`modern/kind.py`), which are
-imported when the first such group is there or asked for.
+The machine holds the partition's groups and offsets and does no I/O; see `coordinator.runtime.decision`. The code for
+consumer, share and streams groups is imported when such a group is first used.
 
-Law: loading a machine's log gives its `durable_state()` again, as far as that tells of groups that are at rest, and
-all its offsets; groups in a rebalance go back to the generation before.
+Invariant: replaying the log reproduces `durable_state()`, including all offsets. A classic group that was rebalancing
+returns to its previous generation.
 """
 
 from __future__ import annotations
@@ -57,7 +56,7 @@ if TYPE_CHECKING:
     from blumfeld.protocol.messages.sync_group import SyncGroupRequest
 
 CLASSIC_HEARTBEAT_MS = 3_000
-"""How often clients of the classic protocol send heartbeats, unless told otherwise."""
+"""The default `heartbeat.interval.ms` of clients that use the classic protocol."""
 DELAYED_MS = 500
 
 
@@ -89,18 +88,18 @@ KIND_OF_RECORD = {
     **dict.fromkeys((10, 11, 12, 13, 14, 15), "share"),
     **dict.fromkeys((17, 19, 20, 21, 22, 23), "streams"),
 }
-"""Whose records have these key types."""
+"""The group type that each record key type belongs to."""
 
 
 class GroupMachine:
-    """All groups of one partition.
+    """The groups and committed offsets of one `__consumer_offsets` partition.
 
     Args:
-        timers: its deadlines.
-        config: the options that groups obey.
-        entropy: where member ids come from.
-        max_record_bytes: how large a batch of the log may be, now.
-        metadata: topics, and configs of groups.
+        timers: The timers of this shard.
+        config: The group coordinator's settings.
+        entropy: The source of randomness for member IDs.
+        max_record_bytes: Returns the current maximum batch size of the log.
+        metadata: The source of topic metadata and group configs.
     """
 
     def __init__(
@@ -113,7 +112,7 @@ class GroupMachine:
     ) -> None:
         self.groups: dict[str, ClassicGroup] = {}
         self.modern: dict[str, ModernGroup[Any]] = {}
-        """Groups of the newer protocols; an id is here or in `groups`."""
+        """The consumer, share and streams groups. A group ID is either here or in `groups`, never in both."""
         self.offsets = OffsetStore()
         self._config = config
         self._rebalances = Rebalances(timers, config)
@@ -138,7 +137,7 @@ class GroupMachine:
         )
 
     def kind(self, name: str) -> Kind:
-        """The groups of a newer protocol."""
+        """Return the manager for a group type, creating it on first use."""
         found: Kind | None = self._kinds.get(name)
         if found is None:
             found = self._kinds[name] = KINDS[name](self._partition)
@@ -146,24 +145,24 @@ class GroupMachine:
 
     @property
     def consumer(self) -> ConsumerGroups:
-        """Consumer groups (KIP-848)."""
-        known: ConsumerGroups | None = self._kinds.get("consumer")  # each heartbeat of theirs comes here
+        """The manager of consumer groups (KIP-848)."""
+        known: ConsumerGroups | None = self._kinds.get("consumer")  # Hot path for heartbeats.
         return cast("ConsumerGroups", self.kind("consumer")) if known is None else known
 
     @property
     def share(self) -> ShareGroups:
-        """Share groups (KIP-932)."""
+        """The manager of share groups (KIP-932)."""
         return cast("ShareGroups", self.kind("share"))
 
     @property
     def streams(self) -> StreamsGroups:
-        """Streams groups (KIP-1071)."""
+        """The manager of streams groups (KIP-1071)."""
         return cast("StreamsGroups", self.kind("streams"))
 
-    # --- requests --------------------------------------------------------------------------------------------------
+    # --- Requests ---
 
     def join(self, request: JoinGroupRequest, version: int, client: Client, ticket: Ticket, now_ms: int) -> Decision:
-        """JoinGroup."""
+        """Handle JoinGroup for a classic or consumer group."""
         join = Join.of(request, version, client, ticket)
         group = self.modern.get(request.group_id)
         if group is None:
@@ -176,33 +175,33 @@ class GroupMachine:
         return join.refused(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
 
     def _consumers(self, group_id: str) -> ConsumerGroup | None:
-        """The consumer group of that id, which classic members may be in."""
+        """Return the consumer group with this ID, or None if it is missing or has another type."""
         group = self.modern.get(group_id)
         return cast("ConsumerGroup", group) if group is not None and group.KIND == "consumer" else None
 
     def sync(self, request: SyncGroupRequest, ticket: Ticket, now_ms: int) -> Decision:
-        """SyncGroup."""
+        """Handle SyncGroup for a classic or consumer group."""
         consumers = self._consumers(request.group_id)
         if consumers is not None:
             return self.consumer.classic.sync(request, consumers, ticket)
         return self._syncing.sync(request, ticket, now_ms)
 
     def heartbeat(self, request: HeartbeatRequest) -> ErrorCode:
-        """Heartbeat: what the member is told."""
+        """Handle Heartbeat and return its error code."""
         consumers = self._consumers(request.group_id) if self.modern else None
         if consumers is not None:
             return self.consumer.classic.heartbeat(request, consumers)
         return self._syncing.heartbeat(request)
 
     def leave(self, request: LeaveGroupRequest, ticket: Ticket, now_ms: int) -> Decision:
-        """LeaveGroup."""
+        """Handle LeaveGroup for a classic or consumer group."""
         consumers = self._consumers(request.group_id)
         if consumers is not None:
             return self.consumer.classic.leave(request, consumers, ticket, now_ms)
         return self._syncing.leave(request, ticket, now_ms)
 
     def commit(self, request: OffsetCommitRequest, version: int, ticket: Ticket, now_ms: int) -> Decision:
-        """OffsetCommit."""
+        """Handle OffsetCommit."""
         return self._offsets.commit(request, version, ticket, now_ms)
 
     def commit_in_transaction(
@@ -211,60 +210,60 @@ class GroupMachine:
         ticket: Ticket,
         now_ms: int,
     ) -> Decision:
-        """TxnOffsetCommit. The records are to be written in the producer's name; they count when its marker comes."""
+        """Handle TxnOffsetCommit. The records must carry the producer ID; they take effect with the commit marker."""
         return self._offsets.commit_in_transaction(request, ticket, now_ms)
 
     def fetch(self, request: OffsetFetchRequest.Group, ticket: Ticket, *, require_stable: bool) -> Decision:
-        """OffsetFetch of one group."""
+        """Handle OffsetFetch for one group."""
         return self._offsets.fetch(request, ticket, require_stable=require_stable)
 
     def delete_offsets(self, request: OffsetDeleteRequest, ticket: Ticket) -> Decision:
-        """OffsetDelete."""
+        """Handle OffsetDelete."""
         return self._offsets.delete(request, ticket)
 
     def describe(self, group_id: str, version: int) -> DescribeGroupsResponse.Group:
-        """DescribeGroups of one group."""
+        """Return the DescribeGroups result for one group."""
         return self._overview.describe(group_id, version)
 
     def list(self, states: Collection[str], types: Collection[str]) -> Iterator[ListGroupsResponse.Group]:
-        """ListGroups of this partition."""
+        """Return the ListGroups entries of this partition."""
         return self._overview.list(states, types)
 
     def delete(self, group_ids: Collection[str], ticket: Ticket) -> Decision:
-        """DeleteGroups of this partition."""
+        """Handle DeleteGroups for groups in this partition."""
         return self._overview.delete(group_ids, ticket)
 
     def forget_topics(self, deleted: Collection[tuple[str, bytes]]) -> Decision:
-        """Topics, given by name and id, were deleted."""
+        """Delete the committed offsets of deleted topics, given as (name, ID)."""
         return self._expiry.forget_topics(deleted)
 
     def forget_shared_topics(self, topic_ids: Collection[bytes]) -> Decision:
-        """Topics were deleted: share groups have no state of them any more."""
+        """Remove deleted topics from the state partition metadata of share groups."""
         return self.share.forget_topics(topic_ids) if "share" in self._kinds else NOTHING
 
     def is_share_group(self, group_id: str) -> bool:
-        """Whether it is one."""
+        """Return whether the group exists and is a share group."""
         group = self.modern.get(group_id)
         return group is not None and group.KIND == "share"
 
     def topics_changed(self, names: Collection[str]) -> None:
-        """These topics were made, grew, moved or are gone: groups look at them again."""
+        """Notify the groups that topics were created, deleted, expanded or reassigned."""
         if self._kinds:
             self._partition.hashes.forget(names)
             for kind in self._kinds.values():
                 kind.topics_changed(names)
 
     def hurry(self, group_id: str, member_id: str, timeout_ms: int) -> None:
-        """The member's connection is gone: unless it is heard of again soon, it is gone too. Static ones may return."""
+        """Shorten the session of a member whose connection has closed. Static members keep their full session."""
         group = self.groups.get(group_id)
         member = None if group is None else group.members.get(member_id)
         if group is not None and member is not None and not member.is_static:
             self._rebalances.hear_of(group, member, min(timeout_ms, member.session_timeout_ms))
 
-    # --- deadlines -------------------------------------------------------------------------------------------------
+    # --- Timers ---
 
     def patience_ms(self, key: tuple[str, ...]) -> int:
-        """How long it may take until a member is heard of again whose session that is; 0 for other deadlines."""
+        """Return the time that a live member needs for its next heartbeat, or 0 if `key` is not a session timer."""
         if key[0] == "session":
             return CLASSIC_HEARTBEAT_MS + DELAYED_MS
         if key[0] not in self._kinds or key[1] != "session":
@@ -275,7 +274,7 @@ class GroupMachine:
         return self._partition.setting(key[2], f"{key[0]}.heartbeat.interval.ms") + DELAYED_MS
 
     def on_loaded(self, now_ms: int) -> Decision:
-        """Every member in the log has a full session to be heard of; groups that are too large shed members."""
+        """Start the timers after loading, and rebalance groups that are too large or were just downgraded."""
         for group in self.groups.values():
             for member in group.members.values():
                 self._rebalances.hear_of(group, member)
@@ -294,7 +293,7 @@ class GroupMachine:
         return self.share.forget_missing_topics() if "share" in self._kinds else NOTHING
 
     def expire(self, key: tuple[str, ...], now_ms: int) -> Decision:
-        """A deadline is due: ("session", group, member), ("join", group), ("sync", group), ("sweep",) or a kind's."""
+        """Handle an expired timer. `key` starts with "session", "join", "sync", "sweep" or a group type."""
         if key == SWEEP_KEY:
             return self._expiry.sweep(now_ms)
         kind: Kind | None = self._kinds.get(key[0])
@@ -310,14 +309,14 @@ class GroupMachine:
         assert key[0] == "sync"
         return self._rebalances.expire_sync(group, now_ms)
 
-    # --- replay ----------------------------------------------------------------------------------------------------
+    # --- Replay ---
 
     def decode(self, key: bytes, value: bytes | None) -> LogRecord | None:
-        """A record of the log; None for a type that is not known."""
+        """Decode a log record, or return None if its type is unknown."""
         return records.decode(key, value)
 
     def replay(self, record: LogRecord, offset: int, producer_id: int = -1) -> None:
-        """Let a record take effect, live or from the log."""
+        """Apply a record that was just written or was loaded from the log."""
         key, value = record.key, record.value
         if isinstance(key, OffsetCommitKey | LegacyOffsetCommitKey):
             if value is None:
@@ -342,11 +341,11 @@ class GroupMachine:
             self.kind(KIND_OF_RECORD[key.KEY]).replay(record)
 
     def replay_end_transaction(self, producer_id: int, *, committed: bool) -> None:
-        """A transaction that committed offsets has ended."""
+        """Commit or discard the pending offsets of a producer whose transaction has ended."""
         self.offsets.end_transaction(producer_id, committed=committed)
 
     def durable_state(self) -> tuple[dict[str, object], object, dict[str, object]]:
-        """What the log determines, in a form that compares: classic groups at rest, offsets, groups of newer kinds."""
+        """Return the persisted state for comparisons: Empty or Stable classic groups, offsets, and other groups."""
         groups: dict[str, object] = {
             group_id: (
                 group.state,

@@ -1,8 +1,4 @@
-"""One member of a classic group.
-
-Owns what the member said of itself, its assignment, and whether it waits for a join or a sync. Must never know the
-group.
-"""
+"""A member of a classic group: its metadata, assignment and pending requests."""
 
 from __future__ import annotations
 
@@ -17,24 +13,24 @@ if TYPE_CHECKING:
 
 
 class Client(NamedTuple):
-    """Who sent a request: what members are shown as."""
+    """The client that sent a request."""
 
     client_id: str
     host: str
     connection_id: int = -1
     sees_topic: Callable[[str], bool] | None = None
-    """Whether it may know of a topic; None: of all."""
+    """A function that returns whether the client may describe a topic. None allows all topics."""
 
 
 class MemberProtocol(NamedTuple):
-    """A protocol (an assignor, for consumers) that a member can do, with its subscription under it."""
+    """A protocol that a member supports, with its metadata. For consumers, an assignor and a subscription."""
 
     name: str
     metadata: bytes
 
 
 def distinct_protocols(protocols: Iterable[JoinGroupRequest.Protocol]) -> tuple[MemberProtocol, ...]:
-    """The protocols in order of preference; one that is named twice counts once."""
+    """Return the protocols in order of preference, without duplicate names."""
     found: dict[str, MemberProtocol] = {}
     for protocol in protocols:
         found.setdefault(protocol.name, MemberProtocol(protocol.name, protocol.metadata))
@@ -42,12 +38,12 @@ def distinct_protocols(protocols: Iterable[JoinGroupRequest.Protocol]) -> tuple[
 
 
 def rebalance_timeout_of(stored: GroupMetadataValue.Member) -> int:
-    """The member's, in ms; the oldest records have none, and the session timeout serves for both."""
+    """Return a stored member's rebalance timeout in ms. Old records have none and use the session timeout."""
     return stored.session_timeout if stored.rebalance_timeout == -1 else stored.rebalance_timeout
 
 
 class Member:
-    """A member. `assignment` is empty until the leader of its generation has spoken."""
+    """A classic group member. `assignment` is empty until the group leader has sent one."""
 
     __slots__ = (
         "assignment",
@@ -87,20 +83,20 @@ class Member:
         self.protocols = protocols
         self.assignment = assignment
         self.stored: Stored | None = None
-        """As records have it (`records.py`), if that was asked for since it last said something of itself."""
+        """The cached record encoding of the member, which is cleared when its metadata changes."""
         self.join_ticket: Ticket | None = None
         self.sync_ticket: Ticket | None = None
         self.is_being_told = False
-        """Its answer is on the way: many are told at once."""
+        """Whether the member's response is queued as part of a response to the whole group."""
         self.is_new = False
-        """It has never been answered: it does not know its id, so it cannot send heartbeats."""
+        """Whether the member is still waiting for its first JoinGroup response, and so cannot send heartbeats."""
 
     def __repr__(self) -> str:
         return f"Member({self.member_id!r}, instance={self.instance_id!r})"
 
     @classmethod
     def of_record(cls, stored: GroupMetadataValue.Member, protocol: str | None) -> Member:
-        """The member as the log keeps it: of its protocols, the one that was chosen."""
+        """Create a member from a group record, which stores only the selected protocol."""
         return cls(
             stored.member_id,
             stored.group_instance_id,
@@ -113,17 +109,17 @@ class Member:
 
     @property
     def is_static(self) -> bool:
-        """Whether it keeps its place while it is away (KIP-345)."""
+        """Whether the member has a `group.instance.id` (KIP-345)."""
         return self.instance_id is not None
 
     @property
     def is_parked(self) -> bool:
-        """It waits for our answer, so its silence is no failure."""
+        """Whether the member is waiting for a response, in which case its session does not expire."""
         waits = self.join_ticket is not None or self.sync_ticket is not None or self.is_being_told
         return waits and not self.is_new
 
     def metadata(self, protocol: str | None) -> bytes | None:
-        """Its subscription under `protocol`; None where it cannot do that."""
+        """Return the member's metadata for `protocol`, or None if the member does not support it."""
         for name, metadata in self.protocols:
             if name == protocol:
                 return metadata

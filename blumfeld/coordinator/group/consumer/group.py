@@ -1,12 +1,10 @@
-"""A consumer group: its members with what they own, who holds each partition, and what can be counted of them.
+"""The state of a consumer group: its members, their assignments and the owner of each partition.
 
-Owns what records of key types 3 to 8 and 16 add up to; changes in `replay` only.
+The state is built by replaying records with key types 3 to 8 and 16. A group is Empty without members, Assigning while
+its target assignment is out of date, Reconciling until every member has reached its target, and then Stable. A change
+of members, subscriptions or topics makes the group Assigning again.
 
-    Empty ──join──▶ Assigning ──target made──▶ Reconciling ──every member has its own──▶ Stable
-                        ▲                                                                   │
-                        └──────────── members, subscriptions or topics change ──────────────┘
-
-Invariant: `holders` has each partition that a member owns or has yet to give up, with that member.
+Invariant: `partition_owners` maps each partition that is assigned or pending revocation to its member.
 """
 
 from __future__ import annotations
@@ -28,7 +26,7 @@ FIRST_COMMIT_VERSION_WITH_MEMBER_EPOCHS = 9
 
 
 class ResolvedRegex(NamedTuple):
-    """The topics that a regular expression stood for in that version of the metadata."""
+    """The topics that a regular expression matched at a given metadata version."""
 
     topics: frozenset[str]
     version: int
@@ -36,7 +34,7 @@ class ResolvedRegex(NamedTuple):
 
 
 class ConsumerGroup(ModernGroup[ConsumerMember]):
-    """One group."""
+    """A group that uses the consumer rebalance protocol (KIP-848)."""
 
     KIND = "consumer"
     PROTOCOL_TYPE = "consumer"
@@ -47,18 +45,18 @@ class ConsumerGroup(ModernGroup[ConsumerMember]):
         self.static_members: dict[str, str] = {}
         self.holders: dict[bytes, dict[int, str]] = {}
         self.assignors: dict[str, int] = {}
-        """How many members wish for which."""
+        """The number of members that prefer each server-side assignor."""
         self.classic_members = 0
         self.classic_protocols: dict[str, int] = {}
         self.regex_subscribers: dict[str, int] = {}
         self.regexes: dict[str, ResolvedRegex] = {}
         self.regex_topics: dict[str, int] = {}
-        """Topics that regular expressions stand for, with how many of them do."""
+        """The number of resolved regular expressions that match each topic."""
         self.has_old_metadata_record = False
         self.regexes_looked_at_ms = 0
-        """When its regular expressions were last begun to be resolved here; the log does not tell."""
+        """The time at which this coordinator last started to resolve the group's regexes. Not persisted."""
 
-    # --- what everybody asks of a group ----------------------------------------------------------------------------
+    # --- ModernGroup interface ---
 
     @property
     def state(self) -> str:
@@ -115,29 +113,29 @@ class ConsumerGroup(ModernGroup[ConsumerMember]):
     def durable_state(self) -> object:
         return (super().durable_state(), self.static_members, self.holders, self.regexes, self.regex_topics)
 
-    # --- questions -------------------------------------------------------------------------------------------------
+    # --- Queries ---
 
     def new_member(self, member_id: str) -> ConsumerMember:
         return ConsumerMember(member_id)
 
     def static_member(self, instance_id: str | None) -> ConsumerMember | None:
-        """The member that an instance is."""
+        """Return the static member with this instance ID, or None."""
         member_id = None if instance_id is None else self.static_members.get(instance_id)
         return None if member_id is None else self.members.get(member_id)
 
     def target_of(self, member: ConsumerMember) -> Assignment:
-        """What the member is to own; one that has taken a static member's place has that one's."""
+        """Return a member's target assignment. A static member inherits the target of the member that it replaces."""
         member_id = member.member_id
         if member.instance_id is not None:
             member_id = self.static_members.get(member.instance_id, member_id)
         return self.targets.get(member_id, NO_PARTITIONS)
 
     def is_held(self, topic_id: bytes, partition: int) -> bool:
-        """Whether a member owns the partition, or has yet to give it up."""
+        """Return whether a partition is assigned to a member or is pending revocation."""
         return partition in self.holders.get(topic_id, ())
 
     def waits_for_others(self, member: ConsumerMember) -> bool:
-        """Whether a partition of the member's target is still somebody else's."""
+        """Return whether another member still owns a partition in this member's target assignment."""
         return member.state is MemberState.UNRELEASED_PARTITIONS and any(
             partition not in member.owned.get(topic_id, ()) and self.is_held(topic_id, partition)
             for topic_id, partitions in self.targets.get(member.member_id, NO_PARTITIONS).items()
@@ -145,13 +143,13 @@ class ConsumerGroup(ModernGroup[ConsumerMember]):
         )
 
     def topics_of(self, member: ConsumerMember) -> frozenset[str]:
-        """What the member subscribes to, by name and by regular expression."""
+        """Return the topics that a member subscribes to by name or by regular expression."""
         names = frozenset(member.subscribed_topics)
         resolved = self.regexes.get(member.subscribed_regex or "")
         return names if resolved is None else names | resolved.topics
 
     def topics_with(self, before: ConsumerMember, after: ConsumerMember) -> Collection[str]:
-        """All topics of the group, if a member were another or new."""
+        """Return the topics that the group would subscribe to if member `before` were replaced by `after`."""
         names = self.subscribers_with(before, after)
         gone = before.subscribed_regex
         if not gone or gone == after.subscribed_regex or self.regex_subscribers.get(gone) != 1:
@@ -159,14 +157,14 @@ class ConsumerGroup(ModernGroup[ConsumerMember]):
         return self._with_regexes(names, () if gone is None else (gone,))
 
     def topics_without(self, members: Collection[ConsumerMember]) -> Collection[str]:
-        """All topics of the group, if these members were gone."""
+        """Return the topics that the group would subscribe to without the given members."""
         names = dict(self.subscribers)
         for member in members:
             count(names, member.subscribed_topics, -1)
         return self._with_regexes(names, self.regexes_only_of(members))
 
     def regexes_only_of(self, members: Collection[ConsumerMember]) -> list[str]:
-        """The regular expressions that nobody but these members subscribes to."""
+        """Return the regular expressions that only the given members subscribe to."""
         counts: dict[str, int] = {}
         count(counts, (member.subscribed_regex for member in members if member.subscribed_regex), 1)
         return [pattern for pattern, number in counts.items() if self.regex_subscribers.get(pattern) == number]
@@ -177,7 +175,7 @@ class ConsumerGroup(ModernGroup[ConsumerMember]):
         left = (resolved.topics for pattern, resolved in self.regexes.items() if pattern not in gone)
         return names.keys() | set().union(*left)
 
-    # --- replay ----------------------------------------------------------------------------------------------------
+    # --- Replay ---
 
     def put_member(self, member: ConsumerMember) -> ConsumerMember | None:
         before = super().put_member(member)
@@ -251,7 +249,7 @@ class ConsumerGroup(ModernGroup[ConsumerMember]):
 
 
 def _had_all(member: ConsumerMember, request: OffsetCommitRequest, epoch: int) -> bool:
-    """Whether the member had every partition of the request already in that earlier epoch (KIP-1251)."""
+    """Return whether every partition in the request was assigned to the member in `epoch` or earlier (KIP-1251)."""
     for topic in request.topics:
         owned = member.owned.get(topic.topic_id, {})
         revoking = member.revoking.get(topic.topic_id, {})

@@ -1,14 +1,14 @@
-"""All consumer groups of one partition of `__consumer_offsets`: ConsumerGroupHeartbeat, its deadlines, and replay.
+"""The consumer groups of one `__consumer_offsets` partition: heartbeats, timeouts and replay (KIP-848).
 
-Owns the one request by which members of the new protocol live (KIP-848): they say what they have and what they want,
-and are told what to have. Deadlines:
+A member reports its subscription and owned partitions in ConsumerGroupHeartbeat and receives its assignment in the
+response. The module uses these timers:
 
-    session    (group, member)  a member must be heard of
-    rebalance  (group, member)  a member must have given up what it was asked to
-    assign     (group)          a large group's target is being made
-    refresh    (group)          topics changed, and a classic member's heartbeat has noticed
-    regex      (group)          topics are matched with regular expressions
-    join, sync (group, member)  for members that speak the classic protocol
+- session (group, member): the member must send a heartbeat.
+- rebalance (group, member): the member must finish revoking partitions.
+- assign (group): compute the next slice of a target assignment.
+- refresh (group): check for topic changes after a classic member's heartbeat.
+- regex (group): resolve regular expression subscriptions.
+- join, sync (group, member): a classic member must send JoinGroup or SyncGroup.
 """
 
 from __future__ import annotations
@@ -63,14 +63,14 @@ _DescribedAssignment = _Described.Member.Assignment
 
 
 def refused_heartbeat(error: ErrorCode, message: str | None = None) -> ConsumerGroupHeartbeatResponse:
-    """ConsumerGroupHeartbeat's answer to a request that is refused."""
+    """Return a ConsumerGroupHeartbeat error response."""
     return ConsumerGroupHeartbeatResponse(
         error_code=error, error_message=message, member_epoch=0, heartbeat_interval_ms=0
     )
 
 
 class ConsumerGroups(ModernGroups[ConsumerGroup]):
-    """The groups, and what is decided about them."""
+    """The request handlers and timers for the consumer groups of one shard."""
 
     def __init__(self, partition: Partition) -> None:
         super().__init__(partition, ConsumerGroup)
@@ -83,7 +83,7 @@ class ConsumerGroups(ModernGroups[ConsumerGroup]):
     def heartbeat(
         self, request: ConsumerGroupHeartbeatRequest, client: Client, ticket: Ticket, now_ms: int
     ) -> Decision:
-        """A member joins, goes on, or leaves. Its answer waits for what is written, also by those before it."""
+        """Handle a ConsumerGroupHeartbeat request. The response is sent once all earlier writes are committed."""
         settled = self.settled(request, client.client_id, client.host)
         if settled is not None:
             return Decision(answers=[Answer(ticket, settled)], settled=True)
@@ -97,9 +97,10 @@ class ConsumerGroups(ModernGroups[ConsumerGroup]):
     def settled(
         self, request: ConsumerGroupHeartbeatRequest, client_id: str, host: str
     ) -> ConsumerGroupHeartbeatResponse | None:
-        """The answer to a member that owns what it is to own and says nothing new: nearly all heartbeats are such.
+        """Return the response to a heartbeat that changes nothing, or None if the request needs full processing.
 
-        It shows what the log describes, and waits until that is committed."""
+        This is the fast path for a reconciled member. The caller must wait until all earlier writes are committed.
+        """
         group = self.group(request.group_id)
         member = None if group is None else group.members.get(request.member_id)
         if (
@@ -186,7 +187,7 @@ class ConsumerGroups(ModernGroups[ConsumerGroup]):
         return Decision(answers=[Answer(ticket, response)], settled=True)
 
     def _join_group(self, group_id: str) -> Upgraded:
-        """The group that somebody joins: a new one where there is none, or none but offsets; or a classic one."""
+        """Return the group to join: the existing consumer group, an upgraded classic group, or a new group."""
         group = self.group(group_id)
         if group is not None:
             return Upgraded(group, [])
@@ -198,7 +199,7 @@ class ConsumerGroups(ModernGroups[ConsumerGroup]):
         return Upgraded(ConsumerGroup(group_id), [] if classic is None else [group_tombstone(group_id)])
 
     def _leave(self, request: ConsumerGroupHeartbeatRequest, ticket: Ticket, now_ms: int) -> Decision:
-        """For good, or as a static member that keeps its place."""
+        """Remove a member, or mark a static member as temporarily absent so that it keeps its assignment."""
         group = self.known(request.group_id)
         response = ConsumerGroupHeartbeatResponse(
             error_code=ErrorCode.NONE,
@@ -230,14 +231,14 @@ class ConsumerGroups(ModernGroups[ConsumerGroup]):
         why: str,
         now_ms: int,
     ) -> Decision:
-        """Members are out, for good. Where only classic ones are left the group is classic again."""
+        """Remove members from the group, and downgrade the group if only classic members remain."""
         if not members:
             return Decision(answers=answers)
         for member in members:
             _log.info("member %s is out of group %s: %s", member.member_id, group.group_id, why)
             self._partition.config.causes.note(group.group_id, f"member {member.member_id} is out: {why}")
         if not can_downgrade(self._partition, group, members):
-            if group.classic_members:  # they learn of a new target, but their heartbeats do not make one
+            if group.classic_members:  # Classic heartbeats do not trigger a new target assignment.
                 self._partition.timers.schedule((KIND, "assign", group.group_id), 0)
             return Decision(self._membership.removal(group, members), answers)
         to_write, spoken = downgrade(self._partition, group, members, now_ms)
@@ -247,10 +248,10 @@ class ConsumerGroups(ModernGroups[ConsumerGroup]):
 
         return Decision(to_write, answers, then=taken_over)
 
-    # --- what administrators ask -----------------------------------------------------------------------------------
+    # --- ConsumerGroupDescribe ---
 
     def describe(self, group_id: str) -> ConsumerGroupDescribeResponse.Group:
-        """ConsumerGroupDescribe of one group."""
+        """Return the ConsumerGroupDescribe result for one group."""
         try:
             group = self.known(group_id)
         except Refused as refused:
@@ -298,12 +299,13 @@ class ConsumerGroups(ModernGroups[ConsumerGroup]):
             ]
         )
 
-    # --- deadlines, metadata, replay -------------------------------------------------------------------------------
+    # --- Timers, metadata and replay ---
 
     def on_loaded(self, now_ms: int) -> None:
-        """Every member has a full session to be heard of."""
+        """Start the session and rebalance timers of all members after the shard has loaded."""
         for group in self.all():
-            if group.classic_members and group.assignment_epoch < group.epoch:  # as when somebody leaves
+            # Classic heartbeats do not trigger an assignment.
+            if group.classic_members and group.assignment_epoch < group.epoch:
                 self._partition.timers.schedule((KIND, "assign", group.group_id), 0)
             for member in group.members.values():
                 self._membership.hear_of(group.group_id, member.member_id)
@@ -312,7 +314,7 @@ class ConsumerGroups(ModernGroups[ConsumerGroup]):
                     self._partition.timers.schedule(deadline, member.rebalance_timeout_ms)
 
     def expire(self, key: tuple[str, ...], now_ms: int) -> Decision:
-        """A deadline is due."""
+        """Handle an expired timer."""
         deadline, group_id = key[1], key[2]
         group = self.group(group_id)
         if deadline == "assign":
@@ -325,12 +327,13 @@ class ConsumerGroups(ModernGroups[ConsumerGroup]):
         if group is None or member is None:
             return NOTHING
         if deadline == "rebalance" and not member.revoking:
-            return NOTHING  # it has given up all, or is a static member that is away
-        self._partition.timers.schedule(key, RETRY_MS)  # until it is written, which ends all its deadlines
+            return NOTHING  # The revocation is complete, or the static member has temporarily left.
+        # Retry if the write fails; replaying the removal cancels this timer.
+        self._partition.timers.schedule(key, RETRY_MS)
         return self.fence(group, [member], [], _WHY_LATE[deadline], now_ms)
 
     def topics_changed(self, names: Collection[str]) -> None:
-        """Groups look at their topics again, each with its next heartbeat."""
+        """Mark the groups that subscribe to the changed topics for a metadata refresh on their next heartbeat."""
         self._regexes.topics_changed()
         for group in self.all():
             if any(group.is_subscribed_to(name) for name in names):
@@ -350,7 +353,7 @@ _WHY_LATE = {
 
 
 def undescribed(group_id: str, error: ErrorCode, message: str | None = None) -> ConsumerGroupDescribeResponse.Group:
-    """What is said of a group that cannot be described."""
+    """Return the ConsumerGroupDescribe error result for one group."""
     return _Described(
         error_code=error,
         error_message=message,
@@ -364,7 +367,7 @@ def undescribed(group_id: str, error: ErrorCode, message: str | None = None) -> 
 
 
 def _check_epoch(member: ConsumerMember, epoch: int, held: Held) -> None:
-    """Refuse who lives in another epoch; one whose last answer was lost may still say the epoch before."""
+    """Reject a heartbeat with the wrong member epoch. The previous epoch is accepted if a response was lost."""
     if epoch == member.member_epoch:
         return
     if epoch == member.previous_epoch and epoch < member.member_epoch and _is_part_of(held, member.owned):
@@ -384,7 +387,7 @@ def _is_part_of(held: Held, owned: Owned) -> bool:
 
 
 def _updated(member: ConsumerMember, request: ConsumerGroupHeartbeatRequest, client: Client) -> ConsumerMember:
-    """What the member says of itself; null says nothing new."""
+    """Return the member updated from a heartbeat. Null fields keep their current values."""
     names, regex, timeout_ms = (
         request.subscribed_topic_names,
         request.subscribed_topic_regex,
@@ -404,7 +407,7 @@ def _updated(member: ConsumerMember, request: ConsumerGroupHeartbeatRequest, cli
 
 
 def _away(member: ConsumerMember) -> ConsumerMember:
-    """A static member that has left for a while: it keeps what it owns, and has nothing more to give up."""
+    """Return the state of a static member after a temporary leave: assignment kept, no pending revocations."""
     return member._replace(
         member_epoch=STATIC_LEAVING_EPOCH,
         owned={topic_id: dict.fromkeys(epochs, 0) for topic_id, epochs in member.owned.items()},

@@ -1,7 +1,6 @@
-"""A member of a consumer group: a value, replaced as a whole when its records are replayed.
+"""The immutable state of a consumer group member, which is replaced whenever one of its records is replayed.
 
-Owns what a member said of itself, and what it owns now. Classic clients may be members, too, while a group changes
-between the protocols; they have a `ClassicMembership`.
+A member that uses the classic protocol, for example during a rolling upgrade, has a `ClassicMembership`.
 """
 
 from __future__ import annotations
@@ -21,40 +20,40 @@ if TYPE_CHECKING:
     )
 
 Owned: TypeAlias = Mapping[bytes, Mapping[int, int]]
-"""Partitions by topic id, each with the epoch in which the member got it."""
+"""Partitions by topic ID, each with the epoch in which it was assigned to the member."""
 
 NOTHING_OWNED: Owned = {}
 
 JOINING_EPOCH = 0
 LEAVING_EPOCH = -1
 STATIC_LEAVING_EPOCH = -2
-"""A static member leaves, and keeps its place."""
+"""The epoch with which a static member leaves temporarily and keeps its assignment."""
 
 
 class MemberState(IntEnum):
-    """How far a member is on its way to its target assignment. Kafka's numbers."""
+    """The reconciliation state of a member, with Kafka's numeric values."""
 
     STABLE = 0
     UNREVOKED_PARTITIONS = 1
-    """It has to give partitions up, and to say so."""
+    """The member must revoke partitions and acknowledge the revocation."""
     UNRELEASED_PARTITIONS = 2
-    """It waits for partitions that others have yet to give up."""
+    """The member is waiting for partitions that other members have not yet revoked."""
     UNKNOWN = 127
-    """Written by a version that knows more states."""
+    """A state that a newer release wrote."""
 
 
 _STATES = {int(state): state for state in MemberState}
 
 
 class ClassicMembership(NamedTuple):
-    """What a member that speaks the classic protocol said when it joined."""
+    """The JoinGroup parameters of a member that uses the classic protocol."""
 
     session_timeout_ms: int
     protocols: tuple[MemberProtocol, ...]
 
 
 class ConsumerMember(NamedTuple):
-    """A member. `subscribed_topics` are sorted."""
+    """A consumer group member. `subscribed_topics` is sorted."""
 
     member_id: str
     member_epoch: int = 0
@@ -70,23 +69,23 @@ class ConsumerMember(NamedTuple):
     server_assignor: str | None = None
     owned: Owned = NOTHING_OWNED
     revoking: Owned = NOTHING_OWNED
-    """What it has been asked to give up, and not yet said it has."""
+    """The partitions whose revocation the member has not yet acknowledged."""
     classic: ClassicMembership | None = None
 
     def is_reconciled_to(self, assignment_epoch: int) -> bool:
-        """Whether it owns what that target gives it."""
+        """Return whether the member has reached the target assignment of the given epoch."""
         return self.state is MemberState.STABLE and self.member_epoch == assignment_epoch
 
     def moved_to(self, epoch: int, state: MemberState, owned: Owned, revoking: Owned = NOTHING_OWNED) -> ConsumerMember:
-        """The member after a step of its reconciliation."""
+        """Return a copy of the member after a reconciliation step."""
         return self._replace(
             member_epoch=epoch, previous_epoch=self.member_epoch, state=state, owned=owned, revoking=revoking
         )
 
-    # --- records ---------------------------------------------------------------------------------------------------
+    # --- Records ---
 
     def described_by(self, value: ConsumerGroupMemberMetadataValue) -> ConsumerMember:
-        """What the member's record says of it."""
+        """Return a copy of the member with the fields of a member metadata record."""
         classic = value.classic_member_metadata
         return self._replace(
             instance_id=value.instance_id,
@@ -106,7 +105,7 @@ class ConsumerMember(NamedTuple):
         )
 
     def owning(self, value: ConsumerGroupCurrentMemberAssignmentValue | None) -> ConsumerMember:
-        """What the record says that it owns; None: nothing."""
+        """Return a copy of the member with the fields of a current assignment record, or no assignment if None."""
         if value is None:
             return self._replace(member_epoch=-1, previous_epoch=-1, owned={}, revoking={})
         return self._replace(
@@ -121,7 +120,7 @@ class ConsumerMember(NamedTuple):
 def _owned(
     topics: Iterable[ConsumerGroupCurrentMemberAssignmentValue.TopicPartitions], member_epoch: int
 ) -> dict[bytes, dict[int, int]]:
-    """Records of older releases have no epoch for each partition: there the member's counts."""
+    """Decode assigned partitions. Older records have no per-partition epochs, so the member epoch is used."""
     owned: dict[bytes, dict[int, int]] = {}
     for topic in topics:
         epochs = topic.assignment_epochs

@@ -1,7 +1,7 @@
-"""What a change of one member does to its group: the epoch, the target, and the member's next step towards it.
+"""Apply a member update to its consumer group: group epoch, target assignment and reconciliation.
 
-Owns the records that heartbeats of the consumer protocol and joins of the classic one have in common, in Apache Kafka's
-order: what the member said, the group's epoch, the target, what the member owns. Also how members leave.
+ConsumerGroupHeartbeat and classic JoinGroup share this code. Records are written in Apache Kafka's order: member
+metadata, group epoch, target assignment, current assignment. The module also handles member removal.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ KIND = ConsumerGroup.KIND
 
 
 class Membership:
-    """Takes members in, changes them, lets them go."""
+    """The logic for adding, updating and removing the members of consumer groups."""
 
     def __init__(self, partition: Partition, regexes: Regexes) -> None:
         self._partition = partition
@@ -42,7 +42,7 @@ class Membership:
         self._timers = partition.timers
         self.assigner: Assigner[ConsumerGroup] = Assigner(KIND, Assignments(partition), partition.timers)
 
-    # --- who it is -------------------------------------------------------------------------------------------------
+    # --- Member lookup ---
 
     def new_or_known(
         self,
@@ -54,7 +54,7 @@ class Membership:
         is_classic: bool,
         to_write: list[LogRecord],
     ) -> ConsumerMember:
-        """The member as it was before this request. Who comes back as a static member takes its own place again."""
+        """Return the member's state before this request. A restarted static member replaces its old member ID."""
         if instance_id is None:
             member = group.members.get(member_id)
             if member is None and not may_join:
@@ -80,7 +80,7 @@ class Membership:
         to_write.append(records.current(group.group_id, member))
         return member
 
-    # --- what changes ----------------------------------------------------------------------------------------------
+    # --- Updates ---
 
     def change(
         self,
@@ -91,7 +91,7 @@ class Membership:
         now_ms: int,
         to_write: list[LogRecord],
     ) -> ConsumerMember:
-        """Write what is new about a member, and take it one step on."""
+        """Append the records for a member update, reconcile the member by one step, and return its new state."""
         epoch, has_subscription_changed = self.describe(group, before, after, now_ms, to_write)
         target_epoch, target = self._target(group, epoch, after, now_ms, to_write)
         return self.reconcile(group, after, target_epoch, target, held, has_subscription_changed, to_write)
@@ -104,7 +104,7 @@ class Membership:
         now_ms: int,
         to_write: list[LogRecord],
     ) -> tuple[int, bool]:
-        """Write what the member says of itself. Returns the group's epoch then, and whether its topics are others."""
+        """Append the records for changed member metadata. Return the group epoch and whether the subscription changed."""
         if after != before:
             to_write.append(records.member(group.group_id, after))
         has_names_changed = after.subscribed_topics != before.subscribed_topics
@@ -124,7 +124,7 @@ class Membership:
         return epoch, has_names_changed or regex.has_changed
 
     def refresh(self, group: ConsumerGroup) -> Decision:
-        """Look at the group's topics without a heartbeat that could write: classic members' cannot."""
+        """Bump the group epoch if the topic metadata has changed. Classic heartbeats need this as they cannot write."""
         if not group.has_metadata_changed:
             return NOTHING
         digest = self._partition.hashes.of_topics(group.topics_without(()))
@@ -145,7 +145,7 @@ class Membership:
         has_subscription_changed: bool,
         to_write: list[LogRecord],
     ) -> ConsumerMember:
-        """The member's next step towards its target."""
+        """Move the member one step toward its target assignment and return its new state."""
         if not has_subscription_changed and member.is_reconciled_to(epoch):
             return member
         topics = self._partition.metadata
@@ -164,10 +164,10 @@ class Membership:
     def _target(
         self, group: ConsumerGroup, epoch: int, member: ConsumerMember, now_ms: int, to_write: list[LogRecord]
     ) -> tuple[int, Assignment]:
-        """What the member is to own, and in which epoch: a new target where one is due."""
+        """Return the assignment epoch and the member's target assignment, computing a new assignment if one is due."""
         wait_ms = self._assignment_wait_ms(group, now_ms) if group.assignment_epoch < epoch else 0
         if wait_ms and (member.classic is not None or group.classic_members):
-            self._timers.schedule((KIND, "assign", group.group_id), wait_ms)  # their heartbeats make no target
+            self._timers.schedule((KIND, "assign", group.group_id), wait_ms)  # Classic heartbeats will not.
         elif group.assignment_epoch < epoch and not wait_ms:
             members = {**group.members, member.member_id: member}
             replaced = group.static_member(member.instance_id)
@@ -177,7 +177,7 @@ class Membership:
             if made is not None:
                 to_write += made.records
                 return epoch, made.targets.get(member.member_id, NO_PARTITIONS)
-            if group.assignment_epoch == NO_EPOCH:  # members need one meanwhile: nobody has anything in it
+            if group.assignment_epoch == NO_EPOCH:  # Use an empty assignment until the first one is computed.
                 digest = self._partition.hashes.of_topics(group.topics_with(ConsumerMember(member.member_id), member))
                 to_write.append(records.target_epoch(group.group_id, epoch, now_ms))
                 to_write.append(records.group_epoch(group.group_id, epoch + 1, digest))
@@ -186,21 +186,21 @@ class Membership:
         return group.assignment_epoch, group.target_of(member)
 
     def _assignment_wait_ms(self, group: ConsumerGroup, now_ms: int) -> int:
-        """How long until there may be another target. Where the last one is of a clock ahead of ours, no time."""
+        """Return the time until the next assignment may be computed; 0 if the last one has a future timestamp."""
         interval_ms = self._partition.setting(group.group_id, "consumer.assignment.interval.ms")
         since_ms = group.assignment_timestamp_ms
         return max(since_ms + interval_ms - now_ms, 0) if since_ms <= now_ms else 0
 
-    # --- deadlines and departures ----------------------------------------------------------------------------------
+    # --- Timers and removal ---
 
     def hear_of(self, group_id: str, member_id: str, timeout_ms: int | None = None) -> None:
-        """The member lives: its session starts anew."""
+        """Restart the member's session timer."""
         if timeout_ms is None:
             timeout_ms = self._partition.setting(group_id, "consumer.session.timeout.ms")
         self._timers.schedule((KIND, "session", group_id, member_id), timeout_ms)
 
     def await_revocation(self, group_id: str, member: ConsumerMember) -> None:
-        """A member has been asked to give something up, or need not any more."""
+        """Start the member's rebalance timer if it has partitions to revoke, and cancel the timer otherwise."""
         deadline = (KIND, "rebalance", group_id, member.member_id)
         if member.state is MemberState.UNREVOKED_PARTITIONS:
             self._timers.schedule(deadline, member.rebalance_timeout_ms)
@@ -212,7 +212,7 @@ class Membership:
             self._timers.cancel((KIND, deadline, group_id, member_id))
 
     def removal(self, group: ConsumerGroup, members: Collection[ConsumerMember]) -> list[LogRecord]:
-        """Members leave for good, and the group has a new epoch."""
+        """Return the records that remove members and bump the group epoch."""
         to_write = [record for member in members for record in _removal(group.group_id, member.member_id)]
         topics = group.topics_without(members)
         to_write += [records.regex_tombstone(group.group_id, pattern) for pattern in group.regexes_only_of(members)]
@@ -223,7 +223,7 @@ class Membership:
 
 
 def _why(group: ConsumerGroup, member: ConsumerMember, has_names_changed: bool) -> str:
-    """What has the group's epoch rise."""
+    """Describe the reason for a group epoch bump."""
     if member.member_id not in group.members:
         return f"member {member.member_id} of client {member.client_id} joins"
     if has_names_changed:
@@ -232,7 +232,7 @@ def _why(group: ConsumerGroup, member: ConsumerMember, has_names_changed: bool) 
 
 
 class Assignments:
-    """What assignors are given of consumer groups."""
+    """The assignor input and the target assignment records for consumer groups."""
 
     def __init__(self, partition: Partition) -> None:
         self._partition = partition
@@ -255,7 +255,7 @@ class Assignments:
         return GroupSpec(specs, counts, len(topic_ids) <= 1)
 
     def assignor(self, group: ConsumerGroup, members: Mapping[str, ConsumerMember]) -> Assignor:
-        """Which most members wish for; the broker's first where they have no wish."""
+        """Return the assignor that most members prefer, or the broker's first assignor if there is no preference."""
         wishes: dict[str, int] = {}
         for member in members.values():
             if member.server_assignor is not None:
@@ -271,7 +271,7 @@ class Assignments:
 
 
 def assignor(name: str) -> Assignor:
-    """The assignor of that name."""
+    """Return the server-side assignor with the given name."""
     if name == "range":
         from blumfeld.coordinator.group.modern.assignors.range import assign_ranges
 
@@ -282,7 +282,7 @@ def assignor(name: str) -> Assignor:
 
 
 def check_instance(member: ConsumerMember, member_id: str, instance_id: str) -> None:
-    """Refuse who speaks for an instance that another member is now."""
+    """Raise FENCED_INSTANCE_ID if the instance ID now belongs to another member ID."""
     if member.member_id != member_id:
         raise Refused(
             ErrorCode.FENCED_INSTANCE_ID, f"Instance {instance_id} is member {member.member_id} now, not {member_id}."

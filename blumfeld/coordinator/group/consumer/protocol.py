@@ -1,4 +1,4 @@
-"""What classic consumers and the coordinator tell each other in place of a group's leader (`consumer_protocol.py`)."""
+"""Decode subscriptions and encode assignments for the classic members of a consumer group."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ LATEST_VERSION = 3
 
 
 def _version(data: bytes) -> int:
-    """Newer versions begin as the latest known."""
+    """Return the version prefix, capped at the latest known version, which newer versions only extend."""
     if len(data) < 2:
         raise ProtocolError("no version")
     version = int.from_bytes(data[:2], "big", signed=True)
@@ -27,12 +27,12 @@ def _version(data: bytes) -> int:
 
 
 def subscription(metadata: bytes) -> ConsumerProtocolSubscription:
-    """What a consumer subscribes to. ProtocolError where that is no subscription."""
+    """Decode a consumer's subscription. Raise ProtocolError if it is malformed."""
     return ConsumerProtocolSubscription.decode(memoryview(metadata)[2:], _version(metadata))
 
 
 def partitions(metadata: Metadata, data: bytes) -> dict[bytes, tuple[int, ...]]:
-    """The partitions of an assignment by topic id, those that there are. Refused where it has more to say."""
+    """Decode an assignment into the existing partitions by topic ID. Reject an assignment with user data."""
     if not data:
         return {}
     found = ConsumerProtocolAssignment.decode(memoryview(data)[2:], _version(data))
@@ -52,7 +52,7 @@ def partitions(metadata: Metadata, data: bytes) -> dict[bytes, tuple[int, ...]]:
 
 
 def assignment(metadata: Metadata, target: Assignment, subscription: bytes) -> bytes:
-    """An assignment as a consumer reads it that subscribed in these bytes: in the same version."""
+    """Encode an assignment in the same protocol version as the member's subscription."""
     parts = [
         ConsumerProtocolAssignment.TopicPartition(topic=topic.name, partitions=list(partitions))
         for topic_id, partitions in target.items()

@@ -1,10 +1,9 @@
-"""How a member gets from what it owns to its target, one heartbeat after the other.
+"""Reconcile a member's current assignment with its target assignment, one step per heartbeat.
 
-Owns the step. A member first gives up what the target does not give it, in its old epoch; when it says that it has, it
-gets the new epoch, with those partitions that nobody holds any more; the rest follows as others give up theirs. So no
-two members own a partition in the same epoch, and who need not change never stops.
-
-    Stable ──something to give up──▶ UnrevokedPartitions ──given up──▶ UnreleasedPartitions ──all free──▶ Stable
+A member first revokes the partitions that are not in its target, keeping its old epoch (UnrevokedPartitions). After it
+acknowledges the revocation, it gets the new epoch and the target partitions that have no owner. It gets the rest as
+other members revoke them (UnreleasedPartitions), and is then Stable. As a result, no two members own the same
+partition, and members whose assignment is unchanged keep consuming.
 """
 
 from __future__ import annotations
@@ -20,22 +19,22 @@ if TYPE_CHECKING:
     from blumfeld.coordinator.group.modern.group import Assignment
 
 Held: TypeAlias = Mapping[bytes, Collection[int]] | None
-"""What a member says that it has; None: as before."""
+"""The owned partitions that a heartbeat reports. None means that they are unchanged."""
 
 
 class Target(NamedTuple):
-    """Where a member is to get."""
+    """The target of a member's reconciliation."""
 
     epoch: int
     assignment: Assignment
     topic_ids: Collection[bytes]
-    """The topics that it subscribes to now."""
+    """The IDs of the topics that the member currently subscribes to."""
     is_held: Callable[[bytes, int], bool]
-    """Whether a partition is still somebody's."""
+    """A function that returns whether a partition still has an owner."""
 
 
 def reconciled(member: ConsumerMember, target: Target, held: Held, *, has_subscription_changed: bool) -> ConsumerMember:
-    """The member after the next step, itself where there is none."""
+    """Return the member after the next reconciliation step, or unchanged if no step is possible."""
     if member.state is MemberState.STABLE:
         if member.member_epoch != target.epoch:
             return _next_step(member, member.member_epoch, target, held)
@@ -55,14 +54,14 @@ def reconciled(member: ConsumerMember, target: Target, held: Held, *, has_subscr
 
 
 def _has_any(held: Held, revoking: Owned) -> bool:
-    """Whether the member still has something that it is to give up; one that says nothing has not changed."""
+    """Return whether the member still owns a partition that it must revoke. If it reports nothing, assume so."""
     return held is None or any(
         partition in revoking.get(topic_id, ()) for topic_id, partitions in held.items() for partition in partitions
     )
 
 
 def _without_unsubscribed(member: ConsumerMember, target: Target, held: Held) -> ConsumerMember:
-    """The target is not made yet, but topics that the member has unsubscribed from are to be given up at once."""
+    """Revoke the partitions of unsubscribed topics without waiting for a new target assignment."""
     gone = {topic_id: epochs for topic_id, epochs in member.owned.items() if topic_id not in target.topic_ids}
     if not gone:
         return member

@@ -1,4 +1,4 @@
-"""The records of consumer groups, as Apache Kafka 4.3 writes them: key types 3 to 8, and 16."""
+"""The consumer group records of Apache Kafka 4.3 (key types 3 to 8 and 16)."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ _TargetTopic = ConsumerGroupTargetAssignmentMemberValue.TopicPartition
 
 
 def group_epoch(group_id: str, epoch: int, metadata_hash: int) -> LogRecord:
-    """The group's epoch, with the hash of the topics that it is about."""
+    """Return the record with the group epoch and the hash of the subscribed topics' metadata."""
     value = ConsumerGroupMetadataValue(epoch=epoch, metadata_hash=metadata_hash)
     return record(ConsumerGroupMetadataKey(group_id=group_id), value, _VERSION)
 
@@ -44,12 +44,12 @@ def group_tombstone(group_id: str) -> LogRecord:
 
 
 def subscription_metadata_tombstone(group_id: str) -> LogRecord:
-    """Of a record that releases before 4.1 wrote."""
+    """Return a tombstone for the subscription metadata record that Kafka wrote before 4.1."""
     return tombstone(ConsumerGroupPartitionMetadataKey(group_id=group_id))
 
 
 def member(group_id: str, member: ConsumerMember) -> LogRecord:
-    """What a member said of itself."""
+    """Return the metadata record of a member."""
     classic = member.classic
     value = ConsumerGroupMemberMetadataValue(
         instance_id=member.instance_id,
@@ -77,7 +77,7 @@ def member_tombstone(group_id: str, member_id: str) -> LogRecord:
 
 
 def target(group_id: str, member_id: str, assignment: Assignment) -> LogRecord:
-    """What a member is to own."""
+    """Return the target assignment record of a member."""
     value = ConsumerGroupTargetAssignmentMemberValue(
         topic_partitions=[
             _TargetTopic(topic_id=topic_id, partitions=list(partitions)) for topic_id, partitions in assignment.items()
@@ -91,7 +91,7 @@ def target_tombstone(group_id: str, member_id: str) -> LogRecord:
 
 
 def target_epoch(group_id: str, epoch: int, timestamp_ms: int) -> LogRecord:
-    """The group epoch that all targets are for."""
+    """Return the record with the group epoch for which the target assignment was computed."""
     value = ConsumerGroupTargetAssignmentMetadataValue(assignment_epoch=epoch, assignment_timestamp=timestamp_ms)
     return record(ConsumerGroupTargetAssignmentMetadataKey(group_id=group_id), value, _VERSION)
 
@@ -101,7 +101,7 @@ def target_epoch_tombstone(group_id: str) -> LogRecord:
 
 
 def current(group_id: str, member: ConsumerMember) -> LogRecord:
-    """What a member owns."""
+    """Return the current assignment record of a member."""
     value = ConsumerGroupCurrentMemberAssignmentValue(
         member_epoch=member.member_epoch,
         previous_member_epoch=member.previous_epoch,
@@ -118,7 +118,7 @@ def current_tombstone(group_id: str, member_id: str) -> LogRecord:
 
 
 def regex(group_id: str, pattern: str, resolved: ResolvedRegex) -> LogRecord:
-    """The topics that a regular expression stands for."""
+    """Return the record with the topics that a regular expression matches."""
     value = ConsumerGroupRegularExpressionValue(
         topics=sorted(resolved.topics), version=resolved.version, timestamp=resolved.timestamp_ms
     )

@@ -1,4 +1,4 @@
-"""ConsumerGroupHeartbeat requests that contradict themselves, whatever the group's state."""
+"""Validation of ConsumerGroupHeartbeat requests that does not depend on the group's state."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ FIRST_VERSION_WITH_OWN_MEMBER_IDS = 1
 
 
 def check(request: ConsumerGroupHeartbeatRequest, version: int, assignors: Collection[str]) -> None:
-    """Raise Refused for a request that no group could answer."""
+    """Raise RequestRejected if the request is invalid."""
     epoch = request.member_epoch
     says_little = request.instance_id is None and request.rack_id is None and request.server_assignor is None
     if epoch > JOINING_EPOCH and says_little and request.member_id and request.group_id:
-        return  # as nearly all
+        return  # Fast path for a regular heartbeat.
     if version >= FIRST_VERSION_WITH_OWN_MEMBER_IDS or epoch > 0 or epoch == LEAVING_EPOCH:
         _check_text(request.member_id, "MemberId")
     _check_text(request.group_id, "GroupId")

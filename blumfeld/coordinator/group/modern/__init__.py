@@ -1,8 +1,8 @@
-"""What the groups of the new protocols have in common (KIP-848, KIP-932, KIP-1071): each kind has a folder beside this.
+"""Code shared by consumer (KIP-848), share (KIP-932) and streams (KIP-1071) groups.
 
-kind.py       what the machine asks of a kind, and what a kind is given
-group.py      a group: epochs, members, target assignments, subscriptions counted; records that all kinds have
-groups.py     all groups of one kind in one partition
-metadata.py   what groups know of topics, and the hash by which they notice changes
-assigning.py  a target assignment on its way into the log, in slices
+- `kind`: the interface between the state machine and a group type.
+- `group`: the base class of groups, with epochs, members, subscriptions and target assignments.
+- `groups`: the base class for managing all groups of one type in a shard.
+- `metadata`: topic metadata and the hash that detects changes to it.
+- `assigning`: computing and writing target assignments in slices.
 """

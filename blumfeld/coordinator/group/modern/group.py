@@ -1,14 +1,15 @@
-"""A group of one of the new protocols: what share, consumer and streams groups have in common.
+"""The base class of consumer, share and streams groups.
 
-Owns the epochs, the members, who subscribes to which topics, and the target assignment. Changes when records are
-replayed, and then only. Decides nothing.
+A group holds its epochs, members, subscription counts and target assignment. This state changes only when records are
+replayed. There are three epochs:
 
-    group epoch       rises with each change of members, subscriptions or topics
-    assignment epoch  the group epoch that the target assignment was made for
-    member epoch      the assignment epoch that a member has reached
+- The group epoch increases with each change of members, subscriptions or topics.
+- The assignment epoch is the group epoch for which the target assignment was computed.
+- A member epoch is the assignment epoch that the member has reached.
 
-Invariants: `subscribers` has each topic that a member names, with the number of those who do; `members` and `targets`
-are changed by this class's methods only.
+Invariants:
+- `subscribers` maps each topic that is subscribed to by name to its number of subscribers.
+- Only the methods of the group modify `members` and `targets`.
 """
 
 from __future__ import annotations
@@ -26,17 +27,17 @@ if TYPE_CHECKING:
     from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest
 
 Assignment: TypeAlias = Mapping[bytes, tuple[int, ...]]
-"""Partitions by topic id, ascending; no topic without partitions."""
+"""Sorted partition indexes by topic ID. Topics without partitions are omitted."""
 
 Replays: TypeAlias = "Mapping[type, Callable[[Any, Any, Any], None]]"
 
 NO_PARTITIONS: Assignment = {}
 NO_EPOCH = -1
-"""The assignment epoch of a group that has never had a target."""
+"""The assignment epoch of a group that has never had a target assignment."""
 
 
 class ModernMember(Protocol):
-    """What a group needs of its members, whatever else they are. They are values: a changed member is a new one."""
+    """The interface that a group requires of its members. Members are immutable values."""
 
     @property
     def member_id(self) -> str: ...
@@ -46,15 +47,15 @@ class ModernMember(Protocol):
 
     @property
     def subscribed_topics(self) -> Collection[str]:
-        """Names, each once."""
+        """The distinct names of the subscribed topics."""
         ...
 
     def described_by(self, value: Any) -> Self:
-        """What the record of its metadata says of it."""
+        """Return a copy of the member with the fields of a member metadata record."""
         ...
 
     def owning(self, value: Any) -> Self:
-        """What the record of its current assignment says that it has; None: nothing."""
+        """Return a copy of the member with the fields of a current assignment record, or no assignment if None."""
         ...
 
 
@@ -62,19 +63,18 @@ M = TypeVar("M", bound=ModernMember)
 
 
 class ModernGroup(Generic[M]):
-    """One group, at first without members."""
+    """A group whose assignment the coordinator computes. A new group has no members."""
 
     KIND: ClassVar[str]
-    """As ListGroups calls it."""
+    """The group type, as reported by ListGroups."""
     PROTOCOL_TYPE: ClassVar[str]
     MAY_BECOME_CLASSIC: ClassVar[bool] = False
-    """Whether a classic member may join the group when it is empty."""
+    """Whether a classic member may replace the group with a classic group when it is empty."""
     GROUP_KEY: ClassVar[type]
     MEMBER_KEY: ClassVar[type]
-    """The keys of records without which there is no group, and no member."""
+    """The key types of the records whose tombstones delete the group and a member, respectively."""
     REPLAY: ClassVar[Replays]
-    """What a record does to the group, given its key and value, by the type of its key. Tombstones of what is not known
-    say nothing."""
+    """The replay function for each record key type. Tombstones for unknown entries are ignored."""
 
     def __init__(self, group_id: str) -> None:
         self.group_id = group_id
@@ -87,11 +87,11 @@ class ModernGroup(Generic[M]):
         self.subscribers: dict[str, int] = {}
         self._looked_at_epoch = -1
 
-    # --- what everybody asks of a group ----------------------------------------------------------------------------
+    # --- Interface for offsets, listing and expiry ---
 
     @property
     def state(self) -> str:
-        """As clients are told."""
+        """The name of the group's state, as reported to clients."""
         raise NotImplementedError
 
     @property
@@ -99,33 +99,33 @@ class ModernGroup(Generic[M]):
         return not self.members
 
     def is_subscribed_to(self, topic: str) -> bool:
-        """Whether the topic's offsets are in use."""
+        """Return whether any member subscribes to the topic."""
         return topic in self.subscribers
 
     def commit_refusal(self, request: OffsetCommitRequest, version: int, *, in_transaction: bool) -> ErrorCode:
-        """Why these offsets may not be committed; NONE if they may. `version` is of OffsetCommit."""
+        """Validate an offset commit and return an error code or NONE. `version` is the OffsetCommit version."""
         raise NotImplementedError
 
     def fetch_refusal(self, member_id: str | None, member_epoch: int) -> ErrorCode:
-        """Why the group's offsets are not told; NONE if they are."""
+        """Validate an offset fetch and return an error code or NONE."""
         raise NotImplementedError
 
     @property
     def delete_offsets_refusal(self) -> ErrorCode:
-        """Why offsets of topics that it does not subscribe to may not be deleted; NONE if they may."""
+        """The error code for OffsetDelete, or NONE if offsets of unsubscribed topics may be deleted."""
         return ErrorCode.NONE
 
     @property
     def expires(self) -> bool:
-        """Whether the group is forgotten when it is empty and has no offsets."""
+        """Whether the group is deleted once it is empty and has no offsets."""
         return True
 
     def tombstones(self) -> Iterator[LogRecord]:
-        """What makes the group be forgotten, members first; its offsets aside."""
+        """Yield the tombstones that delete the group, members first. Committed offsets are not included."""
         raise NotImplementedError
 
     def durable_state(self) -> object:
-        """What the log determines, in a form that compares."""
+        """Return the persisted state in a form that can be compared."""
         return (
             self.KIND,
             self.epoch,
@@ -138,13 +138,13 @@ class ModernGroup(Generic[M]):
         )
 
     def new_member(self, member_id: str) -> M:
-        """A member of which nothing is known yet."""
+        """Return a member with default values."""
         raise NotImplementedError
 
-    # --- replay ----------------------------------------------------------------------------------------------------
+    # --- Replay ---
 
     def replay(self, record: LogRecord) -> None:
-        """Let a record of this group take effect."""
+        """Apply one of this group's records."""
         self.REPLAY[type(record.key)](self, record.key, record.value)
 
     def replay_member(self, key: Any, value: Any) -> None:
@@ -169,7 +169,7 @@ class ModernGroup(Generic[M]):
         self.assignment_timestamp_ms = 0 if value is None else value.assignment_timestamp
 
     def put_member(self, member: M) -> M | None:
-        """Take a member in, or in its new form. Returns the old one."""
+        """Add or replace a member and return its previous state, if any."""
         before = self.members.get(member.member_id)
         self.members[member.member_id] = member
         if before is None or before.subscribed_topics != member.subscribed_topics:
@@ -178,38 +178,38 @@ class ModernGroup(Generic[M]):
         return before
 
     def remove_member(self, member_id: str) -> M | None:
-        """Let a member go."""
+        """Remove a member and return it, or None if it is unknown."""
         member = self.members.pop(member_id, None)
         if member is not None:
             count(self.subscribers, member.subscribed_topics, -1)
         return member
 
     def put_target(self, member_id: str, target: Assignment) -> None:
-        """What the member is to have."""
+        """Set a member's target assignment."""
         self.targets[member_id] = target
 
     def remove_target(self, member_id: str) -> None:
         self.targets.pop(member_id, None)
 
-    # --- metadata --------------------------------------------------------------------------------------------------
+    # --- Topic metadata ---
 
     @property
     def has_metadata_changed(self) -> bool:
-        """Whether the hash of the group's topics is to be looked at again, with the next heartbeat."""
+        """Whether the next heartbeat must recompute the hash of the group's topic metadata."""
         return self._looked_at_epoch < 0 or self.epoch < self._looked_at_epoch
 
     def metadata_was_looked_at(self, epoch: int) -> None:
-        """The hash is right in that epoch of the group, which may still have to be written."""
+        """Record that the metadata hash is current as of `epoch`, which may not be written yet."""
         self._looked_at_epoch = epoch
 
     def look_at_metadata(self) -> None:
-        """The group's topics changed."""
+        """Make the next heartbeat recompute the metadata hash."""
         self._looked_at_epoch = -1
 
-    # --- what would be ---------------------------------------------------------------------------------------------
+    # --- Previews of changes ---
 
     def subscribers_with(self, before: M | None, after: M | None) -> dict[str, int]:
-        """`subscribers` if one member were another, or new, or gone."""
+        """Return what `subscribers` would be if `before` were replaced by `after`. Either may be None."""
         if before is not None and after is not None and before.subscribed_topics == after.subscribed_topics:
             return self.subscribers
         changed = dict(self.subscribers)
@@ -219,7 +219,7 @@ class ModernGroup(Generic[M]):
 
 
 def count(counts: dict[str, int], names: Iterable[str], change: int) -> None:
-    """Add `change` to the count of each name; what counts nothing is not kept."""
+    """Add `change` to the count of each name, and remove the names whose count reaches zero."""
     for name in names:
         number = counts.get(name, 0) + change
         if number:

@@ -1,6 +1,6 @@
-"""All groups of one kind in one partition: which there are, and how they come and go with their records.
+"""The base class that manages the groups of one type in a shard: lookup, creation and deletion by replay.
 
-Each kind's door (`consumer/groups.py` and its like) is one of these, and adds what is decided about its groups.
+The subclass for each group type adds its request handlers and timers.
 """
 
 from __future__ import annotations
@@ -20,23 +20,23 @@ if TYPE_CHECKING:
 G = TypeVar("G", bound=ModernGroup[Any])
 
 RETRY_MS = 1_000
-"""When to try again to write that a member is out."""
+"""The delay before a failed write of a member's removal is retried."""
 
 
 class ModernGroups(Generic[G]):
-    """The groups. `make` is their class."""
+    """The groups of one type in a shard. `group_class` is the class of the groups."""
 
     def __init__(self, partition: Partition, make: type[G]) -> None:
         self._partition = partition
         self._make = make
 
     def group(self, group_id: str) -> G | None:
-        """The group of this kind and that id."""
+        """Return the group with this ID, or None if it is missing or has another type."""
         group = self._partition.modern.get(group_id)
         return group if isinstance(group, self._make) else None
 
     def known(self, group_id: str) -> G:
-        """The same; Refused where there is none."""
+        """Return the group with this ID. Raise GROUP_ID_NOT_FOUND if it is missing or has another type."""
         group = self.group(group_id)
         if group is None:
             is_other = group_id in self._partition.modern or group_id in self._partition.classic
@@ -48,21 +48,21 @@ class ModernGroups(Generic[G]):
         return group
 
     def of_member(self, group_id: str) -> G:
-        """The same, for who says to be in it already."""
+        """Return the group of an existing member. After a cluster reset, a missing group raises UNKNOWN_MEMBER_ID."""
         if self._partition.config.upheaval.happened and self.group(group_id) is None:
             raise Refused(ErrorCode.UNKNOWN_MEMBER_ID, f"Group {group_id} was taken away: join it anew.")
         return self.known(group_id)
 
     def of_another_kind(self, group_id: str) -> Refused:
-        """What is said of a group that is none of these."""
+        """Return the error for a group that has another type."""
         return Refused(ErrorCode.GROUP_ID_NOT_FOUND, f"Group {group_id} is not a {self._make.KIND} group.")
 
     def all(self) -> Iterator[G]:
-        """Every group of this kind."""
+        """Return an iterator over the groups of this type."""
         return (group for group in self._partition.modern.values() if isinstance(group, self._make))
 
     def replay(self, record: LogRecord) -> None:
-        """A record of this kind. Where it is the first of a group, the group is there from then on."""
+        """Apply a record of this group type, creating or deleting the group as needed."""
         key_type, group_id = type(record.key), record.key.group_id
         group = self.group(group_id)
         if record.value is None and (group is None or key_type is self._make.GROUP_KEY):
@@ -79,6 +79,6 @@ class ModernGroups(Generic[G]):
             self.forget(group_id, record.key.member_id)
 
     def forget(self, group_id: str, member_id: str) -> None:
-        """A member is gone, and so are its deadlines."""
+        """Cancel the timers of a member that was removed."""
         for deadline in ("session", "rebalance"):
             self._partition.timers.cancel((self._make.KIND, deadline, group_id, member_id))

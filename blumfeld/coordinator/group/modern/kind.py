@@ -1,8 +1,8 @@
-"""What the machine asks of a kind of groups, and what the machine gives to each kind.
+"""The interface between the group state machine and the managers of consumer, share and streams groups.
 
-Owns the two seams. A kind decides its own requests, and takes part in replay, deadlines and metadata changes; what
-concerns groups of every kind (offsets, listing, deletion, expiry) asks `ModernGroup`. Adding a kind: a class with
-these methods, and its line in `machine.KINDS`.
+A manager handles its own requests and takes part in replay, timers and metadata changes. Code that applies to every
+group type (offsets, listing, deletion, expiry) uses `ModernGroup`. To add a group type, implement `GroupTypeManager`
+and register it in `machine.KINDS`.
 """
 
 from __future__ import annotations
@@ -25,20 +25,20 @@ if TYPE_CHECKING:
 
 
 class Partition(NamedTuple):
-    """One partition of `__consumer_offsets`, as the kinds of groups in it see it."""
+    """The state and services of one `__consumer_offsets` partition that all group types share."""
 
-    # One id names one group, whatever its kind: it is in `classic` or in `modern`.
+    # A group ID is in either `classic` or `modern`, never in both.
 
     classic: dict[str, ClassicGroup]
-    """Classic groups, and those that are offsets alone."""
+    """The classic groups, including simple groups that only have committed offsets."""
     modern: dict[str, ModernGroup[Any]]
-    """Groups of all other kinds."""
+    """The consumer, share and streams groups."""
     offsets: OffsetStore
     rebalances: Rebalances
     joining: Joining
-    """Both for groups that become classic."""
+    """The classic JoinGroup handler. This and `rebalances` are needed to downgrade a group."""
     timers: Timers
-    """Deadlines of a kind begin with its name: ("consumer", "session", group, member)."""
+    """The shard's timers. A group type's keys start with its name: ("consumer", "session", group, member)."""
     config: GroupConfig
     entropy: Entropy
     metadata: Metadata
@@ -46,27 +46,27 @@ class Partition(NamedTuple):
     max_record_bytes: Callable[[], int]
 
     def setting(self, group_id: str, name: str) -> int:
-        """A group's own value of an option, or the broker's."""
+        """Return the group's override of a config, or the broker's default."""
         own = self.metadata.configs(group_id).get(name)
         return self.config.settings[name] if own is None else int(own)
 
     def put(self, group: ModernGroup[Any]) -> None:
-        """A group of a newer kind is there, in place of a classic one of that id."""
+        """Add a group, replacing any classic group with the same ID."""
         self.modern[group.group_id] = group
         self.drop_classic(group.group_id)
 
     def drop(self, group_id: str) -> None:
-        """A group of a newer kind is gone. Offsets that it leaves are a classic group."""
+        """Remove a consumer, share or streams group. If it still has offsets, it becomes a simple classic group."""
         if self.modern.pop(group_id, None) is not None and self.offsets.of_group(group_id):
             self.ensure(group_id)
 
     def ensure(self, group_id: str) -> None:
-        """Offsets alone make a group, too: Empty, without a protocol type."""
+        """Create a simple classic group (Empty, no protocol type) unless a group with this ID exists."""
         if group_id not in self.modern:
             self.classic.setdefault(group_id, ClassicGroup(group_id))
 
     def drop_classic(self, group_id: str) -> None:
-        """A classic group is gone."""
+        """Remove a classic group and cancel its members' session timers."""
         group = self.classic.pop(group_id, None)
         if group is not None:
             for member_id in [*group.members, *group.pending_joins]:
@@ -74,20 +74,20 @@ class Partition(NamedTuple):
 
 
 class Kind(Protocol):
-    """All groups of one kind in one partition."""
+    """The manager of all groups of one type in a shard."""
 
     def replay(self, record: LogRecord) -> None:
-        """Let a record of this kind's types take effect, live or from the log."""
+        """Apply a record of this group type that was just written or was loaded from the log."""
         ...
 
     def on_loaded(self, now_ms: int) -> None:
-        """Everything in the log was replayed: deadlines start."""
+        """Start the timers after the whole log has been replayed."""
         ...
 
     def expire(self, key: tuple[str, ...], now_ms: int) -> Decision:
-        """A deadline of this kind is due; `key` begins with the kind's name."""
+        """Handle an expired timer. `key` starts with the name of the group type."""
         ...
 
     def topics_changed(self, names: Collection[str]) -> None:
-        """Topics were made, grew, moved or are gone."""
+        """Handle topics that were created, deleted, expanded or reassigned."""
         ...

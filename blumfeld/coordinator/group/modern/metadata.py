@@ -1,7 +1,7 @@
-"""What groups know of the cluster: topics with their ids, sizes and racks, and configs of groups.
+"""The cluster metadata that groups use, and the hash that detects changes to a group's topics (KIP-1101).
 
-Owns the seam (`Metadata`) and the hash by which a group notices that its topics changed (KIP-1101), which is Apache
-Kafka's: a group may move between its brokers and ours. Must never know images.
+The hash equals Apache Kafka's, so that a group can move between Kafka and Blumfeld brokers. The `Metadata` protocol
+keeps groups independent of the metadata image.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ HASH_VERSION = b"\0"
 
 
 class Topic(NamedTuple):
-    """A topic as groups see it."""
+    """The name, ID and partition count of a topic."""
 
     name: str
     id: bytes
@@ -21,48 +21,48 @@ class Topic(NamedTuple):
 
 
 class Metadata(Protocol):
-    """The cluster's metadata, as it is now."""
+    """A view of the current cluster metadata."""
 
     @property
     def version(self) -> int:
-        """Rises with each change."""
+        """A number that increases with each metadata change."""
         ...
 
     def topic(self, name: str) -> Topic | None:
-        """The topic of that name."""
+        """Return the topic with this name, or None."""
         ...
 
     def topic_by_id(self, topic_id: bytes) -> Topic | None:
-        """The topic of that id."""
+        """Return the topic with this ID, or None."""
         ...
 
     def names(self) -> Collection[str]:
-        """Every topic's name."""
+        """Return the names of all topics."""
         ...
 
     def racks(self, topic_id: bytes) -> Iterator[Sequence[str]]:
-        """The racks that hold replicas, partition by partition in their order."""
+        """Yield the racks of each partition's replicas, in partition order."""
         ...
 
     def configs(self, group_id: str) -> Mapping[str, str]:
-        """What is set for the group."""
+        """Return the config overrides of a group."""
         ...
 
 
 class TopicHashes:
-    """Hashes of topics, kept until they change."""
+    """A cache of topic metadata hashes."""
 
     def __init__(self, metadata: Metadata) -> None:
         self._metadata = metadata
         self._known: dict[str, bytes] = {}
 
     def forget(self, names: Iterable[str]) -> None:
-        """These topics changed."""
+        """Discard the cached hashes of topics that have changed."""
         for name in names:
             self._known.pop(name, None)
 
     def of_topics(self, names: Iterable[str]) -> int:
-        """The hash of a group that subscribes to these topics; those that do not exist do not count."""
+        """Return the metadata hash of a group that subscribes to these topics. Missing topics are ignored."""
         found = [digest for name in sorted(names) if (digest := self._of_topic(name)) is not None]
         return _signed(_xxh3(b"".join(found))) if found else 0
 
@@ -77,7 +77,7 @@ class TopicHashes:
 
 
 def _described(topic: Topic, racks: Iterator[Sequence[str]]) -> bytes:
-    """The bytes that are hashed: little-endian, since they are hashed as the JVM's library takes values in."""
+    """Return the bytes to hash for a topic. Values are little-endian, to match Kafka's Java hashing library."""
     parts = [
         HASH_VERSION,
         topic.id[7::-1],
@@ -93,7 +93,7 @@ def _described(topic: Topic, racks: Iterator[Sequence[str]]) -> bytes:
 
 
 def _text(text: str) -> bytes:
-    """UTF-16, then the length."""
+    """Encode a string as UTF-16LE followed by its length."""
     return text.encode("utf-16-le") + _length(text)
 
 
@@ -102,7 +102,7 @@ def _length(text: str) -> bytes:
 
 
 def _xxh3(data: bytes) -> bytes:
-    import xxhash  # 1 ms, for who has such groups
+    import xxhash  # Imported on first use, which saves 1 ms at start-up.
 
     digest: bytes = xxhash.xxh3_64_digest(data)
     return digest

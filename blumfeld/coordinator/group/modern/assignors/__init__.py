@@ -1,10 +1,10 @@
-"""Who is to own what: pure functions of members, subscriptions and the assignment before.
+"""Server-side assignors: pure functions of the members, their subscriptions and the previous assignment.
 
-spec.py           what an assignor is given
-range.py          neighbouring partitions, the same ones of each topic
-uniform.py        as equal as can be, and as it was before as far as can be: where all subscribe alike
-uniform_mixed.py  the same where subscriptions differ
+- `spec`: the input of an assignor.
+- `range`: contiguous ranges, which co-partition topics of equal size.
+- `uniform`: a balanced, sticky assignment for homogeneous subscriptions.
+- `uniform_mixed`: the same for heterogeneous subscriptions.
 
-An assignor is a generator: it yields now and then, for others to be served, and returns the assignment. The results are
-those of Apache Kafka's assignors given members and topics in the same order.
+An assignor is a generator that yields periodically, so that other requests can run, and returns the assignment. Given
+members and topics in the same order, the results equal those of Apache Kafka's assignors.
 """

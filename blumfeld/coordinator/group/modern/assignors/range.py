@@ -1,7 +1,7 @@
-"""The range assignor: each member gets neighbouring partitions of each topic, the same ones of topics of equal size.
+"""The range assignor, which gives each member a contiguous range of each topic's partitions.
 
-So members can join topics partition by partition. Who comes first: static members by instance id, then the others by
-member id.
+Topics with the same size and subscribers are co-partitioned, which allows joins. Static members come first, ordered by
+instance ID, and then the other members, ordered by member ID.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 def assign_ranges(spec: GroupSpec) -> Assigning:
-    """The assignment."""
+    """Compute a range assignment."""
     counts: dict[bytes, int] = {}
     steps = 0
     for member in spec.members.values():

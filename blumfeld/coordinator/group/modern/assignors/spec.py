@@ -1,4 +1,4 @@
-"""What an assignor is given, and how it runs."""
+"""The input types and the generator protocol of server-side assignors."""
 
 from __future__ import annotations
 
@@ -9,21 +9,21 @@ from blumfeld.coordinator.group.modern.group import Assignment
 
 
 class MemberSpec(NamedTuple):
-    """A member as assignors see it."""
+    """The assignor's input for one member."""
 
     topic_ids: Collection[bytes]
-    """The topics that it subscribes to, each once; only such as exist."""
+    """The distinct IDs of the existing topics that the member subscribes to."""
     target: Assignment
-    """What it was to own before."""
+    """The member's previous target assignment."""
     instance_id: str | None = None
 
 
 class GroupSpec(NamedTuple):
-    """A group as assignors see it."""
+    """The assignor's input for a group."""
 
     members: Mapping[str, MemberSpec]
     partition_counts: Mapping[bytes, int]
-    """Of every topic that somebody subscribes to."""
+    """The partition count of every subscribed topic."""
     all_subscribe_alike: bool
 
 
@@ -31,11 +31,11 @@ Assigning: TypeAlias = Generator[None, None, dict[str, Assignment]]
 Assignor: TypeAlias = Callable[[GroupSpec], Assigning]
 
 STEPS_BETWEEN_YIELDS = 1_000
-"""So many members or partitions are looked at before others are served: less than a millisecond."""
+"""The number of members or partitions processed between yields, which takes less than a millisecond."""
 
 
 def at_once(assigning: Assigning) -> dict[str, Assignment]:
-    """The assignment, without a pause."""
+    """Run an assignor to completion and return the assignment."""
     while True:
         try:
             next(assigning)

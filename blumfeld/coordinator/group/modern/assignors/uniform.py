@@ -1,6 +1,6 @@
-"""The uniform assignor: everybody gets as many partitions as everybody else, give or take one, and keeps what it had.
+"""The uniform assignor, which balances partition counts to within one and keeps previous assignments.
 
-This is the way for groups whose members all subscribe to the same topics; `uniform_mixed.py` is for the others.
+This module handles groups whose members all subscribe to the same topics. `uniform_mixed` handles the others.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def assign_uniformly(spec: GroupSpec) -> Assigning:
-    """The assignment."""
+    """Compute a uniform assignment."""
     if not spec.members:
         return {}
     if spec.all_subscribe_alike:
@@ -29,7 +29,7 @@ def assign_uniformly(spec: GroupSpec) -> Assigning:
 
 
 def _assign_alike(spec: GroupSpec) -> Generator[None, None, dict[str, Assignment] | None]:
-    """None where two members have the same partition, as when a large group's last target was written in part only."""
+    """Assign a homogeneous group. Return None if previous targets overlap, as after a partially written assignment."""
     topic_ids = next(iter(spec.members.values())).topic_ids
     if not topic_ids:
         return {}
@@ -57,7 +57,7 @@ def _assign_alike(spec: GroupSpec) -> Generator[None, None, dict[str, Assignment
         has_one_more = with_one_more > 0
         kept, quota = _kept(member.target, assigned, least + has_one_more, free)
         if quota and has_one_more and len(spec.members) - index > with_one_more:
-            quota -= 1  # others, who have more already, may keep the one more
+            quota -= 1  # Leave the extra partition to a later member that may already have it.
             has_one_more = False
         with_one_more -= has_one_more
         if quota:
@@ -79,7 +79,7 @@ def _assign_alike(spec: GroupSpec) -> Generator[None, None, dict[str, Assignment
 def _kept(
     target: Assignment, subscribed: dict[bytes, set[int]], quota: int, free: list[tuple[bytes, int]]
 ) -> tuple[Assignment, int]:
-    """What a member keeps of its target, up to its quota, and how much of that is left; the rest is free."""
+    """Return the partitions that a member keeps and its remaining quota. Add the excess to `free`."""
     load = sum(map(len, target.values()))
     if load <= quota and all(topic_id in subscribed for topic_id in target):
         return target, quota - load

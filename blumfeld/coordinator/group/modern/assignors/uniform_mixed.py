@@ -1,8 +1,9 @@
-"""The uniform assignor where members subscribe to different topics.
+"""The uniform assignor for groups whose members subscribe to different topics.
 
-Members keep what they have. Free partitions go to those subscribers that have least; then partitions move from those
-that have most to those that have least, topic by topic, until no topic's subscribers differ by more than one, or the
-limit of rounds is reached: subscriptions that overlap only in part may take long to even out, and cannot always.
+Members first keep their partitions, and unassigned partitions go to the least loaded subscribers. Partitions then move
+from the most loaded to the least loaded subscribers, topic by topic, until the loads of each topic's subscribers differ
+by at most one. The number of rounds is limited, because partly overlapping subscriptions may converge slowly or not at
+all.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ NOBODY = -1
 
 
 def assign_mixed(spec: GroupSpec) -> Assigning:
-    """The assignment."""
+    """Compute a uniform assignment for heterogeneous subscriptions."""
     work = _Work(spec)
     if not work.subscribers:
         return {}
@@ -31,7 +32,7 @@ def assign_mixed(spec: GroupSpec) -> Assigning:
 
 
 class _Work:
-    """Members are numbers here, in their order: `owners[topic][partition]`, `loads[member]`."""
+    """An assignment under construction. Members are represented by their index in the group spec."""
 
     def __init__(self, spec: GroupSpec) -> None:
         self._spec = spec
@@ -44,7 +45,7 @@ class _Work:
         self._owners = {topic_id: [NOBODY] * counts[topic_id] for topic_id in self.subscribers}
 
     def hand_out(self) -> Generator[None, None, None]:
-        """Let members keep what they have, and give away what is free."""
+        """Keep the previous assignments and assign the remaining partitions."""
         for index, member in enumerate(self._spec.members.values()):
             for topic_id, partitions in member.target.items():
                 if topic_id in member.topic_ids:
@@ -61,7 +62,7 @@ class _Work:
             yield
 
     def even_out(self) -> Generator[None, None, None]:
-        """Move partitions until a whole round has moved none."""
+        """Move partitions until a full round moves none, or until MAX_ROUNDS is reached."""
         topics = self._in_order(topic_id for topic_id, members in self.subscribers.items() if len(members) > 1)
         last: bytes | None = None
         for _ in range(MAX_ROUNDS):
@@ -99,7 +100,7 @@ class _Work:
         return moved
 
     def assignment(self) -> Assigning:
-        """Everybody's partitions."""
+        """Return the partitions of each member."""
         found: list[dict[bytes, list[int]]] = [{} for _ in self._loads]
         for topic_id, owners in self._owners.items():
             for partition, owner in enumerate(owners):
@@ -111,7 +112,7 @@ class _Work:
         return made
 
     def _in_order(self, topic_ids: Iterable[bytes]) -> list[bytes]:
-        """Topics with most partitions for each subscriber first, then those with fewest subscribers."""
+        """Sort topics by descending partitions per subscriber, then by ascending subscriber count."""
 
         def rank(topic_id: bytes) -> tuple[float, int, int, int]:
             subscribers = len(self.subscribers[topic_id])
@@ -129,10 +130,10 @@ class _Work:
 
 
 class _Scale:
-    """A topic's subscribers by load: who has least gets the next partition, who has most gives one.
+    """A topic's subscribers sorted by load, for picking the least and most loaded members.
 
-    Two ranges of members that have equally much grow towards each other: `[0, least_end)` and `[most_start, most_end)`.
-    Within a range everybody has a turn before anybody has two. Behind `most_end` are those who have nothing to give.
+    Two ranges of equally loaded members grow toward each other: `[0, least_end)` and `[most_start, most_end)`. Members
+    within a range are picked round-robin. Members from `most_end` on have no partition of the topic to give up.
     """
 
     def __init__(self, members: list[int], loads: list[int]) -> None:
@@ -146,11 +147,11 @@ class _Scale:
         self._next_most = len(members) - 1
 
     def is_even(self) -> bool:
-        """Whether moving one more partition would not help."""
+        """Return whether moving another partition would not improve the balance."""
         return self._most_load - self._least_load <= 1
 
     def next_least(self) -> int:
-        """Who gets the next partition."""
+        """Return the least loaded member, which receives the next partition."""
         if self._next_least >= self._least_end:
             self._least_load += 1
             while self._least_end < len(self._members) and self._load(self._least_end) == self._least_load:
@@ -160,7 +161,7 @@ class _Scale:
         return self._members[self._next_least - 1]
 
     def next_most(self) -> int:
-        """Who gives the next partition; NOBODY where nobody is left."""
+        """Return the most loaded member, which gives up the next partition, or NO_MEMBER if none remains."""
         if self._next_most < self._most_start:
             if self._most_end <= self._most_start and self._most_start > 0:
                 self._most_load = self._load(self._most_start - 1)
@@ -175,7 +176,7 @@ class _Scale:
         return self._members[self._next_most + 1]
 
     def leave_out_most(self) -> None:
-        """The member that was named last has nothing to give."""
+        """Exclude the member that `next_most_loaded` last returned, because it has no partition of this topic."""
         members, index, end = self._members, self._next_most + 1, self._most_end - 1
         members[index], members[end] = members[end], members[index]
         self._most_end = end
