@@ -163,7 +163,7 @@ class Joining:
             group.protocol_type = request.protocol_type
         group.add(member, join.ticket)
         self._rebalances.hear_of(group, member, NEW_MEMBER_JOIN_TIMEOUT_MS)
-        return self._rebalances.prepare_or_complete(group, now_ms, [], f"member {member_id} joins{_why(request)}")
+        return self._rebalances.prepare_or_complete(group, now_ms, [], f"member {member_id} joined{_why(request)}")
 
     # --- Restarted static members ---
 
@@ -180,7 +180,7 @@ class Joining:
         self._update(join, group, member)
         self._rebalances.hear_of(group, member)
         group.await_join(member, join.ticket)
-        reason = f"static member {join.request.group_instance_id} comes back{_why(join.request)}"
+        reason = f"static member {join.request.group_instance_id} rejoined{_why(join.request)}"
         return self._rebalances.prepare_or_complete(group, now_ms, answers, reason)
 
     def _replace_quietly(self, join: Join, group: ClassicGroup, old_member_id: str, member_id: str) -> Decision:
@@ -249,7 +249,7 @@ class Joining:
             answers.append(Answer(member.join_ticket, refused_join(ErrorCode.REBALANCE_IN_PROGRESS, member.member_id)))
         self._update(join, group, member)
         group.await_join(member, join.ticket)
-        reason = f"member {member.member_id} joins again{_why(join.request)}"
+        reason = f"member {member.member_id} rejoined{_why(join.request)}"
         return self._rebalances.prepare_or_complete(group, now_ms, answers, reason)
 
     def _update(self, join: Join, group: ClassicGroup, member: Member) -> None:

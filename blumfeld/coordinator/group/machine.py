@@ -280,9 +280,9 @@ class GroupMachine:
                 self._rebalances.hear_of(group, member)
             reason = None
             if len(group.members) > self._config.max_size:
-                reason = "it is larger than group.max.size"
+                reason = "the group is larger than group.max.size"
             elif group.members and group.leader is None:
-                reason = "it was a consumer group"
+                reason = "the group was downgraded from the consumer protocol"
             if reason is not None:
                 decision = self._rebalances.prepare(group, now_ms, [], reason)
                 assert not decision.records

@@ -4,7 +4,7 @@
 - `requests`: heartbeat validation.
 - `group`, `member`: the group and member state.
 - `membership`: the effects of a member update on its group.
-- `reconciling`: moving a member from its current assignment to its target assignment.
+- `reconciliation`: moving a member from its current assignment to its target assignment.
 - `regexes`: regular expression subscriptions.
 - `classic_members`, `protocol`: support for members that use the classic protocol.
 - `conversion`: online upgrade and downgrade between the protocols.

@@ -217,7 +217,7 @@ class ConsumerGroup(ModernGroup[ConsumerMember]):
                 del self.holders[topic_id]
 
     def _replay_epoch(self, _: log.ConsumerGroupMetadataKey, value: log.ConsumerGroupMetadataValue | None) -> None:
-        assert value is not None, "the group's own tombstone is replayed where groups are kept"
+        assert value is not None, "group tombstones are handled by ModernGroups.replay"
         self.epoch = value.epoch
         self.metadata_hash = value.metadata_hash
 

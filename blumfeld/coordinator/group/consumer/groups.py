@@ -143,7 +143,8 @@ class ConsumerGroups(ModernGroups[ConsumerGroup]):
         member_id = request.member_id or uuid_to_text(self._partition.entropy.uuid())
         if len(group.members) >= self._partition.config.consumer_max_size and member_id not in group.members:
             raise Refused(
-                ErrorCode.GROUP_MAX_SIZE_REACHED, f"Group {group.group_id} has group.consumer.max.size members."
+                ErrorCode.GROUP_MAX_SIZE_REACHED,
+                f"Group {group.group_id} has reached its maximum size (group.consumer.max.size).",
             )
         before = self._membership.new_or_known(
             group, member_id, request.instance_id, may_join=joins, is_classic=False, to_write=to_write
@@ -210,18 +211,18 @@ class ConsumerGroups(ModernGroups[ConsumerGroup]):
         if request.instance_id is None:
             member = group.members.get(request.member_id)
             if member is None:
-                text = f"Member {request.member_id} is not in group {group.group_id}."
+                text = f"Member {request.member_id} is not a member of group {group.group_id}."
                 raise Refused(ErrorCode.UNKNOWN_MEMBER_ID, text)
         else:
             member = group.static_member(request.instance_id)
             if member is None:
-                text = f"Instance {request.instance_id} is not in group {group.group_id}."
+                text = f"Instance ID {request.instance_id} is unknown in group {group.group_id}."
                 raise Refused(ErrorCode.UNKNOWN_MEMBER_ID, text)
             check_instance(member, request.member_id, request.instance_id)
             if request.member_epoch == STATIC_LEAVING_EPOCH:
-                _log.info("member %s of group %s is away", request.instance_id, group.group_id)
+                _log.info("Static member %s temporarily left group %s", request.instance_id, group.group_id)
                 return Decision([records.current(group.group_id, _away(member))], [Answer(ticket, response)])
-        return self.fence(group, [member], [Answer(ticket, response)], "it leaves", now_ms)
+        return self.fence(group, [member], [Answer(ticket, response)], "it left the group", now_ms)
 
     def fence(
         self,
@@ -235,8 +236,8 @@ class ConsumerGroups(ModernGroups[ConsumerGroup]):
         if not members:
             return Decision(answers=answers)
         for member in members:
-            _log.info("member %s is out of group %s: %s", member.member_id, group.group_id, why)
-            self._partition.config.causes.note(group.group_id, f"member {member.member_id} is out: {why}")
+            _log.info("Removing member %s from group %s: %s", member.member_id, group.group_id, why)
+            self._partition.config.causes.note(group.group_id, f"member {member.member_id} was removed: {why}")
         if not can_downgrade(self._partition, group, members):
             if group.classic_members:  # Classic heartbeats do not trigger a new target assignment.
                 self._partition.timers.schedule((KIND, "assign", group.group_id), 0)
@@ -345,10 +346,10 @@ class ConsumerGroups(ModernGroups[ConsumerGroup]):
 
 
 _WHY_LATE = {
-    "session": "its session expired",
-    "rebalance": "it did not give up its partitions in time",
-    "join": "it did not join again in time",
-    "sync": "it did not ask for its assignment in time",
+    "session": "its session timed out",
+    "rebalance": "it did not revoke its partitions within the rebalance timeout",
+    "join": "it did not rejoin within the rebalance timeout",
+    "sync": "it did not send SyncGroup within the rebalance timeout",
 }
 
 
@@ -375,8 +376,8 @@ def _check_epoch(member: ConsumerMember, epoch: int, held: Held) -> None:
     than = "greater" if epoch > member.member_epoch else "smaller"
     raise Refused(
         ErrorCode.FENCED_MEMBER_EPOCH,
-        f"The member has a {than} epoch ({epoch}) than the coordinator knows ({member.member_epoch}). It must give up"
-        " its partitions and join again.",
+        f"The member epoch ({epoch}) is {than} than the epoch known to the coordinator "
+        f"({member.member_epoch}). The member must revoke all its partitions and rejoin.",
     )
 
 

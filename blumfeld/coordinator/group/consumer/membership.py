@@ -58,12 +58,16 @@ class Membership:
         if instance_id is None:
             member = group.members.get(member_id)
             if member is None and not may_join:
-                raise Refused(ErrorCode.UNKNOWN_MEMBER_ID, f"Member {member_id} is not in group {group.group_id}.")
+                raise Refused(
+                    ErrorCode.UNKNOWN_MEMBER_ID, f"Member {member_id} is not a member of group {group.group_id}."
+                )
             return member or ConsumerMember(member_id)
         known = group.static_member(instance_id)
         if not may_join:
             if known is None:
-                raise Refused(ErrorCode.UNKNOWN_MEMBER_ID, f"Instance {instance_id} is not in group {group.group_id}.")
+                raise Refused(
+                    ErrorCode.UNKNOWN_MEMBER_ID, f"Instance ID {instance_id} is unknown in group {group.group_id}."
+                )
             check_instance(known, member_id, instance_id)
             return known
         if known is None:
@@ -71,7 +75,7 @@ class Membership:
         if not is_classic and known.classic is None and known.member_epoch != -2:
             raise Refused(
                 ErrorCode.UNRELEASED_INSTANCE_ID,
-                f"Instance {instance_id} is in use by member {known.member_id}, which has not left.",
+                f"Instance ID {instance_id} is in use by member {known.member_id}, which has not left the group.",
             )
         member = known._replace(member_id=member_id, member_epoch=0, previous_epoch=0)
         to_write += _removal(group.group_id, known.member_id)
@@ -116,7 +120,7 @@ class Membership:
             if rises or digest != group.metadata_hash:
                 epoch += 1
                 to_write.append(records.group_epoch(group.group_id, epoch, digest))
-                _log.info("group %s has epoch %d", group.group_id, epoch)
+                _log.info("Bumped the epoch of group %s to %d", group.group_id, epoch)
                 self._partition.config.causes.note(group.group_id, _why(group, after, has_names_changed))
             group.metadata_was_looked_at(epoch)
             if group.has_old_metadata_record:
@@ -167,7 +171,7 @@ class Membership:
         """Return the assignment epoch and the member's target assignment, computing a new assignment if one is due."""
         wait_ms = self._assignment_wait_ms(group, now_ms) if group.assignment_epoch < epoch else 0
         if wait_ms and (member.classic is not None or group.classic_members):
-            self._timers.schedule((KIND, "assign", group.group_id), wait_ms)  # Classic heartbeats will not.
+            self._timers.schedule((KIND, "assign", group.group_id), wait_ms)  # Classic heartbeats never assign.
         elif group.assignment_epoch < epoch and not wait_ms:
             members = {**group.members, member.member_id: member}
             replaced = group.static_member(member.instance_id)
@@ -218,17 +222,17 @@ class Membership:
         to_write += [records.regex_tombstone(group.group_id, pattern) for pattern in group.regexes_only_of(members)]
         epoch = group.epoch + 1
         to_write.append(records.group_epoch(group.group_id, epoch, self._partition.hashes.of_topics(topics)))
-        _log.info("group %s has epoch %d: %d members are gone", group.group_id, epoch, len(members))
+        _log.info("Bumped the epoch of group %s to %d after removing %d member(s)", group.group_id, epoch, len(members))
         return to_write
 
 
 def _why(group: ConsumerGroup, member: ConsumerMember, has_names_changed: bool) -> str:
     """Describe the reason for a group epoch bump."""
     if member.member_id not in group.members:
-        return f"member {member.member_id} of client {member.client_id} joins"
+        return f"member {member.member_id} of client {member.client_id} joined"
     if has_names_changed:
-        return f"member {member.member_id} of client {member.client_id} wants other topics"
-    return "its topics have other partitions, or there are others"
+        return f"member {member.member_id} of client {member.client_id} changed its subscription"
+    return "the subscribed topics or their partitions changed"
 
 
 class Assignments:
@@ -285,7 +289,8 @@ def check_instance(member: ConsumerMember, member_id: str, instance_id: str) -> 
     """Raise FENCED_INSTANCE_ID if the instance ID now belongs to another member ID."""
     if member.member_id != member_id:
         raise Refused(
-            ErrorCode.FENCED_INSTANCE_ID, f"Instance {instance_id} is member {member.member_id} now, not {member_id}."
+            ErrorCode.FENCED_INSTANCE_ID,
+            f"Member {member_id} was fenced: instance ID {instance_id} now belongs to member {member.member_id}.",
         )
 
 

@@ -19,10 +19,10 @@ LATEST_VERSION = 3
 def _version(data: bytes) -> int:
     """Return the version prefix, capped at the latest known version, which newer versions only extend."""
     if len(data) < 2:
-        raise ProtocolError("no version")
+        raise ProtocolError("the consumer protocol data has no version prefix")
     version = int.from_bytes(data[:2], "big", signed=True)
     if version < 0:
-        raise ProtocolError(f"version {version}")
+        raise ProtocolError(f"invalid consumer protocol version {version}")
     return min(version, LATEST_VERSION)
 
 
@@ -39,8 +39,8 @@ def partitions(metadata: Metadata, data: bytes) -> dict[bytes, tuple[int, ...]]:
     if found.user_data:
         raise Refused(
             ErrorCode.GROUP_ID_NOT_FOUND,
-            "The group has classic members, and stays classic: their assignor tells them more than partitions, which"
-            " would be lost.",
+            "Cannot upgrade the classic group to a consumer group: its assignor uses custom user data, "
+            "which would be lost.",
         )
     known = {}
     for part in found.assigned_partitions:

@@ -48,7 +48,8 @@ def reconciled(member: ConsumerMember, target: Target, held: Held, *, has_subscr
     if held is None or held:
         raise Refused(
             ErrorCode.FENCED_MEMBER_EPOCH,
-            "The member is in a state that this broker does not know. It must give up its partitions and join again.",
+            "The member is in a state that this broker does not support. The member must revoke all its "
+            "partitions and rejoin.",
         )
     return _next_step(member, target.epoch, target, held)
 

@@ -29,25 +29,26 @@ def check(request: ConsumerGroupHeartbeatRequest, version: int, assignors: Colle
     _check_text(request.rack_id, "RackId")
     if epoch == JOINING_EPOCH:
         if request.rebalance_timeout_ms == -1:
-            raise _invalid("Who joins has to say how long it may take to give partitions up (RebalanceTimeoutMs).")
+            raise _invalid("RebalanceTimeoutMs must be set when a member joins.")
         if request.topic_partitions is None or request.topic_partitions:
-            raise _invalid("Who joins has no partitions yet: TopicPartitions has to be empty.")
+            raise _invalid("TopicPartitions must be empty when a member joins.")
         if request.subscribed_topic_names is None and request.subscribed_topic_regex is None:
-            raise _invalid("Who joins has to subscribe: SubscribedTopicNames and SubscribedTopicRegex are both null.")
+            raise _invalid("SubscribedTopicNames or SubscribedTopicRegex must be set when a member joins.")
     elif epoch == STATIC_LEAVING_EPOCH and request.instance_id is None:
-        raise _invalid("Only a member with an InstanceId can leave for a while.")
+        raise _invalid("InstanceId must be set when a member leaves temporarily (MemberEpoch -2).")
     elif epoch < STATIC_LEAVING_EPOCH:
-        raise _invalid(f"There is no MemberEpoch {epoch}.")
+        raise _invalid(f"MemberEpoch {epoch} is invalid.")
     if request.server_assignor is not None and request.server_assignor not in assignors:
         raise Refused(
             ErrorCode.UNSUPPORTED_ASSIGNOR,
-            f"There is no assignor {request.server_assignor} here, only {' and '.join(assignors)}.",
+            f"Server assignor {request.server_assignor} is not supported. The broker supports "
+            f"{' and '.join(assignors)}.",
         )
 
 
 def _check_text(text: str | None, name: str) -> None:
     if text is not None and not text.strip():
-        raise _invalid(f"{name} is empty.")
+        raise _invalid(f"{name} must not be empty.")
 
 
 def _invalid(message: str) -> Refused:

@@ -4,5 +4,5 @@
 - `group`: the base class of groups, with epochs, members, subscriptions and target assignments.
 - `groups`: the base class for managing all groups of one type in a shard.
 - `metadata`: topic metadata and the hash that detects changes to it.
-- `assigning`: computing and writing target assignments in slices.
+- `target_assignment`: computing and writing target assignments in slices.
 """

@@ -50,7 +50,10 @@ class ModernGroups(Generic[G]):
     def of_member(self, group_id: str) -> G:
         """Return the group of an existing member. After a cluster reset, a missing group raises UNKNOWN_MEMBER_ID."""
         if self._partition.config.upheaval.happened and self.group(group_id) is None:
-            raise Refused(ErrorCode.UNKNOWN_MEMBER_ID, f"Group {group_id} was taken away: join it anew.")
+            raise Refused(
+                ErrorCode.UNKNOWN_MEMBER_ID,
+                f"Group {group_id} was removed by a cluster reset or restore. The member must rejoin.",
+            )
         return self.known(group_id)
 
     def of_another_kind(self, group_id: str) -> Refused:
