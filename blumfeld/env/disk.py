@@ -488,7 +488,7 @@ else:
         _WHOLE_FILE = struct.pack("hhqqi4x", fcntl.F_WRLCK, os.SEEK_SET, 0, 0, 0)
 
         def _lock_record(fd: int) -> None:
-            """Take a record lock, as Java does for Apache Kafka's `.lock` file. Linux keeps these apart from `flock`."""
+            """Take a record lock, as Java does for Apache Kafka's `.lock` file. It is independent of `flock`."""
             try:
                 fcntl.fcntl(fd, _OFD_SETLK, _WHOLE_FILE)
             except OSError as error:

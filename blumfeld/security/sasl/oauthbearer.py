@@ -45,7 +45,7 @@ Judge = Callable[[str], Awaitable[Bearer]]
 
 
 def serve(ground: Ground) -> Callable[[], ServerExchange]:
-    """Return a factory for server exchanges that verify tokens with the key set, or accept unsecured ones if enabled."""
+    """Return a factory for server exchanges that verify tokens with the key set, or accept unsecured tokens."""
     config = ground.config
     module = login_module(config, MODULE, ground.jaas_property)
     handler = config.optional_str(HANDLER) or ""

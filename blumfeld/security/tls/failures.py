@@ -32,7 +32,9 @@ _OF_CLIENTS = {
     ),
     "UNSUPPORTED_PROTOCOL": "the client supports none of ssl.enabled.protocols",
     "VERSION_TOO_LOW": "the client supports none of ssl.enabled.protocols",
-    "PEER_DID_NOT_RETURN_A_CERTIFICATE": "the client sent no certificate, but ssl.client.auth=required; configure a key store on the client",
+    "PEER_DID_NOT_RETURN_A_CERTIFICATE": (
+        "the client sent no certificate, but ssl.client.auth=required; configure a key store on the client"
+    ),
 }
 
 
@@ -40,7 +42,9 @@ _OF_SERVERS = {
     "WRONG_VERSION_NUMBER": (
         "the listener does not use TLS; set security.protocol to PLAINTEXT or SASL_PLAINTEXT, or use another port"
     ),
-    "CERTIFICATE_REQUIRED": "the server requires a client certificate; set ssl.keystore.location to one that the server trusts",
+    "CERTIFICATE_REQUIRED": (
+        "the server requires a client certificate; set ssl.keystore.location to one that the server trusts"
+    ),
     "ALERT_HANDSHAKE_FAILURE": (
         "the server requires a client certificate (ssl.keystore.location) or supports none of the client's "
         "cipher suites"

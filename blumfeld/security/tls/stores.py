@@ -255,7 +255,7 @@ def _pkcs12_keys(data: bytes, password: str) -> KeyStore:
 
 
 def _pkcs12_trusted(data: bytes, password: str | None) -> tuple[bytes, ...]:
-    """Return a PKCS12 store's trusted certificates. As in Java, a key entry adds its certificate but not its issuers."""
+    """Return a PKCS12 store's trusted certificates. As in Java, these exclude the issuers of key entries."""
     key, own, others = _pkcs12(data, password)
     trusted = [] if own is None else [own]
     if key is not None and others:
