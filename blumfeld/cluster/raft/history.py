@@ -40,7 +40,7 @@ Fetch = Callable[[Endpoint, FetchRequest], Awaitable[FetchResponse]]
 
 
 class Verdict(Enum):
-    """How the quorum's log relates to this replica's."""
+    """The result of comparing the quorum's log with this replica's log."""
 
     COMPATIBLE = "compatible"
     DIVERGED = "diverged"
@@ -59,7 +59,7 @@ def is_rebuilt_since(last_epoch: int, epoch: int) -> bool:
 
 
 def leader_query() -> FetchRequest:
-    """Return a request that changes nothing; the response names the current epoch and leader."""
+    """Return a Fetch request without side effects, whose response names the current epoch and leader."""
     return FetchRequest(0, _ANONYMOUS, 0, 0, 0, 1)
 
 
@@ -78,7 +78,7 @@ class History:
         self._verified_epoch = -1
 
     async def check_response(self, endpoint: Endpoint, response: Response, high_watermark: int) -> Verdict | None:
-        """Check a response before the replica acts on it. Returns None if the leader could not be asked."""
+        """Check a response before the replica acts on it. Returns None if the leader's log could not be read."""
         if self._log.end_offset == 0:
             return Verdict.COMPATIBLE
         if is_rebuilt_since(self._log.last_epoch, response.epoch):
@@ -92,10 +92,10 @@ class History:
         return await self._compare(endpoint, response.epoch)
 
     async def check_quorum(self, voters: Collection[Endpoint], servers: Collection[Endpoint]) -> Verdict | None:
-        """Check the leaders that the other voters and the bootstrap servers name, before the replica starts.
+        """Compare this log with the leaders that the other voters and the bootstrap servers report, before startup.
 
-        The result is DIVERGED only if the voters that remain could not form a majority. One wiped voter that has
-        started a quorum of its own must not make the others discard their logs. Returns None without a result.
+        The result is DIVERGED only if the remaining voters could not form a majority, so that one wiped voter with a
+        quorum of its own cannot make the others discard their logs. Returns None if the check is inconclusive.
         """
         tasks = {peer: asyncio.ensure_future(self._check_peer(peer)) for peer in dict.fromkeys((*voters, *servers))}
         tolerated = len(self._log.voters) - self._log.voters.majority

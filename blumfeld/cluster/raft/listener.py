@@ -1,7 +1,7 @@
-"""What the metadata quorum tells the state machines above it: the controller and the broker.
+"""The listener interface through which the Raft driver passes committed data to the controller and the broker.
 
-Owns the vocabulary of the driver's callbacks and nothing else. Records are opaque here: each is the value of a record
-of `__cluster_metadata`, framed as `protocol.messages.metadata_log` writes it.
+Records are opaque bytes here. Each one is a record value of `__cluster_metadata`, encoded by
+`protocol.messages.metadata_log`.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from typing import NamedTuple, Protocol
 
 
 class BatchTooLargeError(ValueError):
-    """Records that shall be appended as one batch are more than a batch may hold; nothing was appended."""
+    """The records exceed the maximum batch size, so nothing was appended."""
 
 
 class OffsetAndEpoch(NamedTuple):
@@ -22,7 +22,7 @@ class OffsetAndEpoch(NamedTuple):
 
 
 class LeaderAndEpoch(NamedTuple):
-    """Who leads in `epoch`; None while nobody known does."""
+    """A Raft epoch and its leader. `leader_id` is None if no leader is known."""
 
     leader_id: int | None
     epoch: int
@@ -32,9 +32,10 @@ class LeaderAndEpoch(NamedTuple):
 
 
 class CommittedBatch(NamedTuple):
-    """One committed batch. Control batches come with no records, so that offsets have no holes.
+    """A committed record batch. Control batches are included without records, so that offsets have no gaps.
 
-    `records` are read from their bytes each time they are iterated, and may raise CorruptBatch then."""
+    `records` is decoded each time it is iterated, which may raise CorruptBatch.
+    """
 
     base_offset: int
     last_offset: int
@@ -45,7 +46,7 @@ class CommittedBatch(NamedTuple):
 
 
 class Snapshot(Protocol):
-    """A snapshot to be loaded: everything up to `id.offset` (exclusive)."""
+    """A snapshot of the state before `id.offset`, for a listener to load."""
 
     @property
     def id(self) -> OffsetAndEpoch: ...
@@ -54,27 +55,27 @@ class Snapshot(Protocol):
     def last_contained_log_timestamp(self) -> int: ...
 
     def batches(self) -> Iterator[Sequence[bytes]]:
-        """The records, batch by batch, in the order of `image.to_records()`. May be iterated more than once."""
+        """Yield the records of each batch in the order of `image.to_records()`. This may be called more than once."""
         ...
 
 
 class RaftListener(Protocol):
-    """A state machine. Callbacks come on the event loop, in the order of the log, and must not raise."""
+    """A consumer of the metadata log. Its callbacks run on the event loop, in log order, and must not raise."""
 
     def on_commit(self, batches: Sequence[CommittedBatch]) -> None:
-        """Apply `batches`: they follow each other and what was delivered before."""
+        """Apply committed batches, which are consecutive and directly follow the data delivered before."""
         ...
 
     def on_load_snapshot(self, snapshot: Snapshot) -> None:
-        """Replace the whole state by `snapshot`; the next commit starts at its end offset."""
+        """Replace the listener's whole state with `snapshot`. The next commit starts at the snapshot's end offset."""
         ...
 
     def on_leader_change(self, leader: LeaderAndEpoch) -> None:
-        """The leader changed.
+        """Handle a change of the leader or the epoch.
 
-        When this node becomes leader, the call comes once everything written before its epoch, and the epoch's first
-        record, has been delivered: the state is complete, and `append` may be used. When it loses leadership the call
-        comes before anything of the next epoch is delivered; what was appended and not delivered by then is to be
-        given up (it may or may not turn out committed later).
+        When this node becomes the leader, the call comes after all earlier records and the first record of its epoch
+        have been delivered. The state is then complete and `append` may be used. When this node loses the leadership,
+        the call comes before any record of the next epoch. Appends that were not delivered by then must be abandoned,
+        although they may still be committed later.
         """
         ...

@@ -1,7 +1,8 @@
-"""What a replica must never forget: its epoch, its vote in it, and the leader it knew. The file `quorum-state`.
+"""The `quorum-state` file, which stores a replica's epoch, vote and known leader.
 
-Owns the durable election state and its JSON form: one line, `data_version` 0 (kraft.version 0) or 1. Invariant: what
-was answered to a vote request is on disk before the answer leaves; the driver sees to it.
+The file is one line of JSON with `data_version` 0 (for kraft.version 0) or 1.
+
+Invariant: a vote is on disk before the Vote response is sent. The driver enforces this.
 """
 
 from __future__ import annotations
@@ -16,11 +17,11 @@ FILE_NAME = "quorum-state"
 
 
 class CorruptQuorumStateError(Exception):
-    """The file is not a quorum-state that we know: the replica must not start, it could vote twice."""
+    """The quorum-state file is invalid or has an unknown version. Ignoring it could let the replica vote twice."""
 
 
 class ElectionState(NamedTuple):
-    """Epoch, leader and vote."""
+    """The durable election state of a replica: its epoch, the known leader and its vote."""
 
     epoch: int = 0
     leader_id: int | None = None
@@ -28,7 +29,7 @@ class ElectionState(NamedTuple):
 
 
 def encode(state: ElectionState, *, kraft_version: int, voter_ids: list[int]) -> bytes:
-    """The file's contents; data_version 0 where the quorum's kraft.version is 0."""
+    """Encode the quorum-state file, using data_version 0 if kraft.version is 0."""
     data: dict[str, Any]
     leader_id = -1 if state.leader_id is None else state.leader_id
     voted = state.voted or ReplicaKey(-1)
@@ -54,7 +55,7 @@ def encode(state: ElectionState, *, kraft_version: int, voter_ids: list[int]) ->
 
 
 def decode(contents: bytes) -> ElectionState:
-    """Raises CorruptQuorumStateError."""
+    """Decode the quorum-state file. Raises CorruptQuorumStateError."""
     try:
         data = json.loads(contents)
         version = data["data_version"]

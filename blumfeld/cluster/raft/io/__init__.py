@@ -1,1 +1,1 @@
-"""The files, threads and connections that carry out the Raft state machine's effects."""
+"""The disk, thread and network code that executes the effects of the Raft state machine."""

@@ -1,9 +1,8 @@
-"""Batches of the metadata log: made, and looked into as far as raft must.
+"""Builds and parses the record batches of the metadata log.
 
-Owns the way from the core's words to record batches and back: data batches whose records are opaque values, the control
-batch that opens an epoch, and the voters and kraft.version that control batches carry (KIP-853).
+Data batches hold opaque values. Control batches start an epoch or carry the voter set and kraft.version (KIP-853).
 
-Trap: LeaderChange is written in version 0. Its schema lists version 1 too, but readers decode no other.
+LeaderChange must be written in version 0. Its schema also lists version 1, but readers decode only version 0.
 """
 
 from __future__ import annotations
@@ -30,7 +29,7 @@ RECORD_VERSION = 0
 
 
 def data_batch(batch: BatchInfo, records: Sequence[bytes], *, timestamp_ms: int) -> bytes:
-    """The state machine's records as one batch at its place."""
+    """Build a data batch of metadata records with the offsets and epoch given by `batch`."""
     base = batch.base_offset
     return build_batch(
         [Record(base + index, timestamp_ms, None, value) for index, value in enumerate(records)],
@@ -40,7 +39,7 @@ def data_batch(batch: BatchInfo, records: Sequence[bytes], *, timestamp_ms: int)
 
 
 def epoch_start_batch(effect: AppendEpochStart, *, timestamp_ms: int) -> bytes:
-    """The control batch that opens an epoch: LeaderChange, and KRaftVersion and Voters where the core wants them."""
+    """Build the first control batch of an epoch: LeaderChange, plus KRaftVersion and Voters if the effect has them."""
     change = LeaderChangeMessage(
         version=RECORD_VERSION,
         leader_id=effect.leader_id,
@@ -55,7 +54,7 @@ def epoch_start_batch(effect: AppendEpochStart, *, timestamp_ms: int) -> bytes:
 
 
 def voters_batch(batch: BatchInfo, *, timestamp_ms: int) -> bytes:
-    """The control batch of a voter set that changes within an epoch, and of kraft.version, where that does."""
+    """Build the control batch for a voter set change, including kraft.version if that changes too."""
     assert batch.voters is not None
     controls = [(ControlType.KRAFT_VOTERS, _voters_record(batch.voters).encode(RECORD_VERSION))]
     if batch.kraft_version is not None:
@@ -64,7 +63,7 @@ def voters_batch(batch: BatchInfo, *, timestamp_ms: int) -> bytes:
 
 
 def voter_controls(voters: VoterSet, kraft_version: int) -> list[tuple[ControlType, bytes]]:
-    """KRaftVersion and Voters, to go into a control batch."""
+    """Return the encoded KRaftVersion and Voters records for a control batch."""
     version = KRaftVersionRecord(version=RECORD_VERSION, kraft_version=kraft_version)
     return [
         (ControlType.KRAFT_VERSION, version.encode(RECORD_VERSION)),
@@ -73,7 +72,7 @@ def voter_controls(voters: VoterSet, kraft_version: int) -> list[tuple[ControlTy
 
 
 def inspect(records: Buffer) -> Iterator[BatchInfo]:
-    """What the core must know of fetched batches, in order. Raises CorruptBatch; a cut last batch is left out."""
+    """Yield a `BatchInfo` for each fetched batch, skipping an incomplete last one. Raises CorruptBatch."""
     for batch in iterate_batches(records, torn_tail=True):
         if not batch.is_valid_crc():
             raise CorruptBatch(f"{batch!r} has a wrong CRC")
@@ -81,13 +80,13 @@ def inspect(records: Buffer) -> Iterator[BatchInfo]:
 
 
 def info_of(batch: RecordBatch) -> BatchInfo:
-    """A batch's place, and the voters and kraft.version it carries."""
+    """Return a batch's offsets and epoch, and the voter set and kraft.version that it contains."""
     voters, kraft_version = voters_in(batch) if batch.is_control else (None, None)
     return BatchInfo(batch.base_offset, batch.last_offset, batch.leader_epoch, batch.length, voters, kraft_version)
 
 
 def voters_in(batch: RecordBatch) -> tuple[VoterSet | None, int | None]:
-    """The last voters and kraft.version among a control batch's records."""
+    """Return the last voter set and kraft.version in a control batch. Each is None if the batch has none."""
     voters: VoterSet | None = None
     kraft_version: int | None = None
     for record, kind in read_control_records(batch):
@@ -99,7 +98,7 @@ def voters_in(batch: RecordBatch) -> tuple[VoterSet | None, int | None]:
 
 
 class _Values:
-    """The values of a batch's records. Opened when somebody looks: the controller knows what it has written."""
+    """The record values of a batch, decoded lazily because the active controller does not read its own batches."""
 
     __slots__ = ("_batch",)
 
@@ -111,7 +110,7 @@ class _Values:
 
 
 def committed_batches(records: Buffer) -> list[CommittedBatch]:
-    """Batches for the listeners; control batches come without records."""
+    """Split log data into batches for Raft listeners. Control batches are returned without records."""
     return [
         CommittedBatch(
             batch.base_offset,

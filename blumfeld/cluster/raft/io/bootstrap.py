@@ -1,7 +1,6 @@
-"""What a formatted controller directory starts from: checkpoint 0-0 with kraft.version 1 and the voter set.
+"""Writes the bootstrap checkpoint 0-0 of a newly formatted controller, with kraft.version 1 and the voter set.
 
-Owns the making of that one file. The first leader writes its contents into the log again, beside its LeaderChange,
-since observers never receive this checkpoint.
+Observers never receive this checkpoint, so the first leader also writes its contents to the log after LeaderChange.
 """
 
 from __future__ import annotations
@@ -18,10 +17,7 @@ if TYPE_CHECKING:
 
 
 def write_bootstrap_checkpoint(disk: Disk, directory: str, voters: VoterSet, *, now_ms: int) -> None:
-    """Write checkpoint 0-0 into `directory` (that of `__cluster_metadata-0`; made where it is missing).
-
-    Durable on return.
-    """
+    """Write checkpoint 0-0 durably to the `__cluster_metadata-0` directory, creating the directory if needed."""
     make_durable_directories(disk, directory)
     contents = checkpoint.Contents(voters, 1, 0, ())
     checkpoint.write(disk, directory, BOOTSTRAP_SNAPSHOT, contents, now_ms=now_ms)

@@ -1,10 +1,10 @@
-"""Delivery: what is committed, told to the listeners in the order of the log.
+"""Delivers committed batches, snapshots and leader changes to Raft listeners in log order.
 
-Owns how far each listener has come and what it was told of the leader. Reads what the log holds, so that a listener
-sees the bytes that are on disk.
+Batches are read back from the log, so listeners see the bytes that are stored.
 
-Invariants: a listener gets each committed batch once, after the snapshot it starts from; it hears that this node leads
-only when everything up to the epoch's first record has been delivered to it.
+Invariants:
+- A listener receives each committed batch once, after the snapshot that it starts from.
+- A listener learns that this node is the leader only after it has received the first record of the new epoch.
 """
 
 from __future__ import annotations
@@ -23,13 +23,13 @@ if TYPE_CHECKING:
 
 _READ_BYTES = 1 << 20
 _Read: TypeAlias = "dict[int, tuple[list[CommittedBatch], int]]"
-"""By offset, the batches from there on and their size."""
+"""A cache of the batches read at an offset, with their size in bytes."""
 
 _NOT_STARTED = -1
 
 
 class _Position:
-    """One listener and how far it has come."""
+    """A listener, the next offset to deliver to it, and the last leader reported to it."""
 
     __slots__ = ("listener", "next_offset", "told")
 
@@ -40,7 +40,7 @@ class _Position:
 
 
 class Delivery:
-    """The listeners of one replica."""
+    """Tracks the listeners of one replica and delivers committed data to them."""
 
     def __init__(self, open_snapshot: Callable[[OffsetAndEpoch], Snapshot]) -> None:
         self._open_snapshot = open_snapshot
@@ -51,13 +51,13 @@ class Delivery:
         self._positions.append(_Position(listener))
 
     def leader_changed(self, change: LeaderChanged) -> None:
-        """Tell those that may know already; the others with what they have to see first."""
+        """Report a new leader to the listeners. If this node leads, listeners that lag are notified once they catch up."""
         self._leader = change
         for position in self._positions:
             self._tell(position)
 
     def deliver(self, log: Log, outline: LogOutline, high_watermark: int) -> int:
-        """Bring every listener up to the high watermark; returns the bytes of batches that the first one got."""
+        """Deliver batches up to the high watermark to every listener, and return the bytes that the first one received."""
         delivered = 0
         read: _Read = {}
         for position in self._positions:
@@ -77,7 +77,7 @@ class Delivery:
         delivered = 0
         while position.next_offset < high_watermark:
             batches, size = read.get(position.next_offset) or _read(log, position.next_offset, high_watermark)
-            if not read:  # as a rule all listeners are at the same place, and this is all there is
+            if not read:  # listeners are usually at the same offset, so caching the first read is enough
                 read[position.next_offset] = batches, size
             position.next_offset = batches[-1].last_offset + 1
             delivered += size

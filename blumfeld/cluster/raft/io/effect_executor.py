@@ -1,7 +1,7 @@
-"""The core's effects, carried out on the real log, disk and network.
+"""Executes the Raft core's effects against the log, the disk and the network.
 
-Owns the table from effect to action. Decides nothing: what the core wants is done, and what comes of it is posted as an
-event. Whatever waits for the device runs in a thread.
+The executor makes no decisions. It posts the result of each effect as an event, and runs blocking disk operations in a
+thread.
 """
 
 from __future__ import annotations
@@ -51,16 +51,19 @@ if TYPE_CHECKING:
 _log = logging.getLogger("blumfeld.cluster.raft.carrying")
 
 InThread = Callable[..., None]
-"""`in_thread(work, *arguments, then=…)`: run blocking `work`, then call `then` with its result, on the loop."""
+"""A function `in_thread(work, *arguments, then=…)` that runs `work` in a thread and passes its result to `then`.
+
+`then` is called on the event loop.
+"""
 
 
 class Carrier:
-    """Carries out the effects of one replica.
+    """Executes the effects of one replica.
 
     Args:
-        post: takes the events that effects end in.
-        in_thread: see `InThread`.
-        on_bytes: told how many bytes of committed batches were delivered.
+        post: receives the events that result from effects.
+        in_thread: runs blocking work; see `InThread`.
+        on_bytes: called with the number of committed bytes after each delivery to the listeners.
     """
 
     def __init__(
@@ -85,14 +88,14 @@ class Carrier:
         self._on_bytes = on_bytes
 
     def carry_out(self, effect: Effect) -> None:
-        """Do what `effect` says. Raises OSError."""
+        """Execute one effect. Raises OSError."""
         _ACTIONS[type(effect)](self, effect)
 
     def deliver(self) -> None:
-        """Bring the listeners up to the high watermark."""
+        """Deliver committed batches to the listeners, up to the high watermark."""
         self._on_bytes(self.delivery.deliver(self.storage.log, self.core.log, self.core.high_watermark))
 
-    # ------------------------------------------------------------ the log
+    # --- Log ---
 
     def _append_records(self, effect: AppendRecords) -> None:
         data = data_batch(effect.batch, effect.payload, timestamp_ms=self._clock.time_ms())
@@ -127,7 +130,7 @@ class Carrier:
         self.storage.log.update_high_watermark(effect.offset)
         self.deliver()
 
-    # ------------------------------------------------------------ talking
+    # --- Requests and responses ---
 
     def _send(self, effect: Send) -> None:
         self.calls.send(effect)
@@ -169,7 +172,7 @@ class Carrier:
     def _complain(self, effect: Complaint) -> None:
         _log.warning("%s", effect.text)
 
-    # ------------------------------------------------------------ snapshots
+    # --- Snapshots ---
 
     def _write_part(self, effect: WriteSnapshotPart) -> None:
         self.storage.write_snapshot_part(effect.id, effect.position, effect.data)

@@ -1,11 +1,9 @@
-"""The pump: events to the core in order, its effects to whoever carries them out in order, and the one timer.
+"""The event pump, which passes events to the Raft core, executes its effects in order and runs its timer.
 
-Owns the two queues, and the clock as the core sees it. Decides nothing.
-
-Invariants
-- One effect after the other; an election state on its way to the disk stops everything behind it, events included.
-- Whoever posts an event from within an effect does not interrupt: it waits for its turn.
-- Time in which the loop stood still is told to the core before anything else.
+Invariants:
+- Effects run one at a time. While the election state is being persisted, all later effects and events wait.
+- An event that is posted from within an effect is queued and never processed reentrantly.
+- If the event loop was blocked, the core learns of that before it receives the next event.
 """
 
 from __future__ import annotations
@@ -22,19 +20,19 @@ if TYPE_CHECKING:
     from blumfeld.env.clock import Clock
 
 WAKE_AT_LEAST_MS = 250
-"""With peers, it wakes so often: a longer sleep than it asked for was a stall of the loop."""
+"""The longest timer interval of a replica that has peers. A late wake-up reveals that the event loop was blocked."""
 STALL_MS = 50
 _TIMER_SLACK_S = 0.0005
 _NEVER = float("inf")
 
 
 class Pump:
-    """Drives one core.
+    """Runs the event and effect queues of one Raft core.
 
     Args:
-        carry_out: does what an effect says. May raise: then the pump stops for good.
-        persist: makes an election state durable, and then calls its second argument, on the loop.
-        on_error: told why the pump stopped.
+        execute: executes an effect. If it raises, the pump stops permanently.
+        persist: makes an election state durable, then calls its second argument on the event loop.
+        on_error: called with the exception that stopped the pump.
     """
 
     def __init__(
@@ -58,33 +56,33 @@ class Pump:
         self._wake_at = _NEVER
 
     def now(self) -> float:
-        """The core's time: milliseconds of the monotonic clock."""
+        """Return the monotonic time in milliseconds, the unit that the core uses."""
         return self._clock.monotonic() * 1000
 
     def start(self) -> None:
-        """Let the core begin."""
+        """Start the core and execute its initial effects."""
         self._effects.extend(self._core.start(self.now()))
         self._run()
 
     def post(self, event: Event) -> None:
-        """Something happened: let the core see it, in turn."""
+        """Queue an event for the core, and process the queues unless that is already in progress."""
         if not self._stopped:
             self._notice_stall()
             self._events.append(event)
             self._run()
 
     def catch_up(self) -> None:
-        """Let the core see what there is to be seen, its deadlines moved where the loop stood still."""
+        """Process all pending effects and events, extending the core's deadlines if the event loop was blocked."""
         if not self._stopped:
             self._notice_stall()
             self._run()
 
     def step(self, event: Event) -> None:
-        """Let the core see `event` at once, ahead of what waits; its effects take their turn."""
+        """Pass `event` to the core immediately, ahead of queued events. Its effects are queued as usual."""
         self._effects.extend(self._core.step(self.now(), event))
 
     def stop(self) -> None:
-        """Carry nothing out any more."""
+        """Stop processing, discard the pending effects and cancel the timer."""
         self._stopped = True
         self._effects.clear()
         if self._timer is not None:
@@ -107,7 +105,7 @@ class Pump:
                     self._effects.extend(self._core.step(self.now(), self._events.popleft()))
                 else:
                     break
-        except Exception as error:  # noqa: BLE001  whatever it is, the replica's state is not to be trusted any more
+        except Exception as error:  # noqa: BLE001  after any error, the replica's state cannot be trusted
             self.stop()
             self._on_error(error)
         finally:

@@ -1,7 +1,6 @@
-"""Requests to other replicas: sent over links, answered by events.
+"""Sends Raft requests to other replicas and posts their responses and failures as events.
 
-Owns the tasks of requests under way, and what a failure of a link proves: a refused connection is evidence that the
-process is gone; a broken or silent one is none.
+Only a refused connection counts as evidence that the peer's process is down. A lost connection or a timeout does not.
 """
 
 from __future__ import annotations
@@ -29,22 +28,22 @@ _FETCH_TIMEOUT_MS = 2_000
 
 
 class PeerLinks(Protocol):
-    """The links to other nodes' controller listeners; `cluster.link.Link` behind a cache by address."""
+    """A pool of connections to the controller listeners of other nodes, keyed by address."""
 
     async def send(self, host: str, port: int, request: Request, *, timeout_ms: float) -> Any:
-        """Send `request`, return the decoded response.
+        """Send `request` and return the decoded response.
 
-        Raises `LinkError` (of which `Refused` is evidence that the process is gone, and `UnsupportedByPeer` that the
-        other side is older), or ProtocolError.
+        Raises ProtocolError or `LinkError`. Its subclass `Refused` means that the peer's process is down, and
+        `UnsupportedByPeer` means that the peer is too old for the request.
         """
         ...
 
 
 class Calls:
-    """The outgoing requests of one replica.
+    """Sends the outgoing requests of one replica, like Kafka's `KafkaNetworkChannel`.
 
     Args:
-        post: takes the event that a request ends in.
+        post: receives the event that results from each request.
     """
 
     def __init__(self, links: PeerLinks, cluster_id: str, listener: str, post: Callable[[Event], None]) -> None:
@@ -54,9 +53,9 @@ class Calls:
         self._post = post
         self._tasks: dict[asyncio.Task[None], None] = {}
         self.refusing: set[int] = set()
-        """Nodes whose listener refused the last connection, and that have not been heard of since."""
+        """The ids of the nodes that refused the last connection and have sent no message since."""
         self.troubles: dict[tuple[str, int], str | None] = {}
-        """Why the last request to an address had no answer; None where it had one."""
+        """The error of the last request to each address, or None if that request received a response."""
         self.accepts: Callable[[Endpoint, messages.Response], Awaitable[bool]] | None = None
         """Decides whether the core may see a response. A rejected response counts as lost."""
 
@@ -66,14 +65,14 @@ class Calls:
         task.add_done_callback(self._tasks.pop)
 
     async def close(self) -> None:
-        """Give up on all that is under way."""
+        """Cancel all in-flight requests."""
         tasks = list(self._tasks)
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
     async def fetch(self, endpoint: Endpoint, request: messages.FetchRequest) -> messages.FetchResponse:
-        """Send a Fetch that the core does not know about. Raises LinkError or ProtocolError."""
+        """Send a Fetch request that bypasses the Raft core. Raises LinkError or ProtocolError."""
         wire = apis.write_request(request, self._cluster_id)
         answer = await self._links.send(endpoint.host, endpoint.port, wire, timeout_ms=_FETCH_TIMEOUT_MS)
         return read_fetch_response(answer, self._listener)
@@ -115,4 +114,4 @@ class Calls:
 
 
 class OtherCluster(LinkError):
-    """Somebody answered who has nothing to do with us."""
+    """The peer responded with INCONSISTENT_CLUSTER_ID, so it belongs to another cluster."""

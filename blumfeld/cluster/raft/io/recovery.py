@@ -1,7 +1,7 @@
-"""From what is found on disk to the log's shape.
+"""Builds the log outline from the log and snapshots that are found on disk at startup.
 
-Owns the rules by which log and snapshots of a replica that stopped, in whatever way, fit together again. Pure: the
-driver finds, and does what is said here.
+This module decides how to reconcile the log with the snapshots after any kind of shutdown. It performs no I/O;
+`storage.py` reads the files and applies the result.
 """
 
 from __future__ import annotations
@@ -16,26 +16,26 @@ from blumfeld.cluster.raft.listener import OffsetAndEpoch
 
 
 class InconsistentLogError(Exception):
-    """The log begins above 0 and no snapshot holds what came before: the replica must not start."""
+    """The metadata log cannot be used, for example because no snapshot covers the records before its start offset."""
 
 
 class FoundSnapshot(NamedTuple):
-    """What a complete checkpoint says of voters (None: nothing) and kraft.version."""
+    """The voter set and kraft.version in a snapshot's header. `voters` is None if it is absent or was not read."""
 
     voters: VoterSet | None
     kraft_version: int
 
 
 class Recovered(NamedTuple):
-    """The shape, and what must be done to the files so that they match it."""
+    """The recovered log outline, and the file changes that are needed to match it."""
 
     outline: LogOutline
     reset_to: int | None
-    """Drop the log and start at this offset: the newest snapshot is ahead of it (the replica stopped in between)."""
+    """The offset at which to restart an emptied log, if the latest snapshot is ahead of the log."""
     advance_to: int | None
-    """Raise the log's start to this offset."""
+    """The new log start offset, if it must be advanced."""
     obsolete: tuple[OffsetAndEpoch, ...]
-    """Snapshots that lie below the log's start."""
+    """The snapshots below the log start offset, which must be deleted."""
 
 
 def recover(
@@ -47,12 +47,12 @@ def recover(
     control_batches: Iterable[BatchInfo],
     static_voters: VoterSet = NO_VOTERS,
 ) -> Recovered:
-    """Put a replica's log together.
+    """Reconcile a replica's log with its snapshots, and rebuild its voter history.
 
     Args:
-        epochs: (epoch, start offset) pairs of the log, ascending.
-        snapshots: the complete checkpoints, as far as known; at least the newest and 0-0 with their contents.
-        control_batches: batches of the log that carry voters or kraft.version, ascending.
+        epochs: the (epoch, start offset) pairs of the log, in ascending order.
+        snapshots: the complete snapshots. At least the latest one and checkpoint 0-0 must include their contents.
+        control_batches: the batches of the log that contain a voter set or kraft.version, in ascending order.
     """
     epochs = list(epochs)
     latest = max(snapshots, default=None)

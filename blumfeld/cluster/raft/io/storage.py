@@ -1,7 +1,7 @@
-"""The replica's files: its log, its snapshots, its election state.
+"""The on-disk state of a Raft replica: the log, snapshots and election state in `__cluster_metadata-0`.
 
-Owns `__cluster_metadata-0`: opening it after any kind of stop, and the writes that the core asks for. Blocking; what
-waits for the device says so and is meant for a thread.
+This module recovers the directory after any kind of shutdown and performs the writes that the core requests. All
+methods are synchronous. Those documented as blocking wait for the disk and should run in a thread.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ _ROLL_BYTES = 1 << 20
 
 
 class RaftStorage:
-    """What one replica has on disk."""
+    """The metadata log, snapshots and election state of one replica."""
 
     def __init__(self, env: Env, directory: str, options: RaftOptions) -> None:
         self._clock = env.clock
@@ -56,10 +56,10 @@ class RaftStorage:
         self._marking = threading.Lock()
         """Keeps a flush from raising `flushed-offset` during a truncation."""
 
-    # ------------------------------------------------------------ opening, closing
+    # --- Opening and closing ---
 
     def open(self, static_voters: VoterSet) -> tuple[LogOutline, quorum_state.ElectionState | None]:
-        """Verify and recover the files. Waits for the device.
+        """Verify and recover the files, and return the log outline and election state. Blocks on disk I/O.
 
         Raises OSError, CorruptBatch, CorruptLog, CorruptQuorumStateError or InconsistentLogError.
         """
@@ -82,7 +82,7 @@ class RaftStorage:
             segment_ms=options.segment_ms,
             file_delete_delay_ms=0,
         )
-        # Below the newest snapshot the log was flushed before the snapshot was; nothing there needs checking.
+        # The log is flushed before a snapshot is written, so recovery can start at the latest snapshot.
         log = self.log = Log.open(
             directory,
             config,
@@ -110,9 +110,9 @@ class RaftStorage:
         if recovered.advance_to is not None:
             self._advance(recovered.advance_to)
         self.remove_snapshots(recovered.obsolete)
-        if marks.read(disk, directory, marks.FLUSHED) is None:  # before the flush, which syncs the directory
+        if marks.read(disk, directory, marks.FLUSHED) is None:  # create it before the flush, which syncs the directory
             marks.overwrite(disk, directory, marks.FLUSHED, marks.START, sync=False)
-        self.flush()  # what is in the log counts as durable from here on
+        self.flush()  # the core treats the whole recovered log as durable
         self._load_vote_floor(recovered.outline.end)
         return recovered.outline, election
 
@@ -125,7 +125,7 @@ class RaftStorage:
             self._disk.remove(paths.join(self.directory, marks.VOTE_FLOOR))
 
     def abandon(self) -> None:
-        """Give the files back, whether or not they could be opened; nothing is written."""
+        """Close the log's files without writing to them. This is safe even if `open` failed."""
         if hasattr(self, "log"):
             self.log.abandon()
 
@@ -140,7 +140,7 @@ class RaftStorage:
         return found
 
     def close(self) -> None:
-        """Waits for the device."""
+        """Flush and close the log. Blocks on disk I/O."""
         self.log.close()
         self._raise_flushed_mark()
 
@@ -149,17 +149,17 @@ class RaftStorage:
         result = self.log.read(offset, 1)
         return next(iterate_batches((result.cold() if result.cold is not None else result).records))
 
-    # ------------------------------------------------------------ election state
+    # --- Election state ---
 
     def _read_election_state(self) -> quorum_state.ElectionState | None:
         path = paths.join(self.directory, quorum_state.FILE_NAME)
         return quorum_state.decode(self._disk.read_file(path)) if self._disk.exists(path) else None
 
     def persist_election(self, contents: bytes) -> None:
-        """Durable on return. Waits for the device."""
+        """Write the quorum-state file durably. Blocks on disk I/O."""
         self._disk.write_file_atomically(paths.join(self.directory, quorum_state.FILE_NAME), contents)
 
-    # ------------------------------------------------------------ the log
+    # --- Log ---
 
     def append_epoch_start(self, effect: AppendEpochStart) -> None:
         self.append(batches.epoch_start_batch(effect, timestamp_ms=self._clock.time_ms()), effect.batch)
@@ -168,7 +168,7 @@ class RaftStorage:
         self.append(batches.voters_batch(effect.batch, timestamp_ms=self._clock.time_ms()), effect.batch)
 
     def append(self, data: bytes, batch: BatchInfo) -> None:
-        """Append a batch of the leader's own at its place."""
+        """Append a batch as the leader, and check that it received the offsets given by `batch`."""
         result = self.log.append_as_leader(data, batch.epoch, now_ms=self._clock.time_ms(), origin="raft")
         self._check(result, batch)
 
@@ -189,9 +189,10 @@ class RaftStorage:
             self.log.truncate_to(offset)
 
     def reset(self, id_: OffsetAndEpoch) -> None:
-        """Empty the log, to start at a snapshot that `install_snapshot` has checked; older snapshots go.
+        """Empty the log, restart it at a snapshot that `install_snapshot` has validated, and delete older snapshots.
 
-        Wherever this stops, the next start does the rest: a log that ends below a snapshot would else be a damaged one.
+        The snapshot is first renamed to `.fetched`, so that the next startup can finish an interrupted reset. Otherwise
+        a log that ends below a snapshot would look damaged.
         """
         self._disk.rename(self._path(id_) + checkpoint.PARTIAL, self._path(id_) + checkpoint.FETCHED)
         self._disk.sync_directory(self.directory)
@@ -201,13 +202,13 @@ class RaftStorage:
         self._complete_reset(id_)
 
     def _complete_reset(self, id_: OffsetAndEpoch) -> None:
-        """The log begins at a fetched snapshot now."""
+        """Finish a log reset by deleting older snapshots and giving the fetched snapshot its final name."""
         self.remove_snapshots([other for other in self._snapshot_ids() if other < id_])
         self._disk.rename(self._path(id_) + checkpoint.FETCHED, self._path(id_))
         self._disk.sync_directory(self.directory)
 
     def _drop_log(self) -> None:
-        """Remove all of the log, of which a fetched snapshot has the rest: some of it may be gone already."""
+        """Delete the remaining files of a log that a fetched snapshot replaces."""
         for name in self._disk.list(self.directory):
             if name.endswith((*SUFFIXES, PRODUCER_SNAPSHOT)) or name == EPOCHS:
                 self._disk.remove(paths.join(self.directory, name))
@@ -229,16 +230,16 @@ class RaftStorage:
         log.delete_old_segments(is_below, "a snapshot has what is in them")
 
     def roll_large_segment(self) -> None:
-        """After a snapshot: what lies below it should be able to go, whole segments at a time."""
+        """Roll a large active segment after a snapshot, so that the records below the snapshot can be deleted."""
         if self.log.active.size >= _ROLL_BYTES:
             self.log.roll()
 
     def empty_trash(self) -> None:
-        """Delete the files of segments that went. Waits for the device."""
+        """Remove the files of deleted segments. Blocks on disk I/O."""
         self.log.home.empty_trash(self._clock.time_ms())
 
     def flush(self, up_to: int | None = None) -> None:
-        """Durable on return. Waits for the device."""
+        """Flush the log and record the flushed offset. Blocks on disk I/O."""
         self.log.flush(up_to)
         self._raise_flushed_mark()
 
@@ -255,7 +256,7 @@ class RaftStorage:
         epochs = [epoch for epoch, start in tuple(self.log.epochs.entries) if start < offset]
         return OffsetAndEpoch(offset, epochs[-1]) if epochs else marks.START
 
-    # ------------------------------------------------------------ snapshots
+    # --- Snapshots ---
 
     def _path(self, id_: OffsetAndEpoch) -> str:
         return paths.join(self.directory, checkpoint.file_name(id_))
@@ -268,7 +269,7 @@ class RaftStorage:
         return checkpoint.Checkpoint(self._disk, self._path(id_), id_)
 
     def write_snapshot(self, id_: OffsetAndEpoch, contents: checkpoint.Contents) -> None:
-        """Durable on return, and the log up to there too. Waits for the device."""
+        """Flush the log up to the snapshot's end offset, then write the snapshot durably. Blocks on disk I/O."""
         self.flush(id_.offset)
         checkpoint.write(self._disk, self.directory, id_, contents, now_ms=self._clock.time_ms())
 
@@ -278,8 +279,11 @@ class RaftStorage:
                 self._disk.remove(self._path(id_))
 
     def read_snapshot(self, id_: OffsetAndEpoch, position: int, max_bytes: int) -> tuple[int, Buffer] | None:
-        """(size of the file, bytes from `position` on), or None where it is gone. Any `position` that is not negative
-        will do: systems refuse to read beyond what a file can have."""
+        """Return a snapshot's file size and up to `max_bytes` from `position` on, or None if the snapshot was deleted.
+
+        Any non-negative `position` is allowed. One beyond the file is not passed to the OS, which rejects very large
+        ones.
+        """
         try:
             file = self._disk.open(self._path(id_), read_only=True)
         except FileNotFoundError:
@@ -300,7 +304,10 @@ class RaftStorage:
             file.close()
 
     def install_snapshot(self, id_: OffsetAndEpoch) -> checkpoint.Checkpoint:
-        """Check a downloaded snapshot and make it durable; then `reset`. Waits for the device. Raises CorruptBatch."""
+        """Validate a downloaded snapshot and sync it, in preparation for `reset`. Blocks on disk I/O.
+
+        Raises CorruptBatch.
+        """
         partial = self._path(id_) + checkpoint.PARTIAL
         snapshot = checkpoint.Checkpoint(self._disk, partial, id_)
         snapshot.verify()
@@ -317,9 +324,10 @@ class RaftStorage:
             self._disk.remove(partial)
 
     def to_be_cleaned(self, outline: LogOutline, now_ms: int) -> OffsetAndEpoch | None:
-        """The snapshot at which retention wants the log to start; None while all is within bounds.
+        """Return the snapshot to which retention should advance the log start, or None if no limit is exceeded.
 
-        Snapshots go from the oldest while log and snapshots together are too large, or it is too old; one stays.
+        The oldest snapshot is dropped while it is too old or the log and snapshots together are too large. The latest
+        snapshot is always kept.
         """
         options = self._options
         ids = outline.snapshots
@@ -329,7 +337,7 @@ class RaftStorage:
         for oldest, following in pairwise(ids):
             too_large = 0 <= options.retention_bytes < total
             if not too_large:
-                # Checkpoint 0-0 has no time of its own: it goes with the first that has.
+                # Checkpoint 0-0 has no timestamp, so it expires together with the next snapshot.
                 age = now_ms - self._timestamp(following if oldest == BOOTSTRAP_SNAPSHOT else oldest)
                 if options.retention_ms < 0 or age <= options.retention_ms:
                     break
@@ -341,4 +349,4 @@ class RaftStorage:
         try:
             return self.open_snapshot(id_).last_contained_log_timestamp
         except CorruptBatch:
-            return 0  # it is of no use to anybody: as old as can be
+            return 0  # a corrupt snapshot is useless, so treat it as expired

@@ -1,7 +1,6 @@
-"""What joining and going take on the wire: AddRaftVoter, RemoveRaftVoter, and what raft wants of ApiVersions.
+"""Converts AddRaftVoter, RemoveRaftVoter and ApiVersions between wire messages and Raft core messages.
 
-Owns the translation between the wire's messages and the core's. Imported when first needed: most quorums stay as they
-are.
+This module is imported on first use, because most quorums never change their voters.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ from blumfeld.protocol.schema import Request, Response
 
 KRAFT_VERSION = "kraft.version"
 TIMEOUT_MS = 30_000
-"""No leader looks at it: a change has the time of a request within the quorum."""
+"""The timeout sent in AddRaftVoter. Leaders ignore it and use controller.quorum.request.timeout.ms."""
 
 
 def read_request(request: Request, _: object) -> core.AddVoterRequest | core.RemoveVoterRequest:
@@ -41,7 +40,7 @@ def read_response(response: Response) -> core.Response:
 
 
 def _read_versions(response: ApiVersionsResponse) -> core.VersionsResponse:
-    """Who says nothing of kraft.version knows 0 alone."""
+    """Read the kraft.version range from an ApiVersions response. A node that does not list it supports only 0."""
     known = next((feature for feature in response.supported_features if feature.name == KRAFT_VERSION), None)
     error = ErrorCode(response.error_code)
     if known is None:

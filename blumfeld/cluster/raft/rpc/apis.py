@@ -1,7 +1,7 @@
-"""The quorum's requests and responses at the edge: which they are, whether they are for this cluster, what they say.
+"""Validates the quorum's wire requests and routes each API to its conversion functions.
 
-Owns the tables of the request kinds and the checks before the core sees one: the cluster id, where it is given,
-and the one partition there is. Refusals here are top-level errors, as in Apache Kafka.
+Before the Raft core sees a request, its cluster id (if present) must match and it must refer only to the metadata
+partition. As in Apache Kafka, a failed check gives a top-level error.
 """
 
 from __future__ import annotations
@@ -22,17 +22,17 @@ from blumfeld.protocol.schema import Request, Response
 
 
 class _Kind(NamedTuple):
-    """One request on both sides of the edge."""
+    """The functions that convert one Raft API between wire messages and core messages."""
 
     partition: Callable[[Any], Any | None]
-    """The one partition that the wire's request is about, or None."""
+    """A function that returns the metadata partition's entry in a wire request, or None if the request is invalid."""
     read: Callable[[Any, Any], core.Request]
     write_response: Callable[[Any, int], Response]
     refuse: Callable[[ErrorCode], Response]
 
 
 def read_request(request: Request, cluster_id: str) -> core.Request | ErrorCode:
-    """The core's request, or the top-level error that answers it."""
+    """Convert a wire request to a core request, or return the top-level error with which to reject it."""
     theirs: str | None = getattr(request, "cluster_id", None)
     if theirs is not None and theirs != cluster_id:
         return ErrorCode.INCONSISTENT_CLUSTER_ID
@@ -44,17 +44,17 @@ def read_request(request: Request, cluster_id: str) -> core.Request | ErrorCode:
 
 
 def refuse(request: Request, error: ErrorCode) -> Response:
-    """A response that says nothing but a top-level error."""
+    """Build the response to `request` that contains only a top-level error."""
     return _kind_of(request).refuse(error)
 
 
 def write_response(request: Request, response: core.Response, version: int) -> Response:
-    """The wire's response to `request`, which came in that version."""
+    """Convert a core response to the wire response for `request` in the given API version."""
     return _kind_of(request).write_response(response, version)
 
 
 def write_request(request: core.Request, cluster_id: str) -> Request:
-    """The wire's request."""
+    """Convert a core request to a wire request."""
     write = _WRITERS.get(type(request))
     if write is None:
         from blumfeld.cluster.raft.rpc.add_remove_voter import WRITERS
@@ -64,7 +64,7 @@ def write_request(request: core.Request, cluster_id: str) -> Request:
 
 
 def read_response(response: Response, listener: str) -> core.Response:
-    """The core's response; `listener` names the endpoint in it."""
+    """Convert a wire response to a core response. The leader's endpoint is given the name `listener`."""
     if isinstance(response, FetchResponse):
         return fetches.read_fetch_response(response, listener)
     if isinstance(response, FetchSnapshotResponse):

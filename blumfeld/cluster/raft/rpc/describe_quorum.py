@@ -1,6 +1,6 @@
-"""DescribeQuorum: the quorum as its leader sees it (KIP-595, KIP-836, KIP-853), and what a replica calls itself.
+"""DescribeQuorum, which reports the leader's view of the quorum (KIP-595, KIP-836, KIP-853).
 
-Owns the response. Diagnostic only: replicas find their leader by fetching.
+The API is only for diagnostics: replicas discover the leader with Fetch requests.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _Node = DescribeQuorumResponse.Node
 
 
 def state_of(core: RaftCore) -> str:
-    """The replica's role, as Apache Kafka's metric `current-state` has it."""
+    """Return the name of the replica's role, as in Apache Kafka's `current-state` metric."""
     role = core.role
     match role:
         case Leader():
@@ -42,7 +42,10 @@ def state_of(core: RaftCore) -> str:
 def describe_quorum(
     core: RaftCore, request: DescribeQuorumRequest, version: int, wall_ms: Callable[[float], int]
 ) -> DescribeQuorumResponse:
-    """`wall_ms` turns the core's time into the wall clock's. Only the leader knows; others refuse."""
+    """Build the DescribeQuorum response. A replica that is not the leader returns NOT_LEADER_OR_FOLLOWER.
+
+    `wall_ms` converts the core's monotonic time to wall-clock time.
+    """
     if the_partition(request.topics) is None:
         return _refusals(request, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
     role = core.role
@@ -77,7 +80,7 @@ def describe_quorum(
         current_voters=[state(voter.key, role.voters.get(voter.id)) for voter in voters],
         observers=[
             *(state(key, progress) for key, progress in role.observers.items()),
-            *([] if core.is_voter else [state(core.key, None)]),  # it leads until its going is committed
+            *([] if core.is_voter else [state(core.key, None)]),  # a leader whose removal is not yet committed
         ],
     )
     response = DescribeQuorumResponse(
@@ -95,7 +98,7 @@ def describe_quorum(
 
 
 def _refusals(request: DescribeQuorumRequest, error: ErrorCode) -> DescribeQuorumResponse:
-    """Each partition that was asked for, refused."""
+    """Build a response with `error` for every requested partition."""
     return DescribeQuorumResponse(
         error_code=ErrorCode.NONE,
         topics=[

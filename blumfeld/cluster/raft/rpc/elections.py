@@ -1,7 +1,6 @@
-"""Vote, BeginQuorumEpoch and EndQuorumEpoch between the wire's nested messages and the core's flat ones.
+"""Converts Vote, BeginQuorumEpoch and EndQuorumEpoch between wire messages and Raft core messages.
 
-Owns the translation both ways. Nothing is decided here; what does not read as one of the quorum's requests is refused
-by `apis.py`.
+Invalid requests are rejected by `apis.py`.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ Response: TypeAlias = VoteResponse | BeginQuorumEpochResponse | EndQuorumEpochRe
 
 
 def the_partition(topics: list[Any], name: str = "topic_name", index: str = "partition_index") -> Any | None:
-    """The one partition a request or response of the quorum is about; None where it is about anything else."""
+    """Return the metadata partition's entry in a message, or None unless that is the only entry."""
     if len(topics) != 1 or getattr(topics[0], name) != TOPIC:
         return None
     partitions = topics[0].partitions
@@ -32,7 +31,7 @@ def the_partition(topics: list[Any], name: str = "topic_name", index: str = "par
 
 
 def voter_key(voter_id: int, directory_id: bytes) -> ReplicaKey | None:
-    """The voter a request is meant for, where it says so."""
+    """Return the key of the voter that a request is addressed to, or None if the request names none."""
     return ReplicaKey(voter_id, directory_id) if voter_id >= 0 else None
 
 
@@ -41,12 +40,12 @@ def endpoints_of(named: list[Any]) -> tuple[Endpoint, ...]:
 
 
 def leader_endpoints(node_endpoints: list[Any], leader_id: int, listener: str) -> tuple[Endpoint, ...]:
-    """The leader's address in a response, which does not name the listener: it is the one that was asked."""
+    """Return the leader's endpoint from a response, using the name of the listener that the request was sent to."""
     return tuple(Endpoint(listener, node.host, node.port) for node in node_endpoints if node.node_id == leader_id)
 
 
 def node_endpoints(response: core.Response, node: type[Any]) -> list[Any]:
-    """The leader's address for a response."""
+    """Build the `node_endpoints` field of a response, which holds the leader's address if it is known."""
     if response.leader_id is None or not response.endpoints:
         return []
     endpoint = response.endpoints[0]
@@ -57,7 +56,7 @@ def leader_id_of(value: int) -> int | None:
     return value if value >= 0 else None
 
 
-# ---------------------------------------------------------------- requests, read and written
+# --- Requests ---
 
 
 def read_vote(request: VoteRequest, partition: VoteRequest.Topic.Partition) -> core.VoteRequest:
@@ -150,11 +149,11 @@ def write_end(request: core.EndQuorumEpochRequest, cluster_id: str) -> EndQuorum
     )
 
 
-# ---------------------------------------------------------------- responses
+# --- Responses ---
 
 
 def write_response(kind: type[Any], response: core.Response, *, with_endpoints: bool) -> Response:
-    """A response of the three, from the core's; version 0 knows no endpoints."""
+    """Convert a core response to a Vote, BeginQuorumEpoch or EndQuorumEpoch response. Version 0 has no endpoints."""
     fields: dict[str, Any] = {
         "partition_index": 0,
         "error_code": response.error,
@@ -170,7 +169,7 @@ def write_response(kind: type[Any], response: core.Response, *, with_endpoints: 
 
 
 def read_response(response: Response, listener: str) -> Any:
-    """The core's response; one that carries a top-level error, or another partition, has epoch −1."""
+    """Convert a wire response to a core response. A top-level error or a wrong partition gives epoch -1."""
     kind = _CORE_RESPONSES[type(response)]
     partition = the_partition(response.topics)
     if response.error_code or partition is None:

@@ -1,7 +1,7 @@
-"""Fetch and FetchSnapshot of the metadata partition, between the wire's messages and the core's.
+"""Converts Fetch and FetchSnapshot of the metadata partition between wire messages and Raft core messages.
 
-Owns the translation both ways. A fetch names the topic by id from version 13 on, the replica in one of two places
-(KIP-903), and says from version 18 on which high watermark it knows (KIP-1166).
+A Fetch request identifies the topic by id from version 13, has the replica id in one of two fields (KIP-903), and
+includes the replica's high watermark from version 18 (KIP-1166).
 """
 
 from __future__ import annotations
@@ -32,7 +32,10 @@ _MAX_INT32 = 0x7FFF_FFFF
 
 
 def fetched_partition(topics: list[Any], index: str) -> Any | None:
-    """The one partition of a fetch or its answer, by id or by name; None where it is another."""
+    """Return the metadata partition's entry in a Fetch request or response, or None unless that is the only entry.
+
+    The topic may be identified by id or by name.
+    """
     if len(topics) != 1 or (topics[0].topic_id != TOPIC_ID and topics[0].topic != TOPIC):
         return None
     partitions = topics[0].partitions
@@ -82,7 +85,7 @@ def write_fetch_response(response: core.FetchResponse, version: int) -> FetchRes
         aborted_transactions=None,
         records=response.records,
     )
-    if version >= FIRST_VERSION_OF_QUORUMS:  # others hear what any log would tell them
+    if version >= FIRST_VERSION_OF_QUORUMS:  # older versions lack the quorum fields
         partition.current_leader = kind.LeaderIdAndEpoch(
             leader_id=NO_LEADER if response.leader_id is None else response.leader_id, leader_epoch=response.epoch
         )
@@ -100,7 +103,7 @@ def write_fetch_response(response: core.FetchResponse, version: int) -> FetchRes
 
 
 def read_fetch_response(response: FetchResponse, listener: str) -> core.FetchResponse:
-    """The core's response, its batches looked into as far as they read."""
+    """Convert a wire Fetch response to a core response, keeping the batches before the first corrupt one."""
     partition = fetched_partition(response.responses, "partition_index")
     if response.error_code or partition is None:
         return core.FetchResponse(ErrorCode(response.error_code or ErrorCode.INVALID_REQUEST), -1, None)

@@ -1,4 +1,4 @@
-"""UpdateRaftVoter between the wire's message and the core's: it names no topic, and its answer the leader itself."""
+"""Converts UpdateRaftVoter between wire messages and Raft core messages."""
 
 from __future__ import annotations
 
