@@ -60,11 +60,11 @@ def decode(contents: bytes) -> ElectionState:
         data = json.loads(contents)
         version = data["data_version"]
         if version not in (0, 1):
-            raise CorruptQuorumStateError(f"data_version {version} of quorum-state is unknown")
+            raise CorruptQuorumStateError(f"the quorum-state file has the unknown data_version {version}")
         epoch, leader_id, voted_id = (int(data[name]) for name in ("leaderEpoch", "leaderId", "votedId"))
         directory_id = uuid_from_text(data["votedDirectoryId"]) if version == 1 else ZERO_UUID
     except (ValueError, KeyError, TypeError) as error:
-        raise CorruptQuorumStateError(f"quorum-state does not read: {contents[:200]!r}") from error
+        raise CorruptQuorumStateError(f"the quorum-state file cannot be parsed: {contents[:200]!r}") from error
     return ElectionState(
         epoch=epoch,
         leader_id=None if leader_id < 0 else leader_id,

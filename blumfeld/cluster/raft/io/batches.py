@@ -75,7 +75,7 @@ def inspect(records: Buffer) -> Iterator[BatchInfo]:
     """Yield a `BatchInfo` for each fetched batch, skipping an incomplete last one. Raises CorruptBatch."""
     for batch in iterate_batches(records, torn_tail=True):
         if not batch.is_valid_crc():
-            raise CorruptBatch(f"{batch!r} has a wrong CRC")
+            raise CorruptBatch(f"{batch!r} has an invalid CRC")
         yield info_of(batch)
 
 

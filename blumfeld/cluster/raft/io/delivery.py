@@ -100,6 +100,6 @@ def _read(log: Log, offset: int, high_watermark: int) -> tuple[list[CommittedBat
     if result.cold is not None:
         result = result.cold()
     batches = committed_batches(result.records)
-    assert batches, f"{log} has nothing at {offset}, below the high watermark {high_watermark}"
+    assert batches, f"{log} has no batch at offset {offset}, which is below the high watermark {high_watermark}"
     assert batches[0].base_offset == offset
     return batches, len(result.records)

@@ -111,11 +111,11 @@ class Carrier:
         self.storage.append_fetched(effect)
 
     def _truncate(self, effect: Truncate) -> None:
-        _log.info("the log is cut at %d: the leader has something else there", effect.offset)
+        _log.info("Truncating the metadata log to offset %d, where it diverges from the leader's log", effect.offset)
         self.storage.truncate(effect.offset)
 
     def _reset_log(self, effect: ResetLog) -> None:
-        _log.info("the log begins anew at snapshot %s", effect.id)
+        _log.info("Resetting the metadata log to snapshot %s", effect.id)
         self.storage.reset(effect.id)
 
     def _advance_log_start(self, effect: AdvanceLogStart) -> None:
@@ -166,7 +166,11 @@ class Carrier:
 
     def _leader_changed(self, effect: LeaderChanged) -> None:
         leader_id, epoch = effect.leader
-        _log.info("epoch %d: %s", epoch, "no leader is known" if leader_id is None else f"node {leader_id} leads")
+        _log.info(
+            "Metadata quorum epoch %d: %s",
+            epoch,
+            "no leader is known" if leader_id is None else f"node {leader_id} is the leader",
+        )
         self.delivery.leader_changed(effect)
 
     def _complain(self, effect: Complaint) -> None:
@@ -190,7 +194,7 @@ class Carrier:
         try:
             return self.storage.install_snapshot(effect.id)
         except CorruptBatch as error:
-            _log.warning("the leader's snapshot %s: %s", effect.id, error)
+            _log.warning("Snapshot %s from the leader is corrupt: %s", effect.id, error)
             self.storage.abandon_snapshot(effect.id)
             return None
 

@@ -93,13 +93,15 @@ class Calls:
                 self.refusing.add(effect.node_id)
                 self._post(PeerUnreachable(effect.node_id, str(error)))
         except (UnsupportedByPeer, UnsupportedFieldError) as error:
-            _log.info("node %s does not know %s: %s", effect.node_id, type(request).__name__, error)
+            _log.info("Node %s does not support %s: %s", effect.node_id, type(request).__name__, error)
             failure = Failure.UNSUPPORTED
         except LinkError as error:
             self._note(endpoint, error)
-            _log.debug("no answer to %s: %s", type(request).__name__, error)
+            _log.debug("No response to %s: %s", type(request).__name__, error)
         except (ProtocolError, ValueError) as error:
-            _log.warning("answer of %s:%d to %s: %s", endpoint.host, endpoint.port, type(request).__name__, error)
+            _log.warning(
+                "Invalid response from %s:%d to %s: %s", endpoint.host, endpoint.port, type(request).__name__, error
+            )
         else:
             self.troubles[endpoint.host, endpoint.port] = None
             if effect.node_id is not None:

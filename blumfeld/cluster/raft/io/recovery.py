@@ -64,7 +64,9 @@ def recover(
     usable = sorted(snapshot for snapshot in snapshots if snapshot.offset >= start_offset)
     if start_offset > 0:
         if not usable or usable[0].offset > end_offset:
-            raise InconsistentLogError(f"the log begins at {start_offset}, and there is no snapshot from there on")
+            raise InconsistentLogError(
+                f"the log starts at offset {start_offset}, but no snapshot covers the records before it"
+            )
         if usable[0].offset > start_offset:
             advance_to = usable[0].offset
     found = snapshots[latest] if latest is not None else FoundSnapshot(None, 0)

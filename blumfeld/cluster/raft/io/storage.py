@@ -227,7 +227,7 @@ class RaftStorage:
         def is_below(segment: Segment, following: Segment | None) -> bool:
             return following is not None and following.base_offset <= offset
 
-        log.delete_old_segments(is_below, "a snapshot has what is in them")
+        log.delete_old_segments(is_below, "a snapshot covers their records")
 
     def roll_large_segment(self) -> None:
         """Roll a large active segment after a snapshot, so that the records below the snapshot can be deleted."""
