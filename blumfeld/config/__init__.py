@@ -1,6 +1,6 @@
-"""Configuration: one table of options, and where their values come from.
+"""Broker and topic configuration: the table of options and the sources of their values.
 
-Pure: texts in, values out; reading files and the environment is `launch/`'s. `options.py` is the table's
-face, `values.py` parses and checks, `sources.py` layers the sources into a `Config`, `describe.py` answers
-DescribeConfigs.
+This package performs no I/O; `launch/` reads files and the environment. `options.py` indexes the table, `values.py`
+parses and validates values, `sources.py` combines the sources into a `Config`, and `describe.py` builds DescribeConfigs
+entries.
 """

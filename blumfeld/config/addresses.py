@@ -1,9 +1,9 @@
-"""Addresses that nobody wrote down, from those that somebody did.
+"""Derives the listener and metrics addresses that the user did not configure from those that were configured.
 
-Owns three steps: listeners where only `advertised.listeners` is given, the port that the command line wants, and the
-addresses of several brokers that one set of properties describes. Where metrics are read, is here too. Pure.
+This covers `listeners` when only `advertised.listeners` is set, the `--port` option, and several brokers that are
+started from one configuration.
 
-Invariant: a broker serves on every port that it advertises, and on the one that it was told.
+Invariant: a broker listens on the port that was requested and on every unprivileged port that it advertises.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from blumfeld.config.values import ConfigError
 
 DEFAULT_CONTROLLER_PORT = 9093
 FIRST_FREE_PORT = 1024
-"""Below it a port needs rights that a broker seldom has: what is advertised there is somebody's who passes it on."""
+"""The first unprivileged port. A lower advertised port is assumed to belong to a proxy or a port mapping."""
 _MAP = "listener.security.protocol.map"
 _METRICS = "blumfeld.metrics.port"
 _LOOPBACK = "127.0.0.1"
@@ -40,17 +40,17 @@ class _Address(NamedTuple):
 
 
 def settle(config: Config, port: int | None = None) -> Config:
-    """The configuration with every address that follows from others.
+    """Return the configuration with the derived listener addresses added.
 
     Args:
-        config: all that was given.
-        port: where the first listener for clients is to be, whatever else was said.
+        config: the configuration from all sources.
+        port: the port of the first client listener (`--port`). Only `--set listeners=…` takes precedence over it.
     """
-    if config.origin("listeners") == "--set":  # says more than a port
+    if config.origin("listeners") == "--set":  # more specific than --port
         port = None
     listeners, advertised = _read(config, "listeners"), _read(config, "advertised.listeners")
     if listeners is None or advertised is None or "broker" not in config.list("process.roles"):
-        return config  # who parses them says what is wrong
+        return config  # `parse_listeners` reports malformed addresses
     if advertised and config.origin("listeners") in ("default", PLAN, IMAGE):
         return config.with_layer(_behind(config, listeners, advertised, port))
     if port is not None:
@@ -59,11 +59,11 @@ def settle(config: Config, port: int | None = None) -> Config:
 
 
 def _behind(config: Config, proposed: list[_Address], advertised: list[_Address], port: int | None) -> Layer:
-    """Listeners on the ports that are advertised: on every interface, or on loopback where that is all they would be on
-    anyway and all that clients are told.
+    """Derive `listeners` from the advertised addresses.
 
-    A port that was told, or that the image has always had for a listener of that name, is served beside: whoever
-    publishes a container's port under another number advertises the outer one.
+    The listeners bind to all interfaces, unless they come from the cluster plan and all advertised hosts are loopback.
+    The broker also listens on the `--port` value or the image's default port for that listener name, because a
+    container whose port is published under another number advertises the outer port.
     """
     controllers = {name.upper() for name in config.list("controller.listener.names")}
     bound = [address for address in advertised if address.name not in controllers]
@@ -90,7 +90,7 @@ def _behind(config: Config, proposed: list[_Address], advertised: list[_Address]
 
 
 def _controllers(config: Config, names: set[str], advertised: list[_Address]) -> list[_Address]:
-    """The controller's listener, which is not advertised to clients: at the port by which others know it."""
+    """Return the controller listener, on the port by which other nodes address this controller."""
     if "controller" not in config.list("process.roles") or not names:
         return []
     ports = {address.name: address.port for address in advertised}
@@ -101,7 +101,7 @@ def _controllers(config: Config, names: set[str], advertised: list[_Address]) ->
 
 
 def _protocols(config: Config, controllers: set[str], doors: list[str]) -> str:
-    """The protocol map with doors, each of the protocol of the listener that it belongs to."""
+    """Return the security protocol map with each extra listener given the protocol of the listener that it mirrors."""
     text = config.str(_MAP)
     protocols = {name.strip().upper(): protocol for name, _, protocol in (i.partition(":") for i in text.split(","))}
     added = [f"{door}:{protocols.get(door.removesuffix('_ADVERTISED'), 'PLAINTEXT')}" for door in doors]
@@ -111,7 +111,7 @@ def _protocols(config: Config, controllers: set[str], doors: list[str]) -> str:
 
 
 def _moved(config: Config, listeners: list[_Address], advertised: list[_Address], port: int) -> Layer:
-    """The first listener for clients at another port; an advertised address that named the old one goes with it."""
+    """Move the first client listener to `port`, along with its advertised address if that had the same port."""
     controllers = {name.upper() for name in config.list("controller.listener.names")}
     position = next((i for i, address in enumerate(listeners) if address.name not in controllers), None)
     if position is None:
@@ -126,13 +126,13 @@ def _moved(config: Config, listeners: list[_Address], advertised: list[_Address]
 
 
 def spread(config: Config, controller_ports: Sequence[int], host: str) -> list[dict[str, str]]:
-    """The addresses of several brokers with one configuration: of the i-th, every port is higher by i - 1.
+    """Return the listener properties of several brokers that share one configuration. Each uses the next higher ports.
 
     Args:
-        config: what describes the first of them.
-        controller_ports: where each one's controller listens, on `host`.
+        config: the configuration of the first broker.
+        controller_ports: the controller port of each node, on `host`.
 
-    Raises ConfigError where ports would be used twice.
+    Raises ConfigError if two listeners would use the same port.
     """
     listeners = parse_listeners(config)
     taken: dict[int, str] = {}
@@ -162,11 +162,9 @@ def spread(config: Config, controller_ports: Sequence[int], host: str) -> list[d
 
 
 def metrics_address(config: Config) -> tuple[str, int] | None:
-    """Host and port at which metrics are read; None: nowhere.
+    """Return the host and port of the metrics endpoint, or None if it is disabled. Raises ConfigError.
 
-    That is on loopback unless a host is named: nobody has to log in there, and they have names of topics and groups.
-
-    Raises ConfigError.
+    The default host is loopback, because the endpoint has no authentication and exposes topic and group names.
     """
     text = config.optional_str(_METRICS)
     if text in (None, "", "-1"):
@@ -178,7 +176,7 @@ def metrics_address(config: Config) -> tuple[str, int] | None:
 
 
 def shift_metrics(config: Config, by: int) -> Config:
-    """The configuration of a broker that has so many before it: its metrics are at a port of its own."""
+    """Return the configuration with the metrics port increased by `by`, so that each broker has its own port."""
     address = metrics_address(config)
     if not by or address is None or not address[1]:
         return config
@@ -192,7 +190,7 @@ def _shift(endpoint: Endpoint, by: int) -> Endpoint:
 
 
 def _read(config: Config, name: str) -> list[_Address] | None:
-    """The addresses of a property; None where one is none."""
+    """Parse the listener addresses of a property, or return None if one of them is malformed."""
     found = []
     for text in config.list(name):
         listener, separator, address = text.partition("://")

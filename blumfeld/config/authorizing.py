@@ -1,7 +1,4 @@
-"""What a configuration says about access control: whether there is any, and for whom it does not count.
-
-Owns the names of Apache Kafka's authorizers and the two properties that its own one reads. Pure.
-"""
+"""Authorizer configuration: `authorizer.class.name`, `super.users` and `allow.everyone.if.no.acl.found`."""
 
 from __future__ import annotations
 
@@ -25,10 +22,10 @@ _PLAINTEXT: Final = "PLAINTEXT"
 
 
 class Authorization(NamedTuple):
-    """Who need not be in the access control lists.
+    """The settings of the standard authorizer.
 
-    `super_users`: principals who may do everything. `everybody`: whether everybody may do everything to what no ACL
-    is about.
+    `super_users` are the principals that may perform any operation. `allow_everyone` is whether all principals may
+    access resources that have no ACL.
     """
 
     super_users: frozenset[str]
@@ -36,7 +33,10 @@ class Authorization(NamedTuple):
 
 
 def authorization(config: Config) -> Authorization | None:
-    """None: there is no access control. ConfigError: what is asked for is not there, or makes no sense."""
+    """Return the authorizer settings, or None if authorization is disabled.
+
+    Raises ConfigError if the authorizer class is unsupported or `super.users` is malformed.
+    """
     name = config.str(AUTHORIZER).strip()
     if not name:
         return None
@@ -61,9 +61,9 @@ def _uses_only_acls(authorizer: str, config: Config) -> bool:
 
 
 def check_authorization(config: Config, *, alone: bool) -> None:
-    """Raise ConfigError where access control is asked for as it cannot be.
+    """Raise ConfigError if the authorizer settings are invalid or would keep the controllers from forming a quorum.
 
-    `alone`: no plan has other nodes beside this one.
+    `alone` is whether the cluster plan has no other nodes.
     """
     found = authorization(config)
     if found is None or found.everybody or _ANONYMOUS in found.super_users:
@@ -82,7 +82,7 @@ def check_authorization(config: Config, *, alone: bool) -> None:
 
 
 def advice(config: Config) -> Iterator[str]:
-    """What is accepted all the same, and may not be what was meant."""
+    """Yield warnings about authorizer settings that are accepted but are probably mistakes."""
     name = config.str(AUTHORIZER).strip()
     if name not in ("", STANDARD):
         yield f"{AUTHORIZER}: {name} is not here; access control lists are followed as by {STANDARD}"

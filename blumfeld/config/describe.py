@@ -1,9 +1,8 @@
-"""What DescribeConfigs answers: every option with its value, its source and its synonyms.
+"""Builds DescribeConfigs entries: each option with its value, source and synonyms.
 
-Owns the order of synonyms and what is hidden. Pure; knows no request and no image: dynamic values come with the
-`Config`.
-
-Invariants: a sensitive value is never in an entry; the first synonym is where the value comes from.
+Invariants:
+- An entry never contains a sensitive value.
+- The first synonym is the source of the effective value.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ from blumfeld.config.values import ConfigError, Dynamic, Option, Type, format_va
 
 
 class Synonym(NamedTuple):
-    """One property that could give the value, from the strongest to the weakest."""
+    """A property that can supply an option's value. Synonyms are listed from highest to lowest precedence."""
 
     name: str
     value: str | None
@@ -27,7 +26,7 @@ class Synonym(NamedTuple):
 
 
 class ConfigEntry(NamedTuple):
-    """One option as DescribeConfigs shows it. `value` is None where it has none, or is sensitive."""
+    """One option in a DescribeConfigs response. `value` is None if the option is unset or sensitive."""
 
     name: str
     value: str | None
@@ -40,7 +39,7 @@ class ConfigEntry(NamedTuple):
 
     @property
     def is_default(self) -> bool:
-        """Whether nobody gave the option a value."""
+        """Whether the option has its default value because no source sets it."""
         return self.source is Source.DEFAULT
 
 
@@ -50,11 +49,11 @@ _FAMILIES = {
     if len(option.synonyms) > 1
     for name, _ in option.synonyms
 }
-"""Broker properties that mean the same in different units, by each of them."""
+"""For each broker property, all properties that set the same value, such as `log.roll.ms` and `log.roll.hours`."""
 
 
 def describe_broker(config: Config) -> Iterator[ConfigEntry]:
-    """Every broker option, by name."""
+    """Yield an entry for every broker option, sorted by name."""
     for name in sorted(BROKER_OPTIONS):
         option = BROKER_OPTIONS[name]
         family = _FAMILIES.get(name, (name,))
@@ -72,7 +71,7 @@ def describe_broker(config: Config) -> Iterator[ConfigEntry]:
 
 
 def describe_others(config: Config) -> Iterator[ConfigEntry]:
-    """Every other property that was given: for one listener, or known to nobody, whose values may be secrets."""
+    """Yield an entry for each listener-specific or unknown property. Unknown values are hidden, as they may be secrets."""
     for name in sorted(config.unknown):
         option = option_behind(name)
         is_hidden = option is None or option.sensitive
@@ -96,7 +95,7 @@ def describe_others(config: Config) -> Iterator[ConfigEntry]:
 
 
 def describe_topic(config: Config, overrides: Mapping[str, str]) -> Iterator[ConfigEntry]:
-    """Every topic option, by name, of a topic with `overrides`. Internal ones are left out unless overridden."""
+    """Yield an entry for every option of a topic, sorted by name. Internal options appear only if overridden."""
     for name in sorted(TOPIC_OPTIONS):
         option = TOPIC_OPTIONS[name]
         text = overrides.get(name)
@@ -121,7 +120,7 @@ def describe_topic(config: Config, overrides: Mapping[str, str]) -> Iterator[Con
 
 
 def _settings(config: Config, names: Sequence[str]) -> list[Synonym]:
-    """What was given for broker properties that mean the same, and their defaults: by source, then as named."""
+    """Return the configured and default values of equivalent broker properties, ordered by source and then by `names`."""
     found = []
     for name in names:
         option = BROKER_OPTIONS[name]
@@ -136,9 +135,10 @@ def _from(name: str, synonyms: list[Synonym]) -> Iterator[Synonym]:
 
 
 def _topic_synonyms(config: Config, option: Option) -> list[Synonym]:
-    """The broker's properties behind a topic's.
+    """Return the broker properties that supply the default of a topic option.
 
-    Defaults in other units (hours) are told, as by Apache Kafka, only where the one in the topic's unit has a value.
+    As in Apache Kafka, defaults in other units (such as hours) are listed only if the property in the topic's own unit
+    has a value.
     """
     names = [name for name, _ in option.synonyms]
     found = _settings(config, names)

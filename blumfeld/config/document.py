@@ -1,7 +1,6 @@
-"""The options table as a page of the documentation.
+"""Generates the configuration reference page from the options table.
 
-Owns the page's form; the facts are the table's. `python -m blumfeld.config.document > docs/configuration.md` writes it,
-and a test fails where the file is not what this module makes.
+`python -m blumfeld.config.document` prints the page, and a test fails if the checked-in page differs from it.
 """
 
 from __future__ import annotations
@@ -64,7 +63,7 @@ _DASH = "–"
 
 
 def markdown() -> str:
-    """The whole page."""
+    """Return the configuration reference page as Markdown."""
     parts = [_HEAD, _PROFILES + _profile_table()]
     parts += [f"## {title}\n\n" + _broker_table(options) for title, options in SECTIONS.items()]
     parts.append("## Topics\n\nA topic without a value of its own takes the broker's.\n\n" + _topic_table())
@@ -117,7 +116,7 @@ def _allowed(option: Option) -> str:
 
 
 def describe_option(option: Option) -> str:
-    """One option in a few lines of plain text: for `blumfeld config NAME`."""
+    """Describe one option in a few lines of plain text, for `blumfeld config NAME`."""
     lines = [
         f"{option.name} ({option.type.name.lower()})",
         f"  {option.text}",

@@ -16,7 +16,7 @@ _LONGEST_DIGITS: Final = 18
 
 
 def milliseconds(text: str) -> int:
-    """How long that is. Raises ValueError where it is no duration, or a negative one."""
+    """Parse an ISO 8601 duration into milliseconds. Raises ValueError if it is malformed or negative."""
     found = _DURATION.fullmatch(text)
     if found is None or any(len(part or "") > _LONGEST_DIGITS for part in found.groups()):
         raise ValueError(f"{text!r} is no duration like P1DT2H3M4.5S")

@@ -1,6 +1,6 @@
-"""The options that a group may have for itself: one table, in the order in which they are described.
+"""The table of per-group configs, in the order in which DescribeConfigs returns them.
 
-Data only. A row's synonym is the broker's option that is the default.
+The synonym of each row is the broker property that supplies its default.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ OFFSET_RESET: Final = "share.auto.offset.reset"
 
 
 class Bounds(NamedTuple):
-    """The broker's options between which a group's own must lie."""
+    """The names of the broker properties that hold the minimum and maximum of a group config."""
 
     least: str | None
     most: str
@@ -163,4 +163,4 @@ BOUNDS = MappingProxyType(
         ),
     }
 )
-"""Of numbers, between which of the broker's own they must lie."""
+"""The broker properties that limit each numeric group config."""

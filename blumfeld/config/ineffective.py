@@ -67,7 +67,7 @@ def _unused_listener_setting(config: Config, name: str, option: Option, text: st
         listener = name.removeprefix(LISTENER_PREFIX).partition(".")[0]
         if listener not in declared_listeners(config):
             return f"listener.security.protocol.map has no listener whose lower-case name is {listener}"
-    if not is_standard_plugin(option.name, text):  # the start is refused where a listener depends on it
+    if not is_standard_plugin(option.name, text):  # startup fails if a listener depends on the plugin
         return NO_JAVA
     is_sasl = option.name in ("sasl.jaas.config", "sasl.enabled.mechanisms", "sasl.server.callback.handler.class")
     is_tls = option.name in ("ssl.keystore.location", "ssl.keystore.key") or (name == CLIENT_AUTH and text != "none")

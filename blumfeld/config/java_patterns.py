@@ -72,7 +72,7 @@ def compile_java_pattern(pattern: str) -> re.Pattern[str]:
 
 
 class _Translator:
-    """Reads a pattern once, from left to right."""
+    """A single-pass translator from Java's regular expression syntax to Python's."""
 
     def __init__(self, pattern: str) -> None:
         self._pattern = pattern

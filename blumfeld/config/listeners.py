@@ -1,9 +1,10 @@
-"""Listeners: addresses to bind, to advertise, and to find the metadata quorum at.
+"""Parses and validates the listener properties and the addresses of the metadata quorum.
 
-Owns the meaning of `listeners` and its relatives, and how they must agree. Pure; binds nothing, resolves no names.
+This module neither binds sockets nor resolves host names.
 
-Invariants: listener names are upper-case and distinct; each has a security protocol; controller listeners are never
-advertised to clients, only to other nodes.
+Invariants:
+- Listener names are upper-case and unique, and each has a security protocol.
+- Controller listeners are advertised only to other nodes, never to clients.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ _LOOPBACK = ("localhost", "localhost.localdomain", "ip6-localhost", "::1")
 
 
 class Endpoint(NamedTuple):
-    """A listener and its address. An empty host is every interface, port 0 any free port."""
+    """A listener and its address. An empty host means all interfaces, and port 0 means any free port."""
 
     name: str
     host: str
@@ -29,7 +30,7 @@ class Endpoint(NamedTuple):
 
     @property
     def security_protocol_id(self) -> int:
-        """The number that registrations and RegisterBrokerRecord carry."""
+        """The numeric id of the security protocol, as used in registrations and RegisterBrokerRecord."""
         return SECURITY_PROTOCOLS[self.security_protocol]
 
     def __str__(self) -> str:
@@ -38,7 +39,7 @@ class Endpoint(NamedTuple):
 
 
 class Voter(NamedTuple):
-    """A member of a fixed metadata quorum."""
+    """A voter of a static metadata quorum, from `controller.quorum.voters`."""
 
     id: int
     host: str
@@ -46,13 +47,15 @@ class Voter(NamedTuple):
 
 
 class Listeners(NamedTuple):
-    """The listeners of one node.
+    """The parsed listeners of one node.
 
-    `broker` and `controller`: what to bind for each role. `advertised`: what clients and brokers are told, by listener
-    name; empty where nothing was configured, so that a broker names itself by the address that was dialled.
-    `inter_broker`: the name of the listener that brokers use, None where the node is only a controller.
-    `controller_advertised`: what other nodes are told of the controller listeners: as bound, unless advertised
-    otherwise (KIP-853).
+    Attributes:
+        broker: the endpoints that the broker role binds.
+        controller: the endpoints that the controller role binds.
+        advertised: the addresses given to clients and brokers, by listener name. For a listener without an entry, the
+            broker advertises the address that the client connected to.
+        inter_broker: the name of the inter-broker listener, or None on a controller-only node.
+        controller_advertised: the controller endpoints given to other nodes; by default the bound ones (KIP-853).
     """
 
     broker: tuple[Endpoint, ...]
@@ -63,17 +66,17 @@ class Listeners(NamedTuple):
 
 
 def is_every_address(host: str) -> bool:
-    """Whether a listener there is on every interface: nothing to connect to."""
+    """Return whether `host` is a wildcard address, which can be bound but not connected to."""
     return host in _EVERY_ADDRESS
 
 
 def is_loopback(host: str) -> bool:
-    """Whether that is this machine itself for whoever connects to it, by an address or a name that says so."""
+    """Return whether `host` is a loopback or wildcard address or a well-known name of the local machine."""
     return host.startswith("127.") or host.lower() in _LOOPBACK or is_every_address(host)
 
 
 def parse_listeners(config: Config) -> Listeners:
-    """The listeners of a node with this configuration. Raises ConfigError where properties contradict each other."""
+    """Parse the listeners of a node. Raises ConfigError if the properties are malformed or inconsistent."""
     roles = config.list("process.roles")
     protocols = _protocol_map(config)
     bound = _endpoints(config, "listeners", protocols)
@@ -115,7 +118,7 @@ def _protocol_map(config: Config) -> dict[str, str]:
             allowed = "NAME:PROTOCOL, each name once, separated by commas, with PROTOCOL one of "
             raise _wrong(config, name, allowed + ", ".join(SECURITY_PROTOCOLS))
         protocols[listener] = protocol
-    if not config.is_given(name):  # as Apache Kafka: then controller listeners are plaintext
+    if not config.is_given(name):  # as in Apache Kafka, controller listeners then default to PLAINTEXT
         for listener in config.list("controller.listener.names"):
             protocols.setdefault(listener.upper(), "PLAINTEXT")
     return protocols
@@ -136,7 +139,7 @@ def _endpoints(config: Config, name: str, protocols: dict[str, str]) -> list[End
 
 
 def split_address(text: str) -> tuple[str, int | None]:
-    """Host and port of `host:port` or `[v6]:port`; no port where the text is malformed."""
+    """Split `host:port` or `[v6]:port` into host and port. The port is None if the text is malformed."""
     host, colon, port = text.strip().rpartition(":")
     if not colon or not port.isascii() or not port.isdigit() or int(port) > 65_535:
         return text, None
@@ -152,7 +155,7 @@ def _check_names(config: Config, endpoints: list[Endpoint]) -> None:
 
 
 def _check_ports(config: Config, endpoints: list[Endpoint]) -> None:
-    """A port can be used twice only for one IPv4 and one IPv6 address (KIP-797), or with distinct hosts for neither."""
+    """Check that no port is used twice, except by one IPv4 and one IPv6 listener (KIP-797)."""
     seen: dict[int, set[bool]] = {}
     for endpoint in endpoints:
         is_v6 = ":" in endpoint.host
@@ -168,7 +171,7 @@ def _advertised(config: Config, protocols: dict[str, str], listeners: tuple[Endp
     advertised = {}
     for endpoint in _endpoints(config, name, protocols):
         if not endpoint.host and endpoint.port == bound.get(endpoint.name):
-            continue  # this host, as where nothing is advertised
+            continue  # equivalent to not advertising this listener
         if endpoint.name not in bound:
             raise _wrong(config, name, f"of names in listeners: {', '.join(sorted(bound))}")
         if is_every_address(endpoint.host):
@@ -202,9 +205,9 @@ def _inter_broker(config: Config, broker: tuple[Endpoint, ...]) -> str:
 
 
 def check_roles(config: Config, node_id: int) -> None:
-    """Whether roles and quorum agree: `controller.quorum.voters` names the controllers, and nobody else.
+    """Raise ConfigError if `process.roles` is inconsistent with the quorum properties.
 
-    Raises ConfigError.
+    A static voter list must contain this node if and only if it is a controller, and a broker needs a quorum address.
     """
     roles = config.list("process.roles")
     voters = {voter.id for voter in parse_voters(config)}
@@ -227,13 +230,13 @@ def check_roles(config: Config, node_id: int) -> None:
 
 
 def controllers_listener(config: Config) -> tuple[str, str]:
-    """By which listener nodes ask controllers, and its security protocol: the first of controller.listener.names."""
+    """Return the name and security protocol of the first controller listener, which nodes use to reach controllers."""
     names = [name.upper() for name in config.list("controller.listener.names")] or ["CONTROLLER"]
     return names[0], _protocol_map(config).get(names[0], "PLAINTEXT")
 
 
 def parse_voters(config: Config) -> tuple[Voter, ...]:
-    """The members of `controller.quorum.voters`, by id. Raises ConfigError."""
+    """Parse `controller.quorum.voters` into voters sorted by id. Raises ConfigError."""
     name = "controller.quorum.voters"
     voters: dict[int, Voter] = {}
     for text in config.list(name):
@@ -246,7 +249,7 @@ def parse_voters(config: Config) -> tuple[Voter, ...]:
 
 
 def parse_bootstrap(config: Config) -> tuple[tuple[str, int], ...]:
-    """(host, port) of `controller.quorum.bootstrap.servers`. Raises ConfigError."""
+    """Parse `controller.quorum.bootstrap.servers` into (host, port) pairs. Raises ConfigError."""
     name = "controller.quorum.bootstrap.servers"
     servers = []
     for text in config.list(name):

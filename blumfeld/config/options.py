@@ -1,8 +1,7 @@
-"""The options table: every property by name.
+"""The options table, indexed by property name as `BROKER_OPTIONS` and `TOPIC_OPTIONS`.
 
-Owns the two indexes, `BROKER_OPTIONS` and `TOPIC_OPTIONS`; the rows are in `tables/`. Data only; a name
-declared twice is refused at import. Types, defaults and ranges are Apache Kafka 4's unless `tables/own.py`
-has the row.
+The rows are defined in `tables/`, and a duplicate name fails at import time. Types, defaults and ranges match Apache
+Kafka 4, except for the rows in `tables/own.py`.
 """
 
 from __future__ import annotations
@@ -40,16 +39,16 @@ SECTIONS: dict[str, tuple[Option, ...]] = {
     "Quotas": quotas.OPTIONS,
     "Blumfeld's own": own.OPTIONS,
 }
-"""Broker options by subject, in the order of the documentation."""
+"""The broker options by section, in the order of the reference page."""
 
 BROKER_OPTIONS: dict[str, Option] = index([option for section in SECTIONS.values() for option in section])
 TOPIC_OPTIONS: dict[str, Option] = index(topic.OPTIONS)
 
 LISTENER_PREFIX = "listener.name."
-"""`listener.name.<listener>.<property>` gives one listener a value of its own."""
+"""The prefix of listener-specific overrides: `listener.name.<listener>.<property>`."""
 
 OF_AUTHORIZERS = frozenset({"allow.everyone.if.no.acl.found", "super.users"})
-"""Apache Kafka's authorizer reads them; no broker has them among its options."""
+"""The properties that Apache Kafka's authorizer reads. They are valid but are not broker options."""
 
 
 _STANDARD_PLUGINS = {
@@ -68,19 +67,18 @@ def is_standard_plugin(name: str, text: str) -> bool:
 
 
 def is_known(name: str) -> bool:
-    """Whether a broker property is in the table, by itself or for one listener, or configures a config provider."""
+    """Return whether a property is a broker option, a listener override, or an authorizer or config provider setting."""
     return name in OF_AUTHORIZERS or name.startswith("config.providers.") or option_behind(name) is not None
 
 
 def shown(name: str, text: str) -> str:
-    """What may be said of a property's value: nothing, where it may be a secret."""
+    """Return a property's value for display, or `HIDDEN` if the property is sensitive or unknown."""
     option = option_behind(name)
     return HIDDEN if option is None or option.sensitive else text
 
 
 def option_behind(name: str) -> Option | None:
-    """The option that a property gives a value, also to one listener or to one mechanism of it; None where there is
-    none."""
+    """Return the option that a property sets, ignoring any listener and mechanism prefix, or None if it is unknown."""
     if not name.startswith(LISTENER_PREFIX):
         return BROKER_OPTIONS.get(name)
     base = name[len(LISTENER_PREFIX) :].partition(".")[2]

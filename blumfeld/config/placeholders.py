@@ -44,7 +44,7 @@ def find_placeholders(text: str) -> Iterator[Placeholder]:
 
 
 def is_intended(placeholder: Placeholder, text: str) -> bool:
-    """Tell a placeholder with an undeclared provider from a generated password that happens to contain `${a:b}`."""
+    """Return whether a placeholder is deliberate, as opposed to part of a generated password that contains `${a:b}`."""
     before, after = text[placeholder.start - 1 : placeholder.start], text[placeholder.end : placeholder.end + 1]
     before, after = before.strip(), after.strip()
     return placeholder.provider in USUAL_NAMES or (before, after) in _WHOLE_VALUE

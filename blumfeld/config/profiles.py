@@ -1,7 +1,7 @@
-"""Profiles: what a test, a developer's machine and a small deployment want without saying so.
+"""Configuration profiles: sets of defaults for tests, development and small deployments.
 
-Data only. A profile is the weakest source: everything else overrides it. Its replication factors are minimums
-for the brokers that a plan is known to have; they rise with the brokers that register (`default_replication.py`).
+Every other source overrides a profile. A profile's replication factors are minimums based on the planned number of
+brokers, and they rise as more brokers register (`default_replication.py`).
 """
 
 from __future__ import annotations
@@ -9,15 +9,17 @@ from __future__ import annotations
 from blumfeld.config.values import ConfigError
 
 GATHERING_MS = "150"
-"""How long a new group waits for more members where nobody wants to wait: long enough that members started together are
-assigned once, and that kafka-python has its topic's metadata by then (joining faster, it may assign nothing at all and
-never look again: it refreshes metadata 100 ms after it connects)."""
+"""The initial rebalance delay of the `test` and `dev` profiles.
+
+It is long enough for members that start together to need only one rebalance. It also lets kafka-python load its topic
+metadata, which it refreshes 100 ms after connecting; if it joins earlier, it may assign no partitions and never retry.
+"""
 
 PROFILES = ("test", "dev", "durable", "none")
 
 
 def profile_properties(profile: str, brokers: int) -> dict[str, str]:
-    """The properties of a profile for a cluster configured with `brokers` brokers; `none` has none."""
+    """Return the properties of a profile for a cluster of `brokers` brokers. The profile `none` is empty."""
     replicas = str(max(1, min(3, brokers)))
     common = {
         "default.replication.factor": replicas,
@@ -69,7 +71,8 @@ def profile_properties(profile: str, brokers: int) -> dict[str, str]:
                 "group.streams.assignment.interval.ms": "0",
             }
         case "durable":
-            return {**common, "min.insync.replicas": "2"}  # of a topic with one replica that one is enough
+            # capped at the replication factor, so single-replica topics still work
+            return {**common, "min.insync.replicas": "2"}
         case "none":
             return {}
         case _:

@@ -1,9 +1,7 @@
-"""Properties files: the format of `java.util.Properties`, from the bytes as people save them.
+"""A parser for properties files in the format of `java.util.Properties`.
 
-Owns the encodings, the lines and the escapes. Knows no property.
-
-Invariant: a file that Java reads gives the names and values that Java gives, but that text in UTF-8 is read as such,
-and so is what has a byte-order mark.
+Invariant: a file that Java accepts gives the same names and values as in Java, except that UTF-8 text and files with a
+byte-order mark are decoded in their actual encoding.
 """
 
 from __future__ import annotations
@@ -21,10 +19,9 @@ _ESCAPES = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
 
 
 def parse_properties(content: bytes, source: str = "properties file") -> dict[str, str]:
-    """The properties of a file with this content; the last of a name wins.
+    """Parse the contents of a properties file. If a name is repeated, the last value wins.
 
-    Raises ConfigError, which names `source` and the line, where Java refuses the file: for a `\\u` without four
-    hexadecimal digits.
+    Like Java, this rejects a `\\u` without four hexadecimal digits. The ConfigError names `source` and the line.
     """
     properties = {}
     for number, line in _logical_lines(decode(content)):
@@ -42,9 +39,9 @@ def parse_properties(content: bytes, source: str = "properties file") -> dict[st
 
 
 def decode(content: bytes) -> str:
-    """Text that people saved: with a byte-order mark or in UTF-16 as that says, else UTF-8, or Latin-1 where it is not.
+    """Decode a text file, detecting a byte-order mark or UTF-16, and otherwise trying UTF-8 and then Latin-1.
 
-    Every byte is a character in Latin-1: what is in other code pages still has its ASCII parts right.
+    Latin-1 accepts every byte, so the ASCII parts of a file in another code page are still decoded correctly.
     """
     from json import detect_encoding
 
@@ -58,7 +55,7 @@ def decode(content: bytes) -> str:
 
 
 def _logical_lines(text: str) -> Iterator[tuple[int, str]]:
-    """Lines with what continues them, without comments and empty ones, each with the number of its first."""
+    """Yield each logical line with its first line number, joining continuations and skipping comments and blanks."""
     first, logical = 0, ""
     for number, natural in enumerate(_LINE_END.split(text), 1):
         line = natural.lstrip(_BLANK)
@@ -81,7 +78,7 @@ def unescape(text: str) -> str:
     if "\\" not in text:
         return text
     plain = _ESCAPE.sub(_character, text)
-    return plain.encode("utf-16", "surrogatepass").decode("utf-16", "replace")  # pairs of \u are one character
+    return plain.encode("utf-16", "surrogatepass").decode("utf-16", "replace")  # combine \u surrogate pairs
 
 
 def _character(match: re.Match[str]) -> str:

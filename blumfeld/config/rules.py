@@ -1,10 +1,9 @@
-"""What must hold between the values of a broker's configuration: Apache Kafka's checks before it starts.
+"""Validation rules that involve several broker properties, matching the checks that Apache Kafka makes at startup.
 
-Owns these rules; what one value may be is said by the options table, and what listeners and the quorum must agree on by
-`listeners.py`. Pure.
+The options table validates single values, and `listeners.py` validates the listener and quorum properties.
 
-Invariant: of the properties that contradict each other, the one from the strongest source is named, since the others
-were there before.
+Invariant: when two properties conflict, the error names the one from the source with the higher precedence, because
+that one was probably changed last.
 """
 
 from __future__ import annotations
@@ -50,26 +49,26 @@ _AT_MOST = (
     ("group.streams.assignment.interval.ms", "group.streams.max.assignment.interval.ms"),
     ("group.streams.num.standby.replicas", "group.streams.max.standby.replicas"),
 )
-"""Pairs of which the first is at most the second."""
+"""Pairs of properties in which the first must not exceed the second."""
 
 _LESS = (
     ("group.consumer.heartbeat.interval.ms", "group.consumer.session.timeout.ms"),
     ("group.share.heartbeat.interval.ms", "group.share.session.timeout.ms"),
     ("group.streams.heartbeat.interval.ms", "group.streams.session.timeout.ms"),
 )
-"""Pairs of which the first is less than the second."""
+"""Pairs of properties in which the first must be less than the second."""
 
 _CLEANER_MEMORY = 1 << 20
 
 
 def check_rules(config: Config) -> None:
-    """Raise ConfigError for the first rule that does not hold."""
+    """Raise ConfigError for the first rule that the configuration violates."""
     for error in refusals(config):
         raise error
 
 
 def refusals(config: Config) -> Iterator[ConfigError]:
-    """One for each rule that does not hold."""
+    """Yield a ConfigError for each rule that the configuration violates."""
     for small, large in _AT_MOST:
         if config.int(small) > config.int(large):
             yield _between(config, small, large, "at most", "at least")
@@ -81,7 +80,7 @@ def refusals(config: Config) -> Iterator[ConfigError]:
 
 
 def advice(config: Config) -> Iterator[str]:
-    """What Apache Kafka complains of and takes all the same."""
+    """Yield warnings about settings that Apache Kafka also accepts with a warning."""
     interval, session = config.int("broker.heartbeat.interval.ms"), config.int("broker.session.timeout.ms")
     if interval * 2 > session:
         yield (
@@ -101,7 +100,7 @@ def _refusal(config: Config, name: str, allowed: str) -> ConfigError:
 
 
 def _retention(config: Config) -> Iterator[ConfigError]:
-    """Nothing would be kept at all."""
+    """Reject a retention time of 0, which would keep no records."""
     names = ("log.retention.ms", "log.retention.minutes", "log.retention.hours")
     name = next(name for name in names if config[name] is not None)
     if config[name] == 0:
@@ -179,7 +178,7 @@ def _joining_controllers(config: Config) -> Iterator[ConfigError]:
 
 
 def _dynamic_security(config: Config) -> Iterator[ConfigError]:
-    """Config providers and the checks of Java plugins apply at the start only, so dynamic values may use neither."""
+    """Reject placeholders and Java plugins in dynamic configs, because both are handled only at startup."""
     for layer in config.layers:
         for name, text in layer.properties.items() if layer.is_dynamic else ():
             option, value = option_behind(name), str(text)

@@ -1,11 +1,12 @@
-"""Sources of configuration, layered into one `Config`.
+"""Combines the sources of configuration into one `Config`, and tracks the source of each value.
 
-Owns precedence and provenance: defaults, profile, plan of the cluster, an image's defaults, properties file,
-environment, command line, dynamic configs of the cluster; the later wins. Pure: the texts are read elsewhere. Knows
-what no property means.
+From lowest to highest precedence, the sources are: defaults, the profile, the cluster plan, the image's defaults, the
+properties file, the environment, the command line and dynamic configs.
 
-Invariants: every value in a `Config` was parsed and checked; an unknown property is kept and warned of, never
-refused; a `Config` never changes, `with_dynamic` makes another one.
+Invariants:
+- Every value in a `Config` has been parsed and validated.
+- An unknown property is kept and produces a warning, never an error.
+- A `Config` is immutable; `with_dynamic` returns a new one.
 """
 
 from __future__ import annotations
@@ -22,24 +23,24 @@ from blumfeld.config.tables.own import PREFIX as OWN_PREFIX
 from blumfeld.config.values import HIDDEN, OWN_LINE, ConfigError, Option, Value, format_value, has_comment_behind, parse
 from blumfeld.config.variables import environment_properties
 
-_Int: TypeAlias = int  # `Config` has getters of the names `int`, `bool`, `str` and `list`
+_Int: TypeAlias = int  # the getters `int`, `bool`, `str` and `list` shadow the builtins inside `Config`
 _Bool: TypeAlias = bool
 _Str: TypeAlias = str
 
 
 PLAN = "cluster plan"
 IMAGE = "image"
-"""Origins that propose values: they give way to all that a user says."""
+"""`PLAN` and `IMAGE` are the origins of generated defaults, which any setting by the user overrides."""
 _PROFILE = "profile "
 
 
 def is_proposed(origin: str) -> bool:
-    """Whether nobody asked for a value with that origin in particular."""
+    """Return whether a value with this origin is a default from the plan, image or profile, and not set by the user."""
     return origin in (PLAN, IMAGE) or origin.startswith(_PROFILE)
 
 
 class Source(IntEnum):
-    """Where a value comes from; the numbers are DescribeConfigs' (KIP-226)."""
+    """The source of a config value, with the numeric ids of DescribeConfigs (KIP-226)."""
 
     DYNAMIC_TOPIC = 1
     DYNAMIC_BROKER = 2
@@ -52,7 +53,7 @@ class Source(IntEnum):
 
 
 class Setting(NamedTuple):
-    """One value that was given: its text, its kind of source, and that source in words."""
+    """One configured value: its text, its parsed value, its source type and a readable name of its origin."""
 
     text: str
     value: Value
@@ -61,9 +62,9 @@ class Setting(NamedTuple):
 
 
 class Layer(NamedTuple):
-    """The properties of one source. `origin` is what a complaint about them calls it.
+    """The properties from one source. `origin` is the name of the source in error messages.
 
-    A list is given as such where its members are known (a path may contain a comma), else as text.
+    A list value is passed as a list if its elements are already known, because a path may contain a comma.
     """
 
     origin: str
@@ -78,15 +79,15 @@ class Layer(NamedTuple):
 
 
 class Config(Mapping[str, Value]):
-    """The effective value of every broker option, and where it comes from.
+    """The effective value and source of every broker option.
 
-    `warnings` says what was given and not understood; `unknown` are those properties.
+    `unknown` holds the configured properties that are not options, and `warnings` describes those that were ignored.
     """
 
     __slots__ = ("_ignored", "_layers", "_settings", "_values", "_warnings", "unknown")
 
     def __init__(self, layers: Sequence[Layer] = ()) -> None:
-        """`layers` from the weakest to the strongest. Raises ConfigError for a value that is not allowed."""
+        """Combine `layers`, given from lowest to highest precedence. Raises ConfigError for an invalid value."""
         self._layers = tuple(layers)
         self._settings: dict[str, list[Setting]] = {}
         self._values: dict[str, Value] = {name: option.default for name, option in BROKER_OPTIONS.items()}
@@ -109,8 +110,8 @@ class Config(Mapping[str, Value]):
 
     @property
     def warnings(self) -> Sequence[_Str]:
-        """What was given and not understood, in words."""
-        if self._warnings is None:  # the words cost more than all the rest
+        """Warnings about unknown properties, values with trailing comments and ignored dynamic configs."""
+        if self._warnings is None:  # computed lazily, because the spelling suggestions are slow
             unknown = [(n, layer.origin) for layer in self._layers for n in layer.properties if n not in BROKER_OPTIONS]
             self._warnings = [warning for layer in self._layers for warning in layer.warnings]
             self._warnings += [_unknown(name, origin) for name, origin in unknown if not is_known(name)]
@@ -121,7 +122,7 @@ class Config(Mapping[str, Value]):
             ]
         return [*self._warnings, *self._ignored]
 
-    # A mapping of every option.
+    # The Mapping interface, over all options.
     def __getitem__(self, name: str) -> Value:
         return self._values[name]
 
@@ -131,87 +132,86 @@ class Config(Mapping[str, Value]):
     def __len__(self) -> _Int:
         return len(self._values)
 
-    # Typed getters: a wrong name or type is our own mistake, so an assertion.
+    # Typed getters. A wrong name or type is a programming error, so they use assertions.
     def int(self, name: _Str) -> _Int:
-        """A whole number that has a value."""
+        """Return the value of an integer option, which must not be None."""
         value = self._values[name]
         assert isinstance(value, _INT), f"{name} is no whole number"
         return value
 
-    long = short = int  # noqa: A003 - Kafka's words for the types
+    long = short = int  # noqa: A003  aliases for Kafka's type names
 
     def double(self, name: _Str) -> float:
-        """A number that has a value."""
+        """Return the value of a floating-point option, which must not be None."""
         value = self._values[name]
         assert isinstance(value, float), f"{name} is no number"
         return value
 
     def bool(self, name: _Str) -> _Bool:
-        """True or false."""
+        """Return the value of a boolean option."""
         value = self._values[name]
         assert isinstance(value, _BOOL), f"{name} is not true or false"
         return value
 
     def str(self, name: _Str) -> _Str:
-        """A text that has a value."""
+        """Return the value of a string option, which must not be None."""
         value = self._values[name]
         assert isinstance(value, _STR), f"{name} is no text"
         return value
 
     def optional_int(self, name: _Str) -> _Int | None:
-        """A whole number, or None where it has no value."""
+        """Return the value of an integer option, or None if it is unset."""
         return None if self._values[name] is None else self.int(name)
 
     def optional_str(self, name: _Str) -> _Str | None:
-        """A text, or None where it has no value."""
+        """Return the value of a string option, or None if it is unset."""
         return None if self._values[name] is None else self.str(name)
 
     def list(self, name: _Str) -> list[_Str]:
-        """The members of a list; none where it has no value."""
+        """Return the value of a list option, or an empty list if it is unset."""
         value = self._values[name]
         assert value is None or isinstance(value, _LIST), f"{name} is no list"
         return [] if value is None else value
 
-    # Where values come from.
+    # The sources of values.
     def settings(self, name: _Str) -> Sequence[Setting]:
-        """What was given for an option, strongest first; nothing where it has its default."""
+        """Return the configured values of an option, highest precedence first. The default is not included."""
         return self._settings.get(name, ())
 
     def is_given(self, name: _Str) -> _Bool:
-        """Whether any source gave the option a value."""
+        """Return whether any source sets the option."""
         return name in self._settings
 
     def origin(self, name: _Str) -> _Str:
-        """The source of the effective value, in words; also of a property that is no option."""
+        """Return the name of the source of a property's effective value. This also works for unknown properties."""
         place = self.strength(name)
         return self._layers[place].origin if place >= 0 else "default"
 
     @property
     def has_secrets(self) -> _Bool:
-        """Whether a password, a key or the like is among what was given."""
+        """Whether any configured property is sensitive, such as a password or a key."""
         options = map(option_behind, (*self._settings, *self.unknown))
         return any(option is not None and option.sensitive for option in options)
 
     @property
     def layers(self) -> Sequence[Layer]:
-        """What was given, from the weakest source to the strongest."""
+        """The configuration layers, from lowest to highest precedence."""
         return self._layers
 
     def strength(self, name: _Str) -> _Int:
-        """How strong the source of the effective value is: its place among the layers, -1 for a default."""
+        """Return the index of the layer that supplies a property's effective value, or -1 for a default."""
         return max((place for place, layer in enumerate(self._layers) if name in layer.properties), default=-1)
 
     def text(self, name: _Str) -> _Str | None:
-        """The effective value as a property's text; of a password only that there is one."""
+        """Return an option's effective value as property text, or `HIDDEN` if it is sensitive."""
         option, value = BROKER_OPTIONS[name], self._values[name]
         return HIDDEN if option.sensitive and value is not None else format_value(option, value)
 
     def with_dynamic(self, cluster: Mapping[_Str, _Str], broker: Mapping[_Str, _Str]) -> Config:
-        """This configuration under the cluster's dynamic configs: `cluster` for all brokers, `broker` for
-        this one.
+        """Return this configuration with the cluster-wide and per-broker dynamic configs, replacing any earlier ones.
 
-        Earlier dynamic configs are replaced. Values that are not allowed are left out and warned of: they
-        were checked when they were set, perhaps by a newer node.
+        Invalid values are skipped with a warning, because they were validated when they were set, possibly by a newer
+        node.
         """
         static = [layer for layer in self._layers if layer.source is Source.STATIC_BROKER]
         warnings: list[_Str] = []
@@ -228,12 +228,14 @@ class Config(Mapping[str, Value]):
         return config
 
     def with_layer(self, layer: Layer) -> Config:
-        """This configuration with one more source on top."""
+        """Return this configuration with one more layer, which has the highest precedence."""
         return Config([*self._layers, layer])
 
     def for_listener(self, listener: _Str, mechanism: _Str | None = None) -> Config:
-        """This configuration as one listener has it: what is said under `listener.name.<listener>.` wins, and for a
-        SASL mechanism what is said under `<mechanism>.` there."""
+        """Return this configuration with the `listener.name.<listener>.` overrides applied.
+
+        If `mechanism` is given, the overrides for that SASL mechanism on the listener take precedence over those.
+        """
         prefixes = [f"{LISTENER_PREFIX}{listener.lower()}."]
         if mechanism is not None:
             prefixes.append(f"{prefixes[0]}{mechanism.lower()}.")
@@ -245,10 +247,10 @@ class Config(Mapping[str, Value]):
                     own.append(layer._replace(properties=given))
         return Config([*self._layers, *own]) if own else self
 
-    # What several properties say together.
+    # Values that are derived from several properties.
     @property
     def node_id(self) -> _Int | None:
-        """node.id, or broker.id where only that is given; None where neither is."""
+        """The value of node.id, or of broker.id if only that is set, or None if neither is set."""
         value = self._values["node.id"]
         if value is None and self.int("broker.id") >= 0:
             return self.int("broker.id")
@@ -257,12 +259,12 @@ class Config(Mapping[str, Value]):
 
     @property
     def log_dirs(self) -> Sequence[_Str]:
-        """log.dirs, or log.dir where that one is not set."""
+        """The value of log.dirs, or of log.dir if log.dirs is not set."""
         return self.list("log.dirs") or self.list("log.dir")
 
     @property
     def keeps_data(self) -> _Bool:
-        """Whether either was given; without them data are in memory."""
+        """Whether log.dirs or log.dir is set. If neither is, data is kept in memory."""
         return self.is_given("log.dirs") or self.is_given("log.dir")
 
 
@@ -307,18 +309,17 @@ def load(
     settings: Sequence[str] = (),
     expand: Callable[[Sequence[Layer]], Sequence[Layer]] | None = None,
 ) -> Config:
-    """The configuration from all static sources, the weakest first.
+    """Build the configuration from all static sources. The arguments are in order of increasing precedence.
 
     Args:
-        profile: `test`, `dev`, `durable`, or `none` for Apache Kafka's bare defaults.
-        brokers: how many brokers the cluster is configured to have; the profile's replication factors depend
-        on it.
-        planned: what the plan of the cluster proposes for one node (addresses, ids, directories).
-        defaults: what the image says that this runs in.
-        file: (name, content) of a server.properties.
-        environment: the process's environment; `KAFKA_*` counts.
-        command: what options of the command line say.
-        settings: `name=value` texts, as given to `--set`.
+        profile: `test`, `dev`, `durable`, or `none` for Apache Kafka's defaults.
+        brokers: the planned number of brokers, which determines the profile's replication factors.
+        planned: the defaults that the cluster plan assigns to this node (addresses, ids and directories).
+        defaults: the defaults of the container image.
+        file: the name and contents of a server.properties file.
+        environment: the process environment, of which the `KAFKA_*` variables are used.
+        command: the properties derived from command-line options.
+        settings: the `name=value` arguments of `--set`.
         expand: resolves placeholders in the layers before their values are parsed.
 
     Raises ConfigError.
@@ -340,7 +341,7 @@ def load(
 
 
 def parse_settings(settings: Sequence[str]) -> dict[str, str]:
-    """`name=value` texts as properties; the last of a name wins."""
+    """Parse `name=value` arguments into properties. If a name is repeated, the last value wins."""
     properties = {}
     for setting in settings:
         name, equals, value = setting.partition("=")
@@ -352,5 +353,5 @@ def parse_settings(settings: Sequence[str]) -> dict[str, str]:
 
 
 def is_own(option: Option) -> bool:
-    """Whether Apache Kafka does not have the option."""
+    """Return whether the option is specific to Blumfeld."""
     return option.name.startswith(OWN_PREFIX)

@@ -1,8 +1,6 @@
-"""Configuration of topics: overrides over the broker's defaults, and topics to make at the start.
+"""Topic configuration: overrides on top of the broker's defaults, and the topics in `KAFKA_CREATE_TOPICS`.
 
-Owns the step from broker options to topic options, and `KAFKA_CREATE_TOPICS`. Knows no topic that exists.
-
-Invariant: `topic_config` has a value for every topic option, of the option's type.
+Invariant: `topic_config` returns an entry of the declared type for every topic option.
 """
 
 from __future__ import annotations
@@ -20,7 +18,7 @@ _NAME_CHARACTERS = frozenset("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWX
 
 
 SMALLEST_SEGMENT_BYTES: Final = 1 << 20
-"""What `segment.bytes` of a topic may be at least."""
+"""The minimum value of a topic's `segment.bytes`."""
 OF_INTERNAL_TOPICS: Final = (
     "offsets.topic.segment.bytes",
     "share.coordinator.state.topic.segment.bytes",
@@ -29,12 +27,15 @@ OF_INTERNAL_TOPICS: Final = (
 
 
 def internal_segment_bytes(config: Config, name: str) -> str:
-    """`segment.bytes` of an internal topic. Its own option may say less than a topic may have, as by Apache Kafka."""
+    """Return the `segment.bytes` of an internal topic: the broker property `name`, raised to the topic minimum.
+
+    As in Apache Kafka, the broker property itself accepts smaller values.
+    """
     return str(max(config.int(name), SMALLEST_SEGMENT_BYTES))
 
 
 def topic_default(config: Config, option: Option) -> Value:
-    """The value of a topic option that the topic does not override: from its first synonym that has a value."""
+    """Return the default of a topic option, taken from the first of its broker properties that has a value."""
     for name, factor in option.synonyms:
         value = config[name]
         if value is not None:
@@ -45,10 +46,10 @@ def topic_default(config: Config, option: Option) -> Value:
 
 
 def topic_config(config: Config, overrides: Mapping[str, str] | None = None) -> dict[str, Value]:
-    """Every topic option's value for a topic with `overrides`.
+    """Return the effective value of every option for a topic with `overrides`.
 
-    Overrides that are unknown or not allowed are passed over: they were checked when they were set, perhaps by a newer
-    node. `internal.segment.bytes` goes before `segment.bytes` where it has a value.
+    Unknown and invalid overrides are skipped, because they were validated when they were set, possibly by a newer node.
+    If `internal.segment.bytes` is set, it takes precedence over `segment.bytes`.
     """
     values = {name: topic_default(config, option) for name, option in TOPIC_OPTIONS.items()}
     for name, text in (overrides or {}).items():
@@ -64,7 +65,7 @@ def topic_config(config: Config, overrides: Mapping[str, str] | None = None) -> 
 
 
 class NewTopic(NamedTuple):
-    """A topic to make at the start. -1 partitions or replicas: the default."""
+    """A topic to create at startup. A partition or replica count of -1 selects the broker's default."""
 
     name: str
     partitions: int
@@ -73,9 +74,9 @@ class NewTopic(NamedTuple):
 
 
 def parse_create_topics(config: Config, wrong: list[ConfigError] | None = None) -> list[NewTopic]:
-    """The topics of `KAFKA_CREATE_TOPICS`: `name[:partitions[:replicas[:cleanup policy]]]`, separated by commas.
+    """Parse `KAFKA_CREATE_TOPICS`, a comma-separated list of `name[:partitions[:replicas[:cleanup policy]]]`.
 
-    What does not read as one is added to `wrong`; without such a list, the ConfigError is raised.
+    The ConfigError for a malformed entry is appended to `errors` if that list is given, and raised otherwise.
     """
     name = "blumfeld.create.topics"
     topics = []
@@ -109,7 +110,7 @@ def _parse_new_topic(item: str, name: str, origin: str) -> NewTopic:
 
 
 def topic_name_error(name: str) -> str | None:
-    """Why Apache Kafka would refuse a topic of that name; None where it would not."""
+    """Return the reason why Apache Kafka would reject a topic name, or None if the name is valid."""
     if not name:
         return "the empty string is not allowed"
     if name in (".", ".."):

@@ -1,7 +1,6 @@
-"""What a configuration means and cannot get here.
+"""Rejects configurations that ask for unsupported features, and warns about settings that are probably mistakes.
 
-Passed over in silence it would leave a broker open that was to be guarded, or alone that was one of several. So it is
-refused, with what to do. Pure.
+Ignoring such a configuration could leave a broker unsecured, or make it form its own cluster instead of joining one.
 """
 
 from __future__ import annotations
@@ -32,9 +31,9 @@ _OF_SEVERAL = (
 
 
 def check_served(config: Config, *, alone: bool = True) -> None:
-    """Raise ConfigError where something is asked for that is not there.
+    """Raise ConfigError if the configuration requires an unsupported feature.
 
-    `alone`: no plan has other nodes beside this one.
+    `alone` is whether the cluster plan has no other nodes.
     """
     if config.str("authorizer.class.name"):
         from blumfeld.config.authorizing import check_authorization
@@ -45,7 +44,7 @@ def check_served(config: Config, *, alone: bool = True) -> None:
 
 
 def advice(config: Config) -> Iterator[str]:
-    """What is accepted all the same, and does not do what was meant."""
+    """Yield warnings about settings that are accepted but do not have the intended effect."""
     if config.str("authorizer.class.name") or OF_AUTHORIZERS & config.unknown.keys():
         from blumfeld.config import authorizing
 
@@ -66,10 +65,10 @@ def advice(config: Config) -> Iterator[str]:
 
 
 def _check_zookeeper(config: Config, *, alone: bool) -> None:
-    """Nodes found each other by it, and without roles: now each would be a cluster of its own.
+    """Reject a ZooKeeper configuration without `process.roles`, in which each node would form its own cluster.
 
-    A file from that time is told the lines that mend it. Variables stand in the compose files of single brokers, and
-    only matter where they speak of several.
+    The error lists the KRaft properties to use instead. ZooKeeper variables are common in the Compose files of single
+    brokers, so they are rejected only if other settings suggest several brokers.
     """
     layer = next((layer for layer in reversed(config.layers) if layer.properties.get(_ZOOKEEPER)), None)
     if layer is None or _said(config, _ROLES):
@@ -98,7 +97,7 @@ def _check_zookeeper(config: Config, *, alone: bool) -> None:
 
 
 def _sign_of_others(config: Config) -> str | None:
-    """What was said that makes no sense of a broker alone."""
+    """Return a setting, as `name=value`, which suggests that the cluster has several brokers, or None."""
     for name in _OF_SEVERAL:
         setting = _said(config, name)
         if setting is not None and int(setting.text) > 1:
@@ -107,5 +106,5 @@ def _sign_of_others(config: Config) -> str | None:
 
 
 def _said(config: Config, name: str) -> Setting | None:
-    """What somebody gave, not a plan, an image or a profile."""
+    """Return the value that the user set for an option, ignoring defaults from the plan, the image and the profile."""
     return next((setting for setting in config.settings(name) if not is_proposed(setting.origin)), None)

@@ -1,7 +1,8 @@
-"""Values of options: their types, what is allowed, parsing from text and back.
+"""Option types and constraints, and the parsing, validation and formatting of option values.
 
-Owns the `Option` row type and `ConfigError`. Knows no particular option. Invariant: `parse(option,
-format_value(option, v), …) == v` for every valid value; a default is valid or None.
+Invariants:
+- `parse(option, format_value(option, v), …) == v` for every valid value.
+- A default is either valid or None.
 """
 
 from __future__ import annotations
@@ -13,12 +14,12 @@ from typing import NamedTuple, TypeAlias
 Value: TypeAlias = bool | int | float | str | list[str] | None
 
 HIDDEN = "[hidden]"
-"""What is shown in place of a password."""
+"""The text that is displayed instead of a sensitive value."""
 OWN_LINE = "a comment needs a line of its own"
 
 
 class Type(IntEnum):
-    """A value's type; the numbers are DescribeConfigs' (KIP-569)."""
+    """The type of a config value, with the numeric ids of DescribeConfigs (KIP-569)."""
 
     UNKNOWN = 0
     BOOLEAN = 1
@@ -33,7 +34,7 @@ class Type(IntEnum):
 
 
 class Dynamic(IntEnum):
-    """Whether a broker option can be altered while the broker runs, and for whom."""
+    """The scope in which a broker option can be changed at runtime."""
 
     READ_ONLY = 0
     PER_BROKER = 1
@@ -41,12 +42,12 @@ class Dynamic(IntEnum):
 
 
 class Between(NamedTuple):
-    """A closed range of numbers; None is open."""
+    """A constraint to an inclusive numeric range. A bound of None means that there is no limit on that side."""
 
     low: float | None = None
     high: float | None = None
     also: float | None = None
-    """One more allowed number outside the range."""
+    """An additional allowed value outside the range."""
 
     def __str__(self) -> str:
         low = "" if self.low is None else f"at least {_plain(self.low)}"
@@ -61,7 +62,7 @@ class Between(NamedTuple):
 
 
 class OneOf(NamedTuple):
-    """A set of allowed texts."""
+    """A constraint to a fixed set of strings."""
 
     choices: tuple[str, ...]
     case_matters: bool = True
@@ -76,7 +77,7 @@ class OneOf(NamedTuple):
 
 
 class Members(NamedTuple):
-    """What a list holds: each member once, none empty; `choices`: what they may be, if not anything."""
+    """A constraint on a list: duplicates are removed, empty elements are invalid, and `choices` limits the elements."""
 
     choices: tuple[str, ...] = ()
     can_be_none: bool = True
@@ -92,12 +93,15 @@ class Members(NamedTuple):
 
 
 class Option(NamedTuple):
-    """One property: a row of the table.
+    """The definition of one property.
 
-    `valid`: what is allowed beyond the type. `dynamic`: whether and for whom a running broker's value can be
-    altered. `effect`: False where the property is known, checked and described, but nothing here depends on
-    it. `synonyms`, of a topic property: the broker properties that give its default, first set wins, each
-    with the factor of its unit.
+    Attributes:
+        text: the description for the reference page and DescribeConfigs.
+        valid: the constraint on values, in addition to the type.
+        dynamic: the scope in which the value can be changed at runtime.
+        effect: False if the property is validated and described but otherwise ignored.
+        synonyms: the broker properties that supply a topic property's default, each with its unit conversion factor.
+            The first one that has a value is used.
     """
 
     name: str
@@ -116,7 +120,7 @@ class Option(NamedTuple):
 
     @property
     def allowed(self) -> str:
-        """What is allowed, in words."""
+        """A description of the allowed values, for error messages."""
         if isinstance(self.valid, OneOf):
             return str(self.valid)
         kind = _KINDS[self.type]
@@ -126,10 +130,7 @@ class Option(NamedTuple):
 
 
 class ConfigError(ValueError):
-    """A property has a value that cannot be.
-
-    `name`, `value`, `source` and `allowed` are what the message is made of.
-    """
+    """A property has an invalid value. The message is built from `name`, `value`, `source` and `allowed`."""
 
     def __init__(self, name: str, value: str | None, source: str, allowed: str) -> None:
         self.name = name
@@ -160,7 +161,7 @@ def _plain(number: float) -> str:
 
 
 def parse(option: Option, text: str, source: str) -> Value:
-    """The value that `text` stands for; raises ConfigError naming `source` where it is not allowed."""
+    """Parse and validate an option's value. Raises ConfigError, which names `source`, if the value is invalid."""
     stripped = text.strip()
     value: Value
     match option.type:
@@ -199,7 +200,7 @@ def _parse_integer(option: Option, text: str, source: str) -> int:
 
 
 def check(option: Option, value: Value, source: str) -> None:
-    """Raise ConfigError where a value of the right type is not among those allowed."""
+    """Raise ConfigError if a value of the correct type violates the option's constraint."""
     valid = option.valid
     if valid is None or value is None:
         return
@@ -221,17 +222,17 @@ def _refusal(option: Option, text: str | None, source: str) -> ConfigError:
 
 
 def has_comment_behind(text: str) -> bool:
-    """Whether a value goes on as if a comment could follow it in its line, as in YAML and shells."""
+    """Return whether a value seems to end in a `#` comment, which YAML and shells allow but properties do not."""
     return " #" in text or "\t#" in text
 
 
 def split_list(text: str) -> list[str]:
-    """The members of a comma-separated list; none of an empty text."""
+    """Split a comma-separated list and strip its elements. Blank text gives an empty list."""
     return [part.strip() for part in text.split(",")] if text.strip() else []
 
 
 def format_value(option: Option, value: Value) -> str | None:
-    """A value as Apache Kafka writes it in properties and in DescribeConfigs; None stays None."""
+    """Format a value as Apache Kafka does in properties files and DescribeConfigs. None is returned unchanged."""
     if value is None:
         return None
     if isinstance(value, bool):
@@ -247,7 +248,7 @@ _NO_NUMBERS = {"nan": "NaN", "inf": "Infinity", "-inf": "-Infinity"}
 
 
 def format_double(number: float) -> str:
-    """A double as Java writes it: `0.5`, `1.0`, `1.7976931348623157E308`."""
+    """Format a double as Java does, for example `0.5`, `1.0` or `1.7976931348623157E308`."""
     if number == 0 or 1e-3 <= abs(number) < 1e7:
         return repr(number)
     if (named := _NO_NUMBERS.get(repr(number))) is not None:
@@ -260,7 +261,7 @@ def format_double(number: float) -> str:
 
 
 def index(options: Sequence[Option]) -> dict[str, Option]:
-    """Options by name; a duplicate is refused."""
+    """Index options by name, asserting that no name is declared twice."""
     table: dict[str, Option] = {}
     for option in options:
         assert option.name not in table, f"option {option.name} is declared twice"

@@ -1,7 +1,7 @@
-"""Environment variables as broker properties, by the rules of the images that people have.
+"""Converts environment variables to broker properties, following the conventions of common Kafka images.
 
-Owns the names: `KAFKA_X` (Apache Kafka's image), `KAFKA_CFG_X` (Bitnami's), `BLUMFELD_DEFAULT_X` (what an image of ours
-states as its defaults), and the few that are no property. Pure.
+The prefixes are `KAFKA_` (Apache Kafka's image), `KAFKA_CFG_` (Bitnami's image) and `BLUMFELD_DEFAULT_` (the defaults
+of Blumfeld's image). This module also lists the variables that do not map to a property.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ PREFIX = "KAFKA_"
 LONG_PREFIX = "KAFKA_CFG_"
 DEFAULT_PREFIX = "BLUMFELD_DEFAULT_"
 MOUNTED_CONFIG = "BLUMFELD_MOUNTED_CONFIG"
-"""A properties file that is read where it is there and no other is named."""
+"""The variable that names a properties file to read if it exists and no other file is specified."""
 MOUNTED_DATA = "BLUMFELD_MOUNTED_DATA"
-"""Directories, one of which becomes log.dirs where nobody names any."""
+"""The variable that lists candidate directories, one of which becomes log.dirs if that is not configured."""
 CLUSTER_ID = "CLUSTER_ID"
 CLUSTER_ID_SYNONYMS = ("KAFKA_KRAFT_CLUSTER_ID", "KAFKA_CLUSTER_ID")
-"""Of a node that is not formatted yet; later they have no effect, as in the images they come from."""
+"""Other variables for the cluster id. As in the original images, they apply only when a node is first formatted."""
 CREATE_TOPICS = "KAFKA_CREATE_TOPICS"
 CREATE_TOPICS_SEPARATOR = "KAFKA_CREATE_TOPICS_SEPARATOR"
 CREATE_TOPICS_PROPERTY = "blumfeld.create.topics"
@@ -37,7 +37,7 @@ USERS = tuple(
     )
     for suffix in ("", "_FILE")
 )
-"""Of Bitnami's image: see `launch/container/mounted_users.py`."""
+"""The credential variables of Bitnami's image; see `launch/container/mounted_users.py`."""
 
 OLD_USERS = ("KAFKA_BROKER_USER", "KAFKA_BROKER_PASSWORD")
 """Bitnami's former names for KAFKA_CLIENT_USERS and KAFKA_CLIENT_PASSWORDS."""
@@ -74,7 +74,7 @@ JAVA_OPTIONS = (
     "EXTRA_ARGS",
     "_JAVA_OPTIONS",
 )
-"""The variables from which a Java broker gets system properties, from the weakest to the strongest."""
+"""The variables from which a Java broker gets system properties, from lowest to highest precedence."""
 
 _NOT_PROPERTIES = frozenset(
     {
@@ -130,13 +130,14 @@ _NODE = frozenset(
         INITIAL_CONTROLLERS_PROPERTY,
     }
 )
-"""Properties that say who a node is, where it is reached, where its data are and what it begins with."""
+"""The properties that are specific to one node: its identity, addresses, directories and initial contents."""
 
 
 def environment_properties(environment: Mapping[str, str]) -> dict[str, str | list[str]]:
-    """The properties that `KAFKA_*` variables stand for, by the rule of Apache's image; `KAFKA_CFG_*` mean the same.
+    """Convert `KAFKA_*` and `KAFKA_CFG_*` variables to properties, as Apache Kafka's image does.
 
-    One underscore is a dot, two an underscore, three a dash; variables that the images use otherwise are left out.
+    One underscore becomes a dot, two become an underscore, and three become a dash. Variables that the images use for
+    other purposes are skipped.
     """
     properties: dict[str, str | list[str]] = {}
     long = {}
@@ -181,7 +182,7 @@ def _restore_listener_names(properties: dict[str, str | list[str]]) -> None:
 
 
 def _name_advertised(properties: dict[str, str | list[str]]) -> None:
-    """`advertised.host.name` and `advertised.port`, which Apache Kafka had before 3.0, as `advertised.listeners`."""
+    """Convert `advertised.host.name` and `advertised.port`, which Kafka 3.0 removed, to `advertised.listeners`."""
     host = properties.pop("advertised.host.name", None)
     port = properties.pop("advertised.port", None)
     if host and "advertised.listeners" not in properties:
@@ -189,14 +190,14 @@ def _name_advertised(properties: dict[str, str | list[str]]) -> None:
 
 
 def default_properties(environment: Mapping[str, str]) -> dict[str, str]:
-    """The properties that `BLUMFELD_DEFAULT_*` variables stand for: an image's own defaults."""
+    """Convert the `BLUMFELD_DEFAULT_*` variables, which hold a container image's defaults, to properties."""
     return {_property(v, DEFAULT_PREFIX): value for v, value in environment.items() if v.startswith(DEFAULT_PREFIX)}
 
 
 def without_node(environment: Mapping[str, str]) -> dict[str, str]:
-    """An environment without what says which node a broker is: id, roles, addresses, cluster, directories, topics.
+    """Return the environment without the variables that are specific to one node, such as its id and addresses.
 
-    For brokers that are started beside the one that these variables are meant for.
+    This is used for brokers that are started alongside the node that those variables configure.
     """
     return {variable: value for variable, value in environment.items() if not _names_a_node(variable)}
 
@@ -218,9 +219,9 @@ def _property(variable: str, prefix: str) -> str:
 
 
 def _topics(text: str, separator: str | None) -> str | list[str]:
-    """Topics one by one, where another separator than the comma is given; a line end parts them in any case.
+    """Split `KAFKA_CREATE_TOPICS` into topics if a custom separator is given; otherwise return comma-separated text.
 
-    Each character of it separates. `\\n` may be written as such: what a shell would make of `$'\\n'`.
+    Newlines always separate topics. Each character of `separator` is a separator, and `\\n` and `\\t` may be escaped.
     """
     if not separator:
         return text.strip().replace("\n", ",")
@@ -230,7 +231,7 @@ def _topics(text: str, separator: str | None) -> str | list[str]:
 
 
 def variable_of(name: str) -> str:
-    """The environment variable of a property: `log.segment.bytes` → `KAFKA_LOG_SEGMENT_BYTES`."""
+    """Return the environment variable for a property, such as `KAFKA_LOG_SEGMENT_BYTES` for `log.segment.bytes`."""
     if name == CREATE_TOPICS_PROPERTY:
         return CREATE_TOPICS
     return PREFIX + name.replace("_", "__").replace("-", "___").replace(".", "_").upper()

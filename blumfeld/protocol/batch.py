@@ -1,11 +1,11 @@
-"""Record batch v2 as a view over bytes: read its header, check its CRC, patch offset, epoch and time.
+"""A zero-copy view of a v2 record batch, for reading its header, checking its CRC and patching it in place.
 
-Owns the 61-byte header (KIP-98; `docs/protocol.md` has the layout). Never opens records: that is
-`records.py`, which few modules may import. A view copies nothing and remembers its buffer.
+This module handles only the 61-byte header (KIP-98). Records are decoded by `records.py`, which few modules may import.
 
-Invariants: a `RecordBatch` lies wholly inside its buffer and has magic 2; its CRC, counts and offsets are
-whatever the bytes say, until the caller checks them. The CRC covers attributes to the end, so that base
-offset and leader epoch are patched without hashing again.
+Invariants:
+- A `RecordBatch` lies entirely inside its buffer and has magic 2. The caller must validate its CRC, counts and offsets.
+- The CRC covers the bytes from the attributes to the end, so the base offset and leader epoch can be patched without
+  recomputing it.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.primitives import Buffer
 
 HEADER: Final = Struct(">qiibIhiqqqhii")
-"""The whole header, for those who walk many: base offset, length, epoch, magic, CRC, attributes, …"""
+"""The struct of the whole batch header, for code that scans many batches without creating `RecordBatch` objects."""
 _PREFIX: Final = Struct(">qi")
 
 # Indexes into the tuple that `HEADER` unpacks. A named tuple would cost an extra object for every batch.
@@ -39,9 +39,9 @@ BASE_SEQUENCE: Final = 11
 RECORD_COUNT: Final = 12
 
 HEADER_SIZE: Final = HEADER.size
-"""Bytes before the records."""
+"""The number of bytes in a batch before its records."""
 PREFIX_SIZE: Final = _PREFIX.size
-"""Base offset and length field, which that length does not count."""
+"""The size of the base offset and length fields, which the batch's length field does not count."""
 MAGIC: Final = 2
 
 _MAGIC_AT: Final = 16
@@ -61,15 +61,15 @@ _MAX_SEQUENCE: Final = 0x7FFFFFFF
 
 
 class CorruptBatch(ProtocolError):
-    """Bytes that should be a record batch are none: cut off, or garbage."""
+    """The bytes are not a valid record batch, because they are truncated or corrupt."""
 
 
 class UnsupportedMagic(CorruptBatch):
-    """A record set in a format older or newer than magic 2."""
+    """The records use a message format other than magic 2."""
 
 
 class RecordBatch:
-    """The batch at `position` of `buffer`, its header read once."""
+    """A view of the record batch at `position` in `buffer`, with its header fields parsed."""
 
     __slots__ = (
         "attributes",
@@ -103,12 +103,12 @@ class RecordBatch:
     base_sequence: int
     record_count: int
     length: int
-    """The whole batch in bytes, the 12 before the length field's count included."""
+    """The size of the whole batch in bytes, including the 12-byte offset and length prefix."""
     base_timestamp: int
-    """Of the first record, in ms; the delete horizon where that flag is set."""
+    """The timestamp of the first record in milliseconds, or the delete horizon if that flag is set."""
 
     def __init__(self, buffer: Buffer, position: int = 0) -> None:
-        """Raises CorruptBatch unless a whole batch of magic 2 starts at `position`."""
+        """Parse the header. Raises CorruptBatch unless a complete batch with magic 2 starts at `position`."""
         self.buffer = buffer
         self.position = position
         try:
@@ -145,12 +145,12 @@ class RecordBatch:
 
     @property
     def view(self) -> memoryview:
-        """The batch's bytes, uncopied."""
+        """A zero-copy view of the whole batch."""
         return memoryview(self.buffer)[self.position : self.position + self.length]
 
     @property
     def payload(self) -> memoryview:
-        """The records' bytes, uncopied and unopened (compressed, where `codec` says so)."""
+        """A zero-copy view of the encoded records, which are compressed if `codec` is not 0."""
         return memoryview(self.buffer)[self.position + HEADER_SIZE : self.position + self.length]
 
     @property
@@ -163,19 +163,19 @@ class RecordBatch:
 
     @property
     def last_sequence(self) -> int:
-        """Sequences wrap round to 0 after 2³¹−1."""
+        """The sequence number of the last record. Sequence numbers wrap to 0 after 2³¹−1."""
         if self.base_sequence == NO_SEQUENCE:
             return NO_SEQUENCE
         return (self.base_sequence + self.last_offset_delta) & _MAX_SEQUENCE
 
     @property
     def codec(self) -> int:
-        """A `compression.Codec`, if it is one."""
+        """The compression codec id from the attributes, which may not be a valid `compression.Codec`."""
         return self.attributes & CODEC_MASK
 
     @property
     def timestamp_type(self) -> int:
-        """0: the producer's time (CreateTime); 1: the broker's (LogAppendTime)."""
+        """The timestamp type: 0 for CreateTime, 1 for LogAppendTime."""
         return (self.attributes & APPEND_TIME_FLAG) >> 3
 
     @property
@@ -188,24 +188,23 @@ class RecordBatch:
 
     @property
     def has_producer_id(self) -> bool:
-        """Whether an idempotent or transactional producer wrote it."""
+        """Whether an idempotent or transactional producer wrote the batch."""
         return self.producer_id != NO_PRODUCER_ID
 
     @property
     def delete_horizon(self) -> int | None:
-        """When compaction may drop the batch's tombstones or markers, in ms (KIP-534)."""
+        """The time in milliseconds after which compaction may remove the batch's tombstones or markers (KIP-534)."""
         return self.base_timestamp if self.attributes & DELETE_HORIZON_FLAG else None
 
     def is_valid_crc(self) -> bool:
-        """Whether the bytes after the CRC field are those that were hashed."""
+        """Return whether the stored CRC matches the batch's contents."""
         return crc32c(self.view[ATTRIBUTES_AT:]) == self.crc
 
 
 def iterate_batches(buffer: Buffer, position: int = 0, *, torn_tail: bool = False) -> Iterator[RecordBatch]:
-    """The batches that fill `buffer` from `position` on.
+    """Yield the record batches in `buffer`, starting at `position`. Raises CorruptBatch for an invalid batch.
 
-    torn_tail: an incomplete batch at the end ends the iteration (a fetch response may be cut anywhere).
-    Raises CorruptBatch on anything else that is not a batch.
+    With `torn_tail`, an incomplete last batch ends the iteration instead, because a fetch response may end mid-batch.
     """
     end = len(buffer)
     while position < end:
@@ -217,7 +216,7 @@ def iterate_batches(buffer: Buffer, position: int = 0, *, torn_tail: bool = Fals
 
 
 def is_torn(buffer: Buffer, position: int = 0) -> bool:
-    """Whether what starts at `position` may be a batch that the buffer's end cuts off."""
+    """Return whether the batch at `position` extends beyond the end of the buffer."""
     available = len(buffer) - position
     if available < PREFIX_SIZE:
         return True
@@ -228,19 +227,19 @@ def is_torn(buffer: Buffer, position: int = 0) -> bool:
 def set_offset_and_epoch(
     buffer: bytearray | memoryview, base_offset: int, leader_epoch: int, position: int = 0
 ) -> None:
-    """Patch the batch at `position` as its leader does on append. The CRC stays valid."""
+    """Set the base offset and leader epoch of the batch at `position`, as a leader does. The CRC stays valid."""
     pack_into(">q", buffer, position, base_offset)
     pack_into(">i", buffer, position + PREFIX_SIZE, leader_epoch)
 
 
 def set_append_time(buffer: bytearray | memoryview, timestamp_ms: int, position: int = 0) -> None:
-    """Give the batch at `position` the broker's time (LogAppendTime) and the CRC that goes with it."""
+    """Set the batch at `position` to LogAppendTime with the given timestamp, and update its CRC."""
     attributes = RecordBatch(buffer, position).attributes | APPEND_TIME_FLAG
     _set_times(buffer, attributes, timestamp_ms, position)
 
 
 def set_max_timestamp(buffer: bytearray | memoryview, timestamp_ms: int, position: int = 0) -> None:
-    """Correct the batch's largest timestamp (CreateTime) and its CRC."""
+    """Set the batch at `position` to CreateTime with the given maximum timestamp, and update its CRC."""
     attributes = RecordBatch(buffer, position).attributes & ~APPEND_TIME_FLAG
     _set_times(buffer, attributes, timestamp_ms, position)
 

@@ -1,8 +1,7 @@
-"""CRC-32C, over any buffer without copying it.
+"""The CRC-32C function, which works on any buffer without copying it.
 
-Owns the way to the function: the `crc32c` package's `__init__` reads its own version through
-`importlib.metadata`, which costs a starting broker more than all of our own messages do. The extension inside
-it is loaded alone; where that fails, the package is imported as usual.
+The `crc32c` package reads its version through `importlib.metadata` on import, which slows broker startup. This module
+therefore loads only the package's C extension, and falls back to a normal import if it cannot find it.
 """
 
 from __future__ import annotations
@@ -30,4 +29,4 @@ def _load() -> Callable[[Any], int]:
 
 
 crc32c: Callable[[Any], int] = _load()
-"""The checksum of a buffer: `crc32c(buffer) -> int`."""
+"""A function that returns the CRC-32C checksum of a buffer."""

@@ -1,1 +1,1 @@
-"""The rows of the options table, a module for each subject. Data only; `options.py` puts them together."""
+"""The rows of the options table, with one module per subject."""

@@ -1,4 +1,4 @@
-"""Options of group coordination, offsets and transactions. Data only."""
+"""Options for group coordination, consumer offsets and transactions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Options of logs, their cleaning and flushing. Data only."""
+"""Options for log storage, retention, compaction and flushing."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Options of listeners, connections and requests. Data only."""
+"""Options for listeners, connections and requests."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Options of the node: its identity, roles, the metadata quorum and the controller. Data only."""
+"""Options for the node's identity and roles, the metadata quorum and the controller."""
 
 from __future__ import annotations
 

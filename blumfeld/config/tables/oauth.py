@@ -1,4 +1,4 @@
-"""Options of logins with bearer tokens (OAUTHBEARER), and of how clients among our own get theirs. Data only."""
+"""Options for validating and retrieving OAuth bearer tokens (SASL/OAUTHBEARER)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Options that Apache Kafka does not have; all begin with `blumfeld.`."""
+"""Blumfeld-specific options, whose names all begin with `blumfeld.`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Options of quotas. Data only."""
+"""Options for quota sampling windows."""
 
 from __future__ import annotations
 

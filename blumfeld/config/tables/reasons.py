@@ -1,4 +1,4 @@
-"""Why some options have no effect, for the warnings at start. Data only."""
+"""The reasons why some options have no effect, for startup warnings."""
 
 from __future__ import annotations
 
@@ -22,4 +22,4 @@ REASONS: Final = {
     "telemetry.": "client telemetry is not supported",
     "transaction.two.phase.commit.enable": "two-phase commit is not supported",
 }
-"""Why an option has no effect, by the start of its name. All other options without effect are tuning."""
+"""The reason why an option has no effect, by name prefix. Other options without effect are reported as tuning."""

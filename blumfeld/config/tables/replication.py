@@ -1,4 +1,4 @@
-"""Options of replication between brokers. Data only."""
+"""Options for replication between brokers."""
 
 from __future__ import annotations
 

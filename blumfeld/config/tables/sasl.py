@@ -1,4 +1,4 @@
-"""Options of logins by SASL. Data only."""
+"""Options for SASL authentication."""
 
 from __future__ import annotations
 

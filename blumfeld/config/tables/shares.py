@@ -1,4 +1,4 @@
-"""Options of share groups (KIP-932): their members, their deliveries, and where their state is kept. Data only."""
+"""Options for share groups and the share coordinator (KIP-932)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Options of streams groups (KIP-1071). Data only."""
+"""Options for streams groups (KIP-1071)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Options of transport security: Apache Kafka's `ssl.*`. Data only."""
+"""Options for TLS, which are Apache Kafka's `ssl.*` properties."""
 
 from __future__ import annotations
 

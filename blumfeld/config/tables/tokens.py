@@ -1,4 +1,4 @@
-"""Options of delegation tokens. Data only."""
+"""Options for delegation tokens."""
 
 from __future__ import annotations
 

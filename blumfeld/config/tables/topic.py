@@ -1,4 +1,4 @@
-"""Options of a topic, each with the broker options that give its default. Data only."""
+"""Topic options, each with the broker properties that supply its default."""
 
 from __future__ import annotations
 
