@@ -143,7 +143,8 @@ def spread(config: Config, controller_ports: Sequence[int], host: str) -> list[d
             other = taken.setdefault(endpoint.port, endpoint.name)
             if endpoint.port and other != endpoint.name:
                 allowed = (
-                    f"of ports with {len(controller_ports) - 1} free ones after each; {endpoint.port} is taken twice"
+                    f"a list whose ports are each followed by {len(controller_ports) - 1} free ports, one "
+                    f"per additional broker; port {endpoint.port} would be used twice"
                 )
                 raise ConfigError("listeners", config.text("listeners"), config.origin("listeners"), allowed)
         controller = _Address("CONTROLLER", host, controller_port)

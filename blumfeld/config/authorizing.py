@@ -42,13 +42,13 @@ def authorization(config: Config) -> Authorization | None:
         return None
     everybody = config.unknown.get(EVERYBODY, "").strip().lower() == "true"
     if name != STANDARD and not (everybody and _uses_only_acls(name, config)):
-        allowed = f"{STANDARD}: there is no other authorizer here"
+        allowed = f"{STANDARD}, which is the only supported authorizer"
         raise ConfigError(AUTHORIZER, name, config.origin(AUTHORIZER), allowed)
     given = config.unknown.get(SUPER_USERS, "")
     super_users = frozenset(filter(None, map(str.strip, given.split(";"))))
     for principal in super_users:
         if ":" not in principal:
-            allowed = "principals as User:name, separated by semicolons"
+            allowed = "a list of principals such as User:name, separated by semicolons"
             raise ConfigError(SUPER_USERS, given, config.origin(SUPER_USERS), allowed)
     return Authorization(super_users, everybody)
 
@@ -75,8 +75,8 @@ def check_authorization(config: Config, *, alone: bool) -> None:
     plain = [end.name for end in parse_listeners(config).controller if end.security_protocol == _PLAINTEXT]
     if plain:
         allowed = (
-            f"with {_ANONYMOUS} among them: the controllers reach each other by the listener {plain[0]}, where nobody"
-            " logs in, and have no ACLs before they are a quorum"
+            f"a list that includes {_ANONYMOUS}: the controllers connect to each other on the "
+            f"unauthenticated listener {plain[0]}, and no ACLs exist until they have formed a quorum"
         )
         raise ConfigError(SUPER_USERS, config.unknown.get(SUPER_USERS, ""), config.origin(SUPER_USERS), allowed)
 
@@ -85,10 +85,12 @@ def advice(config: Config) -> Iterator[str]:
     """Yield warnings about authorizer settings that are accepted but are probably mistakes."""
     name = config.str(AUTHORIZER).strip()
     if name not in ("", STANDARD):
-        yield f"{AUTHORIZER}: {name} is not here; access control lists are followed as by {STANDARD}"
+        yield f"{AUTHORIZER}: {name} is not available; ACLs are enforced as by {STANDARD}"
     if not name:
         for ignored in (SUPER_USERS, EVERYBODY):
             if ignored in config.unknown:
-                yield f"{ignored} has no effect without {AUTHORIZER}: everybody may do everything"
+                yield f"{ignored} has no effect without {AUTHORIZER}: all operations are allowed for all users"
     elif ",User:" in config.unknown.get(SUPER_USERS, ""):
-        yield f"{SUPER_USERS} are separated by semicolons: what is written there is one long name"
+        yield (
+            f"{SUPER_USERS} must be separated by semicolons; this comma-separated value is read as a single principal"
+        )

@@ -14,29 +14,29 @@ from blumfeld.config.variables import variable_of
 
 _HEAD = """# Configuration
 
-This page is made from the options table (`blumfeld/config/tables/`): `python -m blumfeld.config.document` prints it.
+This page is generated from the options table (`blumfeld/config/tables/`) by `python -m blumfeld.config.document`.
 
-Names, types, defaults and ranges are Apache Kafka 4's, but for those that begin with `blumfeld.`. Values come from
-these sources; the later wins:
+Names, types, defaults and ranges match Apache Kafka 4, except for the `blumfeld.` properties. Values come from
+these sources, and a later source overrides an earlier one:
 
 1. the defaults below,
 2. the profile (`--profile`),
-3. what a container image states as its defaults (`BLUMFELD_DEFAULT_LISTENERS` and the like),
+3. the defaults of a container image (`BLUMFELD_DEFAULT_LISTENERS` and similar variables),
 4. a properties file (`--config server.properties`; in the image also a [mounted one](containers.md#configuration)),
 5. the environment: `KAFKA_` and the name in capitals, with `.` written `_`, `_` written `__` and `-` written `___`
-   (`KAFKA_LOG_SEGMENT_BYTES`); `KAFKA_CFG_…` means the same; `KAFKA_CREATE_TOPICS` makes topics at the start,
+   (`KAFKA_LOG_SEGMENT_BYTES`); `KAFKA_CFG_…` is equivalent; `KAFKA_CREATE_TOPICS` creates topics at startup,
 6. the `--set` settings that the data directory [keeps](commands.md#what-a-data-directory-keeps) from earlier starts,
-7. the command line (`--port`, `--data`, `--brokers`, and over these `--set log.segment.bytes=1048576`),
+7. the command line (`--port`, `--data`, `--brokers`, and `--set log.segment.bytes=1048576`, which overrides them),
 8. dynamic configs of the cluster, then of the broker, set by AlterConfigs.
 
-`blumfeld config` with the options of `blumfeld up` shows what that would use, and the source of each value. Where only
-`advertised.listeners` is given, the broker listens on their ports: on every interface, but on `localhost` alone where
-they name nothing else and no image says otherwise. With `--brokers N`, addresses are those of the first broker and each
-next one's ports are higher by one; `log.dirs` holds a directory for each.
+`blumfeld config` takes the options of `blumfeld up` and shows each effective value and its source. If only
+`advertised.listeners` is set, the broker listens on those ports on all interfaces. Outside a container image, it
+binds only loopback if all advertised hosts are loopback. With `--brokers N`, the addresses apply to the first broker,
+each further broker uses the next higher ports, and `log.dirs` contains one directory per broker.
 
-A property that is not known here is accepted with a warning. A value that is not allowed, by itself or beside others,
-stops the start with an error that names the property, the value, its source and what is allowed: what Apache Kafka
-refuses is refused. A file may be in UTF-8, UTF-16 or Latin-1, with the lines that `java.util.Properties` reads. Values
+An unknown property is accepted with a warning. A value that is invalid, or that conflicts with another property,
+fails startup, as it does in Apache Kafka. The error names the property, the value, its source and the allowed
+values. A properties file uses the syntax of `java.util.Properties` and may be in UTF-8, UTF-16 or Latin-1. Values
 may come from [config providers](security.md#secrets-from-variables-and-files), such as `${env:PASSWORD}`.
 
 A property marked † is validated, so that an existing file works, but it has no effect. The log has a warning for each
@@ -48,12 +48,12 @@ backslash, `\\n` in PEM, `\\\\w` for `\\w` in a mapping rule. Backslashes stay a
 JAAS configuration that is already valid, and in a value that has `\\w` or `\\,` and no doubled backslash. A listener
 name from `KAFKA_LISTENER_SECURITY_PROTOCOL_MAP` keeps its underscores, and so do `SASL_SSL` and `SASL_PLAINTEXT`.
 
-*Change* says whether a running broker's value can be altered: for one broker, for all (cluster), or not at all (–).
+The *change* column shows whether a property can be changed at runtime: per broker, cluster-wide, or not at all (–).
 """
 
 _PROFILES = """## Profiles
 
-`dev` is what `blumfeld up` takes, `test` the fixture, `durable` the container image, `none` is Apache Kafka's bare
+`blumfeld up` uses `dev`, the test fixture uses `test`, and the container image uses `durable`. `none` keeps Kafka's
 defaults. The replication factors below apply to three or more brokers. With fewer, they
 [follow the number of brokers](coordinator.md#replication-of-internal-topics); `blumfeld config` shows the minimum.
 
@@ -66,7 +66,9 @@ def markdown() -> str:
     """Return the configuration reference page as Markdown."""
     parts = [_HEAD, _PROFILES + _profile_table()]
     parts += [f"## {title}\n\n" + _broker_table(options) for title, options in SECTIONS.items()]
-    parts.append("## Topics\n\nA topic without a value of its own takes the broker's.\n\n" + _topic_table())
+    parts.append(
+        "## Topics\n\nA topic uses the value of the broker property unless it overrides it.\n\n" + _topic_table()
+    )
     return "\n".join(parts)
 
 
@@ -81,7 +83,7 @@ def _profile_table() -> str:
 
 
 def _broker_table(options: tuple[Option, ...]) -> str:
-    lines = ["| property | type | default | allowed | change | |", "|---|---|---|---|---|---|"]
+    lines = ["| property | type | default | allowed | change | description |", "|---|---|---|---|---|---|"]
     lines += [
         f"| `{option.name}`{_mark(option)} | {option.type.name.lower()} | {_default(option)} | {_allowed(option)} "
         f"| {_CHANGE[option.dynamic]} | {option.text} |"
@@ -91,7 +93,7 @@ def _broker_table(options: tuple[Option, ...]) -> str:
 
 
 def _topic_table() -> str:
-    lines = ["| property | type | default | allowed | broker's property | |", "|---|---|---|---|---|---|"]
+    lines = ["| property | type | default | allowed | broker property | description |", "|---|---|---|---|---|---|"]
     for name in sorted(TOPIC_OPTIONS):
         option = TOPIC_OPTIONS[name]
         synonyms = ", ".join(f"`{synonym}`" for synonym, _ in option.synonyms) or _DASH
@@ -125,7 +127,7 @@ def describe_option(option: Option) -> str:
         f"  environment: {variable_of(option.name)}",
     ]
     if not option.effect:
-        lines.append("  known, but nothing here depends on it")
+        lines.append("  This property is accepted but has no effect.")
     return "\n".join(lines)
 
 

@@ -19,7 +19,7 @@ def milliseconds(text: str) -> int:
     """Parse an ISO 8601 duration into milliseconds. Raises ValueError if it is malformed or negative."""
     found = _DURATION.fullmatch(text)
     if found is None or any(len(part or "") > _LONGEST_DIGITS for part in found.groups()):
-        raise ValueError(f"{text!r} is no duration like P1DT2H3M4.5S")
+        raise ValueError(f"{text!r} is not an ISO 8601 duration such as P1DT2H3M4.5S")
     days, hours, minutes = (int(found[name] or 0) for name in ("days", "hours", "minutes"))
     whole, _, fraction = (found["seconds"] or "0").replace(",", ".").partition(".")
     thousandths = int((fraction + "000")[:3])
@@ -48,4 +48,4 @@ def duration(text: str) -> int:
     try:
         return milliseconds(iso)
     except ValueError:
-        raise ValueError(f"{text!r} is not written as PT1H30M, P7D or 90m") from None
+        raise ValueError(f"{text!r} is not a duration such as PT1H30M, P7D or 90m") from None

@@ -87,7 +87,7 @@ def parse_listeners(config: Config) -> Listeners:
     for name in controller_names:
         if "controller" in roles and config.is_given("listeners") and name not in names:
             raise _wrong(
-                config, "controller.listener.names", f"among the names in listeners: {', '.join(sorted(names))}"
+                config, "controller.listener.names", f"a subset of the names in listeners: {', '.join(sorted(names))}"
             )
     controller = tuple(endpoint for endpoint in bound if endpoint.name in controller_names)
     broker = tuple(endpoint for endpoint in bound if endpoint.name not in controller_names)
@@ -95,9 +95,9 @@ def parse_listeners(config: Config) -> Listeners:
         advertised = _advertised(config, protocols, controller)
         return Listeners((), controller, {}, None, _preferring(advertised, controller))
     if not broker:
-        raise _wrong(config, "listeners", "with at least one listener that is not in controller.listener.names")
+        raise _wrong(config, "listeners", "a list with at least one listener that is not in controller.listener.names")
     if "controller" not in roles and controller:
-        raise _wrong(config, "listeners", "without controller listeners where process.roles is broker alone")
+        raise _wrong(config, "listeners", "a list without controller listeners, because process.roles is broker only")
     advertised = _advertised(config, protocols, (*broker, *controller))
     to_clients = {name: endpoint for name, endpoint in advertised.items() if name not in controller_names}
     return Listeners(broker, controller, to_clients, _inter_broker(config, broker), _preferring(advertised, controller))
@@ -133,7 +133,11 @@ def _endpoints(config: Config, name: str, protocols: dict[str, str]) -> list[End
         if not separator or not listener or port is None:
             raise _wrong(config, name, _ADDRESS)
         if listener not in protocols:
-            raise _wrong(config, name, f"of names in listener.security.protocol.map: {', '.join(sorted(protocols))}")
+            raise _wrong(
+                config,
+                name,
+                f"a list of listeners named in listener.security.protocol.map: {', '.join(sorted(protocols))}",
+            )
         endpoints.append(Endpoint(listener, host, port, protocols[listener]))
     return endpoints
 
@@ -151,7 +155,7 @@ def split_address(text: str) -> tuple[str, int | None]:
 def _check_names(config: Config, endpoints: list[Endpoint]) -> None:
     names = [endpoint.name for endpoint in endpoints]
     if len(set(names)) < len(names):
-        raise _wrong(config, "listeners", "of distinct names")
+        raise _wrong(config, "listeners", "a list of listeners with distinct names")
 
 
 def _check_ports(config: Config, endpoints: list[Endpoint]) -> None:
@@ -161,7 +165,7 @@ def _check_ports(config: Config, endpoints: list[Endpoint]) -> None:
         is_v6 = ":" in endpoint.host
         kinds = seen.setdefault(endpoint.port, set())
         if endpoint.port != 0 and kinds and (is_v6 in kinds):
-            raise _wrong(config, "listeners", "of distinct ports")
+            raise _wrong(config, "listeners", "a list of listeners with distinct ports")
         kinds.add(is_v6)
 
 
@@ -173,13 +177,16 @@ def _advertised(config: Config, protocols: dict[str, str], listeners: tuple[Endp
         if not endpoint.host and endpoint.port == bound.get(endpoint.name):
             continue  # equivalent to not advertising this listener
         if endpoint.name not in bound:
-            raise _wrong(config, name, f"of names in listeners: {', '.join(sorted(bound))}")
+            raise _wrong(config, name, f"a list of listeners named in listeners: {', '.join(sorted(bound))}")
         if is_every_address(endpoint.host):
             raise _wrong(
-                config, name, "addresses that clients can connect to; 0.0.0.0 is not, nor another port without a host"
+                config,
+                name,
+                "a list of addresses that clients can connect to, which excludes 0.0.0.0 and an empty host "
+                "with a different port",
             )
         if endpoint.name in advertised:
-            raise _wrong(config, name, "of distinct names")
+            raise _wrong(config, name, "a list of listeners with distinct names")
         advertised[endpoint.name] = endpoint
     return advertised
 
@@ -189,10 +196,14 @@ def _inter_broker(config: Config, broker: tuple[Endpoint, ...]) -> str:
     wanted = config.optional_str(name)
     if wanted is not None:
         if config.is_given("security.inter.broker.protocol"):
-            raise _wrong(config, name, "set alone: security.inter.broker.protocol names the listener too")
+            raise _wrong(
+                config,
+                name,
+                "unset if security.inter.broker.protocol is set, because both select the inter-broker listener",
+            )
         if all(endpoint.name != wanted.upper() for endpoint in broker):
             names = ", ".join(endpoint.name for endpoint in broker)
-            raise _wrong(config, name, f"the name of a listener of the broker: {names}")
+            raise _wrong(config, name, f"the name of one of the broker's listeners: {names}")
         return wanted.upper()
     protocol = config.str("security.inter.broker.protocol")
     for endpoint in broker:
@@ -201,7 +212,7 @@ def _inter_broker(config: Config, broker: tuple[Endpoint, ...]) -> str:
     for endpoint in broker:
         if endpoint.security_protocol == protocol:
             return endpoint.name
-    raise _wrong(config, "security.inter.broker.protocol", "the security protocol of a listener of the broker")
+    raise _wrong(config, "security.inter.broker.protocol", "the security protocol of one of the broker's listeners")
 
 
 def check_roles(config: Config, node_id: int) -> None:
@@ -216,16 +227,20 @@ def check_roles(config: Config, node_id: int) -> None:
             raise _wrong(
                 config,
                 "process.roles",
-                "broker alone where controller.quorum.bootstrap.servers or controller.quorum.voters say where the"
-                " controllers are",
+                "broker,controller, unless controller.quorum.bootstrap.servers or controller.quorum.voters "
+                "gives the addresses of the controllers",
             )
         if node_id in voters:
             raise _wrong(
-                config, "controller.quorum.voters", f"without node {node_id} where its process.roles is broker alone"
+                config,
+                "controller.quorum.voters",
+                f"a list without node {node_id}, because its process.roles is broker only",
             )
     elif voters and node_id not in voters:
         raise _wrong(
-            config, "controller.quorum.voters", f"with node {node_id}, since its process.roles contains controller"
+            config,
+            "controller.quorum.voters",
+            f"a list that includes node {node_id}, because its process.roles contains controller",
         )
 
 

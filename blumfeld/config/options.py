@@ -26,10 +26,10 @@ from blumfeld.config.values import HIDDEN, Option, index
 
 SECTIONS: dict[str, tuple[Option, ...]] = {
     "Node and controller": node.OPTIONS,
-    "Listeners, connections, requests": network.OPTIONS,
+    "Listeners, connections and requests": network.OPTIONS,
     "Transport security (TLS)": tls.OPTIONS,
-    "Logins (SASL)": sasl.OPTIONS,
-    "Logins with bearer tokens": oauth.OPTIONS,
+    "Authentication (SASL)": sasl.OPTIONS,
+    "OAuth authentication (OAUTHBEARER)": oauth.OPTIONS,
     "Logs": log.OPTIONS,
     "Replication": replication.OPTIONS,
     "Groups and transactions": groups.OPTIONS,
@@ -37,7 +37,7 @@ SECTIONS: dict[str, tuple[Option, ...]] = {
     "Streams groups": streams.OPTIONS,
     "Delegation tokens": tokens.OPTIONS,
     "Quotas": quotas.OPTIONS,
-    "Blumfeld's own": own.OPTIONS,
+    "Blumfeld-specific properties": own.OPTIONS,
 }
 """The broker options by section, in the order of the reference page."""
 

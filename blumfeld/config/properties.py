@@ -26,14 +26,16 @@ def parse_properties(content: bytes, source: str = "properties file") -> dict[st
     properties = {}
     for number, line in _logical_lines(decode(content)):
         match = _ENTRY.fullmatch(line)
-        assert match is not None, "every line is a name and a value, if empty ones"
+        assert match is not None, "every line matches, because the name and the value may be empty"
         name, value = match.groups()
         try:
             properties[unescape(name)] = unescape(value)
         except ValueError:
             from blumfeld.config.options import shown
 
-            allowed = r"written with \\ or / for a backslash: \u begins the four hexadecimal digits of a character"
+            allowed = (
+                r"written with \\ or / instead of a single backslash, because \u starts a four-digit Unicode escape"
+            )
             raise ConfigError(name, shown(name, value), f"{source}, line {number}", allowed) from None
     return properties
 

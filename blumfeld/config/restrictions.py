@@ -20,7 +20,7 @@ POLICIES: Final = ("create.topic.policy.class.name", "alter.config.policy.class.
 """Classes that reject requests. The last one is Confluent's."""
 BUILDER: Final = "principal.builder.class"
 CLIENT_AUTH: Final = "ssl.client.auth"
-_JAVA: Final = "Java's classes cannot be loaded here"
+_JAVA: Final = "Java classes cannot be loaded"
 
 
 def check_restrictions(config: Config) -> None:
@@ -49,7 +49,9 @@ def declared_listeners(config: Config) -> set[str]:
 def _check_listener(own: Config, endpoint: Endpoint) -> None:
     is_secured = endpoint.security_protocol != "PLAINTEXT"
     if _is_custom(own, BUILDER) and (is_secured or own.str("authorizer.class.name")):
-        raise _error(own, BUILDER, f"left out: {_JAVA}. ssl.principal.mapping.rules make names of certificates")
+        raise _error(
+            own, BUILDER, f"removed: {_JAVA}. Use ssl.principal.mapping.rules to map certificates to principals"
+        )
     if is_secured and _is_custom(own, "security.providers"):
         allowed = f"removed: {_JAVA}, so the provider would not authenticate clients of listener {endpoint.name}"
         raise _error(own, "security.providers", allowed)

@@ -84,8 +84,8 @@ def advice(config: Config) -> Iterator[str]:
     interval, session = config.int("broker.heartbeat.interval.ms"), config.int("broker.session.timeout.ms")
     if interval * 2 > session:
         yield (
-            f"broker.heartbeat.interval.ms, {interval}, should be at most half of broker.session.timeout.ms, {session}:"
-            " a broker whose heartbeat is late is fenced"
+            f"broker.heartbeat.interval.ms ({interval}) should be at most half of broker.session.timeout.ms "
+            f"({session}); otherwise one late heartbeat can get the broker fenced"
         )
 
 
@@ -115,7 +115,7 @@ def _cleaner_memory(config: Config) -> Iterator[ConfigError]:
         yield _refusal(
             config,
             "log.cleaner.dedupe.buffer.size",
-            f"more than {_CLEANER_MEMORY} for each of log.cleaner.threads, {threads}",
+            f"more than {_CLEANER_MEMORY} bytes per cleaner thread (log.cleaner.threads is {threads})",
         )
 
 
@@ -127,9 +127,7 @@ def _queued_bytes(config: Config) -> Iterator[ConfigError]:
 
 def _connections_per_address(config: Config) -> Iterator[ConfigError]:
     if config.int("max.connections.per.ip") == 0 and not config.str("max.connections.per.ip.overrides"):
-        yield _refusal(
-            config, "max.connections.per.ip", "at least 1 where max.connections.per.ip.overrides has no exceptions"
-        )
+        yield _refusal(config, "max.connections.per.ip", "at least 1 unless max.connections.per.ip.overrides is set")
 
 
 def _idle_connections(config: Config) -> Iterator[ConfigError]:
@@ -143,15 +141,15 @@ def _cordoned_directories(config: Config) -> Iterator[ConfigError]:
     cordoned = config.list(name)
     if "*" in cordoned:
         if len(cordoned) > 1:
-            yield _refusal(config, name, "* alone, or directories of log.dirs")
+            yield _refusal(config, name, "either * or a list of directories from log.dirs")
     elif "broker" in config.list("process.roles") and not set(cordoned) <= set(config.log_dirs):
-        yield _refusal(config, name, f"of directories in log.dirs: {', '.join(config.log_dirs)}")
+        yield _refusal(config, name, f"a subset of the directories in log.dirs: {', '.join(config.log_dirs)}")
 
 
 def _group_protocols(config: Config) -> Iterator[ConfigError]:
     name = "group.coordinator.rebalance.protocols"
     if "classic" not in config.list(name):
-        yield _refusal(config, name, "with classic among them")
+        yield _refusal(config, name, "a list that includes classic")
 
 
 def _ids(config: Config) -> Iterator[ConfigError]:
@@ -160,7 +158,7 @@ def _ids(config: Config) -> Iterator[ConfigError]:
         config.is_given(old) and config.is_given(new) and "cluster plan" not in (config.origin(old), config.origin(new))
     )
     if both and config[old] != config[new]:
-        yield _refusal(config, old, f"the same as {new}, {config.text(new)}, or left out")
+        yield _refusal(config, old, f"the same as {new}, {config.text(new)}, or unset")
 
 
 def _early_listeners(config: Config) -> Iterator[ConfigError]:
@@ -168,13 +166,13 @@ def _early_listeners(config: Config) -> Iterator[ConfigError]:
     names = {text.partition("://")[0].strip().upper() for text in config.list("listeners")}
     names.update(config.list("controller.listener.names"))
     if not names.issuperset(config.list(name)):
-        yield _refusal(config, name, f"of names in listeners: {', '.join(sorted(names))}")
+        yield _refusal(config, name, f"a subset of the names in listeners: {', '.join(sorted(names))}")
 
 
 def _joining_controllers(config: Config) -> Iterator[ConfigError]:
     name = "controller.quorum.auto.join.enable"
     if config.bool(name) and "controller" not in config.list("process.roles"):
-        yield _refusal(config, name, "false where process.roles is broker alone")
+        yield _refusal(config, name, "false, because process.roles is broker only")
 
 
 def _dynamic_security(config: Config) -> Iterator[ConfigError]:

@@ -116,7 +116,7 @@ class Config(Mapping[str, Value]):
             self._warnings = [warning for layer in self._layers for warning in layer.warnings]
             self._warnings += [_unknown(name, origin) for name, origin in unknown if not is_known(name)]
             self._warnings += [
-                f"{name} ({setting.origin}) has a value with `#` in it: {OWN_LINE}"
+                f"{name} ({setting.origin}) has a value that contains `#`: {OWN_LINE}"
                 for name, (setting, *_) in self._settings.items()
                 if has_comment_behind(setting.text)
             ]
@@ -136,7 +136,7 @@ class Config(Mapping[str, Value]):
     def int(self, name: _Str) -> _Int:
         """Return the value of an integer option, which must not be None."""
         value = self._values[name]
-        assert isinstance(value, _INT), f"{name} is no whole number"
+        assert isinstance(value, _INT), f"{name} is not an integer"
         return value
 
     long = short = int  # noqa: A003  aliases for Kafka's type names
@@ -144,19 +144,19 @@ class Config(Mapping[str, Value]):
     def double(self, name: _Str) -> float:
         """Return the value of a floating-point option, which must not be None."""
         value = self._values[name]
-        assert isinstance(value, float), f"{name} is no number"
+        assert isinstance(value, float), f"{name} is not a floating-point number"
         return value
 
     def bool(self, name: _Str) -> _Bool:
         """Return the value of a boolean option."""
         value = self._values[name]
-        assert isinstance(value, _BOOL), f"{name} is not true or false"
+        assert isinstance(value, _BOOL), f"{name} is not a boolean"
         return value
 
     def str(self, name: _Str) -> _Str:
         """Return the value of a string option, which must not be None."""
         value = self._values[name]
-        assert isinstance(value, _STR), f"{name} is no text"
+        assert isinstance(value, _STR), f"{name} is not a string"
         return value
 
     def optional_int(self, name: _Str) -> _Int | None:
@@ -170,7 +170,7 @@ class Config(Mapping[str, Value]):
     def list(self, name: _Str) -> list[_Str]:
         """Return the value of a list option, or an empty list if it is unset."""
         value = self._values[name]
-        assert value is None or isinstance(value, _LIST), f"{name} is no list"
+        assert value is None or isinstance(value, _LIST), f"{name} is not a list"
         return [] if value is None else value
 
     # The sources of values.
@@ -294,7 +294,7 @@ def _unknown(name: str, origin: str) -> str:
 
     close = get_close_matches(name, BROKER_OPTIONS, n=1, cutoff=0.85)
     hint = f"; did you mean {close[0]}?" if close else ""
-    return f"{name} ({origin}) is not known here and has no effect{hint}"
+    return f"{name} ({origin}) is not a known property and has no effect{hint}"
 
 
 def load(

@@ -53,15 +53,20 @@ def advice(config: Config) -> Iterator[str]:
     own = _said(config, "log.dir")
     if own is not None and config.is_given("log.dirs") and is_proposed(config.origin("log.dirs")):
         yield (
-            f"log.dir={own.text} ({own.origin}) has no effect: data are in {config.text('log.dirs')} already."
-            " Name the directory that you want in log.dirs"
+            f"log.dir={own.text} ({own.origin}) has no effect, because log.dirs is already "
+            f"{config.text('log.dirs')}. Set log.dirs instead"
         )
     for name in OF_INTERNAL_TOPICS:
         if config.int(name) < SMALLEST_SEGMENT_BYTES:
-            yield f"{name}={config.text(name)} is less than a topic may have: it is made with {SMALLEST_SEGMENT_BYTES}"
+            yield (
+                f"{name}={config.text(name)} is below the minimum segment size; the topic is created with "
+                f"{SMALLEST_SEGMENT_BYTES}"
+            )
     for directory in config.log_dirs:
         if directory[:1].isalpha() and directory[1:2] == ":":
-            yield f"{directory} is no drive here, but a directory with that name: write the path as /path/to/data"
+            yield (
+                f"{directory} is treated as a directory name, not as a Windows drive; write the path as /path/to/data"
+            )
 
 
 def _check_zookeeper(config: Config, *, alone: bool) -> None:
@@ -83,15 +88,15 @@ def _check_zookeeper(config: Config, *, alone: bool) -> None:
         "listeners": f"{clients},CONTROLLER://:9093",
         "controller.listener.names": "CONTROLLER",
     }
-    why = f"nodes keep the metadata themselves, and {_ROLES} is missing"
+    why = f"ZooKeeper is not supported, and {_ROLES} is missing"
     if sign:
-        why += f"; {sign} speaks of several, which find each other by controller.quorum.voters, the same for each"
+        why += f"; {sign} suggests several brokers, which must all have the same controller.quorum.voters"
         lines["controller.quorum.voters"] = "1@HOST:9093,2@HOST:9093,…"
     written = "\n  ".join(f"{variable_of(name) if is_variable else name}={text}" for name, text in lines.items())
     allowed = (
-        f"replaced: as in Apache Kafka since 4.0, {why}. Write instead of"
-        f" {'the variables' if is_variable else 'the lines'} that begin with"
-        f" {variable_of('zookeeper') if is_variable else 'zookeeper'}:\n  {written}"
+        f"replaced: as in Apache Kafka since 4.0, {why}. Replace "
+        f"{'the variables' if is_variable else 'the lines'} that begin with "
+        f"{variable_of('zookeeper') if is_variable else 'zookeeper'} with:\n  {written}"
     )
     raise ConfigError(_ZOOKEEPER, config.unknown.get(_ZOOKEEPER), layer.origin, allowed)
 

@@ -15,7 +15,7 @@ Value: TypeAlias = bool | int | float | str | list[str] | None
 
 HIDDEN = "[hidden]"
 """The text that is displayed instead of a sensitive value."""
-OWN_LINE = "a comment needs a line of its own"
+OWN_LINE = "a comment must be on its own line"
 
 
 class Type(IntEnum):
@@ -125,7 +125,7 @@ class Option(NamedTuple):
             return str(self.valid)
         kind = _KINDS[self.type]
         if isinstance(self.valid, Members):
-            kind += " without empty members"
+            kind += " without empty elements"
         return ", ".join(part for part in (kind, str(self.valid or "")) if part)
 
 
@@ -143,7 +143,7 @@ class ConfigError(ValueError):
 
 _KINDS = {
     Type.BOOLEAN: "true or false",
-    Type.STRING: "a text",
+    Type.STRING: "a string",
     Type.INT: "a whole number",
     Type.SHORT: "a whole number",
     Type.LONG: "a whole number",

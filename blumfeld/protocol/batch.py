@@ -131,11 +131,11 @@ class RecordBatch:
             raise _why_not_a_header(buffer, position) from None
         self.length = length = length + PREFIX_SIZE
         if self.magic != MAGIC:
-            raise UnsupportedMagic(f"record format {self.magic}, only {MAGIC} is supported")
+            raise UnsupportedMagic(f"record format {self.magic} is not supported; only format {MAGIC} is")
         if length < HEADER_SIZE:
             raise CorruptBatch(f"a batch of {length} bytes is shorter than its header")
         if length > len(buffer) - position:
-            raise CorruptBatch(f"a batch of {length} bytes, of which {len(buffer) - position} are there")
+            raise CorruptBatch(f"a batch of {length} bytes is truncated to {len(buffer) - position} bytes")
 
     def __repr__(self) -> str:
         return (
@@ -254,5 +254,7 @@ def _set_times(buffer: bytearray | memoryview, attributes: int, timestamp_ms: in
 def _why_not_a_header(buffer: Buffer, position: int) -> CorruptBatch:
     available = len(buffer) - position
     if available > _MAGIC_AT and buffer[position + _MAGIC_AT] != MAGIC:
-        return UnsupportedMagic(f"record format {buffer[position + _MAGIC_AT]}, only {MAGIC} is supported")
-    return CorruptBatch(f"{available} bytes are too few for a batch")
+        return UnsupportedMagic(
+            f"record format {buffer[position + _MAGIC_AT]} is not supported; only format {MAGIC} is"
+        )
+    return CorruptBatch(f"{available} bytes are too few for a batch header")

@@ -12,80 +12,84 @@ OPTIONS = (
         "blumfeld.memory.max.bytes",
         Type.LONG,
         1 << 30,
-        "The most that a broker without a data directory keeps in memory; further appends are refused. -1: no bound.",
+        "The maximum amount of data that a broker without a data directory keeps in memory. Further "
+        "appends are rejected; -1 means no limit.",
         Between(1, also=-1),
     ),
     Option(
         "blumfeld.max.open.files",
         Type.INT,
         16_384,
-        "How many segment files a broker holds open at once; the ones not used for longest are closed.",
+        "The maximum number of segment files that a broker keeps open. The least recently used files are closed first.",
         Between(64),
     ),
     Option(
         "blumfeld.max.decompressed.bytes",
         Type.INT,
         64 << 20,
-        "The most that one compressed batch may become where it has to be opened.",
+        "The maximum size of a compressed batch after the broker decompresses it.",
         Between(1 << 20),
     ),
     Option(
         "blumfeld.create.topics",
         Type.LIST,
         [],
-        "Topics to make at the start, as name:partitions:replicas[:cleanup policy],… (KAFKA_CREATE_TOPICS).",
+        "The topics to create at startup, as a comma-separated list of name:partitions:replicas[:cleanup "
+        "policy] (KAFKA_CREATE_TOPICS).",
     ),
     Option(
         "blumfeld.tls.check.dates",
         Type.BOOLEAN,
         True,
-        "Whether a client refuses a server whose certificate has expired. False is for tests of what others do then.",
+        "Whether a client rejects a server with an expired certificate. Disable it only to test how other "
+        "clients handle such a server.",
     ),
     Option(
         "blumfeld.oauth.token",
         Type.PASSWORD,
         None,
-        "The bearer token with which a client logs in, or a broker at others; commands take $BLUMFELD_TOKEN.",
+        "The bearer token with which a client or broker authenticates. Commands also read it from $BLUMFELD_TOKEN.",
     ),
     Option(
         "blumfeld.create.users",
         Type.PASSWORD,
         None,
-        "SCRAM users that a new cluster begins with, each in a line, as for `blumfeld format --add-scram`.",
+        "The initial SCRAM users of a new cluster, one per line, in the syntax of `blumfeld format --add-scram`.",
     ),
     Option(
         "blumfeld.create.acls",
         Type.STRING,
         None,
-        "Access control lists that a new cluster begins with: lines of `blumfeld acls > FILE`, without the header.",
+        "The initial ACLs of a new cluster, in the output format of `blumfeld acls > FILE` without the header line.",
     ),
     Option(
         "blumfeld.initial.controllers",
         Type.STRING,
         None,
-        "The first voters of a new quorum, as id@host:port:directory-id,… (like `blumfeld format"
-        " --initial-controllers`). Ignored once the node is formatted.",
+        "The initial voters of a new quorum, as a comma-separated list of id@host:port:directory-id (like "
+        "`blumfeld format --initial-controllers`). It is ignored once the node is formatted.",
     ),
     Option(
         "blumfeld.as.version",
         Type.STRING,
         None,
-        "Offer clients only the API versions and features of this Apache Kafka release (--as-version).",
+        "The Apache Kafka release whose API versions and features are offered to clients (--as-version).",
         OneOf(KAFKA_RELEASES),
     ),
     Option(
         "blumfeld.control.port",
         Type.INT,
         -1,
-        "The loopback port by which tests control the broker: faults, clock, snapshots. 0: any free port; -1: off.",
+        "The loopback port of the control API, through which tests manage faults, the clock and snapshots. "
+        "0 selects a free port, and -1 disables it.",
         Between(0, 65_535, -1),
     ),
     Option(
         "blumfeld.metrics.port",
         Type.STRING,
         None,
-        "Where Prometheus reads metrics: a port of loopback, or HOST:PORT; 0: any free one. Of several brokers that"
-        " `blumfeld up` starts, each next one has the next port.",
+        "The Prometheus metrics endpoint, as a loopback port or HOST:PORT; 0 selects a free port. When "
+        "`blumfeld up` starts several brokers, they use consecutive ports.",
     ),
 )
 

@@ -8,7 +8,7 @@ NO_JAVA: Final = "Java classes cannot be loaded"
 _TIERED: Final = "tiered storage is not supported, so all data stays on the local disks"
 REASONS: Final = {
     "client.quota.callback.class": f"{NO_JAVA}; set quotas with `blumfeld quotas`",
-    "controlled.shutdown.enable": "a broker always hands over its partitions when it stops",
+    "controlled.shutdown.enable": "a broker always transfers its partition leadership before it shuts down",
     "early.start.listeners": "client listeners serve requests only when the broker is ready",
     "log.local.retention.": _TIERED,
     "metric.reporters": f"{NO_JAVA}; set blumfeld.metrics.port for Prometheus metrics",

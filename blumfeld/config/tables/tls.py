@@ -5,167 +5,174 @@ from __future__ import annotations
 from blumfeld.config.values import Dynamic, Members, OneOf, Option, Type
 
 _PER_BROKER = Dynamic.PER_BROKER
-_STORES = "PEM, PKCS12 or JKS; today's keytool writes PKCS12 into either of these"
+_STORES = (
+    "PEM, PKCS12 or JKS. A PKCS12 file, which current versions of keytool write by default, is also accepted as JKS"
+)
 
 OPTIONS = (
     Option(
         "ssl.client.auth",
         Type.STRING,
         "none",
-        "Whether clients show a certificate. On a SASL_SSL listener it counts only with the listener's prefix.",
+        "Whether clients must present a certificate. On a SASL_SSL listener, it applies only if it is set "
+        "with the listener's prefix.",
         OneOf(("required", "requested", "none")),
     ),
     Option(
         "ssl.keystore.type",
         Type.STRING,
         "JKS",
-        f"What the key store is: {_STORES}.",
+        f"The format of the key store: {_STORES}.",
         dynamic=_PER_BROKER,
     ),
     Option(
         "ssl.keystore.location",
         Type.STRING,
         None,
-        "The file with the private key and its certificates. When it changes, the next connection has it.",
+        "The key store file, with the private key and its certificate chain. Changes to the file apply to "
+        "new connections.",
         dynamic=_PER_BROKER,
     ),
     Option(
         "ssl.keystore.password",
         Type.PASSWORD,
         None,
-        "The password of the key store; PEM has none.",
+        "The password of the key store. A PEM key store has no password.",
         dynamic=_PER_BROKER,
     ),
     Option(
         "ssl.key.password",
         Type.PASSWORD,
         None,
-        "The password of the private key; without it, the key store's.",
+        "The password of the private key. If it is not set, the key store's password is used.",
         dynamic=_PER_BROKER,
     ),
     Option(
         "ssl.keystore.key",
         Type.PASSWORD,
         None,
-        "The private key itself, as PEM, in place of a file.",
+        "The private key in PEM format, as an alternative to a key store file.",
         dynamic=_PER_BROKER,
     ),
     Option(
         "ssl.keystore.certificate.chain",
         Type.PASSWORD,
         None,
-        "The certificates for ssl.keystore.key, as PEM, the key's own first.",
+        "The certificate chain for ssl.keystore.key in PEM format, starting with the key's own certificate.",
         dynamic=_PER_BROKER,
     ),
     Option(
         "ssl.truststore.type",
         Type.STRING,
         "JKS",
-        f"What the trust store is: {_STORES}.",
+        f"The format of the trust store: {_STORES}.",
         dynamic=_PER_BROKER,
     ),
     Option(
         "ssl.truststore.location",
         Type.STRING,
         None,
-        "The file with the certificates that others are trusted by; without it, those of the system.",
+        "The trust store file, with the trusted certificates. If it is not set, the system's certificates are used.",
         dynamic=_PER_BROKER,
     ),
     Option(
         "ssl.truststore.password",
         Type.PASSWORD,
         None,
-        "The password of the trust store; PEM has none.",
+        "The password of the trust store. A PEM trust store has no password.",
         dynamic=_PER_BROKER,
     ),
     Option(
         "ssl.truststore.certificates",
         Type.PASSWORD,
         None,
-        "Trusted certificates themselves, as PEM, in place of a file.",
+        "The trusted certificates in PEM format, as an alternative to a trust store file.",
         dynamic=_PER_BROKER,
     ),
     Option(
         "ssl.protocol",
         Type.STRING,
         "TLSv1.3",
-        "The newest protocol that this node speaks as a client.",
+        "The highest TLS version that this node uses for outgoing connections.",
     ),
     Option(
         "ssl.enabled.protocols",
         Type.LIST,
         ["TLSv1.2", "TLSv1.3"],
-        "The protocols that are spoken.",
+        "The TLS versions that are enabled.",
         Members(),
     ),
     Option(
         "ssl.cipher.suites",
         Type.LIST,
         [],
-        "The cipher suites that are allowed, by Java's names; without any, those that OpenSSL thinks safe.",
+        "The allowed cipher suites, by their Java names. If the list is empty, OpenSSL's defaults are used.",
         Members(),
     ),
     Option(
         "ssl.endpoint.identification.algorithm",
         Type.STRING,
         "https",
-        "Whether a server's certificate must be for the name that was dialled: with https it must, empty it need not.",
+        "Whether a server's certificate must match its host name: https enables the check, and an empty "
+        "value disables it.",
     ),
     Option(
         "ssl.principal.mapping.rules",
         Type.STRING,
         "DEFAULT",
-        "How a client's distinguished name becomes the name of its user: RULE:pattern/replacement/[LU],… or DEFAULT.",
+        "The rules that map a client certificate's distinguished name to a user name, as a comma-separated "
+        "list of RULE:pattern/replacement/[LU] or DEFAULT.",
     ),
     Option(
         "principal.builder.class",
         Type.CLASS,
         "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder",
-        "Java's class that names users. One of one's own is refused where clients have certificates or log in.",
+        "The Java class that builds principals. Startup fails if a custom class is set and TLS, SASL or an "
+        "authorizer is used.",
     ),
     Option(
         "ssl.allow.dn.changes",
         Type.BOOLEAN,
         False,
-        "Whether a key store that is altered while the broker runs may be for another distinguished name.",
+        "Whether a dynamic key store update may change the certificate's distinguished name.",
     ),
     Option(
         "ssl.allow.san.changes",
         Type.BOOLEAN,
         False,
-        "Whether a key store that is altered while the broker runs may lack names that the one before was for.",
+        "Whether a dynamic key store update may remove subject alternative names from the certificate.",
     ),
     Option(
         "ssl.provider",
         Type.STRING,
         None,
-        "Java's provider of transport security. Here it is OpenSSL.",
+        "The Java security provider for TLS. Blumfeld always uses OpenSSL.",
         effect=False,
     ),
     Option(
         "ssl.keymanager.algorithm",
         Type.STRING,
         "SunX509",
-        "How Java manages keys.",
+        "The algorithm of Java's key manager.",
         effect=False,
     ),
     Option(
         "ssl.trustmanager.algorithm",
         Type.STRING,
         "PKIX",
-        "How certificates are validated. An algorithm from a Java security provider stops the start.",
+        "The algorithm that validates certificates. Startup fails if it comes from a Java security provider.",
     ),
     Option(
         "ssl.secure.random.implementation",
         Type.STRING,
         None,
-        "Java's source of random numbers. Here it is the system's.",
+        "Java's random number generator for TLS. Blumfeld always uses the system's generator.",
         effect=False,
     ),
     Option(
         "ssl.engine.factory.class",
         Type.CLASS,
         None,
-        "Java's class for transport security. One of one's own is not loaded, and refused.",
+        "The Java class that creates TLS engines. A custom class cannot be loaded and is rejected.",
     ),
 )
