@@ -46,7 +46,7 @@ from blumfeld.protocol.schema import Request
 from tests.raw import Raw, decoded, framed
 
 TOPIC, PARTITIONS, MEMBERS, IDLE = "settling", 30, 10, 1000
-GOAL, IDLE_GOAL = at_most(0.3), at_most(2)
+GOAL, IDLE_GOAL = at_most(0.3), at_most(5)
 PATIENCE_S = 120.0
 PAUSE_S = 1.0
 """Between two changes of a group."""

@@ -24,7 +24,6 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, ClassVar, TypeAlias
 
 from blumfeld.broker.context import Context, InTurn
-from blumfeld.broker.network.heartbeat_cache import Repeated
 from blumfeld.broker.network.large_requests import LONG_BYTES, takes_long
 from blumfeld.concurrency.serial_executor import OneThread
 from blumfeld.protocol.errors import ProtocolError
@@ -229,18 +228,13 @@ class Dispatcher:
             of_version.number += 1
             if of_version.number >= of_version.next:
                 return self._time(of_version, peer, frame, waited_s)
-        if type(frame) is Repeated:
-            context = frame.context or frame.understand(peer, request_type, version)
-            header, request = context.header, frame.request
-        else:
-            header, body = decode_request_header(frame)
-            if len(body) > LONG_BYTES and takes_long(key, version, body):
-                started = Started(version, header.correlation_id, lets_others_start=False)
-                long = self._decode_and_handle(request_type, handler, Context(header, peer), body)
-                started.wait_for(long if self.only_asks(frame) else asyncio.shield(long))
-                return started
-            request, context = request_type.decode(body, version), Context(header, peer)
-        answer = handler(self._subject, context, request)
+        header, body = decode_request_header(frame)
+        if len(body) > LONG_BYTES and takes_long(key, version, body):
+            started = Started(version, header.correlation_id, lets_others_start=False)
+            long = self._decode_and_handle(request_type, handler, Context(header, peer), body)
+            started.wait_for(long if self.only_asks(frame) else asyncio.shield(long))
+            return started
+        answer = handler(self._subject, Context(header, peer), request_type.decode(body, version))
         if isinstance(answer, _ANSWERS):
             return encode_response(header.correlation_id, version, answer)
         return None if answer is None else _wait(answer, version, header.correlation_id, is_produce=key == _PRODUCE)

@@ -14,7 +14,6 @@ Invariants:
 - A frame that needs a buffer of its own is read on only when the budget of requests has room for it, if there is one.
 - Requests start when they arrive, unless the loop has more to do than a moment's work: then in our turn
   (`concurrency/scheduler.py`).
-  Heartbeats that come again are a moment's work.
 - Of a peer that has gone nothing is answered. What it had told us to do before is done.
 
 Small frames are cut from a receive buffer that all connections of a listener share; a frame that did not arrive
@@ -31,7 +30,6 @@ from struct import Struct
 from typing import TYPE_CHECKING, cast
 
 from blumfeld.broker.dispatch import Pause, Started
-from blumfeld.broker.network.heartbeat_cache import LONGEST_REPEATED, Repeated
 from blumfeld.broker.network.large_requests import LONG_BYTES
 from blumfeld.broker.network.request_cost import Habits
 from blumfeld.broker.network.send_buffer import Outbox
@@ -81,7 +79,6 @@ class Connection(asyncio.BufferedProtocol):
         "_transport",
         "_waited_s",
         "closing",
-        "heartbeat",
         "heartbeats_awaited",
         "last_activity",
         "seat",
@@ -108,8 +105,6 @@ class Connection(asyncio.BufferedProtocol):
         self._last_key = -1  # of the request that was started last
         self.last_activity = 0.0
         self.closing = False
-        self.heartbeat: Repeated | None = None
-        """The last one, where nothing came after it, not even in part: what comes next begins in the shared buffer."""
         self.heartbeats_awaited = 0
         """So many have to come in a row until it is read together with others."""
         self.seat = -1
@@ -138,7 +133,6 @@ class Connection(asyncio.BufferedProtocol):
 
     def buffer_updated(self, nbytes: int) -> None:
         self.last_activity = now = self._listener.monotonic()
-        self.heartbeat = None
         frame = self._frame
         if frame is None:
             received = self._listener.receive_view
@@ -152,28 +146,6 @@ class Connection(asyncio.BufferedProtocol):
             self._frame = None
             self._arrived.append(frame)
         self._advance(now, has_more=has_more)
-
-    def heard(self, nbytes: int, now: float) -> None:
-        """Others have read for us (`heartbeat_poller.py`). The last heartbeat once more, and nothing else, is answered
-        at once: they read few in one turn of the loop."""
-        last = self.heartbeat
-        if last is None or self._replies or not last.comes_again(self._listener.receive_buffer, nbytes):
-            self.buffer_updated(nbytes)
-            return
-        self.last_activity = now
-        try:
-            reply = self._listener.dispatcher.start(self._peer, last)
-        except Exception as error:  # noqa: BLE001  as in `_start`
-            self._failed(error)
-            return
-        if isinstance(reply, list):
-            self._outbox.send(reply)
-        elif reply is not None:
-            self._owe(reply)
-            self._take_due()
-            self._outbox.flush()
-        if self._outbox.is_full:
-            self._read_on()
 
     def eof_received(self) -> bool:
         """The peer sends no more. It may still read: what it has asked for is answered, unless that has to wait."""
@@ -220,7 +192,6 @@ class Connection(asyncio.BufferedProtocol):
 
     def _let_go_of_peer(self) -> None:
         """It knows us, as we know it: both would stay until the collector of garbage comes, which it seldom does."""
-        self.heartbeat = None
         if self.peer is not None:
             del self._peer
 
@@ -472,10 +443,8 @@ class Connection(asyncio.BufferedProtocol):
         replies = self._replies
         self._last_key = frame[1]
         crowd = self._listener.crowd
-        if crowd is not None and frame is not self.heartbeat and crowd.asks(self, frame[0] << 8 | frame[1]):
-            is_last = not self._arrived and not self._partial and self._frame is None
-            if is_last and len(frame) <= LONGEST_REPEATED:
-                frame = self.heartbeat = Repeated(frame)
+        if crowd is not None:
+            crowd.on_request(self, frame[0] << 8 | frame[1])
         try:
             reply = self._listener.dispatcher.start(self._peer, frame, self._waited_s)
             if isinstance(reply, list):
@@ -488,12 +457,9 @@ class Connection(asyncio.BufferedProtocol):
             self._failed(error)
             return
         if reply is not None:
-            self._owe(reply)
-
-    def _owe(self, reply: Started) -> None:
-        self._replies.append(reply)
-        if not reply.is_done:
-            reply.when_done(self._completed)
+            replies.append(reply)
+            if not reply.is_done:
+                reply.when_done(self._completed)
 
     def _completed(self) -> None:
         if not self.closing:

@@ -73,8 +73,7 @@ class Listener:
         self.dispatcher = dispatcher
         self.complaints = Complaints(env.clock)
         self.max_frame_bytes = config.int("socket.request.max.bytes")
-        self.receive_buffer = bytearray(RECEIVE_BUFFER_BYTES)
-        self.receive_view = memoryview(self.receive_buffer)
+        self.receive_view = memoryview(bytearray(RECEIVE_BUFFER_BYTES))
         self.monotonic = env.clock.monotonic
         self.turns = Turns(env.clock.monotonic, env.threads.expect_much)
         self._env = env
@@ -186,7 +185,7 @@ class Listener:
             if descriptors is not None:
                 from blumfeld.broker.network.heartbeat_poller import Crowd
 
-                self.crowd = Crowd(descriptors, self.monotonic, self.receive_view)
+                self.crowd = Crowd(descriptors)
 
     def _disperse(self) -> bool:
         """Have members read alone again, for good: their second descriptors are wanted for connections. Whether there

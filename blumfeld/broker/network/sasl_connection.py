@@ -93,11 +93,6 @@ class LoginConnection(Connection):
         assert answer is not None, "ApiVersions is always answered"
         return answer if isinstance(answer, list) else _coming(answer)
 
-    def heard(self, nbytes: int, now: float) -> None:
-        if self.heartbeat is not None and self._session.ends_at is not None and now > self._session.ends_at:
-            self.heartbeat = None  # it is looked at as any request is
-        super().heard(nbytes, now)
-
     # --- frames ------------------------------------------------------------------------------------------------
 
     def _cut(self, received: memoryview) -> None:
@@ -172,7 +167,6 @@ class LoginConnection(Connection):
             self._unread += self._partial
             self._partial = b""
             self._login = Login(self._logins, self._peer, self._answer_versions, session)
-            self.heartbeat = None  # whatever comes next is the login's
         elif now > ends_at:
             self._refuse(ProtocolError("its login is over, and it has not logged in anew (connections.max.reauth.ms)"))
 

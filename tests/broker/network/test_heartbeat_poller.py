@@ -109,8 +109,7 @@ async def test_members_are_read_in_the_order_in_which_they_ask(scene: Scene) -> 
 
 async def test_those_who_ask_and_ask_keep_no_member_waiting(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(heartbeat_poller, "HEARTBEATS", frozenset(ApiKey))
-    scene.listener.receive_buffer = bytearray(len(list_groups(0)))  # one request is read at a time
-    scene.listener.receive_view = memoryview(scene.listener.receive_buffer)
+    scene.listener.receive_view = memoryview(bytearray(len(list_groups(0))))  # one request is read at a time
     members = [await scene.connect() for _ in range(2 * heartbeat_poller.AT_ONCE)]
     for _, writer in members:
         writer.write(list_groups(0))
