@@ -17,7 +17,8 @@ from bench.figures import at_most
 from bench.lines import missed, say
 from blumfeld.broker.api_table import SERVED
 from blumfeld.broker.dispatch import Dispatcher
-from blumfeld.broker.middleware.request_metrics import Requests, TimingDispatcher
+from blumfeld.broker.middleware.chain import Layer
+from blumfeld.broker.middleware.request_metrics import RequestMetrics, Requests
 from blumfeld.broker.middleware.topic_metrics import Meter
 from blumfeld.broker.network.connection import Connection
 from blumfeld.config.sources import load
@@ -93,7 +94,9 @@ async def measure(rounds: int, requests: int) -> tuple[float, float]:
         frame = _frame(ProduceRequest(acks=1, timeout_ms=1000, topic_data=[data]), 9)
         counted = Requests(broker.env.clock.monotonic)
         meter = Meter(lambda: broker.image.topics, counted)
-        kinds = ((None, Dispatcher(broker, SERVED)), (meter, TimingDispatcher(broker, SERVED, counted)))
+        metered = Dispatcher(broker, SERVED)
+        metered.set_middleware(Layer.METRICS, RequestMetrics(counted))
+        kinds = ((None, Dispatcher(broker, SERVED)), (meter, metered))
         interpreter.resume()
         bare, more = [], []
         for number in range(rounds):

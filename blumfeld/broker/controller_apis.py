@@ -14,7 +14,8 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from blumfeld.broker.api.api_versions import add_features, announce
-from blumfeld.broker.dispatch import Api
+from blumfeld.broker.dispatch import Api, Dispatcher
+from blumfeld.broker.middleware.chain import Layer
 from blumfeld.cluster.controller.api_table import SERVED, Answers, ControllerApi
 from blumfeld.cluster.controller.context import ControllerContext
 from blumfeld.cluster.controller.envelope import open_envelope, seal
@@ -40,11 +41,18 @@ class ControllerNode:
     member: Member
 
 
-def controller_table(authorizer: Authorizer | None = None) -> Mapping[int, Api]:
-    """The table of a controller listener's dispatcher, whose subject is a `ControllerNode`.
+def controller_dispatcher(node: ControllerNode, authorizer: Authorizer | None) -> Dispatcher:
+    """Return the dispatcher of a controller listener. With an authorizer, it checks ACLs."""
+    dispatcher = Dispatcher(node, controller_table(authorizer))
+    if authorizer is not None:
+        from blumfeld.broker.middleware.authorization.controller import ControllerAuthorization
 
-    `authorizer`: decides about what the node's controller (a guarded one then) is not asked.
-    """
+        dispatcher.set_middleware(Layer.AUTHORIZATION, ControllerAuthorization(authorizer))
+    return dispatcher
+
+
+def controller_table(authorizer: Authorizer | None = None) -> Mapping[int, Api]:
+    """Return the APIs of a controller listener. `authorizer` is used only for log level changes."""
     return {
         int(row.key): Api(row.key, row.first_version, row.last_version, partial(_load, row, authorizer))
         for row in SERVED.values()
@@ -57,12 +65,7 @@ def _load(row: ControllerApi, authorizer: Authorizer | None) -> Handler:
         from blumfeld.broker.dynamic_config.controller_loggers import with_log_levels
 
         return with_log_levels(handler, authorizer)
-    if authorizer is None or row.answers in (Answers.DECIDER, Answers.RAFT):
-        return handler
-    from blumfeld.broker.middleware.authorization import BEFORE_LOGIN, stand_before
-    from blumfeld.broker.middleware.authorization.controller import guard_of_reading
-
-    return handler if row.key in BEFORE_LOGIN else stand_before(handler, guard_of_reading(row.key), authorizer)
+    return handler
 
 
 def _handler(row: ControllerApi) -> Handler:

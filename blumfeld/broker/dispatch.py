@@ -34,15 +34,14 @@ from blumfeld.protocol.schema import Request, Response
 from blumfeld.security.principal import ANONYMOUS, Principal
 
 if TYPE_CHECKING:
-    from blumfeld.broker.middleware.request_metrics import Counted
+    from blumfeld.broker.middleware.chain import Layer, Middleware
 
 Answer: TypeAlias = Response | EncodedResponse
 _ANSWERS = (EncodedResponse, Response)
 Handler: TypeAlias = Callable[[Any, Context, Any], Answer | Awaitable[Answer | None] | None]
 
-Around: TypeAlias = Callable[[ApiKey, Handler], Handler]
-"""What stands between a listener's requests and their handlers: it is given each handler, and gives what is to be
-called instead; the handler itself where it has nothing to do with that API."""
+Start: TypeAlias = "Callable[[Peer, bytearray, int, float], list[Buffer] | Started | None]"
+"""`Dispatcher.start` for one API: `start(peer, frame, api_version, waited_s)`."""
 
 _KEY_AND_VERSION = struct.Struct(">hh")
 _PRODUCE = int(ApiKey.PRODUCE)
@@ -105,10 +104,6 @@ class Api:
     first_version: int
     last_version: int
     load: Callable[[], Handler]
-
-
-Loaded: TypeAlias = "tuple[Api, type[Request], Handler, list[Counted] | None]"
-"""What a dispatcher has of an API; last its numbers by version, where somebody wants metrics."""
 
 
 class Started:
@@ -187,17 +182,30 @@ def _retrieve(future: asyncio.Future[Answer | None]) -> None:
 
 
 class Dispatcher:
-    """Starts requests of one kind of listener for one subject (a `Broker`, or a controller).
+    """Routes the requests of one listener through its middleware to their handlers.
 
-    `around`: see `Around`; None costs nothing.
+    Args:
+        subject: The first argument of every handler: a `Broker` or a `ControllerNode`.
+        table: The supported APIs by key.
     """
 
-    def __init__(self, subject: object, table: Mapping[int, Api], around: Around | None = None) -> None:
+    def __init__(self, subject: object, table: Mapping[int, Api]) -> None:
         self._subject = subject
         self._table = table
-        self._around = around
-        self._loaded: dict[int, Loaded] = {}
+        self._middleware: dict[Layer, Middleware] = {}
+        self._routes: dict[int, Start] = {}
         self._decoding = OneThread()
+
+    def set_middleware(self, layer: Layer, middleware: Middleware | None) -> None:
+        """Install the middleware of one layer, or remove it with None. Requests in progress are not affected.
+
+        Set the same middleware again when it needs to wrap different APIs than before.
+        """
+        if middleware is None:
+            self._middleware.pop(layer, None)
+        else:
+            self._middleware[layer] = middleware
+        self._routes.clear()
 
     def may_overtake(self, frame: bytearray) -> bool:
         """May this request start while produce requests before it wait for replication?"""
@@ -218,26 +226,48 @@ class Dispatcher:
         (`broker/middleware/request_metrics.py`).
         """
         key, version = _KEY_AND_VERSION.unpack_from(frame)
-        api, request_type, handler, counted = self._loaded.get(key) or self._load(key)
-        if not api.first_version <= version <= api.last_version:
-            if key != ApiKey.API_VERSIONS:
-                raise _unsupported_version(api, version, frame)
-            return self._unsupported_api_versions(peer, frame, handler)
-        if counted is not None:
-            of_version = counted[version]
-            of_version.number += 1
-            if of_version.number >= of_version.next:
-                return self._time(of_version, peer, frame, waited_s)
-        header, body = decode_request_header(frame)
-        if len(body) > LONG_BYTES and takes_long(key, version, body):
-            started = Started(version, header.correlation_id, lets_others_start=False)
-            long = self._decode_and_handle(request_type, handler, Context(header, peer), body)
-            started.wait_for(long if self.only_asks(frame) else asyncio.shield(long))
-            return started
-        answer = handler(self._subject, Context(header, peer), request_type.decode(body, version))
-        if isinstance(answer, _ANSWERS):
-            return encode_response(header.correlation_id, version, answer)
-        return None if answer is None else _wait(answer, version, header.correlation_id, is_produce=key == _PRODUCE)
+        route = self._routes.get(key) or self._compose(key)
+        return route(peer, frame, version, waited_s)
+
+    def _compose(self, key: int) -> Start:
+        """Load the handler of an API, wrap it in the middleware, and cache the result."""
+        api = self._table.get(key)
+        if api is None:
+            raise ProtocolError(f"API key {key} is not served")
+        request_type = request_class(api.key)
+        # Produce advertises versions that it cannot decode (KAFKA-18659).
+        api = replace(api, first_version=max(api.first_version, request_type.VERSIONS.low))
+        innermost_first = [self._middleware[layer] for layer in sorted(self._middleware, reverse=True)]
+        handler = api.load()
+        for middleware in innermost_first:
+            handler = middleware.wrap_handler(api.key, handler)
+        route = self._decoder(api, request_type, handler)
+        for middleware in innermost_first:
+            route = middleware.wrap_start(api, route)
+        self._routes[key] = route
+        return route
+
+    def _decoder(self, api: Api, request_type: type[Request], handler: Handler) -> Start:
+        """Return the function that checks the version of a request, decodes it and calls `handler`."""
+        subject, key, first_version, last_version = self._subject, int(api.key), api.first_version, api.last_version
+
+        def start(peer: Peer, frame: bytearray, version: int, waited_s: float) -> list[Buffer] | Started | None:
+            if not first_version <= version <= last_version:
+                if key != ApiKey.API_VERSIONS:
+                    raise _unsupported_version(api, version, frame)
+                return self._unsupported_api_versions(peer, frame, handler)
+            header, body = decode_request_header(frame)
+            if len(body) > LONG_BYTES and takes_long(key, version, body):
+                started = Started(version, header.correlation_id, lets_others_start=False)
+                long = self._decode_and_handle(request_type, handler, Context(header, peer), body)
+                started.wait_for(long if self.only_asks(frame) else asyncio.shield(long))
+                return started
+            answer = handler(subject, Context(header, peer), request_type.decode(body, version))
+            if isinstance(answer, _ANSWERS):
+                return encode_response(header.correlation_id, version, answer)
+            return None if answer is None else _wait(answer, version, header.correlation_id, is_produce=key == _PRODUCE)
+
+        return start
 
     async def _decode_and_handle(
         self, request_type: type[Request], handler: Handler, context: Context, body: memoryview
@@ -246,28 +276,6 @@ class Dispatcher:
         request = await self._decoding.do(lambda: request_type.decode(body, context.api_version))
         answer = handler(self._subject, context, request)
         return await answer if isinstance(answer, Awaitable) else answer
-
-    def _time(self, counted: Counted, peer: Peer, frame: bytearray, waited_s: float) -> list[Buffer] | Started | None:
-        """Start one request, and measure how long it takes."""
-        raise NotImplementedError
-
-    def _load(self, key: int) -> Loaded:
-        api = self._table.get(key)
-        if api is None:
-            raise ProtocolError(f"API key {key} is not served")
-        request_type = request_class(api.key)
-        # Produce advertises versions that it cannot decode (KAFKA-18659).
-        api = replace(api, first_version=max(api.first_version, request_type.VERSIONS.low))
-        handler = api.load()
-        if self._around is not None:
-            handler = self._around(api.key, handler)
-        loaded = self._loaded[key] = (api, request_type, handler, None)
-        return loaded
-
-    def stand_around(self, around: Around | None) -> None:
-        """From now on, something else stands between requests and handlers."""
-        self._around = around
-        self._loaded.clear()
 
     def _unsupported_api_versions(self, peer: Peer, frame: bytearray, handler: Handler) -> list[Buffer]:
         """A client newer than we are: the handler sees that its version is above ours and says so (KIP-511)."""

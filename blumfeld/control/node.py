@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, TypeVar, cast
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Member
-    from blumfeld.broker.dispatch import Around
+    from blumfeld.broker.middleware.chain import Layer, Middleware
     from blumfeld.broker.network.listener import Listener
     from blumfeld.cluster.controller.quorum_controller import QuorumController
     from blumfeld.cluster.metadata.loader import Publisher
@@ -39,8 +39,8 @@ class Node:
     controller: QuorumController | None
     listeners: Sequence[Listener]
     """For clients and other brokers."""
-    stand_around: Callable[[Around | None], None] | None
-    """Have something between these listeners' requests and all that is there already. None: there are none."""
+    set_middleware: Callable[[Layer, Middleware | None], None] | None
+    """Installs or removes middleware on all broker listeners. None on a node without the broker role."""
     publish_to: Callable[[Publisher], None]
     """Have somebody told of each change of the metadata, for as long as the node runs."""
     clock_moved: Callable[[], None] | None

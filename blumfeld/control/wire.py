@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, cast
 from blumfeld.broker.api.fetch import Fetching
 from blumfeld.broker.context import InTurn
 from blumfeld.broker.metadata.response_cache import awaited
+from blumfeld.broker.middleware.chain import Layer, Middleware
 from blumfeld.broker.middleware.quotas import told_to_wait
 from blumfeld.control.fault import REPLY, REQUEST
 from blumfeld.control.node import Refused
@@ -29,13 +30,13 @@ if TYPE_CHECKING:
     from blumfeld.control.request_log import RequestLog
 
 
-class Wire:
+class Wire(Middleware):
     """The clients' side of one broker."""
 
     def __init__(self, node: Node) -> None:
-        if node.stand_around is None:
+        if node.set_middleware is None:
             raise Refused(f"node {node.member.node_id} is a controller alone: it has no clients")
-        self._stand_around = node.stand_around
+        self._set_middleware = node.set_middleware
         self._purgatory = cast("Broker", node.member).purgatory
         self._faults: dict[str, Fault] = {}
         self._log: RequestLog | None = None
@@ -74,9 +75,9 @@ class Wire:
         return self._log
 
     def _stand(self) -> None:
-        self._stand_around(self._around if self._faults or self._log is not None else None)
+        self._set_middleware(Layer.FAULTS, self if self._faults or self._log is not None else None)
 
-    def _around(self, key: ApiKey, handler: Handler) -> Handler:
+    def wrap_handler(self, key: ApiKey, handler: Handler) -> Handler:
         faults = [fault for fault in self.faults if not fault.apis or key in fault.apis]
         log = self._log
         if not faults and log is None:

@@ -10,16 +10,18 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
 from blumfeld.broker.api.describe_configs import current_config
 from blumfeld.broker.api_table import SERVED
 from blumfeld.broker.context import Broker, Member
+from blumfeld.broker.dispatch import Dispatcher
 from blumfeld.broker.fetch.fetch_session_cache import FetchSessions
 from blumfeld.broker.metadata.published_image import publish
 from blumfeld.broker.metadata.recently_fenced import RecentlyFenced
+from blumfeld.broker.middleware.chain import Layer, Middleware
 from blumfeld.broker.network.connection_limits import Admission
 from blumfeld.broker.network.listener import Listener
 from blumfeld.broker.share.components import Shares
@@ -34,14 +36,12 @@ from blumfeld.config.listeners import Endpoint, Listeners
 from blumfeld.config.tables.replication import RACK_AWARE
 from blumfeld.coordinator.group.group_coordinator import GroupCoordinator
 from blumfeld.launch.broker_listeners import BrokerListeners
-from blumfeld.launch.listening import dispatching, listen
+from blumfeld.launch.listening import add_request_metrics, listen
 from blumfeld.launch.own_addresses import check_brokers_meet, told
 from blumfeld.security.access import OPEN
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Nearest
-    from blumfeld.broker.dispatch import Api, Around
-    from blumfeld.broker.middleware.advertised_listener_check import LostClients
     from blumfeld.broker.middleware.quotas import Throttling
     from blumfeld.cluster.metadata.delta import MetadataDelta
     from blumfeld.cluster.metadata.image import MetadataImage
@@ -108,7 +108,8 @@ class BrokerRole:
         self.on_listeners_changed: Callable[[], None] | None = None
         """Called after a dynamic change has opened or closed listeners."""
         self._throttling: Throttling | None = None
-        self._outside: Around | None = None
+        self._middleware: dict[Layer, Middleware | None] = {}
+        """The middleware that changes at run time. Listeners that open later get it too."""
         self._pace = Pace(env.clock.monotonic, METADATA_TURN_S)
         purgatory = Purgatory(env.clock)
         self.admission = Admission(config, protected=inter_broker if len(listeners.broker) > 1 else None)
@@ -279,26 +280,15 @@ class BrokerRole:
         before = self._throttling.kinds
         self._throttling.follow(quotas)
         if self._throttling.kinds != before:
-            self._stand_anew()
+            self.set_middleware(Layer.QUOTAS, self._throttling if self._throttling.kinds else None)
         if not quotas:
             self._throttling = None
 
-    def stand_around(self, outside: Around | None) -> None:
-        """Have something outside of all that stands between requests and handlers already; None: no more."""
-        self._outside = outside
-        self._stand_anew()
-
-    def _stand_anew(self) -> None:
-        for serving in self._serving:
-            serving.dispatcher.stand_around(self._around)
-
-    @property
-    def _around(self) -> Around | None:
-        quotas = self._throttling.around if self._throttling is not None and self._throttling.kinds else None
-        outside = self._outside
-        if quotas is None or outside is None:
-            return quotas or outside
-        return lambda key, handler: outside(key, quotas(key, handler))
+    def set_middleware(self, layer: Layer, middleware: Middleware | None) -> None:
+        """Install the middleware of one layer on all current and future listeners, or remove it with None."""
+        self._middleware[layer] = middleware
+        for listener in self._serving:
+            listener.dispatcher.set_middleware(layer, middleware)
 
     def clock_moved(self) -> None:
         """A test held the clock, let it go, or set it forward: look again at what is due."""
@@ -341,17 +331,7 @@ class BrokerRole:
     async def _open_listener(self, endpoint: Endpoint, config: Config) -> Listener:
         """Bind a listener that holds its requests. Raises StartError and ConfigError."""
         env = self.broker.env
-        lost = self._lost_clients(endpoint.name)
-        table: Mapping[int, Api] = lost.table if lost else SERVED
-        if release := config.optional_str("blumfeld.as.version"):
-            from blumfeld.broker.middleware.as_version import limited
-
-            table = limited(table, release)
-        if self._authorizer is not None:
-            from blumfeld.broker.middleware.authorization import guarded
-
-            table = guarded(table, self._authorizer)
-        dispatcher = dispatching(self.broker, table, self.broker.meter)
+        dispatcher = self._new_dispatcher(endpoint.name, config)
         on_closed = partial(self._shares.connection_closed, endpoint.name)
         listener = await listen(
             endpoint,
@@ -363,21 +343,30 @@ class BrokerRole:
             lambda: self.broker.image.security,
             on_closed,
         )
-        if lost:
-            lost.look_after(listener)
         listener.hold()
         if listener.encryption is not None:  # metadata that are here already may have other certificates
             listener.encryption.configure(current_config(self.broker))
-        dispatcher.stand_around(self._around)  # metadata may have come while it was being bound
+        for layer, middleware in self._middleware.items():  # after binding, because quotas may have changed meanwhile
+            dispatcher.set_middleware(layer, middleware)
         return listener
 
-    def _lost_clients(self, listener: str) -> LostClients | None:
-        """Clients can only get lost where they are sent elsewhere than they came."""
-        if listener not in self._listeners.advertised:
-            return None
-        from blumfeld.broker.middleware.advertised_listener_check import LostClients
+    def _new_dispatcher(self, listener: str, config: Config) -> Dispatcher:
+        """Return a listener's dispatcher with the middleware that the configuration enables."""
+        dispatcher = Dispatcher(self.broker, SERVED)
+        add_request_metrics(dispatcher, self.broker.meter)
+        if self._authorizer is not None:
+            from blumfeld.broker.middleware.authorization import Authorization
 
-        return LostClients(self.broker)
+            dispatcher.set_middleware(Layer.AUTHORIZATION, Authorization(self._authorizer))
+        if release := config.optional_str("blumfeld.as.version"):
+            from blumfeld.broker.middleware.as_version import AsVersion
+
+            dispatcher.set_middleware(Layer.AS_VERSION, AsVersion(release))
+        if listener in self._listeners.advertised:
+            from blumfeld.broker.middleware.advertised_listener_check import LostClients
+
+            dispatcher.set_middleware(Layer.ADVERTISED_LISTENER_CHECK, LostClients(self.broker, dispatcher))
+        return dispatcher
 
     async def loaded(self) -> None:
         """Ready means that groups can be joined: the coordinators of what this broker leads have loaded."""

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable
 from typing import TYPE_CHECKING
 
-from blumfeld.broker.dispatch import Dispatcher
+from blumfeld.broker.middleware.chain import Layer
 from blumfeld.broker.network.connection import Connection
 from blumfeld.broker.network.listener import Listener
 from blumfeld.launch.errors import StartError, busy_port
 from blumfeld.launch.ports import free_port
 
 if TYPE_CHECKING:
-    from blumfeld.broker.dispatch import Api
+    from blumfeld.broker.dispatch import Dispatcher
     from blumfeld.broker.middleware.topic_metrics import Meter
     from blumfeld.broker.network.connection_limits import Admission
     from blumfeld.broker.network.tls_listener import Encryption
@@ -55,13 +55,12 @@ async def listen(
     return listener
 
 
-def dispatching(subject: object, table: Mapping[int, Api], meter: Meter | None) -> Dispatcher:
-    """What starts a listener's requests; counted where there is a meter."""
-    if meter is None:
-        return Dispatcher(subject, table)
-    from blumfeld.broker.middleware.request_metrics import TimingDispatcher
+def add_request_metrics(dispatcher: Dispatcher, meter: Meter | None) -> None:
+    """Count and time the dispatcher's requests if metrics are enabled."""
+    if meter is not None:
+        from blumfeld.broker.middleware.request_metrics import RequestMetrics
 
-    return TimingDispatcher(subject, table, meter.requests)
+        dispatcher.set_middleware(Layer.METRICS, RequestMetrics(meter.requests))
 
 
 def _connecting(

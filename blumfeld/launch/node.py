@@ -16,7 +16,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from blumfeld.broker.context import Member
-from blumfeld.broker.controller_apis import ControllerNode, controller_table
+from blumfeld.broker.controller_apis import ControllerNode, controller_dispatcher
 from blumfeld.broker.network.connection_limits import Admission
 from blumfeld.cluster.controller.quorum_controller import QuorumController
 from blumfeld.cluster.controller.settings import SUPPORTED_FEATURES, ControllerSettings
@@ -33,7 +33,7 @@ from blumfeld.env.environment import Env
 from blumfeld.launch.broker_role import BrokerRole, Undo
 from blumfeld.launch.errors import StartError, busy_port
 from blumfeld.launch.formatting import first_records, format_directory, separate_metadata_root
-from blumfeld.launch.listening import check_encryption, dispatching, listen, with_controller_ports
+from blumfeld.launch.listening import add_request_metrics, check_encryption, listen, with_controller_ports
 from blumfeld.launch.own_addresses import LOOPBACK, check_controllers_are_found, is_own_quorum, own_host, told
 from blumfeld.launch.quorum import make_raft
 from blumfeld.launch.startup_progress import Awaited
@@ -323,7 +323,7 @@ class Node:
             links=self._links,
             controller=self._controller,
             listeners=() if self.broker is None else self.broker.serving,
-            stand_around=None if self.broker is None else self.broker.stand_around,
+            set_middleware=None if self.broker is None else self.broker.set_middleware,
             publish_to=self._loader.publish_to,
             clock_moved=None if self.broker is None else self.broker.clock_moved,
             inside=None if self.broker is None else self.broker.inside,
@@ -395,7 +395,8 @@ class Node:
         await admission.look_up(config, self._env.network)
         meter = self._member.meter if self.broker is None else None  # where there are clients, theirs alone count
         for endpoint in self._listeners.controller:
-            dispatcher = dispatching(node, controller_table(self._authorizer), meter)
+            dispatcher = controller_dispatcher(node, self._authorizer)
+            add_request_metrics(dispatcher, meter)
             self._controlling.append(
                 await listen(
                     endpoint,

@@ -16,19 +16,17 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from dataclasses import replace
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
-from blumfeld.broker.api_table import SERVED
-from blumfeld.broker.dispatch import Answer, Around, Dispatcher, Handler, Peer, Started
 from blumfeld.broker.metadata.advertised_addresses import Address, Addresses
+from blumfeld.broker.middleware.chain import Layer, Middleware
 from blumfeld.protocol.keys import ApiKey
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
+    from collections.abc import Awaitable
 
     from blumfeld.broker.context import Broker, Context, Reply
-    from blumfeld.broker.network.listener import Listener
+    from blumfeld.broker.dispatch import Answer, Api, Dispatcher, Handler, Peer, Start, Started
     from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
     from blumfeld.protocol.messages.metadata import MetadataRequest
     from blumfeld.protocol.primitives import Buffer
@@ -59,26 +57,37 @@ class _Sent(NamedTuple):
     questions: list[ApiKey]
 
 
-class LostClients:
-    """Looks after the clients of one listener; `table` is what it serves."""
+class LostClients(Middleware):
+    """Detects the clients of one dispatcher that never connect to the advertised address."""
 
-    def __init__(self, broker: Broker) -> None:
+    def __init__(self, broker: Broker, dispatcher: Dispatcher) -> None:
         self._broker = broker
+        self._dispatcher = dispatcher
+        self._is_watching = False
         self._waited_for: dict[bytes, _Sent] = {}
         self._get_on: set[bytes] = set()
         self._telling: asyncio.Task[None] | None = None
-        metadata, coordinator = SERVED[ApiKey.METADATA], SERVED[ApiKey.FIND_COORDINATOR]
-        self.table = {
-            **SERVED,
-            ApiKey.METADATA: replace(metadata, load=lambda: self._noting_metadata(metadata.load())),
-            ApiKey.FIND_COORDINATOR: replace(coordinator, load=self._noting_coordinator),
-        }
 
-    def look_after(self, listener: Listener) -> None:
-        """Whoever comes by it from now on."""
-        self._listener = listener
-        self._usual = listener.dispatcher
-        self._watching = _Watching(self._usual, self._see)
+    def wrap_start(self, api: Api, start: Start) -> Start:
+        if not self._is_watching:
+            return start
+
+        def watch(peer: Peer, frame: bytearray, version: int, waited_s: float) -> list[Buffer] | Started | None:
+            self._see(peer, frame)
+            return start(peer, frame, version, waited_s)
+
+        return watch
+
+    def wrap_handler(self, key: ApiKey, handler: Handler) -> Handler:
+        if key is ApiKey.METADATA:
+            return self._noting_metadata(handler)
+        return self._noting_coordinator(handler) if key is ApiKey.FIND_COORDINATOR else handler
+
+    def _update_watching(self) -> None:
+        """Inspect all requests only while a client is expected."""
+        if self._is_watching != bool(self._waited_for):
+            self._is_watching = not self._is_watching
+            self._dispatcher.set_middleware(Layer.ADVERTISED_LISTENER_CHECK, self)
 
     def _noting_metadata(self, handle: Handler) -> Handler:
         def metadata(
@@ -90,8 +99,7 @@ class LostClients:
 
         return metadata
 
-    def _noting_coordinator(self) -> Handler:
-        from blumfeld.broker.api.find_coordinator import find_coordinator
+    def _noting_coordinator(self, handle: Handler) -> Handler:
         from blumfeld.protocol.messages.find_coordinator import FindCoordinatorResponse
 
         def noted(context: Context, answer: FindCoordinatorResponse) -> FindCoordinatorResponse:
@@ -106,7 +114,7 @@ class LostClients:
         def coordinator(
             broker: Broker, context: Context, request: FindCoordinatorRequest
         ) -> Reply[FindCoordinatorResponse]:
-            answer = find_coordinator(broker, context, request)
+            answer = cast("Reply[FindCoordinatorResponse]", handle(broker, context, request))
             if isinstance(answer, FindCoordinatorResponse):
                 return noted(context, answer)
             return noted_later(context, answer)
@@ -126,7 +134,7 @@ class LostClients:
             self._waited_for[client].questions.append(question)
         elif len(self._waited_for) < MOST_CLIENTS:
             self._waited_for[client] = _Sent(context.client_host, dialled, own, {context.connection_id}, [question])
-            self._listener.dispatcher = self._watching
+            self._update_watching()
             asyncio.get_running_loop().call_later(PATIENCE_S, self._wait_no_longer, client)
 
     @property
@@ -169,8 +177,7 @@ class LostClients:
 
     def _wait_no_longer(self, client: bytes) -> None:
         sent = self._waited_for.pop(client, None)
-        if not self._waited_for:
-            self._listener.dispatcher = self._usual
+        self._update_watching()
         if sent is not None and self._has_come(sent):
             self._gets_on(client)
         elif sent is not None and self._telling is None:
@@ -194,19 +201,3 @@ class LostClients:
             host,
             port,
         )
-
-
-class _Watching(Dispatcher):
-    """Shows every request before the usual dispatcher starts it, with all that stands around its handlers."""
-
-    def __init__(self, usual: Dispatcher, see: Callable[[Peer, bytearray], None]) -> None:
-        super().__init__(None, {})
-        self._usual = usual
-        self._see = see
-
-    def start(self, peer: Peer, frame: bytearray, waited_s: float = 0.0) -> list[Buffer] | Started | None:
-        self._see(peer, frame)
-        return self._usual.start(peer, frame, waited_s)
-
-    def stand_around(self, around: Around | None) -> None:
-        self._usual.stand_around(around)

@@ -1,6 +1,6 @@
 """`blumfeld.as.version`: limits the API versions and features that clients get to those of an older Kafka release.
 
-Only a listener's API table changes. Stored data and the cluster's real feature levels stay as they are. Brokers may
+Only the listener's responses change. Stored data and the cluster's real feature levels stay as they are. Brokers may
 share a listener with clients, so their requests are recognized by client id and are not limited. This is a testing aid,
 not access control.
 """
@@ -8,10 +8,10 @@ not access control.
 from __future__ import annotations
 
 import re
-from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
+from blumfeld.broker.middleware.chain import Middleware
 from blumfeld.cluster.metadata.features import (
     GROUP_VERSION,
     KRAFT_VERSION,
@@ -28,10 +28,8 @@ from blumfeld.protocol.messages.update_features import UpdateFeaturesResponse
 from blumfeld.protocol.releases import ABSENT, version_limits
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-
     from blumfeld.broker.context import Context
-    from blumfeld.broker.dispatch import Api, Handler
+    from blumfeld.broker.dispatch import Handler
 
 _BROKER_CLIENT_ID: Final = re.compile(r"broker-\d+(?:-|$)")
 _REQUIRED_FEATURES: Final = {
@@ -39,12 +37,6 @@ _REQUIRED_FEATURES: Final = {
     ApiKey.SHARE_GROUP_HEARTBEAT: SHARE_VERSION,
 }
 """APIs that a release advertises during their preview, but rejects by default."""
-
-
-def limited(table: Mapping[int, Api], release: str) -> Mapping[int, Api]:
-    """Return `table` with handlers that treat clients as the given release (such as `3.9`) does."""
-    limits = _Limits(release)
-    return {key: replace(api, load=partial(limits.load, api)) for key, api in table.items()}
 
 
 def _feature_levels(release: str) -> dict[str, int]:
@@ -55,15 +47,16 @@ def _feature_levels(release: str) -> dict[str, int]:
     return first_levels(metadata_version) | ({KRAFT_VERSION: 1} if metadata_version >= FIRST["3.9"] else {})
 
 
-class _Limits:
+class AsVersion(Middleware):
+    """Treats clients as the given Kafka release (such as `3.9`) does."""
+
     def __init__(self, release: str) -> None:
         self._release = release
         self._features = _feature_levels(release)
         self._versions = version_limits(release)
 
-    def load(self, api: Api) -> Handler:
-        handler = api.load()
-        for_clients = self._api_versions if api.key is ApiKey.API_VERSIONS else partial(self._handle, api.key)
+    def wrap_handler(self, key: ApiKey, handler: Handler) -> Handler:
+        for_clients = self._api_versions if key is ApiKey.API_VERSIONS else partial(self._handle, key)
 
         def handle(broker: Any, context: Context, request: Any) -> Any:
             if _BROKER_CLIENT_ID.match(context.client_id):

@@ -21,6 +21,7 @@ from collections.abc import Awaitable, Callable, Generator, Mapping
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from blumfeld.broker.context import InTurn
+from blumfeld.broker.middleware.chain import Middleware
 from blumfeld.protocol.frame import EncodedResponse
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.fetch import FetchResponse
@@ -67,7 +68,7 @@ class Allowance(NamedTuple):
         return self.used.throttle_ms(self.rate, now_ms)
 
 
-class Throttling:
+class Throttling(Middleware):
     """The quotas of one broker's clients.
 
     Args:
@@ -94,8 +95,7 @@ class Throttling:
         """The kinds of quotas that there are."""
         return frozenset(self._limits)
 
-    def around(self, key: ApiKey, handler: Handler) -> Handler:
-        """What is to be called instead of a handler: see `dispatch.Around`."""
+    def wrap_handler(self, key: ApiKey, handler: Handler) -> Handler:
         if key in EXEMPT:
             return handler
         if key is ApiKey.PRODUCE and self.kinds & {PRODUCED, TIME}:

@@ -15,15 +15,16 @@ Invariant: which requests are timed depends on how many come, and how fast, neve
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from blumfeld.broker.dispatch import Api, Dispatcher, Started
+from blumfeld.broker.dispatch import Api, Started
+from blumfeld.broker.middleware.chain import Middleware
 from blumfeld.protocol.keys import ApiKey
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Context
-    from blumfeld.broker.dispatch import Handler, Loaded, Peer
+    from blumfeld.broker.dispatch import Handler, Peer, Start
     from blumfeld.protocol.messages.fetch import FetchRequest
     from blumfeld.protocol.primitives import Buffer
 
@@ -33,7 +34,6 @@ Timed: TypeAlias = tuple[float, float, float, float, float, float]
 KEPT: Final = 1024
 A_SECOND: Final = 10
 _REPLICA_STATE_VERSION: Final = 15
-_FETCH: Final = int(ApiKey.FETCH)
 
 
 class Counted:
@@ -100,20 +100,28 @@ class Requests:
         return found
 
 
-class TimingDispatcher(Dispatcher):
-    """Counts what it starts, and times some of it. `requests`: where."""
+class RequestMetrics(Middleware):
+    """Counts every request and times a sample of them. The results go to `requests`."""
 
-    def __init__(self, subject: object, table: Mapping[int, Api], requests: Requests) -> None:
-        super().__init__(subject, table)
+    def __init__(self, requests: Requests) -> None:
         self._requests = requests
         self._is_follower = False
 
-    def _load(self, key: int) -> Loaded:
-        api, request_type, handler, _ = super()._load(key)
-        if key == _FETCH:
-            handler = self._seeing_followers(handler)
-        loaded = self._loaded[key] = (api, request_type, handler, self._requests.counted_of(api))
-        return loaded
+    def wrap_start(self, api: Api, start: Start) -> Start:
+        by_version, first_version, last_version = self._requests.counted_of(api), api.first_version, api.last_version
+
+        def count(peer: Peer, frame: bytearray, version: int, waited_s: float) -> list[Buffer] | Started | None:
+            if first_version <= version <= last_version:
+                counted = by_version[version]
+                counted.number += 1
+                if counted.number >= counted.next:
+                    return self._time(start, counted, peer, frame, waited_s)
+            return start(peer, frame, version, waited_s)
+
+        return count
+
+    def wrap_handler(self, key: ApiKey, handler: Handler) -> Handler:
+        return self._seeing_followers(handler) if key is ApiKey.FETCH else handler
 
     def _seeing_followers(self, fetch: Handler) -> Handler:
         def handle(subject: Any, context: Context, request: FetchRequest) -> Any:
@@ -127,13 +135,14 @@ class TimingDispatcher(Dispatcher):
 
         return handle
 
-    def _time(self, counted: Counted, peer: Peer, frame: bytearray, waited_s: float) -> list[Buffer] | Started | None:
+    def _time(
+        self, start: Start, counted: Counted, peer: Peer, frame: bytearray, waited_s: float
+    ) -> list[Buffer] | Started | None:
         requests = self._requests
         began = requests.monotonic()
         counted.time_next(began)
-        counted.number -= 1  # it is counted again when it is started
         self._is_follower = False
-        reply = self.start(peer, frame)
+        reply = start(peer, frame, counted.version, waited_s)
         returned = requests.monotonic()
         names = [counted.name]
         if counted.name == ApiKey.FETCH.title:

@@ -10,6 +10,7 @@ import pytest
 
 from blumfeld.broker.api.fetch import fetch
 from blumfeld.broker.context import InTurn
+from blumfeld.broker.middleware.chain import Layer
 from blumfeld.broker.middleware.quotas import CONSUMED, EXEMPT, MUTATIONS, PRODUCED, TIME, Throttling
 from blumfeld.broker.network.connection_limits import Admission
 from blumfeld.broker.network.connection_rates import ConnectionRates
@@ -41,7 +42,7 @@ async def scene() -> AsyncIterator[Scene]:
 
 async def test_who_is_over_the_quota_is_answered_then_muted_and_its_neighbours_are_not(scene: Scene) -> None:
     dispatcher = scene.listener.dispatcher
-    dispatcher.stand_around(throttling(ManualClock(), {PRODUCED: 1.0}).around)
+    dispatcher.set_middleware(Layer.QUOTAS, throttling(ManualClock(), {PRODUCED: 1.0}))
     reader, writer = await scene.connect()
     writer.write(produce(1, padding=1000) + produce(2, padding=1000) + list_groups(3))
     await scene.until(lambda: scene.started == [1])
@@ -60,7 +61,7 @@ async def test_after_a_while_the_muted_client_goes_on(scene: Scene) -> None:
     ticks = count(1000, 0.1)  # each look at the clock takes its time: the longest wait for this quota is a second
     held = Throttling(lambda: next(ticks), configured())
     held.follow({TEST: {TIME: 1e-6}})
-    scene.listener.dispatcher.stand_around(held.around)
+    scene.listener.dispatcher.set_middleware(Layer.QUOTAS, held)
     reader, writer = await scene.connect()
     writer.write(list_groups(1) + list_groups(2) + list_groups(3))
     assert await correlation_ids(reader, 1) == [1]
@@ -79,10 +80,10 @@ async def test_only_what_has_a_quota_has_something_around_it() -> None:
     }
     for kind, keys in guarded.items():
         held = throttling(ManualClock(), {kind: 1.0})
-        assert {key for key in ApiKey if held.around(key, handler) is not handler} == keys
+        assert {key for key in ApiKey if held.wrap_handler(key, handler) is not handler} == keys
     others = throttling(ManualClock(), {PRODUCED: 1.0}, frozenset({("user", "ann")}))
     request = ProduceRequest(acks=1, timeout_ms=1, topic_data=[])
-    assert others.around(ApiKey.PRODUCE, lambda *_: 7)(None, context(ApiKey.PRODUCE, 9), request) == 7
+    assert others.wrap_handler(ApiKey.PRODUCE, lambda *_: 7)(None, context(ApiKey.PRODUCE, 9), request) == 7
 
 
 # --- fetches ---------------------------------------------------------------------------------------------------
@@ -101,7 +102,7 @@ async def ask(
         session_epoch=session[1],
         topics=[] if offset is None else [FetchRequest.Topic(topic="t", partitions=[asked])],
     )
-    answer = held.around(ApiKey.FETCH, fetch)(world[1].broker, context(ApiKey.FETCH, 12, client), request)
+    answer = held.wrap_handler(ApiKey.FETCH, fetch)(world[1].broker, context(ApiKey.FETCH, 12, client), request)
     answer = await answer if isinstance(answer, InTurn) else answer
     return FetchResponse.decode(b"".join(map(bytes, answer.encode_parts(12))), 12)
 

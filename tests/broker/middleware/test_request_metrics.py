@@ -8,7 +8,8 @@ from collections.abc import AsyncIterator
 import pytest
 
 from blumfeld.broker.dispatch import Peer
-from blumfeld.broker.middleware.request_metrics import Requests, TimingDispatcher
+from blumfeld.broker.middleware.chain import Layer
+from blumfeld.broker.middleware.request_metrics import RequestMetrics, Requests
 from blumfeld.env.clock import ManualClock
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.messages.api_versions import ApiVersionsRequest
@@ -24,7 +25,7 @@ async def scene() -> AsyncIterator[Scene]:
 
 def timing(scene: Scene, clock: ManualClock) -> Requests:
     requests = Requests(clock.monotonic)
-    scene.listener.dispatcher = TimingDispatcher(scene, {int(row.key): row for row in scene.rows}, requests)
+    scene.listener.dispatcher.set_middleware(Layer.METRICS, RequestMetrics(requests))
     return requests
 
 

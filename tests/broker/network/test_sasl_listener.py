@@ -18,6 +18,7 @@ from blumfeld.broker.api.api_versions import announce
 from blumfeld.broker.api.sasl_authenticate import sasl_authenticate
 from blumfeld.broker.api.sasl_handshake import sasl_handshake
 from blumfeld.broker.dispatch import Api, Dispatcher
+from blumfeld.broker.middleware.chain import Layer, Middleware
 from blumfeld.broker.network import sasl_listener as shared
 from blumfeld.broker.network.listener import Listener
 from blumfeld.broker.network.sasl_connection import LoginConnection
@@ -192,13 +193,14 @@ async def test_a_greeting_is_short_and_may_be_answered_late(door: Door, caplog: 
     assert "a message of 100" in caplog.text
     assert "Traceback" not in caplog.text
 
-    def late(key: ApiKey, handler: Any) -> Any:
-        async def handle(*asked: Any) -> Any:
-            return handler(*asked)
+    class Delay(Middleware):
+        def wrap_handler(self, key: ApiKey, handler: Any) -> Any:
+            async def handle(*asked: Any) -> Any:
+                return handler(*asked)
 
-        return handle
+            return handle
 
-    door.listeners[0].dispatcher.stand_around(late)
+    door.listeners[0].dispatcher.set_middleware(Layer.FAULTS, Delay())
     other = await door.connect()
     assert (await other.ask(VERSIONS, 3)).error_code == 0
     assert await other.ask(VERSIONS, 3) is None

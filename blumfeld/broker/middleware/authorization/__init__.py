@@ -12,16 +12,15 @@ from __future__ import annotations
 
 import importlib
 from collections.abc import Callable, Mapping
-from dataclasses import replace
-from functools import partial
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from blumfeld.broker.middleware.authorization.authorized_request import Asking
+from blumfeld.broker.middleware.chain import Middleware
 from blumfeld.protocol.keys import ApiKey
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Context
-    from blumfeld.broker.dispatch import Api, Handler
+    from blumfeld.broker.dispatch import Handler
     from blumfeld.security.authorizer import Authorizer
 
 Guard: TypeAlias = Callable[[Asking], Any]
@@ -128,15 +127,14 @@ _FAMILIES: Mapping[str, tuple[ApiKey, ...]] = {
 _MODULES = {key: module for module, keys in _FAMILIES.items() for key in keys}
 
 
-def guarded(table: Mapping[int, Api], authorizer: Authorizer) -> Mapping[int, Api]:
-    """A broker's table whose handlers have their guards before them; these are imported when first needed."""
-    return {
-        key: api if key in FREE else replace(api, load=partial(_load, api, authorizer)) for key, api in table.items()
-    }
+class Authorization(Middleware):
+    """Checks the ACLs of requests to a broker listener. The check of an API is imported at its first request."""
 
+    def __init__(self, authorizer: Authorizer) -> None:
+        self._authorizer = authorizer
 
-def _load(api: Api, authorizer: Authorizer) -> Handler:
-    return stand_before(api.load(), guard_of(api.key), authorizer)
+    def wrap_handler(self, key: ApiKey, handler: Handler) -> Handler:
+        return handler if key in FREE else stand_before(handler, guard_of(key), self._authorizer)
 
 
 def guard_of(key: ApiKey) -> Guard:

@@ -15,9 +15,11 @@ from collections.abc import Awaitable, Callable, Mapping
 from copy import copy
 from typing import TYPE_CHECKING, Any, Final
 
-from blumfeld.broker.middleware.authorization import Guard, guard_of
+from blumfeld.broker.middleware.authorization import BEFORE_LOGIN, Guard, guard_of, stand_before
 from blumfeld.broker.middleware.authorization.authorized_request import Asking, sorted_out, woven
 from blumfeld.broker.middleware.authorization.cluster import configs
+from blumfeld.broker.middleware.chain import Middleware
+from blumfeld.cluster.controller.api_table import SERVED, Answers
 from blumfeld.cluster.controller.error_responses import refusal
 from blumfeld.cluster.controller.topic_names import CLUSTER_METADATA_TOPIC
 from blumfeld.cluster.membership.controller_channel import says_not_controller
@@ -32,6 +34,7 @@ from blumfeld.security.acls import CLUSTER_NAME, Operation, ResourceType
 from blumfeld.security.principal import ANONYMOUS
 
 if TYPE_CHECKING:
+    from blumfeld.broker.dispatch import Handler
     from blumfeld.cluster.controller.context import ControllerContext
     from blumfeld.cluster.controller.quorum_controller import QuorumController
     from blumfeld.protocol.schema import Request
@@ -221,6 +224,21 @@ def _create_delegation_token(asking: Asking) -> Any:
         expiry_timestamp_ms=-1,
         max_timestamp_ms=-1,
     )
+
+
+class ControllerAuthorization(Middleware):
+    """Checks the ACLs of the requests that a controller listener answers itself.
+
+    `GuardedController` checks the requests that go on to the controller or to the Raft replica.
+    """
+
+    def __init__(self, authorizer: Authorizer) -> None:
+        self._authorizer = authorizer
+
+    def wrap_handler(self, key: ApiKey, handler: Handler) -> Handler:
+        if key in BEFORE_LOGIN or SERVED[key].answers in (Answers.DECIDER, Answers.RAFT):
+            return handler
+        return stand_before(handler, guard_of_reading(key), self._authorizer)
 
 
 def guard_of_reading(key: ApiKey) -> Guard:

@@ -16,7 +16,12 @@ from blumfeld.broker.controller_apis import controller_table
 from blumfeld.broker.dispatch import Peer
 from blumfeld.broker.middleware.authorization import BEFORE_LOGIN, FREE, guard_of, stand_before
 from blumfeld.broker.middleware.authorization.authorized_request import sorted_out, woven
-from blumfeld.broker.middleware.authorization.controller import _GUARDS, ON_THE_CLUSTER, guard_of_reading
+from blumfeld.broker.middleware.authorization.controller import (
+    _GUARDS,
+    ON_THE_CLUSTER,
+    ControllerAuthorization,
+    guard_of_reading,
+)
 from blumfeld.cluster.controller.api_table import SERVED as OF_CONTROLLERS
 from blumfeld.cluster.controller.api_table import Answers
 from blumfeld.protocol.keys import ApiKey
@@ -34,8 +39,9 @@ def test_no_api_is_served_without_a_guard_unless_it_is_free() -> None:
 
 
 def test_all_that_a_controller_listener_serves_can_be_asked() -> None:
-    for api in controller_table(Authorizer((), everybody=False, tell=print)).values():
-        assert callable(api.load())
+    authorizer = Authorizer((), everybody=False, tell=print)
+    for api in controller_table(authorizer).values():
+        assert callable(ControllerAuthorization(authorizer).wrap_handler(api.key, api.load()))
 
 
 @pytest.mark.parametrize("refused", ["", "a", "d", "ad", "bc", "abcd"])
@@ -45,7 +51,6 @@ def test_refusals_stand_where_they_were_asked(refused: str) -> None:
 
 
 def test_who_becomes_a_super_user_is_asked_no_more() -> None:
-    """A member's heartbeats have one context."""
     seen = []
     access: list[Any] = ["some", None]
     authorizer = cast("Authorizer", SimpleNamespace(access_of=lambda *_: access.pop(0)))

@@ -1,0 +1,42 @@
+"""The request middleware interface, and the order in which middleware runs.
+
+A dispatcher composes its middleware once per API, at the first request and again after each change. Middleware that
+has nothing to do for an API returns the function that it was given, so it adds no cost to that API's requests.
+
+A request passes the `wrap_start` functions of all layers, is decoded, and then passes their `wrap_handler` functions.
+"""
+
+from __future__ import annotations
+
+from enum import IntEnum, auto
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from blumfeld.broker.dispatch import Api, Handler, Start
+    from blumfeld.protocol.keys import ApiKey
+
+
+class Layer(IntEnum):
+    """The positions in the middleware chain, from the client to the handler."""
+
+    METRICS = auto()
+    """First, so that metrics include injected faults and rejected requests."""
+    FAULTS = auto()
+    """Injected faults and the request log of the control port."""
+    QUOTAS = auto()
+    """Before authorization, so that denied requests also count against a quota."""
+    AUTHORIZATION = auto()
+    AS_VERSION = auto()
+    ADVERTISED_LISTENER_CHECK = auto()
+
+
+class Middleware:
+    """Code that runs around requests. A subclass overrides one or both methods."""
+
+    def wrap_start(self, api: Api, start: Start) -> Start:
+        """Return the function that receives the undecoded requests of `api`, including unsupported versions."""
+        return start
+
+    def wrap_handler(self, key: ApiKey, handler: Handler) -> Handler:
+        """Return the function that receives the decoded requests of an API in place of `handler`."""
+        return handler
