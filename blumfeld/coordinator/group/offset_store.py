@@ -1,8 +1,9 @@
-"""Committed offsets, by group, topic and partition; and those of transactions that have not ended.
+"""The committed offsets of one `__consumer_offsets` partition, including those of open transactions.
 
-Owns what the offset records of one partition of `__consumer_offsets` add up to. Decides nothing. Invariants: no
-empty inner mapping is kept; an offset of an open transaction is in `pending`, and its producer in `open_producers`
-of exactly the partitions for which it has one.
+Invariants:
+- Empty inner mappings are removed.
+- An offset of an open transaction is in `_pending`, and its producer is in `_open_producers` for exactly the partitions
+  in which it has a pending offset.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ _NONE: Mapping[str, Mapping[int, CommittedOffset]] = {}
 
 
 class OffsetStore:
-    """All offsets of one machine."""
+    """Committed and pending offsets by group, topic and partition."""
 
     __slots__ = ("_groups", "_open_producers", "_pending")
 
@@ -27,24 +28,24 @@ class OffsetStore:
         self._pending: dict[int, dict[tuple[str, str, int], CommittedOffset]] = {}
         self._open_producers: dict[str, dict[tuple[str, int], set[int]]] = {}
 
-    # --- reading -----------------------------------------------------------------------------------------------------
+    # --- Queries ---
 
     def get(self, group_id: str, topic: str, partition: int) -> CommittedOffset | None:
         return self.of_topic(group_id, topic).get(partition)
 
     def of_group(self, group_id: str) -> Mapping[str, Mapping[int, CommittedOffset]]:
-        """By topic and partition."""
+        """Return a group's committed offsets by topic and partition."""
         return self._groups.get(group_id, _NONE)
 
     def of_topic(self, group_id: str, topic: str) -> Mapping[int, CommittedOffset]:
         return self._groups.get(group_id, _NONE).get(topic, {})
 
     def groups(self) -> Iterator[str]:
-        """The groups that have offsets."""
+        """Yield the IDs of the groups that have committed offsets."""
         yield from self._groups
 
     def is_unstable(self, group_id: str, topic: str, partition: int) -> bool:
-        """Whether an open transaction has committed another offset."""
+        """Return whether an open transaction has a pending offset for the partition."""
         producers = self._open_producers.get(group_id)
         return producers is not None and (topic, partition) in producers
 
@@ -52,22 +53,22 @@ class OffsetStore:
         return group_id in self._open_producers
 
     def unstable_partitions(self, group_id: str) -> list[tuple[str, int]]:
-        """The partitions for which open transactions have committed offsets."""
+        """Return the partitions in which a group has pending transactional offsets."""
         return list(self._open_producers.get(group_id, ()))
 
     def pending(self) -> Iterator[tuple[tuple[str, str, int], CommittedOffset]]:
-        """What open transactions have committed, by group, topic and partition."""
+        """Yield the offsets of open transactions with their (group, topic, partition) keys."""
         for offsets in self._pending.values():
             yield from offsets.items()
 
     def snapshot(self) -> object:
-        """Everything, in a form that compares."""
+        """Return the whole state in a form that can be compared."""
         return (self._groups, self._pending, self._open_producers)
 
-    # --- replay ------------------------------------------------------------------------------------------------------
+    # --- Replay ---
 
     def put(self, group_id: str, topic: str, partition: int, committed: CommittedOffset, producer_id: int) -> None:
-        """An offset was committed; within a transaction it does not count yet."""
+        """Store a committed offset. If it has a producer ID, it stays pending until the transaction ends."""
         if producer_id == -1:
             self._groups.setdefault(group_id, {}).setdefault(topic, {})[partition] = committed
         else:
@@ -76,7 +77,7 @@ class OffsetStore:
             producers.setdefault((topic, partition), set()).add(producer_id)
 
     def remove(self, group_id: str, topic: str, partition: int) -> None:
-        """The offset is forgotten, and what open transactions have committed for the partition."""
+        """Delete a partition's committed offset and any pending transactional offsets."""
         topics = self._groups.get(group_id)
         if topics is not None and topic in topics:
             topics[topic].pop(partition, None)
@@ -91,7 +92,7 @@ class OffsetStore:
                 del self._pending[producer_id]
 
     def end_transaction(self, producer_id: int, *, committed: bool) -> None:
-        """The producer's offsets count from now on, unless a later record has overtaken them; or they never do."""
+        """Apply or discard a producer's pending offsets. A pending offset never replaces one from a later record."""
         for (group_id, topic, partition), offset in self._pending.pop(producer_id, {}).items():
             self._close(group_id, topic, partition, producer_id)
             if committed:
@@ -100,7 +101,7 @@ class OffsetStore:
                     self.put(group_id, topic, partition, offset, -1)
 
     def _close(self, group_id: str, topic: str, partition: int, producer_id: int | None = None) -> set[int]:
-        """The producers whose transactions concern the partition no more; None: all."""
+        """Remove one producer, or all if None, from a partition's open producers and return the removed IDs."""
         partitions = self._open_producers.get(group_id, {})
         producers = partitions.get((topic, partition), set())
         closed = set(producers) if producer_id is None else {producer_id} & producers

@@ -1,8 +1,7 @@
-"""OffsetCommit, TxnOffsetCommit, OffsetFetch, OffsetDelete: decisions about committed offsets.
+"""The handlers of OffsetCommit, TxnOffsetCommit, OffsetFetch and OffsetDelete.
 
-Owns who may commit for a group (its members of the current generation, or anybody while it has no members), and the
-size limit of metadata. Topics are named here, never only identified: handlers resolve topic ids, and refuse
-partitions that do not exist.
+Members of the current generation may commit offsets, and so may any client while the group is empty. Requests arrive
+here with topic names: the API handlers have already resolved topic IDs and rejected unknown partitions.
 """
 
 from __future__ import annotations
@@ -33,14 +32,14 @@ FIRST_VERSION_WITH_GROUP_ID_NOT_FOUND = 9
 NO_OFFSET = -1
 _FOREVER = (1 << 63) - 1
 SMALLEST_RECORD_BYTES = 40
-"""An offset's record is longer, whatever group and topic are called."""
+"""A lower bound on the size of an offset commit record."""
 
 _GroupAnswer = OffsetFetchResponse.Group
 _PartitionAnswer = OffsetFetchResponse.Group.Topic.Partition
 
 
 def refused_commit(request: OffsetCommitRequest, error: ErrorCode) -> OffsetCommitResponse:
-    """OffsetCommit's answer where everything is refused."""
+    """Return an OffsetCommit response with the same error code for every partition."""
     return OffsetCommitResponse(
         topics=[
             OffsetCommitResponse.Topic(
@@ -57,14 +56,14 @@ def refused_commit(request: OffsetCommitRequest, error: ErrorCode) -> OffsetComm
 
 
 def names_a_member(request: OffsetCommitRequest) -> bool:
-    """Whether a member of the group commits, by its own word."""
+    """Return whether the request carries a generation, a member ID or an instance ID."""
     return bool(
         request.generation_id_or_member_epoch >= 0 or request.member_id or request.group_instance_id is not None
     )
 
 
 class Offsets:
-    """Decides about offsets."""
+    """The handler of offset requests for the groups of one shard."""
 
     def __init__(
         self,
@@ -85,7 +84,7 @@ class Offsets:
     # --- OffsetCommit ----------------------------------------------------------------------------------------------
 
     def commit(self, request: OffsetCommitRequest, version: int, ticket: Ticket, now_ms: int) -> Decision:
-        """Write the positions; those with too much metadata are refused, the others taken."""
+        """Commit offsets. A partition with oversized metadata fails without affecting the others."""
         refusal = self._commit_refusal(request, version) or self._size_refusal(request)
         if refusal is not ErrorCode.NONE:
             return Decision(answers=[Answer(ticket, refused_commit(request, refusal))])
@@ -100,7 +99,7 @@ class Offsets:
         ticket: Ticket,
         now_ms: int,
     ) -> Decision:
-        """As `commit`, for a producer that may say on whose behalf (KIP-447); those that do not are not fenced."""
+        """Commit offsets in a transaction. Fencing (KIP-447) applies only if the request identifies a member."""
         refusal = self._transactional_refusal(request) or self._size_refusal(request)
         response = refused_commit(request, refusal)
         if refusal is not ErrorCode.NONE:
@@ -116,9 +115,9 @@ class Offsets:
         *,
         with_topic_ids: bool = True,
     ) -> list[LogRecord]:
-        """The records of what can be committed; the rest is refused in `response`.
+        """Return the records for the valid offsets, and set an error in `response` for the others.
 
-        Apache Kafka stores transactional commits without topic ids.
+        Apache Kafka stores transactional commits without topic IDs.
         """
         to_write: list[LogRecord] = []
         for topic, answer in zip(request.topics, response.topics, strict=True):
@@ -141,7 +140,7 @@ class Offsets:
         return to_write
 
     def _size_refusal(self, request: OffsetCommitRequest) -> ErrorCode:
-        """As for a batch that is too large, but before it is made."""
+        """Return the error for an oversized batch if the commit cannot fit in one, without building the records."""
         count = sum(len(topic.partitions) for topic in request.topics)
         is_too_large = count * SMALLEST_RECORD_BYTES > self._max_record_bytes()
         return ErrorCode.UNKNOWN_SERVER_ERROR if is_too_large else ErrorCode.NONE
@@ -169,7 +168,7 @@ class Offsets:
         generation = request.generation_id_or_member_epoch
         if group is None:
             if generation < 0:
-                return ErrorCode.NONE  # a group of offsets alone
+                return ErrorCode.NONE  # A simple group, which only stores offsets.
             if version >= FIRST_VERSION_WITH_GROUP_ID_NOT_FOUND:
                 return ErrorCode.GROUP_ID_NOT_FOUND
             return ErrorCode.ILLEGAL_GENERATION
@@ -190,10 +189,10 @@ class Offsets:
     # --- OffsetFetch -----------------------------------------------------------------------------------------------
 
     def fetch(self, request: OffsetFetchRequest.Group, ticket: Ticket, *, require_stable: bool) -> Decision:
-        """Read the positions of one group, all of them where no topics are named (KIP-447: or that they are unstable).
+        """Return a group's offsets for the given topics, or for all topics if none are given.
 
-        Kafka reads what is committed where a client does not ask for stable offsets; here every read waits for the
-        writes before it, which in Kafka those do that ask.
+        With `require_stable`, a partition with a pending transactional offset returns UNSTABLE_OFFSET_COMMIT (KIP-447).
+        Every fetch waits for earlier writes to be committed; Kafka does so only with `require_stable`.
         """
         modern = self._modern.get(request.group_id)
         refusal = ErrorCode.NONE
@@ -248,7 +247,7 @@ class Offsets:
     # --- OffsetDelete ----------------------------------------------------------------------------------------------
 
     def delete(self, request: OffsetDeleteRequest, ticket: Ticket) -> Decision:
-        """Forget positions of topics that the group does not read any more (KIP-496)."""
+        """Delete the offsets of topics that the group no longer subscribes to (KIP-496)."""
         group = self._modern.get(request.group_id) or self._groups.get(request.group_id)
         error = ErrorCode.NONE
         if group is None:
@@ -285,7 +284,7 @@ def _no_offset(partition: int, error: ErrorCode = ErrorCode.NONE) -> _PartitionA
 
 
 def _is_of_another_topic(committed: CommittedOffset, topic_id: bytes) -> bool:
-    """The topic was deleted and made anew since the commit."""
+    """Return whether the topic was deleted and recreated after the commit."""
     return ZERO_UUID not in (committed.topic_id, topic_id) and committed.topic_id != topic_id
 
 

@@ -1,6 +1,6 @@
-"""DescribeGroups, ListGroups, DeleteGroups: what administrators ask.
+"""The handlers of DescribeGroups, ListGroups and DeleteGroups.
 
-Owns these decisions; they show groups as they are now, rebalances in progress included.
+The responses show the current in-memory state, including rebalances in progress.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ FIRST_VERSION_WITH_GROUP_ID_NOT_FOUND = 6
 
 
 def undescribed(group_id: str, error: ErrorCode, message: str | None = None) -> DescribeGroupsResponse.Group:
-    """What is said of a group that cannot be described."""
+    """Return the DescribeGroups error result for one group."""
     return DescribeGroupsResponse.Group(
         error_code=error,
         error_message=message,
@@ -42,7 +42,7 @@ def undescribed(group_id: str, error: ErrorCode, message: str | None = None) -> 
 
 
 class Overview:
-    """Shows groups, and deletes those that are empty."""
+    """The handler that describes, lists and deletes the groups of one shard."""
 
     def __init__(
         self, groups: dict[str, ClassicGroup], modern: Mapping[str, ModernGroup[Any]], store: OffsetStore
@@ -52,7 +52,7 @@ class Overview:
         self._store = store
 
     def describe(self, group_id: str, version: int) -> DescribeGroupsResponse.Group:
-        """One group with its members; their subscriptions and protocol only while it is stable, as in Kafka."""
+        """Describe a classic group. As in Kafka, the protocol and subscriptions are included only if it is Stable."""
         group = self._groups.get(group_id)
         if group is None:
             unknown = undescribed(group_id, ErrorCode.NONE)
@@ -74,7 +74,7 @@ class Overview:
         )
 
     def list(self, states: Collection[str], types: Collection[str]) -> Iterator[ListGroupsResponse.Group]:
-        """The groups in these states and of these types, case aside; empty filters let all pass (KIP-518)."""
+        """Yield the groups that match the state and type filters, ignoring case. Empty filters match all (KIP-518)."""
         wanted_states = {state.strip().lower() for state in states}
         wanted_types = {name.lower() for name in types}
         for group in self._all():
@@ -99,7 +99,7 @@ class Overview:
             )
 
     def delete(self, group_ids: Collection[str], ticket: Ticket) -> Decision:
-        """Delete groups without members, with their offsets (KIP-229)."""
+        """Delete empty groups and their offsets (KIP-229)."""
         response = DeleteGroupsResponse(results=[])
         to_write: list[LogRecord] = []
         for group_id in group_ids:
@@ -110,7 +110,7 @@ class Overview:
         return Decision(to_write, [Answer(ticket, response)], settled=True, atomic=False)
 
     def tombstones(self, group_id: str) -> Iterator[LogRecord]:
-        """What makes a group and its offsets be forgotten."""
+        """Yield the tombstones that delete a group and its offsets."""
         offsets = self._store.of_group(group_id)
         for topic, partitions in offsets.items():
             for partition in partitions:

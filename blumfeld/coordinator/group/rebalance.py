@@ -1,13 +1,14 @@
-"""How a classic group gets from one generation to the next: what joins, leaves, syncs and failures have in common.
+"""The rebalance phases of a classic group, shared by JoinGroup, SyncGroup, LeaveGroup and timeouts.
 
-Owns the phases and their deadlines:
+The module uses these timers:
 
-    session  (group, member)  a member must be heard of
-    join     (group)          the generation is taken with those who have joined
-    sync     (group)          those who have not synced are out
+- session (group, member): the member must send a heartbeat.
+- join (group): the join phase completes with the members that have rejoined.
+- sync (group): members that have not sent SyncGroup are removed.
 
-Must never know requests. Every step appends to the answers it is given and returns the decision that ends the
-whole. Invariant: a group in PreparingRebalance has a join deadline, one in CompletingRebalance a sync deadline.
+Each step appends to the responses that it is given and returns the final decision.
+
+Invariant: a group in PreparingRebalance has a join timer, and a group in CompletingRebalance has a sync timer.
 """
 
 from __future__ import annotations
@@ -33,16 +34,16 @@ if TYPE_CHECKING:
 _log = logging.getLogger(__name__)
 
 RETRY_MS = 1_000
-"""When to try again to write that a group is empty, or at the earliest to go on without members that are away."""
+"""The retry delay for writing an empty group, and the minimum wait when only absent static members remain."""
 
 
 def refused_join(error: ErrorCode, member_id: str) -> JoinGroupResponse:
-    """JoinGroup's answer to a request that is refused."""
+    """Return a JoinGroup error response."""
     return JoinGroupResponse(error_code=error, protocol_name=None, leader="", member_id=member_id, members=[])
 
 
 def refused_sync(error: ErrorCode) -> SyncGroupResponse:
-    """SyncGroup's answer to a request that is refused."""
+    """Return a SyncGroup error response."""
     return SyncGroupResponse(error_code=error, assignment=b"")
 
 
@@ -54,12 +55,12 @@ def joined(
     with_members: bool = False,
     skip_assignment: bool = False,
 ) -> JoinGroupResponse:
-    """JoinGroup's answer to a member of the current generation.
+    """Return a successful JoinGroup response for a member of the current generation.
 
     Args:
-        leader: who leads, where that is not to be what the group says.
-        with_members: everybody's subscription goes with it, for the one who assigns.
-        skip_assignment: it leads, but the assignment stands (KIP-814).
+        leader: The leader to report, if it differs from the group's current leader.
+        with_members: Include all members' subscriptions, which the leader needs.
+        skip_assignment: Instruct the leader to keep the current assignment (KIP-814).
     """
     members = (
         [
@@ -86,7 +87,7 @@ def joined(
 
 
 def synced(group: ClassicGroup, member: Member) -> SyncGroupResponse:
-    """SyncGroup's answer to a member of a stable group."""
+    """Return a successful SyncGroup response with the member's assignment."""
     return SyncGroupResponse(
         error_code=ErrorCode.NONE,
         protocol_type=group.protocol_type,
@@ -96,23 +97,23 @@ def synced(group: ClassicGroup, member: Member) -> SyncGroupResponse:
 
 
 class Rebalances:
-    """The steps of a rebalance, for all groups of a machine."""
+    """The rebalance logic for all classic groups of one shard."""
 
     def __init__(self, timers: Timers, config: GroupConfig) -> None:
         self._timers = timers
         self._config = config
 
-    # --- sessions --------------------------------------------------------------------------------------------------
+    # --- Sessions ---
 
     def hear_of(self, group: ClassicGroup, member: Member, timeout_ms: int | None = None) -> None:
-        """The member lives: its session starts anew."""
+        """Restart the member's session timer."""
         self._timers.schedule(
             ("session", group.group_id, member.member_id),
             member.session_timeout_ms if timeout_ms is None else timeout_ms,
         )
 
     def await_pending(self, group: ClassicGroup, member_id: str, timeout_ms: int) -> None:
-        """Give a member that got its id so much time to join with it."""
+        """Register a newly issued member ID, which the client must use to join within `timeout_ms`."""
         group.pending_joins[member_id] = None
         self._timers.schedule(("session", group.group_id, member_id), timeout_ms)
 
@@ -120,13 +121,13 @@ class Rebalances:
         self._timers.cancel(("session", group.group_id, member_id))
 
     def has_synced(self, group: ClassicGroup, member_id: str) -> None:
-        """The member's sync is not awaited any more; perhaps nobody's is."""
+        """Mark a member as synced, and cancel the sync timer if it was the last one."""
         group.pending_syncs.pop(member_id, None)
         if not group.pending_syncs:
             self._timers.cancel(("sync", group.group_id))
 
     def drop(self, group: ClassicGroup, member_id: str, answers: list[Answer]) -> None:
-        """Let a member or a pending one go, and answer what it waits for: it may join anew."""
+        """Remove a member or a pending member, and fail its pending requests with UNKNOWN_MEMBER_ID."""
         self.forget_session(group, member_id)
         member = group.remove(member_id)
         if member is not None:
@@ -139,10 +140,10 @@ class Rebalances:
             answers.append(Answer(member.sync_ticket, refused_sync(ErrorCode.UNKNOWN_MEMBER_ID)))
         member.join_ticket = member.sync_ticket = None
 
-    # --- preparing -------------------------------------------------------------------------------------------------
+    # --- PreparingRebalance ---
 
     def prepare(self, group: ClassicGroup, now_ms: int, answers: list[Answer], reason: str) -> Decision:
-        """Ask everybody to join again."""
+        """Start a rebalance, which requires all members to rejoin."""
         if group.state is GroupState.COMPLETING_REBALANCE:
             self._cancel_syncs(group, answers)
         group.pending_syncs.clear()
@@ -161,19 +162,19 @@ class Rebalances:
         return Decision(answers=answers)
 
     def gather(self, group: ClassicGroup, now_ms: int) -> None:
-        """Somebody has come to a group that was empty: others may follow within the delay."""
+        """Extend the initial rebalance delay after a member has joined a previously empty group."""
         if group.gathers_until_ms is not None:
             delay_ms = min(self._config.initial_rebalance_delay_ms, group.gathers_until_ms - now_ms)
             self._timers.schedule(("join", group.group_id), max(delay_ms, 0))
 
     def prepare_or_complete(self, group: ClassicGroup, now_ms: int, answers: list[Answer], reason: str) -> Decision:
-        """Start a rebalance, or end one that waited for this member alone."""
+        """Start a rebalance or, if one is in progress, complete its join phase once all members have rejoined."""
         if group.state is GroupState.PREPARING_REBALANCE:
             return self.complete_if_all_joined(group, now_ms, answers)
         return self.prepare(group, now_ms, answers, reason)
 
     def complete_if_all_joined(self, group: ClassicGroup, now_ms: int, answers: list[Answer]) -> Decision:
-        """Take the generation, unless somebody is awaited or it is the first one, for which time is given."""
+        """Complete the join phase if all members have rejoined and the initial rebalance delay does not apply."""
         waits = group.previous_state is GroupState.EMPTY or not group.has_all_joined
         if group.state is not GroupState.PREPARING_REBALANCE or waits:
             return Decision(answers=answers)
@@ -187,10 +188,10 @@ class Rebalances:
                 member.sync_ticket = None
                 self.hear_of(group, member)
 
-    # --- completing ------------------------------------------------------------------------------------------------
+    # --- CompletingRebalance ---
 
     def complete(self, group: ClassicGroup, now_ms: int, answers: list[Answer]) -> Decision:
-        """Take the generation with those who have joined; static members keep their place while they are away."""
+        """Complete the join phase. Members that did not rejoin are removed, except for static members."""
         self._timers.cancel(("join", group.group_id))
         for member in list(group.members.values()):
             if member.join_ticket is None and not member.is_static:
@@ -215,9 +216,10 @@ class Rebalances:
     def _tell(
         self, group: ClassicGroup, generation: int, leader: str | None, to_tell: list[tuple[Member, Ticket | None]]
     ) -> Iterator[Answer]:
-        """The answers to those who have joined a generation; their sessions start as they get them.
+        """Yield the JoinGroup responses of a generation, starting each member's session as its response is sent.
 
-        Each one's part of the generation's record is made with its answer: the leader's sync has less to do then."""
+        Each member's part of the group record is also encoded here, which shortens the leader's SyncGroup request.
+        """
         for member, ticket in to_tell:
             self.has_been_told(group, member)
             if group.generation == generation:
@@ -227,17 +229,17 @@ class Rebalances:
             if group.generation == generation:
                 leads = member.member_id == leader
                 yield Answer(ticket, joined(group, member.member_id, leader=leader, with_members=leads))
-            else:  # the group has gone on without it
+            else:  # A later generation has already started.
                 yield Answer(ticket, refused_join(ErrorCode.REBALANCE_IN_PROGRESS, member.member_id))
 
     def has_been_told(self, group: ClassicGroup, member: Member) -> None:
-        """What the member waited for is on its way to it: from now on it must be heard of."""
+        """Restart a member's session now that its queued response is being sent."""
         member.is_being_told = False
         if group.members.get(member.member_id) is member:
             self.hear_of(group, member)
 
     def _complete_empty(self, group: ClassicGroup, now_ms: int, answers: list[Answer]) -> Decision:
-        """Nobody is left. The group is Empty once that is written; until then the join deadline tries again."""
+        """Write the record that makes a group without members Empty. The join timer retries a failed write."""
         self._timers.schedule(("join", group.group_id), RETRY_MS)
 
         def emptied() -> Decision:
@@ -247,10 +249,10 @@ class Rebalances:
 
         return Decision([records.emptied_group(group, now_ms)], answers, then=emptied)
 
-    # --- deadlines -------------------------------------------------------------------------------------------------
+    # --- Timers ---
 
     def expire_session(self, group: ClassicGroup, member_id: str, now_ms: int) -> Decision:
-        """Nothing was heard of a member, or of one that was to come back with its id."""
+        """Remove a member or a pending member whose session has timed out."""
         member = group.members.get(member_id)
         if member is not None and member.is_parked:
             return NOTHING
@@ -263,11 +265,11 @@ class Rebalances:
         return Decision(answers=answers)
 
     def expire_join(self, group: ClassicGroup, now_ms: int) -> Decision:
-        """The time for joining is over."""
+        """Complete the join phase when its timer expires."""
         return self.complete(group, now_ms, []) if group.state is GroupState.PREPARING_REBALANCE else NOTHING
 
     def expire_sync(self, group: ClassicGroup, now_ms: int) -> Decision:
-        """Some members never asked for their assignment: they are out."""
+        """Remove the members that did not send SyncGroup in time, and start a rebalance."""
         if group.state not in (GroupState.COMPLETING_REBALANCE, GroupState.STABLE) or not group.pending_syncs:
             return NOTHING
         answers: list[Answer] = []

@@ -1,7 +1,7 @@
-"""The records of `__consumer_offsets`, built and decoded exactly as Apache Kafka 4.3 writes them.
+"""Build and decode `__consumer_offsets` records in the format of Apache Kafka 4.3.
 
-Owns which version of each is written: offsets as version 4 (1 where a client asked for an expiry), groups as
-version 3. Apache Kafka 4.x reads and writes the same, so a partition may move between its brokers and ours.
+Offsets are written as version 4, or as version 1 if the client set a retention time. Groups are written as version 3.
+Apache Kafka 4.x uses the same versions, so a partition can move between Kafka and Blumfeld brokers.
 """
 
 from __future__ import annotations
@@ -35,17 +35,17 @@ _TIMEOUTS_AND_COUNT = Struct(">iii")
 
 
 class CommittedOffset(NamedTuple):
-    """A position that a group has committed."""
+    """A committed offset with its metadata."""
 
     offset: int
     leader_epoch: int
     metadata: str
     commit_timestamp_ms: int
     expire_timestamp_ms: int = -1
-    """When it expires by the client's wish (OffsetCommit up to version 4); -1: by the broker's retention."""
+    """The expiry time that the client requested (OffsetCommit up to version 4), or -1 for the broker's retention."""
     topic_id: bytes = ZERO_UUID
     record_offset: int = -1
-    """Where its record lies: of two commits, the later record holds (KIP-447)."""
+    """The log offset of the commit record. Of two commits, the one with the later record wins (KIP-447)."""
 
     @classmethod
     def of_record(cls, value: OffsetCommitValue, record_offset: int) -> CommittedOffset:
@@ -61,7 +61,7 @@ class CommittedOffset(NamedTuple):
 
 
 def decode(key: bytes, value: bytes | None) -> LogRecord | None:
-    """The record, None for a type that is not known. Raises ProtocolError."""
+    """Decode a record, or return None if its type is unknown. Raise ProtocolError if it is malformed."""
     decoded_key = RECORD_TYPES.decode_key(key)
     if decoded_key is None:
         return None
@@ -70,9 +70,9 @@ def decode(key: bytes, value: bytes | None) -> LogRecord | None:
 
 
 def offset_commit(group_id: str, topic: str, partition: int, committed: CommittedOffset) -> LogRecord:
-    """A committed offset.
+    """Return the record of a committed offset.
 
-    One that a client has given a time to live has neither leader epoch nor topic id: version 1 cannot hold them.
+    An offset with an expiry time is written as version 1, which has no leader epoch or topic ID.
     """
     value = OffsetCommitValue(
         offset=committed.offset,
@@ -89,12 +89,12 @@ def offset_commit(group_id: str, topic: str, partition: int, committed: Committe
 
 
 def offset_tombstone(group_id: str, topic: str, partition: int) -> LogRecord:
-    """The offset is forgotten."""
+    """Return the tombstone that deletes a committed offset."""
     return tombstone(OffsetCommitKey(group=group_id, topic=topic, partition=partition))
 
 
 def new_group(group_id: str, now_ms: int) -> LogRecord:
-    """A group that exists and has nothing yet."""
+    """Return the record of a new, empty group."""
     value = GroupMetadataValue(
         protocol_type="", generation=0, protocol=None, leader=None, current_state_timestamp=now_ms, members=[]
     )
@@ -102,7 +102,7 @@ def new_group(group_id: str, now_ms: int) -> LogRecord:
 
 
 def emptied_group(group: ClassicGroup, now_ms: int) -> LogRecord:
-    """The next generation of a group that has no members left."""
+    """Return the record of the next generation of a group whose last member has left."""
     value = GroupMetadataValue(
         protocol_type=group.protocol_type or "",
         generation=group.generation + 1,
@@ -115,7 +115,7 @@ def emptied_group(group: ClassicGroup, now_ms: int) -> LogRecord:
 
 
 class Stored(NamedTuple):
-    """What a group's record says of a member under a protocol, but for its assignment."""
+    """A member's entry in the group record for one protocol, without the assignment."""
 
     protocol: str | None
     fields: GroupMetadataValue.Member
@@ -123,7 +123,7 @@ class Stored(NamedTuple):
 
 
 def stored(member: Member, protocol: str | None) -> Stored:
-    """Made when it is first asked for: the record of a thousand members would take 4 ms in one piece."""
+    """Return a member's cached record entry. Encoding 1,000 members at once would block the loop for 4 ms."""
     known = member.stored
     if known is None or known.protocol != protocol:
         fields = GroupMetadataValue.Member(
@@ -141,7 +141,7 @@ def stored(member: Member, protocol: str | None) -> Stored:
 
 
 def _encoded(member: GroupMetadataValue.Member) -> bytes:
-    """The member's bytes up to its assignment, which comes last; by hand, as a message for each takes far longer."""
+    """Encode a member's fields up to the assignment, which comes last. This is much faster than the generic encoder."""
     instance_id, subscription = member.group_instance_id, member.subscription
     return b"".join(
         (
@@ -163,7 +163,7 @@ def _text(text: str) -> bytes:
 def stable_group(
     group: ClassicGroup, members: Iterable[tuple[Member, bytes]], *, leader: str | None, timestamp_ms: int
 ) -> LogRecord:
-    """A generation with the assignment of each member."""
+    """Return the group record of a generation, with each member's assignment."""
     value = GroupMetadataValue(
         protocol_type=group.protocol_type or "",
         generation=group.generation,
@@ -172,7 +172,7 @@ def stable_group(
         current_state_timestamp=timestamp_ms,
         members=[],
     )
-    parts = [encode_value(value, GROUP_VERSION)[: -_COUNT.size], b""]  # members are the last field
+    parts = [encode_value(value, GROUP_VERSION)[: -_COUNT.size], b""]  # The members are the last field.
     for member, assignment in members:
         _, fields, encoded = stored(member, group.protocol_name)
         fields.assignment = assignment
@@ -184,15 +184,15 @@ def stable_group(
 
 
 def group_tombstone(group_id: str) -> LogRecord:
-    """The group is forgotten."""
+    """Return the tombstone that deletes a classic group."""
     return tombstone(GroupMetadataKey(group=group_id))
 
 
 def record(key: Record, value: Record, version: int) -> LogRecord:
-    """A record with its bytes."""
+    """Encode a key and value as a log record."""
     return LogRecord(key, value, encode_key(key), encode_value(value, version))
 
 
 def tombstone(key: Record) -> LogRecord:
-    """What the key's record said counts no more."""
+    """Return a tombstone for a key."""
     return LogRecord(key, None, encode_key(key), None)

@@ -1,12 +1,12 @@
 """The states of a classic group.
 
-                      ┌────────────── all members left ──────────────┐
-                      ▼                                              │
-    Empty ──join──▶ PreparingRebalance ──all joined, or timeout──▶ CompletingRebalance ──leader's sync──▶ Stable
-                      ▲                                              │                                      │
-                      └──── join with other metadata, leave, failure ┴──────────────────────────────────────┘
+- Empty to PreparingRebalance: the first member joins.
+- PreparingRebalance to CompletingRebalance: all members have rejoined, or the rebalance timeout expires.
+- PreparingRebalance to Empty: no members remain.
+- CompletingRebalance to Stable: the leader sends the assignment.
+- CompletingRebalance or Stable to PreparingRebalance: a member joins, changes its metadata, leaves or fails.
 
-A group that is deleted is forgotten; clients are told that it is Dead.
+A deleted group has no state; clients see it as Dead.
 """
 
 from __future__ import annotations
@@ -15,17 +15,17 @@ from enum import Enum
 
 
 class GroupState(Enum):
-    """Kafka's names, as clients see them."""
+    """The state of a classic group, with the names that Kafka reports to clients."""
 
     EMPTY = "Empty"
-    """No members; there may be offsets."""
+    """The group has no members but may have committed offsets."""
     PREPARING_REBALANCE = "PreparingRebalance"
-    """Members are asked to join; joins are parked."""
+    """The group is waiting for its members to rejoin. JoinGroup responses are held back."""
     COMPLETING_REBALANCE = "CompletingRebalance"
-    """All have joined; the leader's assignment is awaited, syncs are parked."""
+    """The group is waiting for the leader's assignment. SyncGroup responses are held back."""
     STABLE = "Stable"
-    """Every member has its assignment."""
+    """The leader's assignment is stored and available to all members."""
 
 
 DEAD = "Dead"
-"""What a group that does not exist is described as."""
+"""The state reported for a group that does not exist."""

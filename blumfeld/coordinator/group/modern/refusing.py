@@ -1,4 +1,4 @@
-"""A request that a group refuses."""
+"""The exception with which a group rejects a request."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ if TYPE_CHECKING:
 
 
 class Refused(Exception):
-    """The request changes nothing, and is answered with this error. The text is for the client's log."""
+    """A request was rejected without changing any state. The error code and message are returned to the client."""
 
     def __init__(self, error: ErrorCode, message: str) -> None:
         super().__init__(message)

@@ -1,5 +1,8 @@
-"""Share groups (KIP-932): members that share partitions, record by record.
+"""Share groups (KIP-932), whose members consume the same partitions cooperatively, record by record.
 
-groups.py   heartbeats, deadlines, replay     states.py: the partitions whose state a group has, and changes of these
-group.py    a group and its members           simple.py: the assignor        records.py: Kafka's formats
+- `groups`: heartbeats, timers and replay.
+- `group`: the group and member state.
+- `states`: tracks the partitions for which share state exists.
+- `simple`: the assignor.
+- `records`: Kafka's record formats.
 """

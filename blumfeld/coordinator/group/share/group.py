@@ -1,4 +1,4 @@
-"""A share group: its members, and the partitions whose state is kept for it. Changes in `replay` only."""
+"""The state of a share group, which is built by replay: its members and its initialized partitions."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 class ShareMember(NamedTuple):
-    """A member: a value, replaced as a whole. `subscribed_topics` are sorted."""
+    """An immutable share group member. `subscribed_topics` is sorted."""
 
     member_id: str
     member_epoch: int = 0
@@ -28,7 +28,7 @@ class ShareMember(NamedTuple):
     assigned: Assignment = NO_PARTITIONS
 
     def described_by(self, value: log.ShareGroupMemberMetadataValue) -> ShareMember:
-        """What the member's record says of it."""
+        """Return a copy of the member with the fields of a member metadata record."""
         return self._replace(
             rack_id=value.rack_id,
             client_id=value.client_id,
@@ -37,7 +37,7 @@ class ShareMember(NamedTuple):
         )
 
     def owning(self, value: log.ShareGroupCurrentMemberAssignmentValue | None) -> ShareMember:
-        """What the record says that it has; None: nothing."""
+        """Return a copy of the member with the fields of a current assignment record, or no assignment if None."""
         if value is None:
             return self._replace(member_epoch=-1, previous_epoch=-1, assigned=NO_PARTITIONS)
         return self._replace(
@@ -48,30 +48,30 @@ class ShareMember(NamedTuple):
 
 
 class StateTopic(NamedTuple):
-    """A topic of which some partitions have a state, or are to have one."""
+    """A topic with the partitions whose share state is initialized or being initialized."""
 
     name: str
     partitions: frozenset[int]
 
 
 StateTopics = Mapping[bytes, StateTopic]
-"""By topic id."""
+"""Topics by topic ID."""
 
 
 class States(NamedTuple):
-    """Which partitions have a state for the group, kept by the share coordinator."""
+    """The status of a group's partitions in the share coordinator (Kafka's ShareGroupStatePartitionMetadata)."""
 
     beginning: StateTopics
     begun: StateTopics
     ending: Mapping[bytes, str]
-    """Topics whose states are being forgotten, with their names."""
+    """The names, by ID, of the topics whose share state is being deleted."""
 
 
 NO_STATES = States({}, {}, {})
 
 
 class ShareGroup(ModernGroup[ShareMember]):
-    """One group."""
+    """A share group (KIP-932)."""
 
     KIND = "share"
     PROTOCOL_TYPE = "share"
@@ -80,7 +80,7 @@ class ShareGroup(ModernGroup[ShareMember]):
         super().__init__(group_id)
         self.states = NO_STATES
         self.assigned_all: tuple[States, int] | None = None
-        """The states, and the epoch of the targets, of which it was found that no partition is without a member."""
+        """The partition metadata and assignment epoch for which all partitions were last found to be assigned."""
 
     @property
     def state(self) -> str:
@@ -117,7 +117,7 @@ class ShareGroup(ModernGroup[ShareMember]):
     def new_member(self, member_id: str) -> ShareMember:
         return ShareMember(member_id)
 
-    # --- replay ----------------------------------------------------------------------------------------------------
+    # --- Replay ---
 
     def _replay_epoch(self, _: log.ShareGroupMetadataKey, value: log.ShareGroupMetadataValue) -> None:
         self.epoch = value.epoch

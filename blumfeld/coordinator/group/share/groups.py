@@ -1,12 +1,11 @@
-"""All share groups of one partition of `__consumer_offsets`: ShareGroupHeartbeat, its deadlines, and replay.
+"""The share groups of one `__consumer_offsets` partition: heartbeats, timers and replay.
 
-Owns membership, and which partitions have a state for a group: only these are assigned. The states themselves are
-the share coordinator's, which `coordinator/group/share_group_service.py` asks; what came of it is told here.
+Only partitions whose share state is initialized are assigned. The share coordinator stores that state, and
+`share_group_service` reports the results of its requests here. Members share partitions, so there is no revocation
+step. The module uses these timers:
 
-    session (group, member)  a member must be heard of
-    assign  (group)          a large group's target is being made
-
-Nobody has to give a partition up before another member may have it: partitions are shared.
+- session (group, member): the member must send a heartbeat.
+- assign (group): compute the next slice of a target assignment.
 """
 
 from __future__ import annotations
@@ -50,14 +49,14 @@ _DescribedAssignment = _Described.Member.Assignment
 
 
 def refused_heartbeat(error: ErrorCode, message: str | None = None) -> ShareGroupHeartbeatResponse:
-    """ShareGroupHeartbeat's answer to a request that is refused."""
+    """Return a ShareGroupHeartbeat error response."""
     return ShareGroupHeartbeatResponse(
         error_code=error, error_message=message or error.text, member_epoch=0, heartbeat_interval_ms=0
     )
 
 
 class ShareGroups(ModernGroups[ShareGroup]):
-    """The groups, and what is decided about them."""
+    """The request handlers and timers for the share groups of one shard."""
 
     def __init__(self, partition: Partition) -> None:
         super().__init__(partition, ShareGroup)
@@ -66,7 +65,7 @@ class ShareGroups(ModernGroups[ShareGroup]):
     # --- ShareGroupHeartbeat ---------------------------------------------------------------------------------------
 
     def heartbeat(self, request: ShareGroupHeartbeatRequest, client: Client, ticket: Ticket, now_ms: int) -> Decision:
-        """A member joins, goes on, or leaves. Its answer waits for what is written, also by those before it."""
+        """Handle a ShareGroupHeartbeat request. The response is sent once all earlier writes are committed."""
         try:
             if request.member_epoch == LEAVING_EPOCH:
                 return self._leave(request, ticket)
@@ -120,7 +119,7 @@ class ShareGroups(ModernGroups[ShareGroup]):
         return Decision(answers=[Answer(ticket, response)], settled=True)
 
     def _member(self, group: ShareGroup, request: ShareGroupHeartbeatRequest, *, may_join: bool) -> ShareMember:
-        """The member as it was before this request."""
+        """Validate the member ID and epoch, and return the member's state before this request."""
         member = group.members.get(request.member_id)
         if member is None and len(group.members) >= self._partition.config.share_max_size:
             raise Refused(ErrorCode.GROUP_MAX_SIZE_REACHED, f"Group {group.group_id} has group.share.max.size members.")
@@ -140,7 +139,7 @@ class ShareGroups(ModernGroups[ShareGroup]):
     def _describe(
         self, group: ShareGroup, before: ShareMember, after: ShareMember, to_write: list[LogRecord]
     ) -> tuple[int, bool]:
-        """Write what the member says of itself. Returns the group's epoch then, and whether it rises."""
+        """Append the member metadata records. Return the group epoch and whether it was bumped."""
         if after != before or after.member_id not in group.members:
             to_write.append(records.member(group.group_id, after))
         rises = after.subscribed_topics != before.subscribed_topics
@@ -161,7 +160,7 @@ class ShareGroups(ModernGroups[ShareGroup]):
         return epoch, rises
 
     def _has_more_to_assign(self, group: ShareGroup) -> bool:
-        """Whether a partition has a state by now, and no member."""
+        """Return whether an initialized partition of a subscribed topic is not assigned to any member."""
         seen = group.assigned_all
         if not group.members or (seen and seen[0] is group.states and seen[1] == group.assignment_epoch):
             return False
@@ -178,13 +177,13 @@ class ShareGroups(ModernGroups[ShareGroup]):
     def _target(
         self, group: ShareGroup, epoch: int, member: ShareMember, now_ms: int, to_write: list[LogRecord]
     ) -> tuple[int, Assignment]:
-        """What the member is to have, and in which epoch: a new target where one is due."""
+        """Return the assignment epoch and the member's target assignment, computing a new assignment if one is due."""
         if group.assignment_epoch < epoch and self._may_assign(group, now_ms):
             made = self._assigner.make(group, epoch, {**group.members, member.member_id: member}, now_ms)
             if made is not None:
                 to_write += made.records
                 return epoch, made.targets.get(member.member_id, NO_PARTITIONS)
-            if group.assignment_epoch == NO_EPOCH:  # members need one meanwhile: nobody has anything in it
+            if group.assignment_epoch == NO_EPOCH:  # Use an empty assignment until the first one is computed.
                 digest = self._partition.hashes.of_topics(group.subscribers_with(None, member))
                 to_write.append(records.target_epoch(group.group_id, epoch, now_ms))
                 to_write.append(records.group_epoch(group.group_id, epoch + 1, digest))
@@ -193,9 +192,9 @@ class ShareGroups(ModernGroups[ShareGroup]):
         return group.assignment_epoch, group.targets.get(member.member_id, NO_PARTITIONS)
 
     def _may_assign(self, group: ShareGroup, now_ms: int) -> bool:
-        """A target with nothing in it, as groups have at first, need not be kept for a while."""
+        """Return whether the assignment interval has passed. An empty assignment may be replaced at any time."""
         interval_ms = self._partition.setting(group.group_id, "share.assignment.interval.ms")
-        is_due = not 0 <= now_ms - group.assignment_timestamp_ms < interval_ms  # or the clock was ahead
+        is_due = not 0 <= now_ms - group.assignment_timestamp_ms < interval_ms  # A future timestamp also counts as due.
         return is_due or not any(group.targets.values())
 
     def _reconcile(
@@ -207,7 +206,7 @@ class ShareGroups(ModernGroups[ShareGroup]):
         has_changed: bool,
         to_write: list[LogRecord],
     ) -> ShareMember:
-        """The member has what its target says, as far as it subscribes to that."""
+        """Give the member its target assignment, limited to the topics that it subscribes to."""
         if epoch == member.member_epoch and not has_changed:
             return member
         topic_by_id = self._partition.metadata.topic_by_id
@@ -239,7 +238,7 @@ class ShareGroups(ModernGroups[ShareGroup]):
         return self._remove(group, member, [Answer(ticket, response)], "it leaves")
 
     def _remove(self, group: ShareGroup, member: ShareMember, answers: list[Answer], why: str) -> Decision:
-        """The member is out, and the group has a new epoch."""
+        """Remove a member and bump the group epoch."""
         _log.info("member %s is out of group %s: %s", member.member_id, group.group_id, why)
         self._partition.config.causes.note(group.group_id, f"member {member.member_id} is out: {why}")
         digest = self._partition.hashes.of_topics(group.subscribers_with(member, None))
@@ -252,31 +251,31 @@ class ShareGroups(ModernGroups[ShareGroup]):
         return Decision(to_write, answers)
 
     def _hear_of(self, group_id: str, member_id: str) -> None:
-        """The member lives: its session starts anew."""
+        """Restart the member's session timer."""
         timeout_ms = self._partition.setting(group_id, "share.session.timeout.ms")
         self._partition.timers.schedule((KIND, "session", group_id, member_id), timeout_ms)
 
-    # --- which partitions have a state -----------------------------------------------------------------------------
+    # --- State partition metadata ---
 
     def change_states(self, group_id: str, changed: States, *answers: Answer) -> Decision:
-        """Write what is to become of states, or became of them; a group that is not there yet begins so."""
+        """Write a group's new state partition metadata. The record creates the group if it does not exist."""
         group = self.group(group_id)
         if group is not None and group.states == changed:
             return Decision(answers=answers, settled=True)
         return Decision([records.states(group_id, changed)], answers)
 
     def begun(self, group_id: str, topics: StateTopics) -> Decision:
-        """These partitions have a state now."""
+        """Record that the share state of the given partitions is initialized."""
         group = self.group(group_id)
         return NOTHING if group is None else self.change_states(group_id, states.begun(group.states, topics))
 
     def forget_missing_topics(self) -> Decision:
-        """Topics may have been deleted while nobody coordinated these groups."""
+        """Remove the topics that were deleted while the shard had no coordinator."""
         topic_ids = {topic_id for group in self.all() for topics in group.states for topic_id in topics}
         return self.forget_topics({i for i in topic_ids if self._partition.metadata.topic_by_id(i) is None})
 
     def forget_topics(self, topic_ids: Collection[bytes]) -> Decision:
-        """Topics were deleted, and the share coordinators forget their states by themselves."""
+        """Remove deleted topics from all groups. The share coordinators delete the topics' state on their own."""
         to_write = []
         for group in self.all():
             left = states.ended(group.states, topic_ids)
@@ -284,10 +283,10 @@ class ShareGroups(ModernGroups[ShareGroup]):
                 to_write.append(records.states(group.group_id, left))
         return Decision(to_write, atomic=False)
 
-    # --- what administrators ask -----------------------------------------------------------------------------------
+    # --- ShareGroupDescribe ---
 
     def describe(self, group_id: str) -> ShareGroupDescribeResponse.Group:
-        """ShareGroupDescribe of one group."""
+        """Return the ShareGroupDescribe result for one group."""
         if not group_id:
             return undescribed(group_id, ErrorCode.INVALID_GROUP_ID)
         try:
@@ -326,16 +325,16 @@ class ShareGroups(ModernGroups[ShareGroup]):
             ]
         )
 
-    # --- deadlines, metadata, replay -------------------------------------------------------------------------------
+    # --- Timers, metadata and replay ---
 
     def on_loaded(self, now_ms: int) -> None:
-        """Every member has a full session to be heard of."""
+        """Start the session timers of all members after the shard has loaded."""
         for group in self.all():
             for member_id in group.members:
                 self._hear_of(group.group_id, member_id)
 
     def expire(self, key: tuple[str, ...], now_ms: int) -> Decision:
-        """A deadline is due."""
+        """Handle an expired timer."""
         deadline, group_id = key[1], key[2]
         group = self.group(group_id)
         if deadline == "assign":
@@ -343,18 +342,19 @@ class ShareGroups(ModernGroups[ShareGroup]):
         member = None if group is None else group.members.get(key[3])
         if group is None or member is None:
             return NOTHING
-        self._partition.timers.schedule(key, RETRY_MS)  # until it is written, which ends it
+        # Retry if the write fails; replaying the removal cancels this timer.
+        self._partition.timers.schedule(key, RETRY_MS)
         return self._remove(group, member, [], "it was not heard of in time")
 
     def topics_changed(self, names: Collection[str]) -> None:
-        """Groups that subscribe to them look at them again."""
+        """Mark the groups that subscribe to the changed topics for a metadata refresh on their next heartbeat."""
         for group in self.all():
             if not group.subscribers.keys().isdisjoint(names):
                 group.look_at_metadata()
 
 
 def undescribed(group_id: str, error: ErrorCode, message: str | None = None) -> ShareGroupDescribeResponse.Group:
-    """What is said of a group that cannot be described."""
+    """Return the ShareGroupDescribe error result for one group."""
     return _Described(
         error_code=error,
         error_message=message or error.text,
@@ -368,7 +368,7 @@ def undescribed(group_id: str, error: ErrorCode, message: str | None = None) -> 
 
 
 class _Assignments:
-    """What the assignor is given of share groups."""
+    """The assignor input and the target assignment records for share groups."""
 
     def __init__(self, partition: Partition) -> None:
         self._metadata = partition.metadata

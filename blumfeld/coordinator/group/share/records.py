@@ -1,4 +1,4 @@
-"""The records of share groups, as Apache Kafka 4.3 writes them: key types 10 to 15."""
+"""The share group records of Apache Kafka 4.3 (key types 10 to 15)."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ _StateTopic = ShareGroupStatePartitionMetadataValue.TopicPartitions
 
 
 def group_epoch(group_id: str, epoch: int, metadata_hash: int) -> LogRecord:
-    """The group's epoch, with the hash of the topics that it is about."""
+    """Return the record with the group epoch and the hash of the subscribed topics' metadata."""
     value = ShareGroupMetadataValue(epoch=epoch, metadata_hash=metadata_hash)
     return record(ShareGroupMetadataKey(group_id=group_id), value, _VERSION)
 
@@ -43,7 +43,7 @@ def group_tombstone(group_id: str) -> LogRecord:
 
 
 def member(group_id: str, member: ShareMember) -> LogRecord:
-    """What a member said of itself."""
+    """Return the metadata record of a member."""
     value = ShareGroupMemberMetadataValue(
         rack_id=member.rack_id,
         client_id=member.client_id,
@@ -58,7 +58,7 @@ def member_tombstone(group_id: str, member_id: str) -> LogRecord:
 
 
 def target(group_id: str, member_id: str, assignment: Assignment) -> LogRecord:
-    """What a member is to have."""
+    """Return the target assignment record of a member."""
     topics = [_TargetTopic(topic_id=topic_id, partitions=list(parts)) for topic_id, parts in assignment.items()]
     key = ShareGroupTargetAssignmentMemberKey(group_id=group_id, member_id=member_id)
     return record(key, ShareGroupTargetAssignmentMemberValue(topic_partitions=topics), _VERSION)
@@ -69,7 +69,7 @@ def target_tombstone(group_id: str, member_id: str) -> LogRecord:
 
 
 def target_epoch(group_id: str, epoch: int, timestamp_ms: int) -> LogRecord:
-    """The group epoch that all targets are for."""
+    """Return the record with the group epoch for which the target assignment was computed."""
     value = ShareGroupTargetAssignmentMetadataValue(assignment_epoch=epoch, assignment_timestamp=timestamp_ms)
     return record(ShareGroupTargetAssignmentMetadataKey(group_id=group_id), value, _VERSION)
 
@@ -79,7 +79,7 @@ def target_epoch_tombstone(group_id: str) -> LogRecord:
 
 
 def current(group_id: str, member: ShareMember) -> LogRecord:
-    """What a member has."""
+    """Return the current assignment record of a member."""
     value = ShareGroupCurrentMemberAssignmentValue(
         member_epoch=member.member_epoch,
         previous_member_epoch=member.previous_epoch,
@@ -96,7 +96,7 @@ def current_tombstone(group_id: str, member_id: str) -> LogRecord:
 
 
 def states(group_id: str, states: States) -> LogRecord:
-    """Which partitions have a state."""
+    """Return the record that lists a group's initializing, initialized and deleting topics."""
     value = ShareGroupStatePartitionMetadataValue(
         initializing_topics=_topics(states.beginning),
         initialized_topics=_topics(states.begun),

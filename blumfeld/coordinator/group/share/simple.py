@@ -1,8 +1,7 @@
-"""The simple assignor: every partition has members, every member partitions, and as few of them move as can be.
+"""The simple assignor for share groups, which covers every partition and member with minimal movement.
 
-Several members may have the same partition: where there are more members than partitions, each partition is shared by
-as many as it takes for nobody to be idle. Members that subscribe to the same topics share all partitions of these
-alike; where subscriptions differ, each topic is shared for itself.
+If there are more members than partitions, each partition is shared by enough members that none is idle. Members with
+identical subscriptions share all partitions evenly. If subscriptions differ, each topic is assigned separately.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ _Shares: TypeAlias = "dict[str, set[_Partition]]"
 
 
 def assign_simply(spec: GroupSpec, assignable: Mapping[bytes, Collection[int]]) -> Assigning:
-    """The assignment of those partitions that are `assignable`, by topic id."""
+    """Assign the partitions in `assignable`, which is keyed by topic ID."""
     shares: _Shares = {member_id: set() for member_id in spec.members}
     if spec.all_subscribe_alike:
         topics = next(iter(spec.members.values())).topic_ids if spec.members else ()
@@ -39,7 +38,7 @@ def _partitions(topics: Iterable[bytes], assignable: Mapping[bytes, Collection[i
 def _share(
     spec: GroupSpec, members: Sequence[str], partitions: Sequence[_Partition], shares: _Shares
 ) -> Generator[None, None, None]:
-    """Give these partitions to these members, first to those who had them."""
+    """Distribute partitions among members, preferring their previous owners."""
     if not members or not partitions:
         return
     sharers = -(-len(members) // len(partitions))

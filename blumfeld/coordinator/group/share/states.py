@@ -1,7 +1,7 @@
-"""Which partitions have a state for a share group: begun, to be begun, to be forgotten. Pure functions of `States`.
+"""Pure functions that move a share group's partitions between initializing, initialized and deleting.
 
-States themselves are the share coordinator's. What is written here first is what the group means to do: whoever
-coordinates it next finds it, and goes on.
+The share coordinator stores the share state itself. The group writes its intent before it calls the share coordinator,
+so that the next group coordinator can finish the operation after a failover.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def missing(states: States, names: Iterable[str], metadata: Metadata) -> dict[bytes, StateTopic]:
-    """Partitions of these topics that have no state, and are to have one."""
+    """Return the partitions of the given topics that are neither initialized nor initializing."""
     found = {}
     for name in names:
         topic = metadata.topic(name)
@@ -31,23 +31,23 @@ def missing(states: States, names: Iterable[str], metadata: Metadata) -> dict[by
 
 
 def never_begun(states: States) -> StateTopics:
-    """Partitions that are to begin and have no state: the others were to be moved, and are where they were."""
+    """Return the initializing partitions that have no state yet, excluding those with an unfinished offset reset."""
     return _without(states.beginning, states.begun)
 
 
 def to_begin(states: States, topics: StateTopics) -> States:
-    """These are to have a state; what was to be forgotten is not any more."""
+    """Mark partitions as initializing, and cancel any pending deletion of their topics."""
     ending = {topic_id: name for topic_id, name in states.ending.items() if topic_id not in topics}
     return states._replace(beginning=_with(states.beginning, topics), ending=ending)
 
 
 def begun(states: States, topics: StateTopics) -> States:
-    """These have one now."""
+    """Mark partitions as initialized."""
     return states._replace(beginning=_without(states.beginning, topics), begun=_with(states.begun, topics))
 
 
 def to_end(states: States, topics: Mapping[bytes, str]) -> States:
-    """These topics are to be forgotten."""
+    """Mark topics as deleting."""
     return States(
         {topic_id: topic for topic_id, topic in states.beginning.items() if topic_id not in topics},
         {topic_id: topic for topic_id, topic in states.begun.items() if topic_id not in topics},
@@ -56,7 +56,7 @@ def to_end(states: States, topics: Mapping[bytes, str]) -> States:
 
 
 def ended(states: States, topic_ids: Collection[bytes]) -> States:
-    """These are forgotten, or are no more."""
+    """Remove topics whose share state was deleted or that no longer exist."""
     return States(
         {topic_id: topic for topic_id, topic in states.beginning.items() if topic_id not in topic_ids},
         {topic_id: topic for topic_id, topic in states.begun.items() if topic_id not in topic_ids},

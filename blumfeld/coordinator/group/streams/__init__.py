@@ -1,5 +1,5 @@
-"""Streams groups (KIP-1071): threads of Kafka Streams applications, whose tasks the coordinator assigns.
+"""Streams groups (KIP-1071), in which the coordinator assigns tasks to the threads of a Kafka Streams application.
 
-A task is one partition of the input of a sub-topology. `groups.py` is the door; what a topology needs of the cluster's
-topics is decided in `topics.py`, who has which task in `assignor.py`, and how members get there in `reconciling.py`.
+A task processes one partition of a subtopology's input. `groups` is the entry point, `topics` matches a topology
+against the cluster's topics, `assignor` computes the target assignment, and `reconciliation` moves members toward it.
 """

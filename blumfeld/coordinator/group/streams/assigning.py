@@ -1,4 +1,4 @@
-"""What a streams group's target is made of, for the assigner of all newer groups (`modern/assigning.py`)."""
+"""The adapter between streams groups and the shared `TargetAssignmentBuilder`."""
 
 from __future__ import annotations
 
@@ -20,28 +20,28 @@ if TYPE_CHECKING:
 
 STANDBYS = "num.standby.replicas"
 COST_OF_A_TASK = 3
-"""In partitions, which are dealt with faster: so that what is assigned at once takes no longer."""
+"""The cost of assigning one task, in partitions. It scales the size limit for assigning within a request."""
 
 
 class Assignments:
-    """Targets are tasks here, not partitions of topics. The group's `configured` says which tasks there are."""
+    """The assignor input and target records for streams groups, whose assignments hold tasks instead of partitions."""
 
     def __init__(self, partition: Partition) -> None:
         self._partition = partition
 
     def configs(self, group_id: str) -> dict[str, str]:
-        """What the assignor is configured with: when that changes, the group is assigned anew."""
+        """Return the group's assignment configs. A change to them triggers a new assignment."""
         return {STANDBYS: str(self._partition.setting(group_id, f"streams.{STANDBYS}"))}
 
     def spec(self, group: StreamsGroup, members: Mapping[str, StreamsMember]) -> GroupSpec:
-        """How large the work is. The assignor takes what it needs from the group."""
+        """Return a spec that only conveys the amount of work. The assignor reads its real input from the group."""
         counts = {} if group.configured is None else group.configured.task_counts
         cost = COST_OF_A_TASK * (1 + int(self.configs(group.group_id)[STANDBYS]))
         sizes = {name.encode(): count * cost for name, count in counts.items()}
         return GroupSpec(dict.fromkeys(members, MemberSpec((), {})), sizes, all_subscribe_alike=True)
 
     def assignor(self, group: StreamsGroup, members: Mapping[str, StreamsMember]) -> Assignor:
-        """The one that there is. While topics are missing nobody gets anything."""
+        """Return the sticky assignor, or one that assigns nothing while the topology's topics are not ready."""
         configured = group.configured
         if configured is None or not configured.is_ready or not members:
             return _nothing

@@ -1,8 +1,8 @@
-"""Who gets which tasks: as many as the others, and of those that it has had, as many as can be.
+"""The sticky task assignor of KIP-1071, which balances tasks and keeps previous owners where possible.
 
-Owns the sticky assignor of KIP-1071, the only one. Active tasks go back to who had them, then to who has their state as
-a standby, then to the process with the least to do for each of its threads; copies go to processes without the task.
-It gives way while it computes, as the other groups' assignors do.
+An active task goes to its previous owner, else to a member that has its state as a standby, else to the process with
+the fewest tasks per thread. Standby tasks go to processes that do not have the task. Like the other assignors, this one
+is a generator that yields periodically.
 """
 
 from __future__ import annotations
@@ -16,36 +16,36 @@ from blumfeld.coordinator.group.streams.tasks import Target, ordered
 Task: TypeAlias = tuple[str, int]
 
 STEPS_BETWEEN_YIELDS = 250
-"""So many tasks are given out before others are served: less than a millisecond."""
+"""The number of tasks processed between yields, which takes less than a millisecond."""
 
 
 class Work(NamedTuple):
-    """What there is to do."""
+    """The tasks to assign."""
 
     task_counts: Mapping[str, int]
-    """By sub-topology."""
+    """The number of tasks in each subtopology."""
     stateful: frozenset[str]
-    """Sub-topologies whose tasks have copies."""
+    """The stateful subtopologies, whose tasks get standby replicas."""
     standbys: int
-    """How many copies a task is to have."""
+    """The number of standby replicas per stateful task."""
 
 
 class Worker(NamedTuple):
-    """A member as the assignor sees it."""
+    """The assignor's input for one member."""
 
     process_id: str
     target: Target
-    """What it was to have before."""
+    """The member's previous target assignment."""
 
 
 class _Process:
-    """The threads of one process, with what they get."""
+    """The members (threads) of one process and the tasks assigned to them."""
 
     def __init__(self, place: int) -> None:
         self.place = place
-        """Decides between equals: who joined first."""
+        """The join order of the process, which breaks ties."""
         self.counts: dict[str, int] = {}
-        """Tasks of each member."""
+        """The number of tasks of each member."""
         self.tasks: set[Task] = set()
         self._by_load: list[tuple[int, int, str]] | None = None
 
@@ -54,14 +54,14 @@ class _Process:
         return len(self.tasks) / len(self.counts)
 
     def give(self, member_id: str, task: Task) -> int:
-        """Returns how many tasks the member has then."""
+        """Assign a task to a member and return the member's new task count."""
         self.tasks.add(task)
         self.counts[member_id] += 1
         self._by_load = None
         return self.counts[member_id]
 
     def give_to_least(self, task: Task) -> str:
-        """To the member with the fewest tasks. Returns its id."""
+        """Assign a task to the member with the fewest tasks and return its member ID."""
         if self._by_load is None:
             self._by_load = [(count, place, name) for place, (name, count) in enumerate(self.counts.items())]
             heapq.heapify(self._by_load)
@@ -73,7 +73,7 @@ class _Process:
 
 
 class _Quota:
-    """How many tasks a member may have, so that all that are left get as many as each other."""
+    """The maximum number of tasks per member, recomputed so that the remaining members get even shares."""
 
     def __init__(self, tasks: int, members: int) -> None:
         self._tasks = tasks
@@ -81,7 +81,7 @@ class _Quota:
         self.each = -(-tasks // members)
 
     def has_now(self, count: int) -> None:
-        """A member has so many: who is full no longer counts."""
+        """Take note of a member's new task count. A member that has reached the quota is no longer counted."""
         if count == self.each:
             self._members -= 1
             self._tasks -= count
@@ -89,7 +89,7 @@ class _Quota:
 
 
 def assign(work: Work, members: Mapping[str, Worker]) -> Generator[None, None, dict[str, Target]]:
-    """The target of every member; there has to be one."""
+    """Return the target assignment of every member. `members` must not be empty."""
     return (yield from _Assigning(work, members).assign())
 
 
@@ -112,7 +112,7 @@ class _Assigning:
         self._steps = 0
 
     def assign(self) -> Generator[None, None, dict[str, Target]]:
-        """One after the other: active tasks, then copies."""
+        """Assign the active tasks, then the standby tasks."""
         yield from self._look_back()
         yield from self._assign_active()
         if self._work.standbys:
@@ -126,7 +126,7 @@ class _Assigning:
         return targets
 
     def _look_back(self) -> Generator[None, None, None]:
-        """Who had what."""
+        """Index the previous owners of active and standby tasks."""
         for member_id, member in self._members.items():
             for name, partitions in member.target.active.items():
                 self._had.update(((name, partition), member_id) for partition in partitions)
@@ -139,13 +139,13 @@ class _Assigning:
                     yield
 
     def _by_partition(self, names: Collection[str]) -> Iterator[Task]:
-        """In this order members that had ranges keep ranges."""
+        """Yield tasks ordered by partition first, which lets members keep their previous ranges."""
         counts = [(name, self._work.task_counts[name]) for name in sorted(names)]
         for partition in range(max((count for _, count in counts), default=0)):
             yield from ((name, partition) for name, count in counts if partition < count)
 
     def _by_name(self, some: Collection[Task]) -> Iterator[Task]:
-        """In this order members get ranges."""
+        """Yield the given tasks ordered by subtopology first, then by partition."""
         for name in sorted(self._work.task_counts):
             yield from ((name, p) for p in range(self._work.task_counts[name]) if (name, p) in some)
 
@@ -156,7 +156,7 @@ class _Assigning:
         return self._process_of(member_id).counts[member_id]
 
     def _is_due(self, steps: int = 1) -> bool:
-        """Whether it is time to give way."""
+        """Count steps and return whether it is time to yield."""
         self._steps += steps
         if self._steps < STEPS_BETWEEN_YIELDS:
             return False
@@ -221,7 +221,7 @@ class _Assigning:
                 heapq.heappush(by_load, entry)
 
     def _who_knows(self, task: Task) -> str | None:
-        """A member that had the task or a copy, and may have one more."""
+        """Return a previous active or standby owner of the task that can take a standby replica, if there is one."""
         had = self._had.get(task)
         for member_id in (had, self._least_loaded(self._had_copy.get(task, ()), task)):
             if (
@@ -233,7 +233,7 @@ class _Assigning:
         return None
 
     def _least_loaded(self, member_ids: Iterable[str], task: Task | None = None) -> str | None:
-        """Of these members, who has the least to do; with `task`, among processes that do not have it."""
+        """Return the least loaded of the given members. With `task`, skip processes that already have that task."""
         return min(
             (member_id for member_id in member_ids if task is None or task not in self._process_of(member_id).tasks),
             key=lambda member_id: (self._process_of(member_id).load, self._count(member_id)),

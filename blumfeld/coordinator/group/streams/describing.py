@@ -1,4 +1,4 @@
-"""How streams groups are shown: StreamsGroupDescribe, and the endpoints of interactive queries in heartbeats."""
+"""Build StreamsGroupDescribe results, and the interactive query endpoints of heartbeat responses."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _Endpoints = StreamsGroupHeartbeatResponse.EndpointToPartitions
 
 
 def described(group: StreamsGroup) -> StreamsGroupDescribeResponse.Group:
-    """One group as it is now."""
+    """Return the StreamsGroupDescribe result for one group."""
     return _Described(
         error_code=ErrorCode.NONE,
         group_id=group.group_id,
@@ -37,7 +37,7 @@ def described(group: StreamsGroup) -> StreamsGroupDescribeResponse.Group:
 
 
 def undescribed(group_id: str, error: ErrorCode, message: str | None = None) -> StreamsGroupDescribeResponse.Group:
-    """What is said of a group that cannot be described."""
+    """Return the StreamsGroupDescribe error result for one group."""
     return _Described(
         error_code=error,
         error_message=message,
@@ -50,7 +50,7 @@ def undescribed(group_id: str, error: ErrorCode, message: str | None = None) -> 
 
 
 def _topology(group: StreamsGroup, topology: Topology) -> _Described.Topology:
-    """With the numbers of partitions that internal topics have, once all is there."""
+    """Describe a topology, with the partition counts of its internal topics once all topics are ready."""
     is_ready = group.configured is not None and group.configured.is_ready
     counts = group.configured.internal_topics if group.configured is not None and is_ready else {}
     subtopologies = [_subtopology(topology.subtopologies[name], counts) for name in sorted(topology.subtopologies)]
@@ -111,11 +111,11 @@ def _assignment(target: Target) -> _Member.Assignment:
     )
 
 
-# --- interactive queries ---------------------------------------------------------------------------------------------
+# --- Interactive queries ---
 
 
 def endpoints(group: StreamsGroup, topology: Topology, changed: StreamsMember, metadata: Metadata) -> list[_Endpoints]:
-    """What each application that answers queries has, with one member as it will be."""
+    """Return the partitions behind each member's endpoint, using `changed` as the new state of one member."""
     found = []
     for member in group.members.values():
         if member.endpoint is not None and member.member_id != changed.member_id:
@@ -139,7 +139,7 @@ def _endpoint(topology: Topology, member: StreamsMember, metadata: Metadata) -> 
 
 
 def _partitions(topology: Topology, tasks: Tasks, metadata: Metadata) -> Iterator[_Endpoints.TopicPartition]:
-    """The partitions that tasks read: of topics with fewer partitions than there are tasks, those that exist."""
+    """Yield the existing source partitions of the given tasks. A topic may have fewer partitions than tasks."""
     for name, partitions in tasks.items():
         subtopology = topology.subtopologies.get(name)
         if subtopology is None:

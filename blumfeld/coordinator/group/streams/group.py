@@ -1,13 +1,12 @@
-"""A streams group: its topology, its members with their tasks, and what the last heartbeats found out.
+"""The state of a streams group: its topology, its members and their tasks.
 
-Owns what records of key types 17 and 19 to 23 add up to; that changes in `replay` only. What is not in the log is
-`configured`, who asked for a shutdown, and how often the endpoints of interactive queries have changed.
+The persisted state is built by replaying records with key types 17 and 19 to 23. The configured topology, the shutdown
+request and the endpoint epoch are not persisted.
 
-    Empty ──join──▶ NotReady ──all topics are there──▶ Assigning ──target made──▶ Reconciling ──▶ Stable
-                        ▲                                  ▲                                        │
-                        └───────── topics are gone ────────┴──── members, topics, configs change ───┘
+A group is Empty without members, NotReady until its topics are valid, Assigning while its target assignment is out of
+date, Reconciling until every member has reached its target, and then Stable.
 
-Invariant: `active` and `copies` have each task that a member has or has yet to give up, with that member.
+Invariant: `active` and `standby_owners` map each task that is assigned or pending revocation to its members.
 """
 
 from __future__ import annotations
@@ -32,11 +31,11 @@ if TYPE_CHECKING:
 
 FIRST_COMMIT_VERSION_WITH_MEMBER_EPOCHS = 9
 FIRST_ASSIGNMENT_EPOCH = 1
-"""Of a group that has never had a target: members are in it until there is one."""
+"""The assignment epoch of a group that has never had a target assignment."""
 
 
 class StreamsGroup(ModernGroup[StreamsMember]):
-    """One group. Its targets are tasks: `target_of` has them."""
+    """A streams group (KIP-1071). Its target assignments hold tasks; read them with `target_of`."""
 
     KIND = "streams"
     PROTOCOL_TYPE = "streams"
@@ -47,20 +46,20 @@ class StreamsGroup(ModernGroup[StreamsMember]):
         self.assignment_epoch = FIRST_ASSIGNMENT_EPOCH
         self.topology: Topology | None = None
         self.validated_epoch = -1
-        """The epoch of the topology whose topics are all there."""
+        """The topology epoch for which all topics were found to be valid, or -1."""
         self.assigned_configs: Mapping[str, str] = {}
-        """With which the group was last assigned."""
+        """The assignment configs as of the current group epoch."""
         self.active: dict[tuple[str, int], str] = {}
         self.copies: dict[tuple[str, int], set[str]] = {}
-        """Members with the task as a standby or warm-up task."""
+        """The members that have each task as a standby or warm-up task."""
         self.configured: Configured | None = None
-        """What the topology makes of the topics; None: nobody has looked yet."""
+        """The topology matched against the cluster's topics, or None if that has not been computed yet."""
         self.shutdown_requested_by: str | None = None
         self.endpoint_epoch = 0
         self.endpoints: dict[str, StreamsGroupHeartbeatResponse.EndpointToPartitions] = {}
-        """By member, until something changes."""
+        """The cached endpoint information of each member."""
 
-    # --- what everybody asks of a group ----------------------------------------------------------------------------
+    # --- ModernGroup interface ---
 
     @property
     def state(self) -> str:
@@ -92,7 +91,7 @@ class StreamsGroup(ModernGroup[StreamsMember]):
         return ErrorCode.ILLEGAL_GENERATION if in_transaction else ErrorCode.STALE_MEMBER_EPOCH
 
     def _had_all(self, member: StreamsMember, request: OffsetCommitRequest, epoch: int) -> bool:
-        """Whether the member had every partition's task already in that earlier epoch (KIP-1251)."""
+        """Return whether the member has owned the task of each partition since `epoch` or earlier (KIP-1251)."""
         readers = {} if self.topology is None else self.topology.readers
         for topic in request.topics:
             name = readers.get(topic.name, "")
@@ -133,21 +132,21 @@ class StreamsGroup(ModernGroup[StreamsMember]):
             self.copies,
         )
 
-    # --- questions -------------------------------------------------------------------------------------------------
+    # --- Queries ---
 
     def new_member(self, member_id: str) -> StreamsMember:
         return StreamsMember(member_id)
 
     def target_of(self, member_id: str) -> Target:
-        """What the member is to have."""
+        """Return a member's target assignment."""
         return cast("Target", self.targets.get(member_id, NOTHING))
 
     def is_active_elsewhere(self, subtopology: str, partition: int, member: StreamsMember) -> bool:
-        """Whether the task is another member's active task."""
+        """Return whether another member has the task as an active task."""
         return self.active.get((subtopology, partition), member.member_id) != member.member_id
 
     def is_in_process(self, subtopology: str, partition: int, member: StreamsMember) -> bool:
-        """Whether another member of the same process has the task, in whatever role."""
+        """Return whether another member of the same process has the task in any role."""
         task, own_id = (subtopology, partition), member.member_id
         holder = self.active.get(task, own_id)
         if holder != own_id and self.members[holder].process_id == member.process_id:
@@ -157,7 +156,7 @@ class StreamsGroup(ModernGroup[StreamsMember]):
             self.members[holder].process_id == member.process_id for holder in copies if holder != own_id
         )
 
-    # --- replay ----------------------------------------------------------------------------------------------------
+    # --- Replay ---
 
     def put_member(self, member: StreamsMember) -> StreamsMember | None:
         before = super().put_member(member)
@@ -179,7 +178,7 @@ class StreamsGroup(ModernGroup[StreamsMember]):
         return member
 
     def _release(self, member: StreamsMember | None) -> None:
-        """The member has none of its tasks any more."""
+        """Remove a member from the task ownership indexes."""
         if member is None:
             return
         self.endpoints.pop(member.member_id, None)

@@ -1,12 +1,12 @@
-"""All streams groups of one partition of `__consumer_offsets`: StreamsGroupHeartbeat, its deadlines, and replay.
+"""The streams groups of one `__consumer_offsets` partition: heartbeats, timers and replay (KIP-1071).
 
-Owns the one request by which the threads of an application live (KIP-1071): they say what they run and which tasks they
-have, and are told which to have. Deadlines:
+A stream thread reports its topology and tasks in StreamsGroupHeartbeat and receives its assignment in the response. The
+module uses these timers:
 
-    session    (group, member)  a member must be heard of
-    rebalance  (group, member)  a member must have given up what it was asked to
-    gather     (group)          a group that was empty has waited for its first members
-    assign     (group)          a large group's target is being made
+- session (group, member): the member must send a heartbeat.
+- rebalance (group, member): the member must finish revoking tasks.
+- gather (group): the initial rebalance delay of a previously empty group ends.
+- assign (group): compute the next slice of a target assignment.
 """
 
 from __future__ import annotations
@@ -54,14 +54,14 @@ KIND = StreamsGroup.KIND
 
 
 class Beat(NamedTuple):
-    """The answer to a heartbeat, and internal topics that the group waits for."""
+    """A heartbeat response, with the internal topics that must be created for the group."""
 
     response: StreamsGroupHeartbeatResponse
     missing: Sequence[NewTopic] = ()
 
 
 def refused_beat(error: ErrorCode, message: str | None = None) -> Beat:
-    """The answer to a request that is refused."""
+    """Return a heartbeat result with an error response."""
     return Beat(
         StreamsGroupHeartbeatResponse(
             error_code=error, error_message=message, member_id="", member_epoch=0, heartbeat_interval_ms=0, status=[]
@@ -70,7 +70,7 @@ def refused_beat(error: ErrorCode, message: str | None = None) -> Beat:
 
 
 class StreamsGroups(ModernGroups[StreamsGroup]):
-    """The groups, and what is decided about them."""
+    """The request handlers and timers for the streams groups of one shard."""
 
     def __init__(self, partition: Partition) -> None:
         super().__init__(partition, StreamsGroup)
@@ -78,12 +78,12 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
         self._assignments = Assignments(partition)
         self._assigner: Assigner[StreamsGroup] = Assigner(KIND, self._assignments, partition.timers)
         self._gathering: set[str] = set()
-        """Groups that wait for their first members."""
+        """The groups that are in their initial rebalance delay."""
 
     # --- StreamsGroupHeartbeat -------------------------------------------------------------------------------------
 
     def heartbeat(self, request: StreamsGroupHeartbeatRequest, client: Client, ticket: Ticket, now_ms: int) -> Decision:
-        """A member joins, goes on, or leaves. Its answer waits for what is written, also by those before it."""
+        """Handle a StreamsGroupHeartbeat request. The response is sent once all earlier writes are committed."""
         settled = self._settled(request, client)
         if settled is not None:
             return Decision(answers=[Answer(ticket, Beat(settled))], settled=True)
@@ -95,7 +95,7 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
             return Decision(answers=[Answer(ticket, refused_beat(refused.error, refused.message))])
 
     def _settled(self, request: StreamsGroupHeartbeatRequest, client: Client) -> StreamsGroupHeartbeatResponse | None:
-        """The answer to a member that has its tasks and says nothing new: nearly all heartbeats are such."""
+        """Return the response to a heartbeat that changes nothing, or None if the request needs full processing."""
         group = self.group(request.group_id)
         member = None if group is None else group.members.get(request.member_id)
         if (
@@ -169,7 +169,7 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
             group.endpoint_epoch += 1
         response = self._response(group, after, statuses)
         if self.group(group.group_id) is None:
-            response.endpoint_information_epoch = 0  # the group begins with its records, and counts from there
+            response.endpoint_information_epoch = 0  # Replay creates the group with an endpoint epoch of 0.
         is_behind = request.member_epoch != before.member_epoch or held not in (None, after.owned.without_epochs())
         if joins or has_new_tasks or is_behind:
             _tell_tasks(response, after.owned.without_epochs())
@@ -194,7 +194,7 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
         return Decision(answers=[beat], settled=True)
 
     def _join_group(self, group_id: str, to_write: list[LogRecord]) -> StreamsGroup:
-        """The group that somebody joins: a new one where there is none, or a classic one without members."""
+        """Return the group to join. A new group is created if none exists or only an empty classic group does."""
         group = self.group(group_id)
         if group is not None:
             return group
@@ -208,7 +208,7 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
     def _member(
         self, group: StreamsGroup, request: StreamsGroupHeartbeatRequest, held: Target | None, *, may_join: bool
     ) -> StreamsMember:
-        """The member as it was before this request."""
+        """Validate the member ID and epoch, and return the member's state before this request."""
         member = group.members.get(request.member_id)
         if may_join:
             if member is None and len(group.members) >= self._partition.config.streams_max_size:
@@ -221,12 +221,12 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
         _check_epoch(member, request.member_epoch, held)
         return member
 
-    # --- epochs and targets ----------------------------------------------------------------------------------------
+    # --- Epochs and target assignments ---
 
     def _new_epoch(
         self, group: StreamsGroup, topology: Topology, to_write: list[LogRecord], *, has_member_changed: bool
     ) -> tuple[Configured, int]:
-        """What the topology makes of the topics, and the group's epoch, which rises with any change."""
+        """Return the configured topology and the group epoch, bumped if a member, topic or config has changed."""
         digest = group.metadata_hash
         configured = group.configured
         if configured is None or group.has_metadata_changed or group.topology is None:
@@ -251,7 +251,7 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
         return configured, epoch
 
     def _gather(self, group_id: str) -> None:
-        """The first member of a group that was empty: others may follow."""
+        """Start the initial rebalance delay of a previously empty group."""
         delay_ms = self._partition.setting(group_id, "streams.initial.rebalance.delay.ms")
         if delay_ms > 0 and group_id not in self._gathering:
             self._gathering.add(group_id)
@@ -266,7 +266,7 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
         to_write: list[LogRecord],
         statuses: list[Status],
     ) -> tuple[int, Target]:
-        """What the member is to have, and in which epoch: a new target where one is due."""
+        """Return the assignment epoch and the member's target assignment, computing a new assignment if one is due."""
         if group.group_id in self._gathering:
             why = "The group waits for its first members (streams.initial.rebalance.delay.ms)."
             statuses.append(status(StatusCode.ASSIGNMENT_DELAYED, why))
@@ -288,16 +288,16 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
     def _may_assign(self, group: StreamsGroup, now_ms: int) -> bool:
         interval_ms = self._partition.setting(group.group_id, "streams.assignment.interval.ms")
         since = group.assignment_timestamp_ms
-        return since == 0 or not 0 <= now_ms - since < interval_ms  # or the clock was ahead
+        return since == 0 or not 0 <= now_ms - since < interval_ms  # A future timestamp also counts as due.
 
     def _assign_gathered(self, group: StreamsGroup | None, now_ms: int) -> Decision:
-        """The first members are there: their target is made before they ask again."""
+        """Compute the target assignment when the initial rebalance delay ends, ahead of the next heartbeats."""
         if group is None or not group.members or group.topology is None or group.assignment_epoch >= group.epoch:
             return NOTHING_TO_DO
         made = self._assigner.make(group, group.epoch, group.members, now_ms)
         return NOTHING_TO_DO if made is None else Decision(made.records)
 
-    # --- members that leave ----------------------------------------------------------------------------------------
+    # --- Member removal ---
 
     def _leave(self, request: StreamsGroupHeartbeatRequest, ticket: Ticket) -> Decision:
         group = self.known(request.group_id)
@@ -317,7 +317,7 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
         return self._fence(group, member, [Answer(ticket, Beat(response))], "it leaves")
 
     def _fence(self, group: StreamsGroup, member: StreamsMember, answers: Iterable[Answer], why: str) -> Decision:
-        """The member is out; the group has a new epoch."""
+        """Remove a member and bump the group epoch."""
         _log.info("member %s is out of group %s: %s", member.member_id, group.group_id, why)
         self._partition.config.causes.note(group.group_id, f"member {member.member_id} is out: {why}")
         group_id, member_id = group.group_id, member.member_id
@@ -331,23 +331,23 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
         ]
         return Decision(to_write, answers)
 
-    # --- what administrators ask -----------------------------------------------------------------------------------
+    # --- StreamsGroupDescribe ---
 
     def describe(self, group_id: str) -> StreamsGroupDescribeResponse.Group:
-        """StreamsGroupDescribe of one group."""
+        """Return the StreamsGroupDescribe result for one group."""
         try:
             return described(self.known(group_id))
         except Refused as refused:
             return undescribed(group_id, refused.error, refused.message)
 
-    # --- deadlines, metadata, replay -------------------------------------------------------------------------------
+    # --- Timers, metadata and replay ---
 
     def _hear_of(self, group_id: str, member_id: str) -> None:
         timeout_ms = self._partition.setting(group_id, "streams.session.timeout.ms")
         self._timers.schedule((KIND, "session", group_id, member_id), timeout_ms)
 
     def _await_revocation(self, group_id: str, member: StreamsMember) -> None:
-        """A member has been asked to give something up, or need not any more."""
+        """Start the member's rebalance timer if it has tasks to revoke, and cancel the timer otherwise."""
         deadline = (KIND, "rebalance", group_id, member.member_id)
         if member.state is MemberState.UNREVOKED_TASKS:
             self._timers.schedule(deadline, member.rebalance_timeout_ms)
@@ -355,18 +355,19 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
             self._timers.cancel(deadline)
 
     def on_loaded(self, now_ms: int) -> None:
-        """Every member has a full session to be heard of."""
+        """Start the session and rebalance timers of all members after the shard has loaded."""
         for group in self.all():
             for member in group.members.values():
                 self._hear_of(group.group_id, member.member_id)
                 self._await_revocation(group.group_id, member)
 
     def expire(self, key: tuple[str, ...], now_ms: int) -> Decision:
-        """A deadline is due."""
+        """Handle an expired timer."""
         deadline, group_id = key[1], key[2]
         group = self.group(group_id)
         if group is not None and group.configured is None and group.topology is not None:
-            group.configured = configure(group.topology, self._partition.metadata)  # its record has come since
+            # Replaying the topology record cleared the cached value.
+            group.configured = configure(group.topology, self._partition.metadata)
         if deadline == "assign":
             return self._assigner.go_on(group, group_id, now_ms)
         if deadline == "gather":
@@ -377,29 +378,29 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
             return NOTHING_TO_DO
         if deadline == "rebalance" and member.state is not MemberState.UNREVOKED_TASKS:
             return NOTHING_TO_DO
-        self._timers.schedule(key, RETRY_MS)  # until it is written, which ends all its deadlines
+        self._timers.schedule(key, RETRY_MS)  # Retry if the write fails; replaying the removal cancels this timer.
         why = "its session expired" if deadline == "session" else "it did not give up its tasks in time"
         return self._fence(group, member, [], why)
 
     def topics_changed(self, names: Collection[str]) -> None:
-        """Groups look at their topics again, each with its next heartbeat."""
+        """Mark the groups that use the changed topics for a metadata refresh on their next heartbeat."""
         for group in self.all():
             if group.topology is not None and not group.topology.topics.isdisjoint(names):
                 group.look_at_metadata()
 
 
-# --- what a request says ---------------------------------------------------------------------------------------------
+# --- Request parsing and validation ---
 
 
 def _held(request: StreamsGroupHeartbeatRequest) -> Target | None:
-    """What the member says that it has; None: as before."""
+    """Return the tasks that the member reports owning, or None if they are unchanged."""
     if request.active_tasks is None or request.standby_tasks is None or request.warmup_tasks is None:
         return None
     return Target(tasks(request.active_tasks), tasks(request.standby_tasks), tasks(request.warmup_tasks))
 
 
 def _updated(member: StreamsMember, request: StreamsGroupHeartbeatRequest, client: Client) -> StreamsMember:
-    """What the member says of itself; null says nothing new."""
+    """Return the member updated from a heartbeat. Null fields keep their current values."""
     endpoint, tags, timeout_ms = request.user_endpoint, request.client_tags, request.rebalance_timeout_ms
     return member._replace(
         rack_id=member.rack_id if request.rack_id is None else request.rack_id,
@@ -414,7 +415,7 @@ def _updated(member: StreamsMember, request: StreamsGroupHeartbeatRequest, clien
 
 
 def _topology(group: StreamsGroup, request: StreamsGroupHeartbeatRequest, to_write: list[LogRecord]) -> Topology:
-    """The group's topology: the first member's, which all others have to run, or an older one."""
+    """Return the group's topology, which the first member sets. Other members must send the same or an older one."""
     if request.topology is None:
         if group.topology is None:
             raise Refused(ErrorCode.FENCED_MEMBER_EPOCH, "The group has no topology. The member must join again.")
@@ -432,7 +433,7 @@ def _topology(group: StreamsGroup, request: StreamsGroupHeartbeatRequest, to_wri
 
 
 def _check_epoch(member: StreamsMember, epoch: int, held: Target | None) -> None:
-    """Refuse who lives in another epoch; one whose last answer was lost may still say the epoch before."""
+    """Reject a heartbeat with the wrong member epoch. The previous epoch is accepted if a response was lost."""
     if epoch == member.member_epoch:
         return
     if epoch == member.previous_epoch and epoch < member.member_epoch and held is not None:
@@ -452,7 +453,7 @@ def _is_part_of(some: Tasks, others: Tasks) -> bool:
 
 
 def _check_tasks(configured: Configured, held: Target | None) -> None:
-    """Refuse who says that it has tasks that there are not."""
+    """Reject a heartbeat that reports tasks that do not exist."""
     for some in held or ():
         for name, partitions in some.items():
             count = configured.task_counts.get(name, 0)

@@ -1,4 +1,4 @@
-"""A member of a streams group, one thread of an application: a value, replaced as a whole when records are replayed."""
+"""The immutable state of a streams group member, which is one thread of a Kafka Streams application."""
 
 from __future__ import annotations
 
@@ -21,29 +21,29 @@ STATIC_LEAVING_EPOCH = -2
 
 
 class MemberState(IntEnum):
-    """How far a member is on its way to its target. Kafka's numbers, which are not those of consumer groups."""
+    """The reconciliation state of a member. Kafka's numeric values differ from those for consumer groups."""
 
     STABLE = 1
     UNREVOKED_TASKS = 2
-    """It has to give tasks up, and to say so."""
+    """The member must revoke tasks and acknowledge the revocation."""
     UNRELEASED_TASKS = 3
-    """It waits for tasks that others, or other threads of its process, have yet to give up."""
+    """The member is waiting for tasks that other members have not yet revoked."""
     UNKNOWN = 127
-    """Written by a version that knows more states."""
+    """A state that a newer release wrote."""
 
 
 _STATES = {int(state): state for state in MemberState}
 
 
 class Endpoint(NamedTuple):
-    """Where the member's application answers interactive queries."""
+    """The address at which a member's application serves interactive queries."""
 
     host: str
     port: int
 
 
 class StreamsMember(NamedTuple):
-    """A member."""
+    """A streams group member."""
 
     member_id: str
     member_epoch: int = 0
@@ -56,33 +56,33 @@ class StreamsMember(NamedTuple):
     client_host: str = ""
     topology_epoch: int = -1
     process_id: str = ""
-    """Threads of one process do not keep copies of each other's state."""
+    """The ID of the member's process. Two threads of one process never get the same task."""
     endpoint: Endpoint | None = None
     client_tags: tuple[tuple[str, str], ...] = ()
-    """In the order of their keys."""
+    """The client tags, sorted by key."""
     owned: Owned = NOTHING_OWNED
     revoking: Owned = NOTHING_OWNED
-    """What it has been asked to give up, and not yet said it has."""
+    """The tasks whose revocation the member has not yet acknowledged."""
 
     @property
     def subscribed_topics(self) -> tuple[str, ...]:
-        """None of its own: the group's topology says what is read."""
+        """An empty tuple, because the group's topology determines the source topics."""
         return ()
 
     def is_reconciled_to(self, assignment_epoch: int) -> bool:
-        """Whether it has what that target gives it."""
+        """Return whether the member has reached the target assignment of the given epoch."""
         return self.state is MemberState.STABLE and self.member_epoch == assignment_epoch
 
     def moved_to(self, epoch: int, state: MemberState, owned: Owned, revoking: Owned = NOTHING_OWNED) -> StreamsMember:
-        """The member after a step of its reconciliation."""
+        """Return a copy of the member after a reconciliation step."""
         return self._replace(
             member_epoch=epoch, previous_epoch=self.member_epoch, state=state, owned=owned, revoking=revoking
         )
 
-    # --- records ---------------------------------------------------------------------------------------------------
+    # --- Records ---
 
     def described_by(self, value: StreamsGroupMemberMetadataValue) -> StreamsMember:
-        """What the member's record says of it."""
+        """Return a copy of the member with the fields of a member metadata record."""
         endpoint = value.user_endpoint
         return self._replace(
             instance_id=value.instance_id,
@@ -97,7 +97,7 @@ class StreamsMember(NamedTuple):
         )
 
     def owning(self, value: StreamsGroupCurrentMemberAssignmentValue | None) -> StreamsMember:
-        """What the record says that it has; None: nothing."""
+        """Return a copy of the member with the fields of a current assignment record, or no assignment if None."""
         if value is None:
             return self._replace(member_epoch=-1, previous_epoch=-1, owned=NOTHING_OWNED, revoking=NOTHING_OWNED)
         return self._replace(
@@ -116,7 +116,7 @@ class StreamsMember(NamedTuple):
 
 
 def _active(ids: Iterable[StreamsGroupCurrentMemberAssignmentValue.TaskIds], member_epoch: int) -> ActiveTasks:
-    """Records of older releases have no epoch for each task: there the member's counts."""
+    """Decode active tasks. Older records have no per-task epochs, so the member epoch is used."""
     found = {}
     for some in sorted(ids, key=lambda some: some.subtopology_id):
         epochs = some.assignment_epochs

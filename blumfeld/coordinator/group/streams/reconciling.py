@@ -1,11 +1,11 @@
-"""How a member gets from the tasks it has to its target, one heartbeat after the other.
+"""Reconcile a streams member's tasks with its target assignment, one step per heartbeat.
 
-Owns the step. A member first gives up what the target does not give it, in its old epoch; when it says that it has, it
-gets those tasks that are free, in the target's epoch, and the rest as others give up theirs. An active task is free
-when nobody else has it; and no task comes to a process while another thread of it has the task, in whatever role: they
-share its directory.
+A member first revokes the tasks that are not in its target (UnrevokedTasks). After it acknowledges the revocation, it
+gets the target epoch and the tasks that are free. It gets the rest as other members revoke them (UnreleasedTasks), and
+is then Stable.
 
-    Stable ──something to give up──▶ UnrevokedTasks ──given up──▶ UnreleasedTasks ──all free──▶ Stable
+An active task is free if no other member has it as an active task. In addition, a member never gets a task that another
+thread of its process has in any role, because the threads share the task's state directory.
 """
 
 from __future__ import annotations
@@ -22,14 +22,14 @@ if TYPE_CHECKING:
 
 
 class Holders(Protocol):
-    """Who has tasks now, or has yet to give them up."""
+    """The current owners of tasks, including members that still have to revoke them."""
 
     def is_active_elsewhere(self, subtopology: str, partition: int, member: StreamsMember) -> bool:
-        """Whether the task is another member's active task."""
+        """Return whether another member has the task as an active task."""
         ...
 
     def is_in_process(self, subtopology: str, partition: int, member: StreamsMember) -> bool:
-        """Whether another member of the same process has the task, in whatever role."""
+        """Return whether another member of the same process has the task in any role."""
         ...
 
 
@@ -38,15 +38,15 @@ class _Difference(NamedTuple):
     gives_up: dict[str, list[int]]
     gets: dict[str, list[int]]
     waits: bool
-    """For tasks that are not free yet."""
+    """Whether some target tasks are not free yet."""
 
 
 def reconciled(
     member: StreamsMember, epoch: int, target: Target, holders: Holders, held: Target | None
 ) -> StreamsMember:
-    """The member after the next step towards the target of that epoch, itself where there is none.
+    """Return the member after the next reconciliation step, or unchanged if no step is possible.
 
-    `held` is what the member says that it has; None: it says nothing.
+    `reported` holds the tasks that the member reports owning, or None if the heartbeat omits them.
     """
     if member.is_reconciled_to(epoch):
         return member
@@ -118,7 +118,7 @@ def _difference(owned: Mapping[str, Iterable[int]], target: Tasks, is_taken: Cal
 
 
 def _joined_active(keeps: ActiveTasks, gets: Mapping[str, list[int]], epoch: int) -> ActiveTasks:
-    """What is new is had since this epoch."""
+    """Merge kept and new active tasks. The new tasks get `epoch` as their assignment epoch."""
     return {
         name: dict(sorted((*keeps.get(name, {}).items(), *((p, epoch) for p in gets.get(name, ())))))
         for name in sorted({*keeps, *gets})

@@ -1,4 +1,4 @@
-"""The records of streams groups, as Apache Kafka 4.3 writes them: key types 17, and 19 to 23."""
+"""The streams group records of Apache Kafka 4.3 (key types 17 and 19 to 23)."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ _OwnedTasks = StreamsGroupCurrentMemberAssignmentValue.TaskIds
 def group_epoch(
     group_id: str, epoch: int, metadata_hash: int, validated_epoch: int, configs: Mapping[str, str]
 ) -> LogRecord:
-    """The group's epoch, with what it was decided for. `configs` are in the order of their keys."""
+    """Return the group metadata record. `configs` must be sorted by key."""
     value = StreamsGroupMetadataValue(
         epoch=epoch,
         metadata_hash=metadata_hash,
@@ -52,7 +52,7 @@ def group_tombstone(group_id: str) -> LogRecord:
 
 
 def topology(group_id: str, topology: Topology) -> LogRecord:
-    """The group's topology."""
+    """Return the topology record of a group."""
     return record(StreamsGroupTopologyKey(group_id=group_id), topology.value, _VERSION)
 
 
@@ -61,7 +61,7 @@ def topology_tombstone(group_id: str) -> LogRecord:
 
 
 def member(group_id: str, member: StreamsMember) -> LogRecord:
-    """What a member said of itself."""
+    """Return the metadata record of a member."""
     endpoint = member.endpoint
     value = StreamsGroupMemberMetadataValue(
         instance_id=member.instance_id,
@@ -84,7 +84,7 @@ def member_tombstone(group_id: str, member_id: str) -> LogRecord:
 
 
 def target(group_id: str, member_id: str, target: Target) -> LogRecord:
-    """What a member is to have."""
+    """Return the target assignment record of a member."""
 
     def ids(tasks: Tasks) -> list[_TargetTasks]:
         return [_TargetTasks(subtopology_id=name, partitions=list(partitions)) for name, partitions in tasks.items()]
@@ -100,7 +100,7 @@ def target_tombstone(group_id: str, member_id: str) -> LogRecord:
 
 
 def target_epoch(group_id: str, epoch: int, timestamp_ms: int) -> LogRecord:
-    """The group epoch that all targets are for."""
+    """Return the record with the group epoch for which the target assignment was computed."""
     value = StreamsGroupTargetAssignmentMetadataValue(assignment_epoch=epoch, assignment_timestamp=timestamp_ms)
     return record(StreamsGroupTargetAssignmentMetadataKey(group_id=group_id), value, _VERSION)
 
@@ -110,7 +110,7 @@ def target_epoch_tombstone(group_id: str) -> LogRecord:
 
 
 def current(group_id: str, member: StreamsMember) -> LogRecord:
-    """What a member has."""
+    """Return the current assignment record of a member."""
     owned, revoking = member.owned, member.revoking
     value = StreamsGroupCurrentMemberAssignmentValue(
         member_epoch=member.member_epoch,
