@@ -101,7 +101,7 @@ class Joining:
         return Decision([*before, record], then=lambda: self.join(join, now_ms))
 
     def _has_room(self, group: ClassicGroup, member_id: str) -> bool:
-        """Check group.max.size. In a rebalance only rejoined members count, so an oversized group drops the last ones."""
+        """Check group.max.size. During a rebalance only rejoined members count, so an oversized group shrinks."""
         if group.state is GroupState.EMPTY:
             return True
         member = group.members.get(member_id)
@@ -111,7 +111,7 @@ class Joining:
         return member is not None or len(group.members) < self._config.max_size
 
     def _can_be_written(self, group: ClassicGroup, join: Join) -> bool:
-        """Return whether the group record still fits in a batch. Kafka does not check, and then fails every SyncGroup."""
+        """Return whether the group record would still fit in a batch. An oversized record fails every SyncGroup."""
         request = join.request
         member = group.members.get(request.member_id or group.static_member(request.group_instance_id) or "")
         standing = 0 if member is None else largest(member.protocols)

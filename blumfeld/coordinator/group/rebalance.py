@@ -150,7 +150,7 @@ class Rebalances:
         self._timers.cancel(("sync", group.group_id))
         was_empty = group.state is GroupState.EMPTY
         group.move_to(GroupState.PREPARING_REBALANCE, now_ms)
-        _log.info("group %s prepares for generation %d: %s", group.group_id, group.generation + 1, reason)
+        _log.info("Preparing to rebalance group %s for generation %d: %s", group.group_id, group.generation + 1, reason)
         self._config.causes.note(group.group_id, reason)
         if was_empty:
             group.gathers_until_ms = now_ms + max(group.rebalance_timeout_ms, self._config.initial_rebalance_delay_ms)
@@ -203,7 +203,7 @@ class Rebalances:
             return Decision(answers=answers)
         group.next_generation(now_ms)
         group.gathers_until_ms = None
-        _log.info("group %s has %d members in generation %d", group.group_id, len(group.members), group.generation)
+        _log.info("Group %s has %d member(s) in generation %d", group.group_id, len(group.members), group.generation)
         to_tell = []
         for member in group.members.values():
             to_tell.append((member, member.join_ticket))
@@ -243,7 +243,7 @@ class Rebalances:
         self._timers.schedule(("join", group.group_id), RETRY_MS)
 
         def emptied() -> Decision:
-            _log.info("group %s is empty in generation %d", group.group_id, group.generation)
+            _log.info("Group %s is empty in generation %d", group.group_id, group.generation)
             self._timers.cancel(("join", group.group_id))
             return NOTHING
 
@@ -261,7 +261,7 @@ class Rebalances:
         if group.state is GroupState.PREPARING_REBALANCE and group.has_all_joined:
             return self.complete(group, now_ms, answers)
         if member is not None and group.state in (GroupState.STABLE, GroupState.COMPLETING_REBALANCE):
-            return self.prepare(group, now_ms, answers, f"the session of {member_id} expired")
+            return self.prepare(group, now_ms, answers, f"the session of member {member_id} timed out")
         return Decision(answers=answers)
 
     def expire_join(self, group: ClassicGroup, now_ms: int) -> Decision:
@@ -276,4 +276,4 @@ class Rebalances:
         late = list(group.pending_syncs)
         for member_id in late:
             self.drop(group, member_id, answers)
-        return self.prepare(group, now_ms, answers, f"{len(late)} members did not sync")
+        return self.prepare(group, now_ms, answers, f"{len(late)} member(s) did not send SyncGroup in time")

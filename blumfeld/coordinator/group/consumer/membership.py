@@ -108,7 +108,7 @@ class Membership:
         now_ms: int,
         to_write: list[LogRecord],
     ) -> tuple[int, bool]:
-        """Append the records for changed member metadata. Return the group epoch and whether the subscription changed."""
+        """Append the member metadata records. Return the group epoch and whether the subscription changed."""
         if after != before:
             to_write.append(records.member(group.group_id, after))
         has_names_changed = after.subscribed_topics != before.subscribed_topics

@@ -122,7 +122,10 @@ class ShareGroups(ModernGroups[ShareGroup]):
         """Validate the member ID and epoch, and return the member's state before this request."""
         member = group.members.get(request.member_id)
         if member is None and len(group.members) >= self._partition.config.share_max_size:
-            raise Refused(ErrorCode.GROUP_MAX_SIZE_REACHED, f"Group {group.group_id} has group.share.max.size members.")
+            raise Refused(
+                ErrorCode.GROUP_MAX_SIZE_REACHED,
+                f"Group {group.group_id} has reached its maximum size (group.share.max.size).",
+            )
         if member is None and not may_join:
             raise Refused(
                 ErrorCode.UNKNOWN_MEMBER_ID, f"Member {request.member_id} is not a member of group {group.group_id}."
@@ -132,7 +135,8 @@ class ShareGroups(ModernGroups[ShareGroup]):
         if not may_join and request.member_epoch not in (member.member_epoch, member.previous_epoch):
             raise Refused(
                 ErrorCode.FENCED_MEMBER_EPOCH,
-                f"The member's epoch is {member.member_epoch}, not {request.member_epoch}: it must join again.",
+                f"The member epoch ({request.member_epoch}) does not match the epoch known to the "
+                f"coordinator ({member.member_epoch}). The member must rejoin.",
             )
         return member
 
@@ -152,9 +156,13 @@ class ShareGroups(ModernGroups[ShareGroup]):
             epoch += 1
             rises = True
             to_write.append(records.group_epoch(group.group_id, epoch, digest))
-            _log.info("group %s has epoch %d", group.group_id, epoch)
+            _log.info("Bumped the epoch of group %s to %d", group.group_id, epoch)
             joins = after.member_id not in group.members
-            why = f"member {after.member_id} joins" if joins else "its topics, or what is to be read of them, changed"
+            why = (
+                f"member {after.member_id} joined"
+                if joins
+                else "a subscription, topic or set of initialized partitions changed"
+            )
             self._partition.config.causes.note(group.group_id, why)
         group.metadata_was_looked_at(epoch)
         return epoch, rises
@@ -235,12 +243,12 @@ class ShareGroups(ModernGroups[ShareGroup]):
             member_epoch=request.member_epoch,
             heartbeat_interval_ms=0,
         )
-        return self._remove(group, member, [Answer(ticket, response)], "it leaves")
+        return self._remove(group, member, [Answer(ticket, response)], "it left the group")
 
     def _remove(self, group: ShareGroup, member: ShareMember, answers: list[Answer], why: str) -> Decision:
         """Remove a member and bump the group epoch."""
-        _log.info("member %s is out of group %s: %s", member.member_id, group.group_id, why)
-        self._partition.config.causes.note(group.group_id, f"member {member.member_id} is out: {why}")
+        _log.info("Removing member %s from group %s: %s", member.member_id, group.group_id, why)
+        self._partition.config.causes.note(group.group_id, f"member {member.member_id} was removed: {why}")
         digest = self._partition.hashes.of_topics(group.subscribers_with(member, None))
         to_write = [
             records.current_tombstone(group.group_id, member.member_id),
@@ -344,7 +352,7 @@ class ShareGroups(ModernGroups[ShareGroup]):
             return NOTHING
         # Retry if the write fails; replaying the removal cancels this timer.
         self._partition.timers.schedule(key, RETRY_MS)
-        return self._remove(group, member, [], "it was not heard of in time")
+        return self._remove(group, member, [], "its session timed out")
 
     def topics_changed(self, names: Collection[str]) -> None:
         """Mark the groups that subscribe to the changed topics for a metadata refresh on their next heartbeat."""

@@ -196,7 +196,7 @@ class StreamsGroup(ModernGroup[StreamsMember]):
                             self.copies.pop((name, partition), None)
 
     def _replay_epoch(self, _: log.StreamsGroupMetadataKey, value: log.StreamsGroupMetadataValue | None) -> None:
-        assert value is not None, "the group's own tombstone is replayed where groups are kept"
+        assert value is not None, "group tombstones are handled by ModernGroups.replay"
         self.epoch = value.epoch
         self.metadata_hash = value.metadata_hash
         self.validated_epoch = value.validated_topology_epoch

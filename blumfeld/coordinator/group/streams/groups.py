@@ -150,7 +150,10 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
         topology = _topology(group, request, to_write)
         statuses = []
         if group.topology is not None and after.topology_epoch < group.topology.epoch:
-            text = f"The member runs topology {after.topology_epoch}, and the group {group.topology.epoch}."
+            text = (
+                f"The member's topology epoch {after.topology_epoch} is behind the group's topology epoch "
+                f"{group.topology.epoch}."
+            )
             statuses.append(status(StatusCode.STALE_TOPOLOGY, text))
         configured, epoch = self._new_epoch(group, topology, to_write, has_member_changed=after != before)
         if configured.is_ready:
@@ -162,7 +165,7 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
         if after != described:
             to_write.append(records.current(group.group_id, after))
         if request.shutdown_application and group.shutdown_requested_by is None:
-            _log.info("member %s asks that all of group %s ends", after.member_id, group.group_id)
+            _log.info("Member %s requested the shutdown of all members of group %s", after.member_id, group.group_id)
             group.shutdown_requested_by = after.member_id
         has_new_tasks = after.owned != before.owned
         if (joins or has_new_tasks) and after.endpoint is not None:
@@ -178,7 +181,10 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
         if configured.problem is not None:
             statuses.append(status(*configured.problem))
         if group.shutdown_requested_by is not None:
-            text = f"Member {group.shutdown_requested_by} has failed, and asks that the whole application ends."
+            text = (
+                f"Member {group.shutdown_requested_by} encountered a fatal error and requested a shutdown of "
+                "the whole application."
+            )
             statuses.append(status(StatusCode.SHUTDOWN_APPLICATION, text))
 
         def heard() -> Decision:
@@ -212,11 +218,11 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
         member = group.members.get(request.member_id)
         if may_join:
             if member is None and len(group.members) >= self._partition.config.streams_max_size:
-                text = f"Group {group.group_id} has group.streams.max.size members."
+                text = f"Group {group.group_id} has reached its maximum size (group.streams.max.size)."
                 raise Refused(ErrorCode.GROUP_MAX_SIZE_REACHED, text)
             return member or StreamsMember(request.member_id)
         if member is None:
-            text = f"Member {request.member_id} is not in group {group.group_id}."
+            text = f"Member {request.member_id} is not a member of group {group.group_id}."
             raise Refused(ErrorCode.UNKNOWN_MEMBER_ID, text)
         _check_epoch(member, request.member_epoch, held)
         return member
@@ -244,8 +250,12 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
         epoch = group.epoch + rises
         if rises:
             to_write.append(records.group_epoch(group.group_id, epoch, digest, validated_epoch, configs))
-            _log.info("group %s has epoch %d", group.group_id, epoch)
-            why = "a member joins, or says something new" if has_member_changed else "its topics or configs changed"
+            _log.info("Bumped the epoch of group %s to %d", group.group_id, epoch)
+            why = (
+                "a member joined or changed its metadata"
+                if has_member_changed
+                else "the group's topics or configs changed"
+            )
             self._partition.config.causes.note(group.group_id, why)
         group.metadata_was_looked_at(epoch)
         return configured, epoch
@@ -268,7 +278,7 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
     ) -> tuple[int, Target]:
         """Return the assignment epoch and the member's target assignment, computing a new assignment if one is due."""
         if group.group_id in self._gathering:
-            why = "The group waits for its first members (streams.initial.rebalance.delay.ms)."
+            why = "The assignment is delayed to let more members join (streams.initial.rebalance.delay.ms)."
             statuses.append(status(StatusCode.ASSIGNMENT_DELAYED, why))
             return group.assignment_epoch, group.target_of(member.member_id)
         if group.assignment_epoch < epoch:
@@ -281,7 +291,7 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
                 targets: Mapping[str, object] = made.targets
                 target = targets.get(member.member_id)
                 return epoch, target if isinstance(target, Target) else NOTHING
-            why = "The last assignment is too young (streams.assignment.interval.ms), or the next one is being made."
+            why = "The assignment is delayed by streams.assignment.interval.ms or is still being computed."
             statuses.append(status(StatusCode.ASSIGNMENT_DELAYED, why))
         return group.assignment_epoch, group.target_of(member.member_id)
 
@@ -303,7 +313,7 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
         group = self.known(request.group_id)
         member = group.members.get(request.member_id)
         if member is None:
-            text = f"Member {request.member_id} is not in group {group.group_id}."
+            text = f"Member {request.member_id} is not a member of group {group.group_id}."
             raise Refused(ErrorCode.UNKNOWN_MEMBER_ID, text)
         if request.shutdown_application and group.shutdown_requested_by is None:
             group.shutdown_requested_by = member.member_id
@@ -314,12 +324,12 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
             heartbeat_interval_ms=0,
             status=[],
         )
-        return self._fence(group, member, [Answer(ticket, Beat(response))], "it leaves")
+        return self._fence(group, member, [Answer(ticket, Beat(response))], "it left the group")
 
     def _fence(self, group: StreamsGroup, member: StreamsMember, answers: Iterable[Answer], why: str) -> Decision:
         """Remove a member and bump the group epoch."""
-        _log.info("member %s is out of group %s: %s", member.member_id, group.group_id, why)
-        self._partition.config.causes.note(group.group_id, f"member {member.member_id} is out: {why}")
+        _log.info("Removing member %s from group %s: %s", member.member_id, group.group_id, why)
+        self._partition.config.causes.note(group.group_id, f"member {member.member_id} was removed: {why}")
         group_id, member_id = group.group_id, member.member_id
         to_write = [
             records.current_tombstone(group_id, member_id),
@@ -379,7 +389,11 @@ class StreamsGroups(ModernGroups[StreamsGroup]):
         if deadline == "rebalance" and member.state is not MemberState.UNREVOKED_TASKS:
             return NOTHING_TO_DO
         self._timers.schedule(key, RETRY_MS)  # Retry if the write fails; replaying the removal cancels this timer.
-        why = "its session expired" if deadline == "session" else "it did not give up its tasks in time"
+        why = (
+            "its session timed out"
+            if deadline == "session"
+            else "it did not revoke its tasks within the rebalance timeout"
+        )
         return self._fence(group, member, [], why)
 
     def topics_changed(self, names: Collection[str]) -> None:
@@ -418,7 +432,7 @@ def _topology(group: StreamsGroup, request: StreamsGroupHeartbeatRequest, to_wri
     """Return the group's topology, which the first member sets. Other members must send the same or an older one."""
     if request.topology is None:
         if group.topology is None:
-            raise Refused(ErrorCode.FENCED_MEMBER_EPOCH, "The group has no topology. The member must join again.")
+            raise Refused(ErrorCode.FENCED_MEMBER_EPOCH, "The group has no topology. The member must rejoin.")
         return group.topology
     given = Topology.of_request(request.topology)
     if group.topology is None:
@@ -427,7 +441,8 @@ def _topology(group: StreamsGroup, request: StreamsGroupHeartbeatRequest, to_wri
     if given.epoch >= group.topology.epoch and given != group.topology:
         raise Refused(
             ErrorCode.INVALID_REQUEST,
-            "The group runs another topology. To change it, end all members, delete the group, and begin anew.",
+            "The topology differs from the group's topology. To change it, stop all members, delete the "
+            "group and restart the application.",
         )
     return group.topology
 
@@ -443,8 +458,8 @@ def _check_epoch(member: StreamsMember, epoch: int, held: Target | None) -> None
     than = "greater" if epoch > member.member_epoch else "smaller"
     raise Refused(
         ErrorCode.FENCED_MEMBER_EPOCH,
-        f"The member has a {than} epoch ({epoch}) than the coordinator knows ({member.member_epoch}). It must give up"
-        " its tasks and join again.",
+        f"The member epoch ({epoch}) is {than} than the epoch known to the coordinator "
+        f"({member.member_epoch}). The member must revoke all its tasks and rejoin.",
     )
 
 
@@ -458,7 +473,10 @@ def _check_tasks(configured: Configured, held: Target | None) -> None:
         for name, partitions in some.items():
             count = configured.task_counts.get(name, 0)
             if partitions[0] < 0 or partitions[-1] >= count:
-                text = f"Sub-topology {name} has {count} tasks, and the member says that it has {list(partitions)}."
+                text = (
+                    f"Subtopology {name} has {count} tasks, but the member reports owning partitions "
+                    f"{list(partitions)}."
+                )
                 raise Refused(ErrorCode.INVALID_REQUEST, text)
 
 

@@ -58,7 +58,8 @@ def reconciled(
         if held is None or held != NOTHING:
             raise Refused(
                 ErrorCode.FENCED_MEMBER_EPOCH,
-                "The member is in a state that this broker does not know. It must give up its tasks and join again.",
+                "The member is in a state that this broker does not support. The member must revoke all "
+                "its tasks and rejoin.",
             )
         return _next_step(member, epoch, epoch, target, holders, held)
     return _next_step(member, member.member_epoch, epoch, target, holders, held)
