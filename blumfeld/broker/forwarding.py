@@ -1,7 +1,7 @@
-"""Passing clients' admin requests on to the active controller (KIP-590).
+"""Forward clients' admin requests to the active controller (KIP-590).
 
-Owns the one way to do so and what a client is told when no controller answers in time, or none takes requests from
-this broker: that is no fault of the client's, and the log has the cause.
+If no controller responds in time, the client gets REQUEST_TIMED_OUT. If the controller rejects this broker's envelope,
+the client gets a server error and the cause is logged.
 """
 
 from __future__ import annotations
@@ -24,13 +24,13 @@ LONGEST_MS: Final = 60_000
 
 
 def allowed_ms(broker: Broker, timeout_ms: int | None) -> float:
-    """How long to try: what the client allows, within request.timeout.ms, at least a little."""
+    """Return the time allowed for forwarding: the client's timeout, capped by `request.timeout.ms` and at least 1."""
     limit = broker.config.int("request.timeout.ms")
     return float(min(limit, LONGEST_MS) if timeout_ms is None else max(min(timeout_ms, limit), 1))
 
 
 async def forward(broker: Broker, context: Context, request: Request, timeout_ms: int | None = None) -> Any:
-    """The controller's answer, or REQUEST_TIMED_OUT for everything asked."""
+    """Forward a request and return the controller's response, or an error response if forwarding fails."""
     try:
         return await broker.controller.forward(
             request,

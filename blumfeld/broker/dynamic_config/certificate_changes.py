@@ -1,7 +1,7 @@
-"""Certificates that a change of configs would bring to a listener of this broker: tried before they are accepted.
+"""Validate dynamic changes to a listener's TLS key store and trust store.
 
-Owns what is asked of them, which is Apache Kafka's: they can be set up, and clients would know the server again. Files
-are read and keys computed, so it is done in a thread.
+As in Apache Kafka, the new stores must load and the new certificate must keep the names of the old one. Validation
+reads files and is CPU-intensive, so it runs in a worker thread.
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ if TYPE_CHECKING:
 
 
 def bring_certificates(context: Context, resource: ConfigResource, names: Iterable[str]) -> bool:
-    """Whether somebody changes the certificates of one broker's listener by these configs.
+    """Return whether an authorized client is changing the TLS configs of a single broker's listener.
 
-    Of who may not, no file is looked at, and nothing is told of any: the controller refuses the change.
+    For an unauthorized client no file is read, so nothing about files can leak. The controller rejects its change.
     """
     is_about_tls = any(name.startswith(LISTENER_PREFIX) and ".ssl." in name for name in names)
     return is_about_tls and may_alter_broker(context, resource)
@@ -40,7 +40,7 @@ def may_alter_broker(context: Context, resource: ConfigResource) -> bool:
 
 
 async def why_not_certificates(broker: Broker, configs: Mapping[str, str]) -> ApiError | None:
-    """Why this broker may not have these dynamic configs."""
+    """Return an error if these dynamic configs would give this broker invalid TLS stores, otherwise None."""
     images = broker.image.configs
     before = broker.config.with_dynamic(images.cluster_defaults, images.of_broker(broker.node_id))
     after = broker.config.with_dynamic(images.cluster_defaults, configs)
@@ -55,7 +55,7 @@ async def why_not_certificates(broker: Broker, configs: Mapping[str, str]) -> Ap
 
 
 def _why_not(before: Config, after: Config) -> str | None:
-    """Raises ConfigError where they cannot be set up."""
+    """Return why a new certificate may not replace the old one, or None. Raise ConfigError if it cannot load."""
     from blumfeld.security.tls.credentials import Credentials
 
     for endpoint in parse_listeners(after).broker:
@@ -67,7 +67,7 @@ def _why_not(before: Config, after: Config) -> str | None:
             continue
         try:
             old = Credentials(before, endpoint.name, is_sasl=is_sasl)
-        except ConfigError:  # its files are gone: nobody knows any more what it was
+        except ConfigError:  # the old files are gone, so there is nothing to compare with
             continue
         reason = new.why_not_instead_of(old)
         if reason is not None:

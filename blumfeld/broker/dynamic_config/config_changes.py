@@ -1,8 +1,10 @@
-"""What this broker checks of a config change before the controller is asked.
+"""Broker-side validation of config changes before they are forwarded to the controller.
 
-Owns the tests that only the broker concerned can make: its own configs against its own static configuration.
-Everything else, and all storing, is the controller's. Invariant: what passes here is parsed again when it is applied,
-so a value that cannot be never gets into the metadata by this way.
+The broker checks only what requires its own static configuration. The controller does all other validation and stores
+the configs.
+
+Invariant: values are validated with the same parser that later applies them, so no invalid broker config reaches the
+metadata through a broker.
 """
 
 from __future__ import annotations
@@ -51,7 +53,7 @@ _Wanted = TypeVar("_Wanted", AlterConfigsRequest.Resource, IncrementalAlterConfi
 
 
 class Changes(Generic[_Wanted]):
-    """One request's resources, sorted out: `passed_on` for the controller; the others have their answer already."""
+    """The resources of one config change request, split into those to forward and those with a local result."""
 
     def __init__(
         self, wanted: Sequence[_Wanted], why_not: Callable[[ConfigResource, _Wanted], ApiError | None]
@@ -68,7 +70,7 @@ class Changes(Generic[_Wanted]):
                 self._answers[resource] = error
 
     async def look_closer(self, why_not: Callable[[ConfigResource, _Wanted], Awaitable[ApiError | None]]) -> None:
-        """Ask of each that would be passed on, where the answer takes a while."""
+        """Run an asynchronous validation on each resource to forward, and keep only those that pass."""
         wanted, self.passed_on = self.passed_on, []
         for part in wanted:
             resource = ConfigResource(part.resource_type, part.resource_name)
@@ -79,7 +81,7 @@ class Changes(Generic[_Wanted]):
                 self._answers[resource] = error
 
     def take(self, parts: Iterable[AlterConfigsResponse.Resource | IncrementalAlterConfigsResponse.Resource]) -> None:
-        """What the controller says of those passed on."""
+        """Record the controller's results for the forwarded resources."""
         for part in parts:
             resource = ConfigResource(part.resource_type, part.resource_name)
             self._answers[resource] = ApiError(ErrorCode(part.error_code), part.error_message)
@@ -87,9 +89,9 @@ class Changes(Generic[_Wanted]):
     async def arrive(
         self, broker: Broker, before: MetadataImage, altered: Callable[[Mapping[str, str], _Wanted], Iterable[str]]
     ) -> None:
-        """Wait until this broker, which knew of `before`, knows what was changed.
+        """Wait until this broker's metadata differs from `before` in every config that was changed.
 
-        `altered`: the names of the configs to which a part gives other values than these.
+        `altered` returns the names of the configs whose values a resource's change modifies.
         """
         changed = [
             (resource, name)
@@ -103,14 +105,14 @@ class Changes(Generic[_Wanted]):
             )
 
     def answers(self) -> Iterator[tuple[ConfigResource, ApiError]]:
-        """An answer for each resource, in the order asked."""
+        """Return each resource with its result, in request order."""
         return ((resource, self._answers[resource]) for resource in self.resources)
 
 
 def why_not_resource(
     broker: Broker, resource: ConfigResource, names: Sequence[str], nulls: Sequence[str]
 ) -> ApiError | None:
-    """Why a change of that resource is refused here, whatever the values: `nulls` have none but should."""
+    """Check a resource's type, name and config keys, and return an error or None. `nulls` lists keys without values."""
 
     def refused(message: str) -> ApiError:
         return ApiError(ErrorCode.INVALID_REQUEST, message)
@@ -136,7 +138,7 @@ def why_not_resource(
 
 
 def _is_standing(static: Config, name: str, text: str) -> bool:
-    """Whether that would change how clients log in at a listener that there is."""
+    """Return whether a listener-prefixed config would change the value for an existing listener."""
     listener = name[len(LISTENER_PREFIX) :].partition(".")[0]
     present = next((layer.properties[name] for layer in reversed(static.layers) if name in layer.properties), None)
     names = {part.partition("://")[0].strip().lower() for part in static.list("listeners")}
@@ -144,12 +146,12 @@ def _is_standing(static: Config, name: str, text: str) -> bool:
 
 
 def why_not_broker_configs(static: Config, configs: Mapping[str, str], *, per_broker: bool) -> ApiError | None:
-    """Why a broker with these static configs, or all brokers, may not have these dynamic ones."""
+    """Return an error if these dynamic configs are invalid for this broker or as cluster defaults, otherwise None."""
     fixed, single, unprefixed = [], [], []
     for name, text in sorted(configs.items()):
         option = option_behind(name)
         if option is None:
-            continue  # kept for who may know it, as by Apache Kafka
+            continue  # unknown configs are stored unchecked, as in Apache Kafka
         if option.dynamic is Dynamic.READ_ONLY and name == option.name:
             fixed.append(name)
             continue

@@ -1,7 +1,4 @@
-"""Configs of groups and of client metrics subscriptions, described as DescribeConfigs wants them.
-
-Those of groups, brokers and topics are rows of the options tables.
-"""
+"""Describe the configs of groups and client metrics subscriptions for DescribeConfigs."""
 
 from __future__ import annotations
 
@@ -33,7 +30,7 @@ _CLIENT_METRICS: Final = (
 
 
 def describe_group(config: Config, configs: Mapping[str, str]) -> Iterator[ConfigEntry]:
-    """A group's configs; the broker's own are their defaults."""
+    """Yield a group's config entries, with the broker's configs as their defaults."""
     for option in GROUP_OPTIONS.values():
         default = format_value(option, option.default) or ""
         synonyms = []
@@ -46,7 +43,7 @@ def describe_group(config: Config, configs: Mapping[str, str]) -> Iterator[Confi
 
 
 def describe_client_metrics(configs: Mapping[str, str]) -> Iterator[ConfigEntry]:
-    """A subscription's configs."""
+    """Yield the config entries of a client metrics subscription."""
     for row in _CLIENT_METRICS:
         entry = _entry(
             row, configs.get(row.name), [Synonym(row.name, row.default, Source.DEFAULT)], Source.CLIENT_METRICS

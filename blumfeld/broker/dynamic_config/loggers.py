@@ -1,7 +1,7 @@
-"""This process's loggers, as resources that can be described and changed while it runs (KIP-412).
+"""Describe and change the log levels of this process at run time (KIP-412).
 
-Owns the names (ours are those of our modules; `root` is above all) and Apache Kafka's names of levels. What is set here
-lasts as long as the process.
+The loggers are `root` and those named `blumfeld.*`. Levels use Apache Kafka's names, and changes last until the process
+exits.
 """
 
 from __future__ import annotations
@@ -35,14 +35,14 @@ _log = logging.getLogger("blumfeld.broker.loggers")
 
 
 def levels() -> dict[str, str]:
-    """The level of each logger, by name; where it has none of its own, what it inherits."""
+    """Return the effective level of each logger by name."""
     return {name: _name(_logger(name).getEffectiveLevel()) for name in (ROOT, *sorted(_names()))}
 
 
 def change_levels(changes: Iterable[IncrementalAlterConfigsRequest.Resource.Config], *, dry: bool) -> ApiError:
-    """Set levels, or take them back so that they are inherited: all of them or, where one cannot be, none.
+    """Set or clear log levels atomically: if one change is invalid, apply none and return its error.
 
-    dry: only say whether they could be.
+    With `validate_only`, check the changes without applying them.
     """
     changes = list(changes)
     for change in changes:
@@ -57,7 +57,7 @@ def change_levels(changes: Iterable[IncrementalAlterConfigsRequest.Resource.Conf
 
 
 def _names() -> set[str]:
-    """Our loggers and the packages above them."""
+    """Return the names of all `blumfeld` loggers, including their parent packages."""
     known = (*logging.root.manager.loggerDict, *_RETIRED)
     return {name for name in known if name == _OURS or name.startswith(_OURS + ".")}
 
@@ -67,7 +67,7 @@ def _logger(name: str) -> logging.Logger:
 
 
 def _name(level: int) -> str:
-    """Of the levels that let no more through than this one, the most talkative."""
+    """Return the most verbose Kafka level name that is at least as strict as a Python log level."""
     return min((name for name, value in _LEVELS.items() if value >= level), key=_LEVELS.__getitem__, default="FATAL")
 
 

@@ -1,13 +1,15 @@
-"""Under which address a client is told to find a broker.
+"""Choose the address under which each broker is advertised to a client.
 
-Owns the rule. Where this broker has an `advertised.listeners` entry for the listener a client came by, brokers are
-named as they registered. The same holds for a TLS listener that is bound by host name, because clients verify that
-name against the certificate. Otherwise this broker is named by the address the client dialled, which worked, and
-brokers that registered under the same host as this one (the same machine, the usual cluster of one developer) by that
-host with their own port; a broker that registered under another host is named as it registered.
+If the client's listener appears in this broker's `advertised.listeners`, brokers are advertised as they registered. The
+same applies to a TLS listener that is bound to a host name, because clients verify that name against the certificate.
+Otherwise:
 
-Must never know of partitions. Invariant: only the listener of the same name counts; a broker without it cannot be
-named.
+- This broker is advertised under the address that the client connected to.
+- A broker registered with the same host as this one, as in a development cluster, gets the host that the client
+  connected to and its own port.
+- Any other broker is advertised as it registered.
+
+Invariant: only a listener with the same name as the client's is used. A broker without one is not advertised.
 """
 
 from __future__ import annotations
@@ -38,7 +40,7 @@ def _is_bound_by_name(member: Member, listener: str) -> bool:
 
 
 class Address(NamedTuple):
-    """A broker as a client sees it."""
+    """A broker's ID, advertised address and rack."""
 
     node_id: int
     host: str
@@ -47,7 +49,7 @@ class Address(NamedTuple):
 
 
 class Addresses:
-    """Addresses for one client's connection, from the present metadata."""
+    """The advertised broker addresses for one client connection, based on the current metadata."""
 
     def __init__(self, member: Member, context: Context) -> None:
         self._cluster = member.image.cluster
@@ -65,7 +67,7 @@ class Addresses:
             self._is_advertised = _is_bound_by_name(member, context.listener)
 
     def of(self, registration: BrokerRegistration) -> Address | None:
-        """Where the client finds that broker; None where it lacks the client's listener."""
+        """Return a broker's advertised address, or None if it lacks the client's listener."""
         endpoint = registration.listeners.get(self._listener)
         if endpoint is None:
             return None
@@ -78,7 +80,7 @@ class Addresses:
         return Address(registration.id, host, port, registration.rack)
 
     def alive(self) -> Iterator[Address]:
-        """Every broker that is not fenced and has the client's listener, by id."""
+        """Yield the address of every unfenced broker that has the client's listener, ordered by ID."""
         for _, registration in sorted(self._cluster.brokers.items()):
             if not registration.fenced:
                 address = self.of(registration)
@@ -86,6 +88,6 @@ class Addresses:
                     yield address
 
     def of_id(self, node_id: int) -> Address | None:
-        """The same for a broker by id, fenced or not; None if it is unknown."""
+        """Return the address of a fenced or unfenced broker by ID, or None if it has none."""
         registration = self._cluster.brokers.get(node_id)
         return None if registration is None else self.of(registration)

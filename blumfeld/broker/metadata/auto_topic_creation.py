@@ -1,6 +1,6 @@
-"""Topics that are made because a client asked about them (Metadata).
+"""Automatic topic creation for Metadata requests.
 
-Owns what such a topic looks like and how long an answer waits for it. Internal topics are their coordinators' to make.
+`__consumer_offsets` is created by the group coordinator instead.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _CREATE_TOPICS_VERSION: Final = 7
 
 
 async def create_missing_topics(broker: Broker, context: Context, names: Sequence[str]) -> None:
-    """Have those topics made that may be, and wait until their leaders are known here; give up after a moment."""
+    """Create the missing topics that have valid names, and wait briefly until their leaders are known."""
     if OFFSETS_TOPIC in names:
         await broker.groups.topic.ensure(CREATION_WAIT_MS)
     ordinary = [n for n in dict.fromkeys(names) if n != OFFSETS_TOPIC and invalid_topic_name(n) is None]
@@ -53,7 +53,7 @@ async def create_missing_topics(broker: Broker, context: Context, names: Sequenc
 
 
 def have_leaders(image: MetadataImage, names: Sequence[str]) -> bool:
-    """Whether all these topics are there, with a leader for each partition."""
+    """Return whether all named topics exist and all of their partitions have a leader."""
     for name in names:
         topic = image.topics.get(name)
         if topic is None or not all(partition.has_leader for partition in topic.partitions.values()):
@@ -62,7 +62,7 @@ def have_leaders(image: MetadataImage, names: Sequence[str]) -> bool:
 
 
 def _topic(broker: Broker, name: str) -> CreateTopicsRequest.Topic:
-    """With this broker's defaults where it was given any, else with the controller's."""
+    """Build a topic specification with this broker's explicit defaults, leaving the rest to the controller."""
     config = broker.config
     given = config.is_given("num.partitions"), not is_defaulted(config, "default.replication.factor")
     return CreateTopicsRequest.Topic(

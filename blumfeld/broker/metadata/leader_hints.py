@@ -1,7 +1,4 @@
-"""Who leads a partition and where that broker listens, for answers that send a client elsewhere (KIP-951).
-
-Owns neither rule nor metadata: addresses are those that Metadata gives too (`advertised_addresses.py`).
-"""
+"""Look up a partition's current leader and its address for the leader hints in responses (KIP-951)."""
 
 from __future__ import annotations
 
@@ -16,14 +13,14 @@ if TYPE_CHECKING:
 
 
 def leader_of(broker: Broker, topic: str, topic_id: bytes, index: int) -> tuple[int, int]:
-    """(leader, leader epoch) of a partition, by topic id where there is one; (−1, −1) if it is unknown."""
+    """Return a partition's (leader, leader epoch), or (-1, -1) if unknown. A non-zero `topic_id` overrides `topic`."""
     topics = broker.replicas.image.topics
     known = topics.partition_by_name(topic, index) if topic_id == ZERO_UUID else topics.partition(topic_id, index)
     return (-1, -1) if known is None else (known.leader, known.leader_epoch)
 
 
 def node_endpoints(broker: Broker, context: Context, node_ids: Iterable[int]) -> Iterator[Address]:
-    """Where the client finds these brokers, as far as the metadata knows them."""
+    """Yield the advertised addresses of the given brokers, skipping those without one."""
     addresses = Addresses(broker, context)
     for node_id in sorted(node_ids):
         address = addresses.of_id(node_id)

@@ -1,8 +1,6 @@
-"""Partitions as clients of one listener may see them: leaders, errors, offline replicas.
+"""Partition leaders and offline replicas as seen by the clients of one listener.
 
-Owns what Metadata and DescribeTopicPartitions have in common, and the bits of authorized operations. Must never know
-addresses.
-Invariant: a view is of one image.
+Metadata and DescribeTopicPartitions share this view, which is bound to one metadata image.
 """
 
 from __future__ import annotations
@@ -18,13 +16,13 @@ if TYPE_CHECKING:
 
 NO_OPERATIONS_ASKED: Final = -(2**31)
 TOPIC_OPERATIONS: Final = sum(1 << code for code in (3, 4, 5, 6, 7, 8, 10, 11))
-"""read, write, create, delete, alter, describe, describe configs, alter configs: all there are."""
+"""The bit mask of all topic operations."""
 CLUSTER_OPERATIONS: Final = sum(1 << code for code in (5, 7, 8, 9, 10, 11, 12))
-"""create, alter, describe, cluster action, describe configs, alter configs, idempotent write."""
+"""The bit mask of all cluster operations."""
 
 
 class PartitionsView:
-    """Partitions of `image`, for clients that came by `listener`."""
+    """A view of the partitions in `image` for clients connected to `listener`."""
 
     def __init__(self, image: MetadataImage, listener: str) -> None:
         brokers = image.cluster.brokers
@@ -32,21 +30,25 @@ class PartitionsView:
         self._known = frozenset(brokers)
         self._online = {id_: broker for id_, broker in self._listening.items() if not broker.fenced}
         self._offline: dict[tuple[object, object], list[int]] = {}
-        """By replicas and their directories: few combinations, of many partitions."""
+        """A cache by (replicas, directories). Many partitions share the same few combinations."""
 
     def leader(self, partition: PartitionRegistration) -> tuple[ErrorCode, int]:
-        """(error, leader): LEADER_NOT_AVAILABLE without one, LISTENER_NOT_FOUND where it lacks the listener."""
+        """Return (error, leader ID). The error is LEADER_NOT_AVAILABLE or LISTENER_NOT_FOUND if there is no usable
+        leader.
+        """
         if partition.leader in self._listening:
             return ErrorCode.NONE, partition.leader
         known = partition.leader in self._known
         return (ErrorCode.LISTENER_NOT_FOUND if known else ErrorCode.LEADER_NOT_AVAILABLE), NO_LEADER
 
     def alive(self, replicas: tuple[int, ...]) -> list[int]:
-        """Those of `replicas` that can be reached: what clients of Metadata version 0 are told."""
+        """Return the replicas that are online, which is all that Metadata version 0 reports."""
         return [replica for replica in replicas if replica in self._online]
 
     def offline(self, partition: PartitionRegistration) -> list[int]:
-        """Replicas whose broker is gone, fenced or without the listener, or whose directory has failed."""
+        """Return the replicas whose broker is unregistered, fenced or lacks the listener, or whose log directory
+        failed.
+        """
         places = partition.replicas, partition.directories
         offline = self._offline.get(places)
         if offline is None:

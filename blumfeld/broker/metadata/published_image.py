@@ -1,7 +1,4 @@
-"""Metadata as this broker has published it, and those who wait for it to move.
-
-Owns the one key in the purgatory under which they wait.
-"""
+"""Publish new metadata images on a broker and let requests wait for metadata changes."""
 
 from __future__ import annotations
 
@@ -17,17 +14,17 @@ if TYPE_CHECKING:
 
 METADATA: Final = "metadata"
 LONGEST_MS: Final = 1_000
-"""A change that comes at the same time as another one may pass unseen."""
+"""The limit on waiting for a change, which a concurrent change to the same value could hide."""
 
 
 def publish(broker: Broker, image: MetadataImage) -> None:
-    """Replicas and coordinators have applied `image`: serve by it, and wake who waited for it."""
+    """Start serving `image` and wake its waiters. The replicas and coordinators must already have applied it."""
     broker.image = image
     broker.purgatory.check(METADATA)
 
 
 async def wait_for_metadata(broker: Broker, condition: Callable[[MetadataImage], bool], timeout_ms: float) -> bool:
-    """Whether the published metadata meets `condition` within the time."""
+    """Wait until the published metadata satisfies `condition`. Return False on timeout."""
     if condition(broker.image):
         return True
     if timeout_ms <= 0:
@@ -41,7 +38,7 @@ async def wait_for_metadata(broker: Broker, condition: Callable[[MetadataImage],
 
 
 async def wait_for_acls(broker: Broker, condition: Callable[[Mapping[bytes, AccessControlEntryRecord]], bool]) -> None:
-    """Wait until the ACLs meet `condition`. They may be very many: the same ones are not looked at twice."""
+    """Wait until the ACLs satisfy `condition`, which is evaluated only when they change because there may be many."""
     seen: Mapping[bytes, AccessControlEntryRecord] | None = None
 
     def is_met(image: MetadataImage) -> bool:
@@ -57,7 +54,7 @@ async def wait_for_acls(broker: Broker, condition: Callable[[Mapping[bytes, Acce
 async def wait_for_changes(
     broker: Broker, before: MetadataImage, parts: Callable[[MetadataImage], Sequence[object]]
 ) -> None:
-    """Wait until none of these is as it was `before`: what the controller has changed is then told here, too."""
+    """Wait until every value that `parts` extracts from the metadata differs from its value in `before`."""
     known = parts(before)
 
     def are_changed(image: MetadataImage) -> bool:

@@ -1,12 +1,11 @@
-"""Brokers that Metadata still names, though they were fenced a moment ago.
+"""Keep recently fenced brokers in Metadata responses for a short time.
 
-librdkafka takes a broker that Metadata no longer names apart while it moves that broker's partitions to their new
-leader. Where the former is done first, the partitions are without a leader until it looks after them, once a second.
-Apache Kafka names a dead broker until its session ends, long after clients have turned away from it; here a dead
-process is fenced so soon that they learn both from the same answer. So it is named a little longer, and the partitions
-move first.
+When a broker disappears from Metadata, librdkafka tears down its connection while it moves the broker's partitions to
+their new leaders. If the teardown finishes first, the partitions have no leader until librdkafka's next check, up to a
+second later. Apache Kafka avoids this because it lists a dead broker until its session expires. Blumfeld fences a dead
+process so quickly that one response would carry both changes, so the broker stays listed a little longer.
 
-Owns who was fenced when. Invariant: only the incarnation that was fenced, and only until it is back.
+Invariant: only the incarnation that was fenced is listed, and only until it is unfenced or registers again.
 """
 
 from __future__ import annotations
@@ -18,18 +17,18 @@ if TYPE_CHECKING:
     from blumfeld.env.clock import Clock
 
 NAMED_S: Final = 2.0
-"""Twice the time in which librdkafka looks after partitions without a leader."""
+"""How long a fenced broker stays listed: twice librdkafka's interval for checking leaderless partitions."""
 
 
 class RecentlyFenced:
-    """One broker's view of who was fenced in the last seconds."""
+    """The brokers that were fenced within the last few seconds."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._fenced_at: dict[int, float] = {}
 
     def apply(self, delta: ClusterDelta) -> None:
-        """Registrations moved."""
+        """Update the fencing times from changed broker registrations."""
         for broker_id, registration in delta.changed_brokers.items():
             before = delta.image.brokers.get(broker_id)
             if registration is None or not registration.fenced or before is None or before.epoch != registration.epoch:
@@ -38,6 +37,6 @@ class RecentlyFenced:
                 self._fenced_at[broker_id] = self._clock.monotonic()
 
     def ids(self) -> list[int]:
-        """Ids of the registered, fenced brokers that are to be named."""
+        """Return the IDs of the fenced brokers that Metadata responses must still list."""
         now = self._clock.monotonic()
         return [broker_id for broker_id, fenced_at in self._fenced_at.items() if now - fenced_at < NAMED_S]

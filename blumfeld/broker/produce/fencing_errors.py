@@ -1,4 +1,4 @@
-"""What clients are told that a successor has fenced: PRODUCER_FENCED, or what the older ones know (KIP-588)."""
+"""Map PRODUCER_FENCED to an error code that older clients understand (KIP-588)."""
 
 from __future__ import annotations
 
@@ -6,5 +6,5 @@ from blumfeld.protocol.errors import ErrorCode
 
 
 def for_older_clients(error: ErrorCode) -> ErrorCode:
-    """INVALID_PRODUCER_EPOCH for PRODUCER_FENCED, all else as it is."""
+    """Replace PRODUCER_FENCED with INVALID_PRODUCER_EPOCH and return other errors unchanged."""
     return ErrorCode.INVALID_PRODUCER_EPOCH if error is ErrorCode.PRODUCER_FENCED else error

@@ -1,10 +1,8 @@
-"""Transactions that produce: each partition's first records wait for the coordinator's word (KIP-890).
+"""Verify with the coordinator that a partition is in a transaction before its first append (KIP-890).
 
-Owns which records of a request need it, and how what the coordinator says reads to a producer of that version. The
-appending itself is `api/produce.py`'s; this is imported with the first transactional request.
-
-Producers since Produce 12 leave it to this question to add partitions to their transaction; those before have told the
-coordinator themselves, and it is only asked whether they did (transaction.partition.verification.enable).
+From Produce version 12, the verification also adds the partition to the transaction. Older producers add partitions
+themselves, and the broker only checks that they did (`transaction.partition.verification.enable`). Coordinator errors
+are mapped to errors that the producer's version handles correctly.
 """
 
 from __future__ import annotations
@@ -29,7 +27,7 @@ if TYPE_CHECKING:
 TOPIC_ID_VERSION: Final = 13
 ADDING_VERSION: Final = 12
 ABORTABLE_VERSION: Final = 11
-"""Producers know TRANSACTION_ABORTABLE from here on."""
+"""The first Produce version whose clients understand TRANSACTION_ABORTABLE."""
 
 SMALLEST_BATCH: Final = 61
 MAGIC: Final = 16
@@ -37,7 +35,7 @@ ATTRIBUTES: Final = 22
 TRANSACTIONAL: Final = 0x10
 _producer_at = Struct(">qhi").unpack_from
 _PRODUCER: Final = 43
-"""Where a batch has its producer's id, epoch and sequence."""
+"""The position of the producer ID, epoch and base sequence in a batch header."""
 
 AWAY: Final = frozenset(
     {
@@ -47,7 +45,7 @@ AWAY: Final = frozenset(
         ErrorCode.NOT_COORDINATOR,
     }
 )
-"""The coordinator has not answered. Old producers try again after NOT_ENOUGH_REPLICAS, but not after these."""
+"""The errors of an unavailable coordinator. Old producers do not retry them but do retry NOT_ENOUGH_REPLICAS."""
 
 Append = Callable[
     ["Broker", "Context", "ProduceRequest", "Confirmed"], "ProduceResponse | Awaitable[ProduceResponse] | None"
@@ -55,7 +53,7 @@ Append = Callable[
 
 
 class Confirmed:
-    """What may be appended of a transactional request: guards by partition, and refusals."""
+    """The verification outcome of a transactional request: verification guards and errors by partition."""
 
     __slots__ = ("guards", "refusal", "refused")
 
@@ -63,17 +61,17 @@ class Confirmed:
         self.guards: dict[Partition, Verification] = {}
         self.refused: dict[Partition, AppendResult] = {}
         self.refusal = refusal
-        """Of all transactional records."""
+        """An error that applies to all transactional batches of the request."""
 
     def refuse(self, errors: Errors, version: int) -> None:
-        """Note what the coordinator has against partitions that have a guard."""
+        """Record the coordinator's errors for the partitions being verified."""
         for partition in self.guards:
             error = errors[partition.topic, partition.index]
             if error is not ErrorCode.NONE:
                 self.refused[partition] = _refusal(error, version)
 
     def append(self, partition: Partition, records: Records, acks: int, now: float, now_ms: int) -> AppendResult:
-        """`Partition.append_as_leader`, where the coordinator has nothing against it."""
+        """Call `Partition.append_as_leader` unless the partition failed verification."""
         if self.refusal is not ErrorCode.NONE and is_transactional(records):
             return AppendResult(self.refusal)
         return self.refused.get(partition) or partition.append_as_leader(
@@ -84,10 +82,10 @@ class Confirmed:
 def append_confirmed(
     broker: Broker, context: Context, request: ProduceRequest, append: Append
 ) -> ProduceResponse | Awaitable[ProduceResponse | None] | None:
-    """Call `append`, at once where its transaction has written to each of the partitions already.
+    """Verify the request's partitions with the coordinator if necessary, then call `append`.
 
-    So it is where the coordinator is here and confirms the others without waiting. Otherwise later requests of the
-    connection wait, too: a producer's batches stay in their order.
+    The call is synchronous if the transaction has already written to every partition or a local coordinator confirms
+    immediately. Otherwise later requests on the connection wait too, which preserves the producer's batch order.
     """
     confirmed = Confirmed()
     producers = _find_first_writes(broker, context, request, confirmed)
@@ -112,7 +110,7 @@ def append_confirmed(
 def _find_first_writes(
     broker: Broker, context: Context, request: ProduceRequest, confirmed: Confirmed
 ) -> set[tuple[int, int]]:
-    """Note a guard for each partition that the coordinator has to confirm; the ids and epochs of producers."""
+    """Start verification of each partition that needs it. Return the request's (producer ID, epoch) pairs."""
     replicas, now_ms = broker.replicas, broker.env.clock.time_ms()
     by_id, adds = context.api_version >= TOPIC_ID_VERSION, context.api_version >= ADDING_VERSION
     producers = set()
@@ -126,13 +124,14 @@ def _find_first_writes(
             producers.add((producer_id, epoch))
             if adds or partition.log.config.verify_transactions:
                 guard = partition.start_verification(producer_id, epoch, sequence, now_ms, bumped=adds)
-                if guard is not None and not isinstance(guard, ErrorCode):  # the log refuses in its own words
+                # on an error, the append itself rejects the batch
+                if guard is not None and not isinstance(guard, ErrorCode):
                     confirmed.guards[partition] = guard
     return producers
 
 
 def is_transactional(records: Records) -> bool:
-    """Whether a batch is written in a transaction."""
+    """Return whether a record batch is transactional."""
     return len(records) >= SMALLEST_BATCH and records[MAGIC] == 2 and records[ATTRIBUTES] & TRANSACTIONAL != 0
 
 
@@ -150,7 +149,7 @@ async def _append_later(
 
 
 def _refusal(error: ErrorCode, version: int) -> AppendResult:
-    """What a producer of that version is told, so that it does the right thing."""
+    """Map a coordinator error to one that a producer of this version handles correctly."""
     if error is ErrorCode.TRANSACTION_ABORTABLE and version < ABORTABLE_VERSION:
         error = ErrorCode.INVALID_TXN_STATE
     if error is ErrorCode.INVALID_TXN_STATE:

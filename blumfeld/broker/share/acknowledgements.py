@@ -1,6 +1,6 @@
-"""What members say of records, in ShareFetch and ShareAcknowledge alike: checked, and passed on partition by partition.
+"""Validate the acknowledgements of ShareFetch and ShareAcknowledge requests and apply them per partition.
 
-Owns what makes sense in itself; whether a record is the member's, its partition knows.
+This module checks only that the batches are well formed. The share-partition checks that the member holds the records.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ Answers: TypeAlias = "dict[TopicPartition, Answer]"
 
 
 class Batch(Protocol):
-    """A batch of acknowledgements, of either request."""
+    """An acknowledgement batch of a ShareFetch or ShareAcknowledge request."""
 
     first_offset: int
     last_offset: int
@@ -38,9 +38,9 @@ def acknowledge(
     may_renew: bool,
     may_read: Callable[[bytes], bool] | None,
 ) -> Generator[None, None, Answers]:
-    """Pass on what a member says of each partition, one step each.
+    """Apply a member's acknowledgements, yielding after each partition, and return the results by partition.
 
-    `may_read`: whether it may read a topic, by its id; None: any.
+    `may_read` tells whether the member may read a topic ID. None allows all topics.
     """
     answers: Answers = {}
     for (topic_id, index), batches in said:
@@ -63,7 +63,7 @@ def acknowledge(
 
 
 def _make_sense(batches: Iterable[Batch], highest_kind: int) -> bool:
-    """Whether they are in order, and say one thing for all records or one for each."""
+    """Return whether the batches are in offset order and have one valid type, or one per record."""
     end = -1
     for batch in batches:
         kinds, count = batch.acknowledge_types, batch.last_offset - batch.first_offset + 1
@@ -76,7 +76,7 @@ def _make_sense(batches: Iterable[Batch], highest_kind: int) -> bool:
 
 
 async def settled(answers: Answers) -> dict[TopicPartition, ErrorCode]:
-    """The answers, when all are there."""
+    """Wait for all pending acknowledgement results and return their error codes."""
     return {
         partition: await answer if isinstance(answer, asyncio.Future) else answer
         for partition, answer in answers.items()

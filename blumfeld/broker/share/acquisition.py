@@ -1,9 +1,8 @@
-"""Which records a fetch gets: those that are available again, and then new ones. Pure.
+"""Select the records that a share fetch acquires: first redeliveries, then new records.
 
-Owns how many: batches of the log are not cut as a rule, so that a member may get some more than it asked for; only with
-the mode record_limit (KIP-1206) it never does. Records that were delivered in vain half of the allowed times come in
-smaller and smaller parts, and the last time one by one: so it is found out which of them is bad, and the others are
-not given up with it.
+Log batches are normally not split, so a member may get more records than it requested, except in `record_limit` mode
+(KIP-1206). Once records have used half of their delivery attempts, they are redelivered in ever smaller groups, and
+individually on the last attempt. This isolates a poison record, so that its neighbours are not archived with it.
 """
 
 from __future__ import annotations
@@ -19,32 +18,32 @@ if TYPE_CHECKING:
     from blumfeld.broker.share.limits import Limits
 
 FEWEST_TO_SINGLE_OUT: Final = 3
-"""Only where so many deliveries are allowed the last one is of a single record."""
+"""The lowest delivery count limit for which the last attempt delivers records individually."""
 
 
 class Wanted(NamedTuple):
-    """What a member asks for."""
+    """The parameters of a member's request to acquire records."""
 
     member: str
     max_records: int
     batch_size: int
-    """How many records are best acknowledged together."""
+    """The preferred number of records per acquired batch."""
     is_strict: bool = False
-    """`max_records` is a limit also within a batch of the log."""
+    """True if `max_records` must be enforced even within a log batch."""
 
 
 class Found(NamedTuple):
-    """What the log has from the offset on that was read."""
+    """The offset ranges of the log batches that were read from `offset`."""
 
     offset: int
     batches: Sequence[tuple[int, int]]
-    """First and last offset of each batch of the log; not empty."""
+    """The first and last offset of each batch. Never empty."""
     aborted: Sequence[tuple[int, int]] = ()
-    """The same of those that readers of committed records must not see."""
+    """The first and last offset of each aborted batch, which `read_committed` groups must not receive."""
 
 
 class Acquired(NamedTuple):
-    """Records that are the member's now."""
+    """A range of records that a member acquired, with its delivery count."""
 
     first: int
     last: int
@@ -52,7 +51,7 @@ class Acquired(NamedTuple):
 
 
 def acquire(deliveries: Deliveries, found: Found, wanted: Wanted, limits: Limits, now_ms: int) -> list[Acquired]:
-    """Give records to a member; none where others have them all, or where they were aborted."""
+    """Acquire records for a member. The result is empty if all records are held by others or were aborted."""
     first, last = found.batches[0][0], found.batches[-1][1]
     if found.offset < first:
         deliveries.note_gap(found.offset, first - 1)
@@ -78,7 +77,7 @@ def acquire(deliveries: Deliveries, found: Found, wanted: Wanted, limits: Limits
 
 
 class _Acquiring:
-    """One fetch: `room` is how many records it may still get."""
+    """The state of one acquisition. `remaining` is the number of records that it may still acquire."""
 
     def __init__(
         self,
@@ -98,7 +97,7 @@ class _Acquiring:
         self._until_ms = now_ms + limits.lock_duration_ms
 
     def again(self, first: int, last: int) -> None:
-        """Records that were delivered before, in the batches in which they were."""
+        """Acquire the available in-flight records, grouped by the batches of their first delivery."""
         known = [run for run in self._deliveries.runs.around(first, last) if run.state is RecordState.AVAILABLE]
         for batch, together in groupby(known, lambda run: run.batch):
             runs = list(together)
@@ -111,13 +110,13 @@ class _Acquiring:
             elif max(run.deliveries for run in runs) < self._limits.halving_from:
                 self._take_all(runs, first, last)
             elif self.acquired:
-                self.room = 0  # bad ones come alone
+                self.room = 0  # suspected poison records are delivered separately
             else:
                 self._take_some(runs, first, last, batch[1] - batch[0] + 1)
                 self.room = 0
 
     def anew(self, first: int, last: int) -> None:
-        """Records that nobody had before."""
+        """Acquire records that have never been delivered."""
         wanted, deliveries = self._wanted, self._deliveries
         end = last
         if self.room < last - first + 1:
@@ -135,14 +134,14 @@ class _Acquiring:
             self._take(part_first, part_last)
 
     def _batch_end(self, offset: int) -> int:
-        """The end of the log's batch with that offset; the offset where it is in none."""
+        """Return the last offset of the log batch that contains `offset`, or `offset` if no batch does."""
         for base, last in self._batches:
             if offset <= last:
                 return last if base <= offset else offset
         return offset
 
     def _parts(self, first: int, last: int) -> Iterable[tuple[int, int]]:
-        """Cut where a batch of the log begins, once there are as many as are best acknowledged together."""
+        """Split a range at log batch boundaries into parts of about `batch_size` records."""
         if last - first + 1 > self._wanted.batch_size:
             for base, _ in self._batches:
                 if base > last:
@@ -161,7 +160,7 @@ class _Acquiring:
                 self._take(low, high)
 
     def _take_some(self, runs: Iterable[Run], first: int, last: int, size: int) -> None:
-        """A half, a quarter, … of a batch of `size` records, or one record before it is given up."""
+        """Acquire a half, a quarter and so on of a batch of `size` records, or one record on its last attempt."""
         limits = self._limits
         most: int | None = None
         taken = 0
@@ -199,7 +198,7 @@ class _Acquiring:
 
 
 def _without(acquired: Iterable[Acquired], aborted: Sequence[tuple[int, int]]) -> Iterable[Acquired]:
-    """What is left of them."""
+    """Yield the acquired ranges with the aborted ranges removed."""
     for part in acquired:
         first = part.first
         for low, high in aborted:

@@ -1,10 +1,10 @@
-"""The parts of a broker that serve share groups, each made, and its modules imported, when there is work for it.
+"""The broker's share group components, each imported and created on first use.
 
-coordinator   where groups stand in partitions, as far as it is kept here
-states        the same, wherever it is kept
-sharing       the partitions that this broker leads, given out record by record
-groups        members of the groups coordinated here
-ends          where partitions end, for a group's lag
+- `coordinator`: the share coordinator, which stores share-partition state on this broker.
+- `states`: the persister, which reads and writes that state on any broker.
+- `sharing`: the manager of the share-partitions that this broker leads.
+- `groups`: the share groups that this broker coordinates.
+- `ends`: the lookup of partition end offsets for computing lag.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ SHARES_TOPIC: Final = "__share_group_state"
 
 
 class Shares:
-    """See above. `listener` is the name of the inter-broker listener."""
+    """The lazily created share group components. `listener` is the name of the inter-broker listener."""
 
     def __init__(
         self,
@@ -94,16 +94,16 @@ class Shares:
         return self._ends
 
     def delivering(self, key: ShareKey) -> int | None:
-        """How many records of a partition are members' now; None where they are not given out here."""
+        """Return the number of acquired records of a share-partition, or None if it is not active on this broker."""
         return None if self._sharing is None else self._sharing.delivering(key)
 
     @property
     def is_loading(self) -> bool:
-        """Whether a share coordinator of a partition led here has not loaded yet."""
+        """True while the share coordinator is loading a partition that this broker leads."""
         return self._coordinator is not None and self._coordinator.runtime.is_loading
 
     def apply(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """Metadata was applied to the replicas."""
+        """Apply a metadata change, after the replica manager has applied it."""
         if self._coordinator is not None:
             self._coordinator.apply(delta, image)
         elif self._replicas.partitions_of(SHARES_TOPIC):
@@ -112,19 +112,19 @@ class Shares:
             self._states.apply(delta)
 
     def clock_moved(self) -> None:
-        """A test moved the clock."""
+        """Run the timers that became due because a test advanced the clock."""
         if self._coordinator is not None:
             self._coordinator.runtime.clock_moved()
         if self._sharing is not None:
             self._sharing.expire()
 
     def connection_closed(self, listener: str, connection_id: int) -> None:
-        """A client is gone."""
+        """End the share sessions of a closed connection."""
         if self._sharing is not None:
             self._sharing.connection_closed((listener, connection_id))
 
     async def stop(self) -> None:
-        """Refuse all who wait; end what is under way."""
+        """Stop all components and fail their pending requests."""
         for part in (self._ends, self._sharing, self._groups, self._states, self._coordinator):
             if part is not None:
                 await part.stop()

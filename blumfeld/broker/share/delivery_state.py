@@ -1,20 +1,21 @@
-"""One partition in one share group: which record is whose, and what became of it. Pure.
+"""The delivery state machine of one share-partition.
 
-Owns the records in flight, from the first that is not done with to the last that was ever delivered. Must never know
-logs, connections or the share coordinator: it says what is to be written, and is told whether it was.
+It tracks the in-flight records, from the start offset to the last record ever delivered. It does no I/O: the caller
+takes the changes to persist and reports whether each write succeeded.
 
-    AVAILABLE ──acquired──▶ ACQUIRED ──accepted──▶ ACKNOWLEDGED
-        ▲                      ├──rejected, a gap, or released after the last delivery──▶ ARCHIVED
-        └─released, lock over──┘
+    AVAILABLE ──acquire──▶ ACQUIRED ──accept──▶ ACKNOWLEDGED
+        ▲                      ├──reject, gap, or release after the last attempt──▶ ARCHIVED
+        └─release, lock expiry─┘
 
-Invariants
-- What a member says of a record takes effect when it is written; until then the record is nobody else's. Where it
-  cannot be written the member has the record as before, for as long as its lock holds.
-- One write is under way at a time, so that none can overtake another; what comes meanwhile goes with the next.
-- Who speaks of a record below the start is confirmed when that start is written: another leader's log may have it yet.
-- A lock that runs out takes effect at once; its write is for the next leader to know, and may fail.
-- The records lie one behind the other from `start` to `end`. What the state did not speak of when this leader began
-  may have been delivered, and is available.
+Invariants:
+- An acknowledgement takes effect when it is persisted, and no other member can acquire the record until then. If the
+  write fails, the member keeps the record until its lock expires.
+- At most one write is in flight, so writes cannot be reordered. Changes made meanwhile go into the next write.
+- An acknowledgement below the start offset is confirmed only once that start offset is persisted, because the next
+  leader could otherwise redeliver the record.
+- A lock expiry takes effect immediately. It is persisted only for the next leader, and that write may fail.
+- The in-flight records are contiguous from `start` to `end`. Offsets that the loaded state does not cover may have been
+  delivered before, and are available.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
     from blumfeld.broker.share.limits import Limits
 
 GAP, ACCEPT, RELEASE, REJECT, RENEW = range(5)
-"""What a member says of a record."""
+"""The acknowledge types of the protocol."""
 _BECOMES: Final = {
     GAP: RecordState.ARCHIVED,
     ACCEPT: RecordState.ACKNOWLEDGED,
@@ -40,7 +41,7 @@ _BECOMES: Final = {
 
 
 class Saved(NamedTuple):
-    """Records in one state, as they are written."""
+    """A range of records with one state and delivery count, as it is persisted."""
 
     first: int
     last: int
@@ -49,7 +50,7 @@ class Saved(NamedTuple):
 
 
 class Change(NamedTuple):
-    """What is to be written now."""
+    """The contents of one write to the share coordinator."""
 
     start_offset: int
     complete_count: int
@@ -57,7 +58,7 @@ class Change(NamedTuple):
 
 
 class Word(NamedTuple):
-    """What a member says of the records from `first` to `last`: one kind for all, or one for each."""
+    """An acknowledgement of the offsets from `first` to `last`, with one type for all records or one per record."""
 
     first: int
     last: int
@@ -65,31 +66,31 @@ class Word(NamedTuple):
 
 
 class Deliveries:
-    """The machine.
+    """The state of the in-flight records of one share-partition.
 
     Args:
-        start: the first record that is not done with.
-        saved: what the share coordinator has of records from there on.
+        start: The first offset whose delivery is not complete.
+        saved: The state batches from the share coordinator, from `start` on.
     """
 
     def __init__(self, start: int, saved: Iterable[Saved] = ()) -> None:
         self.start = start
         self.end = start
-        """The first record that was never delivered."""
+        """The offset after the last in-flight record."""
         self.runs = Runs()
         self.next_lock_ms: int | None = None
-        """When to look for locks that have run out: not later than the first of them does."""
+        """The time of the next lock expiry check, which is no later than the earliest expiry."""
         self._waiting: list[Saved] = []
-        """What is to be written next."""
+        """The acknowledgements to include in the next write."""
         self._expired: list[Saved] = []
-        """The same of records whose change has taken effect."""
+        """The lock expiries to include in the next write. They have already taken effect."""
         self._under_way: list[Saved] | None = None
         self._expired_under_way: list[Saved] = []
         self._kept_start = start
-        """The start that the next leader is sure to know."""
+        """The last start offset that was persisted."""
         self._start_under_way = start
         self._owes_start = False
-        """Somebody spoke of records that are done with here, and maybe not for the next leader."""
+        """True if a member acknowledged records below a start offset that is not persisted yet."""
         for first, last, state, deliveries in saved:
             if first > self.end:
                 self.extend(first - 1)
@@ -100,34 +101,34 @@ class Deliveries:
                 self.end = last + 1
         self.advance()
 
-    # --- what there is ---------------------------------------------------------------------------------------------
+    # Queries.
 
     @property
     def in_flight(self) -> int:
-        """How many records lie between the first that is not done with and the last that was delivered."""
+        """The number of offsets from the start offset to the last delivered record."""
         return self.end - self.start
 
     @property
     def locked(self) -> int:
-        """How many records are members'."""
+        """The number of records that members have acquired."""
         return sum(len(run) for run in self.runs if run.state is RecordState.ACQUIRED)
 
     @property
     def complete_count(self) -> int:
-        """How many records in flight nobody will get again."""
+        """The number of in-flight records that will not be delivered again."""
         return sum(len(run) for run in self.runs if run.is_complete)
 
     def next_offset(self, limits: Limits) -> int | None:
-        """Where to read for the next member; None where no more may be in flight."""
+        """Return the offset to read for the next fetch, or None if the in-flight limit is reached."""
         for run in self.runs:
             if run.state is RecordState.AVAILABLE:
                 return run.first
         return self.end if self.in_flight < limits.max_in_flight else None
 
-    # --- what members say ------------------------------------------------------------------------------------------
+    # Acknowledgements.
 
     def acknowledge(self, member: str, words: Iterable[Word], limits: Limits, now_ms: int) -> ErrorCode:
-        """Take all of it or nothing. NONE: what is to be written waits for `take_change`."""
+        """Apply a member's acknowledgements atomically, or return an error. `take_change` returns them for writing."""
         parts: list[tuple[int, int, int]] = []
         is_late = False
         for word in words:
@@ -145,7 +146,7 @@ class Deliveries:
                 if kind == RENEW and not limits.may_renew:
                     return ErrorCode.INVALID_RECORD_STATE
                 if parts and first <= parts[-1][1]:
-                    return ErrorCode.INVALID_RECORD_STATE  # it was spoken of already
+                    return ErrorCode.INVALID_RECORD_STATE  # overlaps an earlier acknowledgement in this request
                 for run in self.runs.around(first, last):
                     if run.state is not RecordState.ACQUIRED or run.change is not None or run.member != member:
                         return ErrorCode.INVALID_RECORD_STATE
@@ -164,7 +165,7 @@ class Deliveries:
         return ErrorCode.NONE
 
     def release(self, member: str, limits: Limits) -> None:
-        """A member is gone: what it has is available again."""
+        """Release all records that a departed member holds."""
         for run in self.runs:
             if run.member == member and run.state is RecordState.ACQUIRED and run.change is None:
                 self._begin_change(run, RecordState.AVAILABLE, limits)
@@ -174,10 +175,10 @@ class Deliveries:
         run.change = _after_delivery(run, state, limits)
         self._waiting.append(Saved(run.first, run.last, run.change, run.deliveries))
 
-    # --- locks -----------------------------------------------------------------------------------------------------
+    # Acquisition locks.
 
     def expire(self, limits: Limits, now_ms: int) -> bool:
-        """Take records from members whose time is up; whether there were any."""
+        """Release the records whose locks have expired, and return whether there were any."""
         self.next_lock_ms, expired = None, False
         for run in self.runs:
             if run.state is not RecordState.ACQUIRED or run.change is not None:
@@ -201,20 +202,20 @@ class Deliveries:
     def _note_lock(self, until_ms: int) -> None:
         self.next_lock_ms = until_ms if self.next_lock_ms is None else min(self.next_lock_ms, until_ms)
 
-    # --- writing ---------------------------------------------------------------------------------------------------
+    # Persistence.
 
     @property
     def has_changes(self) -> bool:
-        """Whether something waits to be written."""
+        """True if any change is waiting to be written."""
         return bool(self._waiting or self._expired or self._owes_start)
 
     @property
     def has_words(self) -> bool:
-        """Whether something waits that takes effect only when it is written."""
+        """True if a waiting change takes effect only after it is written."""
         return bool(self._waiting)
 
     def take_change(self) -> Change | None:
-        """What is to be written, if there is anything and no other write is under way."""
+        """Start a write and return its contents, or return None if there are no changes or a write is in flight."""
         if self._under_way is not None or not self.has_changes:
             return None
         change = Change(self.start, self.complete_count, self._expired + self._waiting)
@@ -224,7 +225,7 @@ class Deliveries:
         return change
 
     def written(self, limits: Limits, now_ms: int, *, succeeded: bool) -> None:
-        """The change that was taken is kept now, or could not be."""
+        """Complete the write in flight: apply its changes if it succeeded, otherwise roll them back."""
         assert self._under_way is not None
         saved, self._under_way = self._under_way, None
         if succeeded:
@@ -246,10 +247,10 @@ class Deliveries:
         self.runs.tidy(self.start, self.end)
         self.advance()
 
-    # --- the log ---------------------------------------------------------------------------------------------------
+    # Changes in the log.
 
     def begin_at(self, log_start: int) -> None:
-        """The log begins there now: what lay before it is gone."""
+        """Advance to a new log start offset and drop the records before it."""
         if log_start > self.start:
             self.runs.drop_before(log_start)
             self.start = log_start
@@ -257,7 +258,7 @@ class Deliveries:
             self.advance()
 
     def note_gap(self, first: int, last: int) -> None:
-        """There are no such records any more, as far as nobody has them."""
+        """Archive the available records in an offset range that no longer exists in the log."""
         if first >= self.end and not self.runs:
             self.start = self.end = max(last + 1, self.end)
             return
@@ -270,25 +271,25 @@ class Deliveries:
         self.advance()
 
     def extend(self, last: int) -> None:
-        """Look after the records up to `last`, too; they are available, and were not delivered yet."""
+        """Extend the in-flight range to `last` with available, undelivered records."""
         self.runs.append(Run(self.end, last, RecordState.AVAILABLE))
         self.end = last + 1
 
     def archive(self, first: int, last: int) -> None:
-        """Nobody is to have these records: their transaction was aborted."""
+        """Archive the records of an aborted transaction, so that they are never delivered."""
         for run in self.runs.within(max(first, self.start), last):
             if run.change is None and run.state not in TERMINAL:
                 run.set(RecordState.ARCHIVED)
         self.runs.tidy(first, last)
 
     def lock(self, run: Run, member: str, until_ms: int) -> None:
-        """One more delivery."""
+        """Lock a run for a member and increment its delivery count."""
         run.state, run.member = RecordState.ACQUIRED, member
         run.deliveries += 1
         self._lock(run, until_ms)
 
     def advance(self) -> None:
-        """Let go of the first records that are done with."""
+        """Advance the start offset past the leading records whose delivery is complete."""
         for run in self.runs:
             if run.change is not None or run.state not in TERMINAL:
                 self.start = max(run.first, self.start)
@@ -299,13 +300,13 @@ class Deliveries:
 
 
 def _after_delivery(run: Run, state: RecordState, limits: Limits) -> RecordState:
-    """What is released after its last delivery is given up."""
+    """Return the state after a delivery. A record released after its last attempt is archived."""
     given_up = state is RecordState.AVAILABLE and run.deliveries >= limits.max_deliveries
     return RecordState.ARCHIVED if given_up else state
 
 
 def _parts(word: Word) -> Iterable[tuple[int, int, int]]:
-    """(first, last, kind) of the records about which a member says the same."""
+    """Split an acknowledgement into (first, last, type) ranges that each have a single type."""
     if len(word.kinds) == 1:
         return [(word.first, word.last, word.kinds[0])]
     parts, first = [], word.first

@@ -1,8 +1,6 @@
-"""Records in flight, in runs that share one state.
+"""The in-flight records of a share-partition, stored as runs of consecutive offsets with the same state.
 
-Owns the order of the runs, their splitting and joining. Knows nothing of why a state changes.
-
-Invariant: the runs lie one behind the other, without gaps, and neighbours differ.
+Invariant: the runs are ordered and contiguous, and adjacent runs differ.
 """
 
 from __future__ import annotations
@@ -14,7 +12,7 @@ from typing import Final
 
 
 class RecordState(IntEnum):
-    """Numbers as in the log of share states; there, a record is never acquired."""
+    """A record's delivery state, with the codes of `__share_group_state`. ACQUIRED is never persisted."""
 
     AVAILABLE = 0
     ACQUIRED = 1
@@ -27,7 +25,7 @@ NOBODY: Final = ""
 
 
 class Run:
-    """Records from `first` to `last`."""
+    """The records from offset `first` to `last`, which all have the same state."""
 
     __slots__ = ("batch", "change", "deliveries", "first", "last", "locked_until_ms", "member", "state")
 
@@ -50,9 +48,9 @@ class Run:
         self.member = member
         self.locked_until_ms = locked_until_ms
         self.change = change
-        """What an acquired record becomes once that is written."""
+        """The state that acquired records get once their acknowledgement is persisted."""
         self.batch = batch
-        """First and last record of those that were delivered together at first; None: never delivered."""
+        """The offset range of the batch in which the records were first delivered, or None if they never were."""
 
     def __repr__(self) -> str:
         change = "" if self.change is None else f" → {self.change.name}"
@@ -63,18 +61,18 @@ class Run:
 
     @property
     def is_complete(self) -> bool:
-        """Whether nobody will get these records again, if what is being written gets there."""
+        """True if the records will not be delivered again, assuming that a pending write succeeds."""
         return (self.state if self.change is None else self.change) in TERMINAL
 
     def set(self, state: RecordState) -> None:
-        """It is nobody's, in that state; of what is done with nothing else matters."""
+        """Set the state and clear the lock. A terminal state also clears the delivery history, so that runs can merge."""
         self.state = state
         self.member, self.locked_until_ms, self.change = NOBODY, 0, None
         if state in TERMINAL:
             self.deliveries, self.batch = 0, None
 
     def tail(self, first: int) -> Run:
-        """The same from `first` on."""
+        """Return a copy of this run that starts at offset `first`."""
         return Run(
             first,
             self.last,
@@ -87,7 +85,7 @@ class Run:
         )
 
     def is_like(self, other: Run) -> bool:
-        """Whether both may be one run."""
+        """Return whether two runs are equal apart from their offsets."""
         return (
             self.state is other.state
             and self.deliveries == other.deliveries
@@ -99,14 +97,14 @@ class Run:
 
 
 class Runs:
-    """All runs of a partition in a group. Offsets that are asked for need not be there."""
+    """The ordered runs of one share-partition. Methods accept offsets outside the covered range."""
 
     __slots__ = ("_near", "_runs")
 
     def __init__(self) -> None:
         self._runs: list[Run] = []
         self._near = 0
-        """Where the last offset was found: the next one is often close behind it."""
+        """The index of the last run found. The next lookup is often just after it."""
 
     def __iter__(self) -> Iterator[Run]:
         return iter(self._runs)
@@ -119,7 +117,7 @@ class Runs:
         return self._runs[0] if self._runs else None
 
     def append(self, run: Run) -> None:
-        """Put a run behind the others."""
+        """Append a run, merging it with the last run if possible."""
         assert not self._runs or self._runs[-1].last + 1 == run.first
         if self._runs and self._runs[-1].is_like(run):
             self._runs[-1].last = run.last
@@ -127,12 +125,12 @@ class Runs:
             self._runs.append(run)
 
     def within(self, first: int, last: int) -> list[Run]:
-        """The runs of exactly these records, to be changed; `tidy` is due afterwards."""
+        """Split runs at the range's boundaries and return those inside it. Call `merge_adjacent` after changing them."""
         low = self._boundary(first)
         return self._runs[low : self._boundary(last + 1)]
 
     def around(self, first: int, last: int) -> Iterator[Run]:
-        """The runs that have any of these records, as they are."""
+        """Yield the runs that overlap an offset range, without splitting them."""
         runs = self._runs
         for index in range(self._find(first), len(runs)):
             if runs[index].first > last:
@@ -140,7 +138,7 @@ class Runs:
             yield runs[index]
 
     def tidy(self, first: int, last: int) -> None:
-        """Join what has become alike from `first` to `last`, and there with its neighbours."""
+        """Merge equal adjacent runs in an offset range and at its boundaries."""
         runs = self._runs
         low = max(bisect_left(runs, first, key=_last) - 1, 0)
         high = min(bisect_left(runs, last, key=_last) + 2, len(runs))
@@ -154,11 +152,11 @@ class Runs:
             runs[low:high] = joined
 
     def drop_before(self, offset: int) -> None:
-        """Forget all records below `offset`."""
+        """Remove all records below `offset`."""
         del self._runs[: self._boundary(offset)]
 
     def _find(self, offset: int) -> int:
-        """The index of the first run that does not end before `offset`."""
+        """Return the index of the first run that ends at or after `offset`."""
         runs, near = self._runs, self._near
         for index in range(near, min(near + 3, len(runs))):
             run = runs[index]
@@ -169,7 +167,7 @@ class Runs:
         return index
 
     def _boundary(self, offset: int) -> int:
-        """The index of the run that begins at `offset`, or would."""
+        """Return the index of the first run that starts at or after `offset`, splitting a run there if necessary."""
         runs = self._runs
         index = self._find(offset)
         if index == len(runs) or runs[index].first >= offset:

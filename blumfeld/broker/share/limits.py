@@ -1,4 +1,4 @@
-"""What a share group may do, by its own configs and the broker's."""
+"""The effective settings of a share group, from its own configs and the broker's defaults."""
 
 from __future__ import annotations
 
@@ -9,24 +9,24 @@ if TYPE_CHECKING:
     from blumfeld.config.sources import Config
 
 MOST_TO_HALVE: Final = 2
-"""From so many deliveries on, records may come in smaller parts, so that the bad one among them is found."""
+"""The lowest delivery count at which records are redelivered in smaller groups to isolate a poison record."""
 
 
 class Limits(NamedTuple):
-    """Kafka's defaults."""
+    """The settings of a share group. The defaults are Apache Kafka's."""
 
     lock_duration_ms: int = 30_000
     max_deliveries: int = 5
     max_in_flight: int = 2_000
-    """Of one partition."""
+    """The maximum number of in-flight records per partition."""
     may_renew: bool = True
     committed_only: bool = False
     reset: str = "latest"
-    """Where a group begins: latest, earliest, or by_duration:… before now."""
+    """The initial offset strategy: `latest`, `earliest` or `by_duration:<duration>`."""
 
     @classmethod
     def of(cls, config: Config, configs: Mapping[str, str]) -> Limits:
-        """`configs`: the group's own."""
+        """Build the settings from the broker's `config` and the group's own `configs`."""
 
         def number(name: str, default: str) -> int:
             own = configs.get(name)
@@ -43,5 +43,5 @@ class Limits(NamedTuple):
 
     @property
     def halving_from(self) -> int:
-        """After so many deliveries records come in smaller parts, and the last time one by one."""
+        """The delivery count from which records are redelivered in smaller groups."""
         return max(MOST_TO_HALVE, -(-self.max_deliveries // 2))

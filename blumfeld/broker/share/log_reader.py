@@ -1,6 +1,6 @@
-"""What the log has for a share group: which batches, which of them were aborted, and their bytes.
+"""Find the offset ranges and aborted batches in log data that was read for a share group.
 
-Owns the walk over the headers of batches. Records are not opened.
+Only batch headers are parsed.
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ _header_at = HEADER.unpack_from
 
 
 class Batches(NamedTuple):
-    """Batches that were read, and where each begins in `records`."""
+    """Log data with the offset range and byte position of each batch in it."""
 
     records: Buffer
     found: Found
     positions: list[int]
 
     def with_records(self, first: int, last: int) -> Buffer:
-        """The batches that have any of these records."""
+        """Return the bytes of the batches that overlap an offset range."""
         begin, end = 0, len(self.positions)
         while self.found.batches[begin][1] < first:
             begin += 1
@@ -42,10 +42,10 @@ class Batches(NamedTuple):
 
 
 def batches_in(records: Buffer, offset: int, last_wanted: int, aborted: Sequence[AbortedTransaction]) -> Batches | None:
-    """The batches of a read from `offset` on, none that begins behind `last_wanted`; None where there are none.
+    """Index the batches read from `offset`, stopping after `last_wanted`. Return None if there are no batches.
 
     Args:
-        aborted: the transactions of that range that were aborted, where nobody is to see them.
+        aborted: The aborted transactions in the range, whose batches must not be delivered.
     """
     batches: list[tuple[int, int]] = []
     hidden: list[tuple[int, int]] = []

@@ -1,13 +1,12 @@
-"""Share groups on this broker: the partitions that it shares out, and the members that fetch here.
+"""Manage the share-partitions and share sessions of one broker.
 
-Owns the table of shared partitions, the share sessions, and one timer for all locks. It is made when somebody first
-fetches for a share group.
+The manager is created on the first share fetch and uses one timer for all acquisition locks.
 
-Invariants
-- A shared partition is here while this broker leads the partition and some member of the group fetches here; what is
-  under way is finished first. Others read its state again.
-- Whoever ends its session, or loses its connection, has nothing any more.
-- Nothing is shared out again once this has stopped, though the broker may still lead and be asked.
+Invariants:
+- A share-partition exists while this broker leads the partition and a member of the group has a session here. Pending
+  writes finish before an idle one is dropped, and its state is reloaded on the next use.
+- A member that ends its session or loses its connection releases all of its records.
+- No share-partition is opened after `stop`, even if the broker still leads partitions and receives requests.
 """
 
 from __future__ import annotations
@@ -36,13 +35,13 @@ K = TypeVar("K")
 
 
 class Sharing:
-    """See above.
+    """The share-partitions and share sessions of one broker.
 
     Args:
-        clock: for locks.
-        config: the broker's.
-        replicas: what is led here.
-        states: where the states of shared partitions are kept.
+        clock: The clock for acquisition locks.
+        config: The broker's configuration.
+        replicas: The broker's replica manager.
+        states: The persister for share-partition state.
     """
 
     def __init__(self, clock: Clock, config: Config, replicas: ReplicaManager, states: ShareStates) -> None:
@@ -62,7 +61,7 @@ class Sharing:
         replicas.subscribe(self)
 
     async def stop(self) -> None:
-        """Answer everybody."""
+        """Close all share-partitions, which fails their pending requests."""
         self._is_over = True
         for shared in list(self._shared.values()):
             shared.close(ErrorCode.NOT_LEADER_OR_FOLLOWER)
@@ -71,14 +70,14 @@ class Sharing:
         await self._pace.stop()
 
     def limits(self, group_id: str) -> Limits:
-        """What the group may do now."""
+        """Return a group's current settings."""
         configs = self._replicas.image.configs.of(ConfigResource(ConfigResourceType.GROUP, group_id))
         return Limits.of(self._config, configs)
 
-    # --- shared partitions -----------------------------------------------------------------------------------------
+    # Share-partitions.
 
     def open(self, group_id: str, topic_id: bytes, index: int) -> SharedPartition | ErrorCode:
-        """The partition as the group has it; it may still have to load."""
+        """Return a share-partition, creating it if necessary, or an error. It may still be loading."""
         if self._is_over:
             return ErrorCode.NOT_LEADER_OR_FOLLOWER
         key = ShareKey(group_id, topic_id, index)
@@ -105,17 +104,17 @@ class Sharing:
         return shared if not shared.error else shared.error
 
     def find(self, group_id: str, topic_id: bytes, index: int) -> SharedPartition | ErrorCode:
-        """The partition if somebody has fetched from it."""
+        """Return a share-partition that is already open, or an error."""
         shared = self._shared.get(ShareKey(group_id, topic_id, index))
         return self._why_not_here(topic_id, index) if shared is None else shared
 
     def delivering(self, key: ShareKey) -> int | None:
-        """How many records are members' now; None where nobody fetches them here."""
+        """Return the number of acquired records of a share-partition, or None if it is not open and loaded."""
         shared = self._shared.get(key)
         return None if shared is None or shared.deliveries is None else shared.deliveries.locked
 
     def of_group(self, group_id: str) -> list[SharedPartition]:
-        """What the group has here."""
+        """Return a group's open share-partitions."""
         return list(self._by_group.get(group_id, ()))
 
     def _why_not_here(self, topic_id: bytes, index: int) -> ErrorCode:
@@ -133,14 +132,14 @@ class Sharing:
         self._locks.cancel(shared)
 
     def _is_idle(self, shared: SharedPartition) -> None:
-        """Nobody fetches it, and all is written: let go of it."""
+        """Close an idle share-partition if its group has no sessions on this broker."""
         if not self.sessions.has_members(shared.key.group_id):
             shared.close(ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
-    # --- members that go -------------------------------------------------------------------------------------------
+    # Departing members.
 
     def end_session(self, key: MemberKey) -> None:
-        """A member fetches here no more: others may have what it had."""
+        """Close a member's share session and release its records."""
         session = self.sessions.close(key)
         if session is None:
             return
@@ -149,31 +148,31 @@ class Sharing:
     def _release(self, key: MemberKey) -> Iterator[None]:
         for shared in self.of_group(key.group_id):
             if self.sessions.has(key):
-                return  # it is back, and may have others by now
+                return  # the member has a new session and may hold new records
             shared.release(key.member_id)
             yield
 
     def connection_closed(self, connection: Connection) -> None:
-        """So did all that came by it."""
+        """End all share sessions of a closed connection."""
         for key in self.sessions.of_connection(connection):
             self.end_session(key)
 
-    # --- leadership ------------------------------------------------------------------------------------------------
+    # Leadership changes.
 
     def on_elected(self, partition: Partition) -> None:
-        """What is shared here goes on, unless another broker may have led in between, and shared it out."""
+        """Keep the partition's share-partitions in a new leader epoch, unless another broker may have led in between."""
         for shared in list(self._by_partition.get((partition.topic, partition.index), ())):
             shared.lead_on()
 
     def on_resigned(self, topic: str, index: int, leader_epoch: int | None) -> None:
-        """Another broker shares the partition out from now on."""
+        """Close the share-partitions of a partition that this broker no longer leads."""
         for shared in list(self._by_partition.get((topic, index), ())):
             shared.close(ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
-    # --- locks -----------------------------------------------------------------------------------------------------
+    # Acquisition locks.
 
     def expire(self) -> None:
-        """Let run out what is due by the clock: the timer calls this, and tests that move a clock by hand."""
+        """Expire all locks that are due. Called by the timer and when a test advances the clock."""
         self._pace.do(self._expire())
 
     def _expire(self) -> Iterator[None]:

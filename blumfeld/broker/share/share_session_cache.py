@@ -1,9 +1,8 @@
-"""Share sessions: which partitions each member of a share group fetches here (KIP-932).
+"""Share sessions, which record the partitions that each member fetches from this broker (KIP-932).
 
-Owns the sessions of one broker, their epochs and their number. Must never know records.
-
-Invariants: a session's epoch is the one that its next request must carry; a request with another one changes nothing.
-A member has one session here, and one connection that it lives with.
+Invariants:
+- A session's epoch is the one that its next request must carry. A request with another epoch changes nothing.
+- A member has at most one session per broker, and the session is tied to one connection.
 """
 
 from __future__ import annotations
@@ -20,20 +19,20 @@ FINAL_EPOCH: Final = -1
 LAST_EPOCH: Final = 0x7FFFFFFF
 
 TopicPartition: TypeAlias = tuple[bytes, int]
-"""A topic's id and the partition's index."""
+"""A topic ID and a partition index."""
 Connection: TypeAlias = tuple[str, int]
-"""A listener's name, and the number of its connection."""
+"""A listener name and a connection ID."""
 
 
 class MemberKey(NamedTuple):
-    """A member of a share group."""
+    """The identity of a share group member."""
 
     group_id: str
     member_id: str
 
 
 class ShareSession:
-    """What one member fetches, in the order in which it asked for it."""
+    """The partitions that one member fetches, in the order in which it added them."""
 
     __slots__ = ("connection", "epoch", "key", "partitions")
 
@@ -45,10 +44,10 @@ class ShareSession:
 
 
 class ShareSessions:
-    """The sessions of one broker.
+    """The share sessions of one broker.
 
     Args:
-        most: group.share.max.share.sessions.
+        max_sessions: The value of `group.share.max.share.sessions`.
     """
 
     def __init__(self, most: int) -> None:
@@ -61,7 +60,7 @@ class ShareSessions:
         return len(self._sessions)
 
     def open(self, key: MemberKey, connection: Connection) -> ShareSession | ErrorCode:
-        """Begin anew."""
+        """Open a session for a member, replacing any existing one. Return an error if the limit is reached."""
         self.close(key)
         if len(self._sessions) >= self._most:
             return ErrorCode.SHARE_SESSION_LIMIT_REACHED
@@ -71,7 +70,7 @@ class ShareSessions:
         return session
 
     def go_on(self, key: MemberKey, epoch: int) -> ShareSession | ErrorCode:
-        """The member's session, where the request is its next, or its last."""
+        """Validate a request's epoch and advance the session. Return the session or an error."""
         session = self._sessions.get(key)
         if session is None:
             return ErrorCode.SHARE_SESSION_NOT_FOUND
@@ -83,7 +82,7 @@ class ShareSessions:
         return session
 
     def close(self, key: MemberKey) -> ShareSession | None:
-        """Forget a member's session, if there is one."""
+        """Remove and return a member's session, if it has one."""
         session = self._sessions.pop(key, None)
         if session is not None:
             _discard(self._members, key.group_id, key)
@@ -91,24 +90,24 @@ class ShareSessions:
         return session
 
     def is_open(self, session: ShareSession) -> bool:
-        """Whether it goes on."""
+        """Return whether a session has been neither closed nor replaced."""
         return self._sessions.get(session.key) is session
 
     def of_connection(self, connection: Connection) -> list[MemberKey]:
-        """The members that came by it."""
+        """Return the members whose sessions use a connection."""
         return list(self._by_connection.get(connection, ()))
 
     def has(self, key: MemberKey) -> bool:
-        """Whether the member has one."""
+        """Return whether a member has a session."""
         return key in self._sessions
 
     def has_members(self, group_id: str) -> bool:
-        """Whether anybody of the group fetches here."""
+        """Return whether any member of a group has a session."""
         return group_id in self._members
 
 
 def change(session: ShareSession, added: Iterable[TopicPartition], forgotten: Iterable[TopicPartition]) -> None:
-    """Fetch more, or less."""
+    """Add partitions to a session and remove the forgotten ones."""
     for partition in added:
         session.partitions.setdefault(partition)
     for partition in forgotten:

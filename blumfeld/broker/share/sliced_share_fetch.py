@@ -1,8 +1,7 @@
-"""A ShareFetch of many partitions: taken in, read and answered in short turns, between which others are served.
+"""Process a ShareFetch of many partitions in time slices, so that other requests run in between.
 
-Owns the order of the steps. What is read and told, `api/share_fetch.py` says.
-
-It begins to wait before it looks, so that nothing that moves meanwhile is missed.
+The steps themselves are in `api/share_fetch.py`. The fetch registers in the purgatory before it reads, so that it
+misses no change.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ async def share_fetch_in_turns(
     work: ShareFetching,
     passing: Generator[None, None, Answers],
 ) -> EncodedResponse:
-    """Answer when there are records, an error, or no more time."""
+    """Apply the acknowledgements, then respond when there are records or errors or the wait time expires."""
     acknowledged = await awaited(broker.pace.result_of(passing))
     if request.share_session_epoch == FINAL_EPOCH:
         work.end_session()

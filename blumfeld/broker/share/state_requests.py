@@ -1,6 +1,6 @@
-"""What the five APIs about share states have in common: partition by partition, each with an answer of its own.
+"""The per-partition dispatch shared by the five share group state APIs.
 
-They come from brokers: leaders of partitions, and coordinators of groups.
+Partition leaders and group coordinators send these requests.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ R = TypeVar("R", bound="Response")
 def answer_each(
     broker: Broker, request: Any, response: Callable[..., R], ask: Callable[[ShareCoordinator, ShareKey, Any], object]
 ) -> Reply[R]:
-    """Ask the share coordinator here about each partition of the request."""
+    """Call the local share coordinator for each partition of a request and collect the results."""
     if not request.group_id:
         return response(results=[])
     assert broker.shares is not None

@@ -1,11 +1,12 @@
-"""What stands between requests and handlers where there is access control: one guard an API.
+"""ACL authorization middleware, with one guard function per API.
 
-A guard is the function named as the API, in the module that `_FAMILIES` names. It is given the request as somebody asks
-it (`authorized_request.py`), takes out what they may not do, has the rest handled, and puts the refusals where they
-belong, in the order asked: so handlers know nothing of it. Where all of an answer depends on who asks (a fetch session,
-a list of all topics), the handler itself asks `context.access`, which is set here.
+A guard has the name of its API and is defined in the module listed in `_FAMILIES`. It removes the unauthorized parts of
+a request, passes the rest to the handler, and merges the errors into the response in request order. If a whole response
+depends on the principal, as with a fetch session or a list of all topics, the handler checks `context.access` itself,
+which this middleware sets.
 
-Invariant: an API that no row names is not served: forgetting one opens nothing. Super users meet no guard.
+Invariant: an API that is in neither table is not served, so an omission cannot grant access. Super users bypass all
+guards.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ FREE = BEFORE_LOGIN | frozenset(
     {
         ApiKey.GET_TELEMETRY_SUBSCRIPTIONS,
         ApiKey.PUSH_TELEMETRY,
-        # Brokers pass these on, and the controller decides who may:
+        # Brokers forward these, and the controller authorizes them:
         ApiKey.CREATE_TOPICS,
         ApiKey.DELETE_TOPICS,
         ApiKey.CREATE_ACLS,
@@ -52,7 +53,7 @@ FREE = BEFORE_LOGIN | frozenset(
         ApiKey.EXPIRE_DELEGATION_TOKEN,
     }
 )
-"""Whoever is connected may ask."""
+"""The APIs that a broker accepts from any connected client."""
 
 _FAMILIES: Mapping[str, tuple[ApiKey, ...]] = {
     "records": (
@@ -122,7 +123,7 @@ _FAMILIES: Mapping[str, tuple[ApiKey, ...]] = {
         ApiKey.DESCRIBE_DELEGATION_TOKEN,
     ),
 }
-"""Which APIs are guarded where."""
+"""The APIs whose guards each module defines."""
 
 _MODULES = {key: module for module, keys in _FAMILIES.items() for key in keys}
 
@@ -138,14 +139,14 @@ class Authorization(Middleware):
 
 
 def guard_of(key: ApiKey) -> Guard:
-    """The guard of an API."""
+    """Import and return the guard of an API."""
     module = importlib.import_module(f"blumfeld.broker.middleware.authorization.{_MODULES[key]}")
     guard: Guard = getattr(module, key.name.lower())
     return guard
 
 
 def stand_before(handler: Handler, guard: Guard, authorizer: Authorizer) -> Handler:
-    """What is to be called instead of `handler`."""
+    """Wrap a handler so that its guard authorizes each request first."""
     access_of = authorizer.access_of
 
     def handle(subject: Any, context: Context, request: Any) -> Any:

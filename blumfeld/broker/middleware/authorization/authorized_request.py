@@ -1,7 +1,6 @@
-"""A request as a guard has it: who asks for what, and who would handle it.
+"""The request wrapper that guards use, and helpers for splitting requests and merging responses.
 
-Owns how requests are taken apart and answers put together again: refusals stand where what was asked stood in the
-request.
+Authorization errors are placed at the positions that the denied parts had in the request.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ A = TypeVar("A")
 
 
 class Asking:
-    """One request. `broker`, `context`, `request` and `handler` are what a dispatcher would call, and with what."""
+    """A request under authorization, with the client's permissions, the handler and the handler's arguments."""
 
     __slots__ = ("access", "broker", "context", "handler", "request")
 
@@ -36,39 +35,39 @@ class Asking:
         self.request = request
         self.handler = handler
 
-    # --- what may be done --------------------------------------------------------------------------------------
+    # Permission checks.
 
     def may(self, operation: Operation, resource_type: ResourceType, name: str) -> bool:
-        """Whether who asks may do that; a refusal is told in the log."""
+        """Return whether the client may perform an operation on a resource, and log a denial."""
         return self.access.may(operation, resource_type, name)
 
     def may_with_topic(self, operation: Operation, name: str | None) -> bool:
-        """As `may`. What there is not (None) is the handler's to refuse."""
+        """Check an operation on a topic. An unknown topic (None) passes, so that the handler reports it."""
         return name is None or self.access.may(operation, ResourceType.TOPIC, name)
 
     def may_with_cluster(self, operation: Operation) -> bool:
-        """As `may`."""
+        """Return whether the client may perform an operation on the cluster, and log a denial."""
         return self.access.may(operation, ResourceType.CLUSTER, CLUSTER_NAME)
 
     def sees_topic(self, name: str) -> bool:
-        """Whether a topic may be shown."""
+        """Return whether the client may describe a topic, without logging a denial."""
         return self.access.rules.allow(Operation.DESCRIBE, ResourceType.TOPIC, name)
 
     def name_of(self, topic: Any) -> str | None:
-        """The name of a topic that the request names, or has by its id; None: there is no such."""
+        """Return the name of a topic that is given by name or ID, or None if the ID is unknown."""
         if topic.name:
             return str(topic.name)
         found = self.broker.image.topics.get_by_id(topic.topic_id)
         return None if found is None else str(found.name)
 
-    # --- having it done ----------------------------------------------------------------------------------------
+    # Calling the handler.
 
     def handle(self) -> Any:
-        """The handler's answer, to the request as it is now."""
+        """Call the handler with the request, which the guard may have modified."""
         return self.handler(self.broker, self.context, self.request)
 
     def refuse(self, error: ErrorCode, **fields: Any) -> Any:
-        """An answer with nothing but an error."""
+        """Return a response with a top-level error and the given fields."""
         return type(self.request).RESPONSE(error_code=error, **fields)
 
     def part_by_part(
@@ -80,12 +79,14 @@ class Asking:
         *,
         asks_for_nothing: bool = False,
     ) -> Any:
-        """Have those parts handled that may be. An error of the whole request has no parts.
+        """Pass the authorized parts of the request to the handler and merge in errors for the others.
+
+        A response with a top-level error is returned unchanged.
 
         Args:
-            asked: the request's field that has the parts.
-            answered: the response's field that has their answers.
-            asks_for_nothing: the handler is asked although nothing is left to do, since it may know such an error.
+            request_field: The name of the request field that lists the parts.
+            response_field: The name of the response field that lists their results.
+            always_handle: Call the handler even if no part is authorized, because it may return a top-level error.
         """
         request = self.request
         allowed, refused = sorted_out(getattr(request, asked), may, refuse)
@@ -103,9 +104,9 @@ class Asking:
         return self.changed(self.handle(), whole)
 
     def changed(self, answer: Any, change: Callable[[Any], Any]) -> Any:
-        """An answer after `change`, now or when it comes.
+        """Apply `transform` to a handler's response, immediately or when it completes.
 
-        `change` may be called in a thread, with an answer that nobody else has.
+        `transform` may run in a worker thread, on a private copy of the response.
         """
         if isinstance(answer, Response):
             return change(answer)
@@ -116,7 +117,7 @@ class Asking:
 
     async def _later(self, answer: Any, change: Callable[[Any], Any]) -> Any:
         response = await answer if isinstance(answer, Awaitable) else answer
-        if isinstance(response, EncodedResponse):  # it is long: opened, changed and encoded again in a thread
+        if isinstance(response, EncodedResponse):  # large, so decode, transform and re-encode it in a thread
             version = self.context.api_version
             return await self.broker.computing.do(lambda: EncodedResponse(change(_opened(response, version)), version))
         return None if response is None else change(response)
@@ -127,7 +128,7 @@ def _opened(response: EncodedResponse, version: int) -> Response:
 
 
 def sorted_out(parts: Sequence[P], may: Callable[[P], bool], refuse: Callable[[P], A]) -> tuple[list[P], dict[int, A]]:
-    """What may be done; and the refusals of the rest, by their place."""
+    """Return the authorized parts, and the error results of the others keyed by their position."""
     allowed, refused = [], {}
     for place, part in enumerate(parts):
         if may(part):
@@ -138,7 +139,7 @@ def sorted_out(parts: Sequence[P], may: Callable[[P], bool], refuse: Callable[[P
 
 
 def woven(handled: Sequence[A], refused: Mapping[int, A]) -> list[A]:
-    """All answers together, each refusal in its place."""
+    """Merge the handler's results with the error results, placing each error at its original position."""
     rest, whole = iter(handled), list[A]()
     for place, refusal in refused.items():
         whole.extend(islice(rest, place - len(whole)))

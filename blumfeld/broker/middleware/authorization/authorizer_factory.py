@@ -1,4 +1,4 @@
-"""The authorizer of a node, as its configuration wants it, and with a log that refusals cannot flood."""
+"""Create a node's authorizer from its configuration, with a rate-limited log of denials."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 def make_authorizer(config: Config, clock: Clock) -> Authorizer:
-    """Without ACLs yet: the metadata have them."""
+    """Create the authorizer. It has no ACLs until they are loaded from the metadata."""
     wanted = authorization(config)
     assert wanted is not None, "there is no access control"
     complaints = Complaints(clock)

@@ -1,4 +1,4 @@
-"""Guards of what is asked about the cluster as a whole: its topics, configs, disks, users."""
+"""Authorization guards for cluster-wide APIs: metadata, configs, log directories and credentials."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _CONFIGS_REFUSED = {
 
 
 def _answered_for_each(asking: Asking) -> Any:
-    """The handler shows to each what they may see. (Who may alter configs decides the controller.)"""
+    """Pass the request through. The handler filters by permissions, or the controller authorizes the change."""
     return asking.handle()
 
 
@@ -31,7 +31,7 @@ metadata = describe_topic_partitions = describe_cluster = alter_configs = _answe
 
 
 def _cluster(operation: Operation) -> Callable[[Asking], Any]:
-    """What takes one operation on the cluster."""
+    """Return a guard that requires one operation on the cluster."""
 
     def guard(asking: Asking) -> Any:
         return asking.handle() if asking.may_with_cluster(operation) else asking.refuse(_REFUSED)
@@ -59,12 +59,12 @@ describe_client_quotas = _with_message(Operation.DESCRIBE_CONFIGS)
 def configs(
     asking: Asking, answered: str, answer: Any, operation_on: Callable[[int], Operation | None], **fields: Any
 ) -> Any:
-    """Have those resources handled to whose configs that may be done.
+    """Authorize each resource of a config request and pass the authorized ones to the handler.
 
     Args:
-        answered: the response's field that has the answers.
-        answer: their class; refusals have `fields`, too.
-        operation_on: what is asked about a type of resource; None: nothing here.
+        response_field: The name of the response field that lists the results.
+        result_type: The class of those results. Error results also get `fields`.
+        operation_on: A function that returns the operation required for a resource type, or None for no check.
     """
 
     def may(resource: Any) -> bool:
@@ -93,17 +93,17 @@ def _may_with_configs(asking: Asking, operation: Operation, resource: Any) -> bo
         case ConfigResourceType.BROKER | ConfigResourceType.BROKER_LOGGER | ConfigResourceType.CLIENT_METRICS:
             return asking.may_with_cluster(operation)
         case _:
-            return True  # there is no such resource, as the handler says
+            return True  # the handler rejects unknown resource types
 
 
 def describe_configs(asking: Asking) -> Any:
-    """DESCRIBE_CONFIGS of each topic and group; of the cluster for all else."""
+    """Require DESCRIBE_CONFIGS on each topic and group, and on the cluster for other resources."""
     answer = DescribeConfigsResponse.Result
     return configs(asking, "results", answer, lambda _: Operation.DESCRIBE_CONFIGS, configs=[])
 
 
 def incremental_alter_configs(asking: Asking) -> Any:
-    """Log levels are this broker's to change: ALTER_CONFIGS of the cluster. The controller decides about all else."""
+    """Require ALTER_CONFIGS on the cluster for log levels. The controller authorizes all other resources."""
 
     def operation_on(resource_type: int) -> Operation | None:
         return Operation.ALTER_CONFIGS if resource_type == ConfigResourceType.BROKER_LOGGER else None
@@ -112,7 +112,7 @@ def incremental_alter_configs(asking: Asking) -> Any:
 
 
 def describe_delegation_token(asking: Asking) -> Any:
-    """One's own tokens, and those that one may renew; DESCRIBE of others, or DESCRIBE_TOKENS of their owner."""
+    """Show the tokens that the client owns, may renew or may DESCRIBE, or on whose owner it has DESCRIBE_TOKENS."""
     rules, asker = asking.access.rules, asking.context.principal[:2]
 
     def may_see(token: Any) -> bool:
@@ -132,7 +132,7 @@ def describe_delegation_token(asking: Asking) -> Any:
 
 
 def alter_replica_log_dirs(asking: Asking) -> Any:
-    """ALTER of the cluster."""
+    """Require ALTER on the cluster."""
     if asking.may_with_cluster(Operation.ALTER):
         return asking.handle()
     answer: Any = type(asking.request).RESPONSE

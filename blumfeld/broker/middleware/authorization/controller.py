@@ -1,11 +1,11 @@
-"""What stands before a controller where there is access control.
+"""ACL authorization for controller requests.
 
-Owns the one way to a guarded controller: by its listener, in envelopes of brokers, and handed over within this process.
-Who asks is the client that a broker speaks for, or else who is at the other end of the connection. What this very node
-wants is not asked about.
+Requests from the controller listener, from broker envelopes and from the broker in the same process all pass through
+here. The principal is the client on whose behalf a broker forwards a request, or else the connection's peer. This
+node's own requests are not checked.
 
-Requests that are not a matter of topics, groups or configs take an operation on the cluster: those between nodes, the
-quorum's too, CLUSTER_ACTION.
+Requests that do not concern topics, groups or configs require an operation on the cluster, which is CLUSTER_ACTION for
+inter-node and quorum requests.
 """
 
 from __future__ import annotations
@@ -67,16 +67,16 @@ ON_THE_CLUSTER: Final[Mapping[ApiKey, Operation]] = {
     ApiKey.REMOVE_RAFT_VOTER: Operation.ALTER,
     ApiKey.ALTER_USER_SCRAM_CREDENTIALS: Operation.ALTER,
     ApiKey.ALTER_CLIENT_QUOTAS: Operation.ALTER_CONFIGS,
-    ApiKey.DESCRIBE_CLUSTER: Operation.ALTER,  # unlike on a broker
+    ApiKey.DESCRIBE_CLUSTER: Operation.ALTER,  # brokers do not require this
 }
-"""What it takes to ask a controller."""
+"""The cluster operation that each controller API requires."""
 
 _TOPIC_REFUSED: Final = ErrorCode.TOPIC_AUTHORIZATION_FAILED
 _CLUSTER_REFUSED: Final = ErrorCode.CLUSTER_AUTHORIZATION_FAILED
 
 
 class GuardedController:
-    """Takes the place of a `QuorumController` for all who ask."""
+    """A wrapper around `QuorumController` that authorizes each request."""
 
     def __init__(self, controller: QuorumController, authorizer: Authorizer) -> None:
         self._controller = controller
@@ -87,7 +87,7 @@ class GuardedController:
         return self._controller.is_active
 
     async def handle(self, request: Request, context: ControllerContext) -> Any:
-        """Answer, or refuse, one request."""
+        """Authorize a request, and return the controller's response or an authorization error."""
         handle = self._controller.handle
         if not context.forwarded and not context.listener:
             return await handle(request, context)
@@ -110,7 +110,7 @@ class GuardedController:
             return refusal(request, ErrorCode.NOT_CONTROLLER)
 
     async def _handle(self, _: object, context: ControllerContext, request: Request) -> Any:
-        """Beside refusals it would not be seen that another controller has to be asked: so that is raised."""
+        """Call the controller. Raise on NOT_CONTROLLER, which merging with authorization errors would hide."""
         answer = await self._controller.handle(request, context)
         if says_not_controller(answer):
             raise _NotController
@@ -118,17 +118,17 @@ class GuardedController:
 
 
 class _NotController(Exception):
-    """Another node's controller is the active one."""
+    """This node is not the active controller."""
 
 
 def _create_topics(asking: Asking) -> Any:
-    """CREATE of the cluster or of each topic. DESCRIBE_CONFIGS to hear of its configs."""
+    """Require CREATE on the cluster or on each topic. Return a topic's configs only with DESCRIBE_CONFIGS."""
     rules = asking.access.rules
     may_all = rules.allow(Operation.CREATE, ResourceType.CLUSTER, CLUSTER_NAME)
     counts = Counter(topic.name for topic in asking.request.topics)
 
     def may(topic: Any) -> bool:
-        wrong = counts[topic.name] > 1 or topic.name == CLUSTER_METADATA_TOPIC  # the controller says so
+        wrong = counts[topic.name] > 1 or topic.name == CLUSTER_METADATA_TOPIC  # the controller rejects these
         return may_all or wrong or asking.may_with_topic(Operation.CREATE, topic.name)
 
     def discreet(response: Any) -> Any:
@@ -152,7 +152,7 @@ def _create_topics(asking: Asking) -> Any:
 
 
 def _delete_topics(asking: Asking) -> Any:
-    """DELETE of the cluster or of each topic; who may not describe one is not told whether it exists."""
+    """Require DELETE on the cluster or on each topic. Reveal that a topic exists only to clients with DESCRIBE."""
     request, rules = asking.request, asking.access.rules
     if rules.allow(Operation.DELETE, ResourceType.CLUSTER, CLUSTER_NAME):
         return asking.handle()
@@ -174,7 +174,7 @@ def _delete_topics(asking: Asking) -> Any:
 
     request.topic_names, by_name = sorted_out(request.topic_names, may, refuse)
     request.topics, by_topic = sorted_out(request.topics, lambda topic: may(asking.name_of(topic)), refuse_topic)
-    refused = by_name or by_topic  # a request has either
+    refused = by_name or by_topic  # a request uses only one of the two fields
     if not request.topic_names and not request.topics:
         return DeleteTopicsResponse(responses=list(refused.values()))
 
@@ -186,7 +186,7 @@ def _delete_topics(asking: Asking) -> Any:
 
 
 def _create_partitions(asking: Asking) -> Any:
-    """ALTER of each topic."""
+    """Require ALTER on each topic."""
     return asking.part_by_part(
         "topics",
         "results",
@@ -196,7 +196,7 @@ def _create_partitions(asking: Asking) -> Any:
 
 
 def _alter_configs(asking: Asking) -> Any:
-    """ALTER_CONFIGS of each topic and group, and of the cluster for all else."""
+    """Require ALTER_CONFIGS on each topic or group, or on the cluster. Log levels require CLUSTER_ACTION."""
 
     def operation_on(resource_type: int) -> Operation:
         is_logger = resource_type == ConfigResourceType.BROKER_LOGGER
@@ -207,7 +207,7 @@ def _alter_configs(asking: Asking) -> Any:
 
 
 def _create_delegation_token(asking: Asking) -> Any:
-    """CREATE_TOKENS of the owner, unless it is who asks. Who may have none at all is refused by the controller."""
+    """Require CREATE_TOKENS on the owner, unless the client is the owner or cannot request tokens at all."""
     request, principal = asking.request, asking.context.principal
     kind, name = request.owner_principal_type, request.owner_principal_name
     if not name or (kind, name) == (principal.kind, principal.name) or principal.by_token or principal == ANONYMOUS:
@@ -242,7 +242,7 @@ class ControllerAuthorization(Middleware):
 
 
 def guard_of_reading(key: ApiKey) -> Guard:
-    """The guard of what a controller's node answers by itself."""
+    """Return the guard for an API that a controller node serves without the quorum controller."""
     operation = ON_THE_CLUSTER.get(key)
     if operation is None:
         return guard_of(key)
@@ -260,6 +260,6 @@ _GUARDS: Final[Mapping[ApiKey, Callable[[Asking], Any]]] = {
     ApiKey.ALTER_CONFIGS: _alter_configs,
     ApiKey.INCREMENTAL_ALTER_CONFIGS: _alter_configs,
     ApiKey.CREATE_DELEGATION_TOKEN: _create_delegation_token,
-    ApiKey.RENEW_DELEGATION_TOKEN: Asking.handle,  # the owner and the renewers may
+    ApiKey.RENEW_DELEGATION_TOKEN: Asking.handle,  # the controller checks the owner and renewers
     ApiKey.EXPIRE_DELEGATION_TOKEN: Asking.handle,
 }

@@ -1,6 +1,6 @@
-"""Guards of groups: who may be in them, see them, delete them.
+"""Authorization guards for joining, describing and deleting groups.
 
-Who is in a group may read its offsets and its topics' names; READ of a topic is asked for where its records are.
+A member may see the group's offsets and topic names. READ on a topic is checked when its records are fetched.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _HIDDEN = "The group uses topics that you may not describe."
 
 
 def find_coordinator(asking: Asking) -> Any:
-    """DESCRIBE of the group or transactional id; CLUSTER_ACTION for share states, which only brokers look for."""
+    """Require DESCRIBE on the group or transactional ID, or CLUSTER_ACTION for a share coordinator."""
     request = asking.request
     key_type, error = request.key_type, _REFUSED
     if key_type == CoordinatorType.GROUP:
@@ -59,11 +59,11 @@ def find_coordinator(asking: Asking) -> Any:
     )
 
 
-# --- members -------------------------------------------------------------------------------------------------------
+# Group membership.
 
 
 def join_group(asking: Asking) -> Any:
-    """READ of the group."""
+    """Require READ on the group."""
     if asking.may(Operation.READ, _GROUP, asking.request.group_id):
         return asking.handle()
     has_null = asking.context.api_version >= FIRST_VERSION_WITH_NULL_PROTOCOL
@@ -71,7 +71,7 @@ def join_group(asking: Asking) -> Any:
 
 
 def sync_group(asking: Asking) -> Any:
-    """READ of the group; a request that makes no sense is refused for that."""
+    """Require READ on the group. A malformed request goes to the handler, which rejects it."""
     request = asking.request
     is_wrong = asking.context.api_version >= FIRST_VERSION_WITH_PROTOCOL and None in (
         request.protocol_type,
@@ -81,7 +81,7 @@ def sync_group(asking: Asking) -> Any:
 
 
 def _as_member(asking: Asking) -> Any:
-    """READ of the group."""
+    """Require READ on the group."""
     if asking.may(Operation.READ, _GROUP, asking.request.group_id):
         return asking.handle()
     return asking.refuse(_REFUSED)
@@ -91,7 +91,7 @@ heartbeat = leave_group = _as_member
 
 
 def _subscribing(asking: Asking) -> Any:
-    """READ of the group, and DESCRIBE of all topics that the member names."""
+    """Require READ on the group and DESCRIBE on every subscribed topic."""
     names = asking.request.subscribed_topic_names
     return _with_topics(asking, names or ())
 
@@ -100,9 +100,9 @@ consumer_group_heartbeat = share_group_heartbeat = _subscribing
 
 
 def streams_group_heartbeat(asking: Asking) -> Any:
-    """READ of the group, and DESCRIBE of all topics of the application.
+    """Require READ on the group and DESCRIBE on every topic of the topology.
 
-    The handler sees to it that internal topics are created only for who may.
+    The handler checks CREATE before it creates internal topics.
     """
     topology = asking.request.topology
     return _with_topics(asking, () if topology is None else _topics_of(topology.subtopologies))
@@ -124,11 +124,11 @@ def _topics_of(subtopologies: Iterable[Any]) -> Iterator[str]:
         yield from (topic.name for topic in part.state_changelog_topics)
 
 
-# --- from outside --------------------------------------------------------------------------------------------------
+# Group administration.
 
 
 def list_groups(asking: Asking) -> Any:
-    """All for who may DESCRIBE the cluster, else those that may be described."""
+    """List all groups with DESCRIBE on the cluster, otherwise only the groups that the client may describe."""
     rules = asking.access.rules
     if rules.allow(Operation.DESCRIBE, ResourceType.CLUSTER, CLUSTER_NAME):
         return asking.handle()
@@ -141,7 +141,7 @@ def list_groups(asking: Asking) -> Any:
 
 
 def delete_groups(asking: Asking) -> Any:
-    """DELETE of each group."""
+    """Require DELETE on each group."""
     return asking.part_by_part(
         "groups_names",
         "results",
@@ -151,22 +151,22 @@ def delete_groups(asking: Asking) -> Any:
 
 
 def describe_groups(asking: Asking) -> Any:
-    """DESCRIBE of each group."""
+    """Require DESCRIBE on each group."""
     return _described(asking, "groups")
 
 
 def consumer_group_describe(asking: Asking) -> Any:
-    """DESCRIBE of each group, and of the topics that its members read or are to read."""
+    """Require DESCRIBE on each group and on the topics in its current and target assignments."""
     return _without_hidden(asking, lambda group: _assigned(group, "assignment", "target_assignment"))
 
 
 def share_group_describe(asking: Asking) -> Any:
-    """DESCRIBE of each group, and of the topics that its members read."""
+    """Require DESCRIBE on each group and on its assigned topics."""
     return _without_hidden(asking, lambda group: _assigned(group, "assignment"))
 
 
 def streams_group_describe(asking: Asking) -> Any:
-    """DESCRIBE of each group, and of the topics of its application."""
+    """Require DESCRIBE on each group and on the topics of its topology."""
 
     def topics(group: Any) -> Iterable[str]:
         return () if group.topology is None else _topics_of(group.topology.subtopologies or ())

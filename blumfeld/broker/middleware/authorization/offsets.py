@@ -1,4 +1,4 @@
-"""Guards of groups' positions."""
+"""Authorization guards for the APIs that read and change group offsets."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ _TOPIC_REFUSED = ErrorCode.TOPIC_AUTHORIZATION_FAILED
 
 
 def offset_commit(asking: Asking) -> Any:
-    """READ of the group and of each topic."""
+    """Require READ on the group and on each topic."""
     if not asking.may(Operation.READ, ResourceType.GROUP, asking.request.group_id):
         return refused_commit(asking.request, _GROUP_REFUSED)
     return _commit(asking, OffsetCommitResponse)
 
 
 def txn_offset_commit(asking: Asking) -> Any:
-    """WRITE of the transactional id, READ of the group and of each topic."""
+    """Require WRITE on the transactional ID, and READ on the group and on each topic."""
     request, error = asking.request, _GROUP_REFUSED
     if not asking.may(Operation.WRITE, ResourceType.TRANSACTIONAL_ID, request.transactional_id):
         error = ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED
@@ -60,7 +60,7 @@ def _uncommitted(response: Any, topic: Any, error: ErrorCode) -> Any:
 
 
 def offset_fetch(asking: Asking) -> Any:
-    """DESCRIBE of each group and topic; where all topics are asked for, those are left out that are not to be seen."""
+    """Require DESCRIBE on each group and topic. A request for all topics omits the unauthorized ones."""
     request, version = asking.request, asking.context.api_version
     if version >= FIRST_VERSION_WITH_SEVERAL_GROUPS:
         answer: Any = OffsetFetchResponse.Group
@@ -94,7 +94,7 @@ def offset_fetch(asking: Asking) -> Any:
 
 
 def _take_out_hidden(asking: Asking, group: Any, answer: Any) -> dict[int, Any] | None:
-    """What to say of the topics that may not be seen; None where all topics are asked for."""
+    """Remove unauthorized topics from the request and return their errors, or None if it requests all topics."""
     if group.topics is None:
         return None
     group.topics, refused = sorted_out(
@@ -111,7 +111,7 @@ def _is_seen(asking: Asking, topic: Any) -> bool:
 
 
 def _name(asking: Asking, topic: Any) -> str | None:
-    """Before there were several groups, topics had no ids."""
+    """Return a topic's name. The single-group request format has no topic IDs."""
     return topic.name if not hasattr(topic, "topic_id") else asking.name_of(topic)
 
 
@@ -130,7 +130,7 @@ def _unfetched(answer: Any, topic: Any, error: ErrorCode) -> Any:
 
 
 def offset_delete(asking: Asking) -> Any:
-    """DELETE of the group, READ of each topic."""
+    """Require DELETE on the group and READ on each topic."""
     if not asking.may(Operation.DELETE, ResourceType.GROUP, asking.request.group_id):
         return asking.refuse(_GROUP_REFUSED)
     answer = OffsetDeleteResponse.Topic
@@ -147,11 +147,11 @@ def offset_delete(asking: Asking) -> Any:
     )
 
 
-# --- of share groups -----------------------------------------------------------------------------------------------
+# Share groups.
 
 
 def describe_share_group_offsets(asking: Asking) -> Any:
-    """DESCRIBE of each group and topic."""
+    """Require DESCRIBE on each group and topic."""
     answer = DescribeShareGroupOffsetsResponse.Group
     hidden: dict[str, dict[int, Any] | None] = {}
 
@@ -198,7 +198,7 @@ def describe_share_group_offsets(asking: Asking) -> Any:
 
 
 def alter_share_group_offsets(asking: Asking) -> Any:
-    """READ of the group and of each topic."""
+    """Require READ on the group and on each topic."""
     if not asking.may(Operation.READ, ResourceType.GROUP, asking.request.group_id):
         return asking.refuse(_GROUP_REFUSED, error_message=_GROUP_REFUSED.text)
     answer = AlterShareGroupOffsetsResponse.Topic
@@ -220,7 +220,7 @@ def alter_share_group_offsets(asking: Asking) -> Any:
 
 
 def delete_share_group_offsets(asking: Asking) -> Any:
-    """DELETE of the group, READ of each topic."""
+    """Require DELETE on the group and READ on each topic."""
     if not asking.may(Operation.DELETE, ResourceType.GROUP, asking.request.group_id):
         return asking.refuse(_GROUP_REFUSED, error_message=_GROUP_REFUSED.text)
     answer = DeleteShareGroupOffsetsResponse.Topic

@@ -1,4 +1,4 @@
-"""Guards of what is written to partitions, read from them, and asked about their logs."""
+"""Authorization guards for the APIs that write, read and inspect partition logs."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _REFUSED = ErrorCode.TOPIC_AUTHORIZATION_FAILED
 
 
 def produce(asking: Asking) -> Any:
-    """WRITE of each topic, and of the transactional id where records are of a transaction."""
+    """Require WRITE on each topic, and on the transactional ID if any batch is transactional."""
     request: ProduceRequest = asking.request
     transactional_id, error = request.transactional_id, _REFUSED
     if (
@@ -65,7 +65,7 @@ def _has_transactional(request: ProduceRequest) -> bool:
 
 
 def _close_after(answer: Any, error: ErrorCode) -> Any:
-    """acks=0: that something was refused can only be told by closing the connection."""
+    """Close the connection after the authorized appends, which is the only way to report an error with acks=0."""
     failure = ProtocolError(f"produce with acks=0 failed: {error.name}")
     if not isinstance(answer, Awaitable):
         raise failure
@@ -87,9 +87,9 @@ def _unproduced(topic: ProduceRequest.Topic, error: ErrorCode) -> ProduceRespons
 
 
 def fetch(asking: Asking) -> Any:
-    """READ of each topic, which the handler asks about: a session has more than its requests name.
+    """Require CLUSTER_ACTION for a follower's fetch.
 
-    CLUSTER_ACTION for who says that it is a follower.
+    For consumers, the handler checks READ on each topic, because a session has more topics than one request names.
     """
     request, context = asking.request, asking.context
     has_state = context.api_version >= REPLICA_STATE_VERSION
@@ -109,14 +109,14 @@ def fetch(asking: Asking) -> Any:
 
 
 def unread(index: int) -> FetchResponse.Topic.Partition:
-    """A partition that may not be read."""
+    """Return the Fetch result for a partition that the client may not read."""
     return FetchResponse.Topic.Partition(
         partition_index=index, error_code=_REFUSED, high_watermark=-1, aborted_transactions=[], records=b""
     )
 
 
 def list_offsets(asking: Asking) -> Any:
-    """DESCRIBE of each topic."""
+    """Require DESCRIBE on each topic."""
     answer = ListOffsetsResponse.Topic
     return asking.part_by_part(
         "topics",
@@ -132,7 +132,7 @@ def list_offsets(asking: Asking) -> Any:
 
 
 def offset_for_leader_epoch(asking: Asking) -> Any:
-    """CLUSTER_ACTION, as followers have it, or DESCRIBE of each topic."""
+    """Require CLUSTER_ACTION, which followers have, or DESCRIBE on each topic."""
     if asking.access.rules.allow(Operation.CLUSTER_ACTION, ResourceType.CLUSTER, CLUSTER_NAME):
         return asking.handle()
     answer = OffsetForLeaderEpochResponse.Topic
@@ -148,7 +148,7 @@ def offset_for_leader_epoch(asking: Asking) -> Any:
 
 
 def delete_records(asking: Asking) -> Any:
-    """DELETE of each topic."""
+    """Require DELETE on each topic."""
     answer = DeleteRecordsResponse.Topic
     return asking.part_by_part(
         "topics",
@@ -165,7 +165,7 @@ def delete_records(asking: Asking) -> Any:
 
 
 def describe_producers(asking: Asking) -> Any:
-    """READ of each topic whose name can be one."""
+    """Require READ on each topic that has a valid name."""
     answer = DescribeProducersResponse.Topic
     return asking.part_by_part(
         "topics",

@@ -1,4 +1,4 @@
-"""Guards of what share groups' members fetch and acknowledge, and of what brokers tell each other about it."""
+"""Authorization guards for ShareFetch, ShareAcknowledge and the inter-broker share state APIs."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 def _as_member(asking: Asking) -> Any:
-    """READ of the group. The handler asks about READ of each topic: a session has more than its requests name."""
+    """Require READ on the group. The handler checks READ on each topic in the share session."""
     group_id = asking.request.group_id
     if group_id is None or asking.may(Operation.READ, ResourceType.GROUP, group_id):
         return asking.handle()
@@ -23,7 +23,7 @@ share_fetch = share_acknowledge = _as_member
 
 
 def _as_broker(asking: Asking) -> Any:
-    """CLUSTER_ACTION."""
+    """Require CLUSTER_ACTION on the cluster."""
     if asking.may_with_cluster(Operation.CLUSTER_ACTION):
         return asking.handle()
     error = ErrorCode.CLUSTER_AUTHORIZATION_FAILED

@@ -1,4 +1,4 @@
-"""Guards of producers' ids and of transactions."""
+"""Authorization guards for the producer ID and transaction APIs."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _CLUSTER_REFUSED = ErrorCode.CLUSTER_AUTHORIZATION_FAILED
 
 
 def init_producer_id(asking: Asking) -> Any:
-    """WRITE of the transactional id; without one, IDEMPOTENT_WRITE of the cluster or WRITE of any topic."""
+    """Require WRITE on the transactional ID or, without one, IDEMPOTENT_WRITE on the cluster or WRITE on any topic."""
     transactional_id, rules = asking.request.transactional_id, asking.access.rules
     if transactional_id is not None:
         error = ErrorCode.NONE if asking.may(Operation.WRITE, _TRANSACTION, transactional_id) else _REFUSED
@@ -33,7 +33,7 @@ def init_producer_id(asking: Asking) -> Any:
 
 
 def add_partitions_to_txn(asking: Asking) -> Any:
-    """Of clients: WRITE of the transactional id and of all topics. Of brokers: CLUSTER_ACTION."""
+    """Require WRITE on the transactional ID and every topic from clients, and CLUSTER_ACTION from brokers."""
     request = asking.request
     if asking.context.api_version >= FIRST_BATCHED:
         return asking.handle() if asking.may_with_cluster(Operation.CLUSTER_ACTION) else asking.refuse(_CLUSTER_REFUSED)
@@ -71,7 +71,7 @@ def _not_added(asking: Asking, errors: dict[tuple[str, int], ErrorCode]) -> Any:
 
 
 def add_offsets_to_txn(asking: Asking) -> Any:
-    """WRITE of the transactional id, READ of the group."""
+    """Require WRITE on the transactional ID and READ on the group."""
     request = asking.request
     if not asking.may(Operation.WRITE, _TRANSACTION, request.transactional_id):
         return asking.refuse(_REFUSED)
@@ -81,14 +81,14 @@ def add_offsets_to_txn(asking: Asking) -> Any:
 
 
 def end_txn(asking: Asking) -> Any:
-    """WRITE of the transactional id."""
+    """Require WRITE on the transactional ID."""
     if asking.may(Operation.WRITE, _TRANSACTION, asking.request.transactional_id):
         return asking.handle()
     return asking.refuse(_REFUSED)
 
 
 def write_txn_markers(asking: Asking) -> Any:
-    """CLUSTER_ACTION, as brokers have it, or ALTER of the cluster."""
+    """Require CLUSTER_ACTION, which brokers have, or ALTER on the cluster."""
     if asking.access.rules.allow(Operation.ALTER, ResourceType.CLUSTER, CLUSTER_NAME):
         return asking.handle()
     if asking.may_with_cluster(Operation.CLUSTER_ACTION):
@@ -115,7 +115,7 @@ def write_txn_markers(asking: Asking) -> Any:
 
 
 def describe_transactions(asking: Asking) -> Any:
-    """DESCRIBE of each transactional id; of its topics those are shown that may be described."""
+    """Require DESCRIBE on each transactional ID, and omit the topics that the client may not describe."""
 
     def visible(response: Any) -> Any:
         for state in response.transaction_states:
@@ -132,7 +132,7 @@ def describe_transactions(asking: Asking) -> Any:
 
 
 def list_transactions(asking: Asking) -> Any:
-    """Those that may be described."""
+    """List only the transactional IDs that the client may describe."""
     rules = asking.access.rules
 
     def visible(response: Any) -> Any:
