@@ -42,7 +42,9 @@ async def forward(broker: Broker, context: Context, request: Request, timeout_ms
     except ControllerUnavailable:
         return refusal(request, ErrorCode.REQUEST_TIMED_OUT, ErrorCode.REQUEST_TIMED_OUT.text)
     except EnvelopeRefused as refused:
-        _log.warning("%s (its super.users must have the name by which this node logs in there)", refused)
+        _log.warning(
+            "Failed to forward a request: %s (the controller's super.users must include this node's principal)", refused
+        )
         is_old = refused.code == ErrorCode.UNSUPPORTED_VERSION
         code = ErrorCode.UNSUPPORTED_VERSION if is_old else ErrorCode.UNKNOWN_SERVER_ERROR
         return refusal(request, code, code.text)

@@ -23,9 +23,9 @@ class _Row(NamedTuple):
 
 
 _CLIENT_METRICS: Final = (
-    _Row("interval.ms", Type.INT, "300000", "How often clients push their metrics."),
-    _Row("match", Type.LIST, "", "Which clients push, as name=pattern."),
-    _Row("metrics", Type.LIST, "", "The prefixes of the metrics that are pushed."),
+    _Row("interval.ms", Type.INT, "300000", "The interval at which clients push their metrics, in milliseconds."),
+    _Row("match", Type.LIST, "", "The clients that the subscription applies to, as a list of name=pattern selectors."),
+    _Row("metrics", Type.LIST, "", "The name prefixes of the metrics that clients push."),
 )
 
 

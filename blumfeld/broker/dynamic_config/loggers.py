@@ -52,7 +52,7 @@ def change_levels(changes: Iterable[IncrementalAlterConfigsRequest.Resource.Conf
     for change in changes if not dry else ():
         level = _LEVELS[change.value] if change.value and change.config_operation == Operation.SET else logging.NOTSET
         _logger(change.name).setLevel(level)
-        _log.warning("the log level of %s is %s now", change.name, levels()[change.name])
+        _log.warning("Log level of %s changed to %s", change.name, levels()[change.name])
     return NO_ERROR
 
 

@@ -41,14 +41,14 @@ async def create_missing_topics(broker: Broker, context: Context, names: Sequenc
             CreateTopicsRequest(topics=[_topic(broker, name) for name in ordinary]), timeout_ms=CREATION_WAIT_MS
         )
     except ControllerUnavailable as error:
-        _log.warning("%s not created for %s: %s", ", ".join(ordinary), context.client_id or "a client", error)
+        _log.warning("Failed to auto-create %s for %s: %s", ", ".join(ordinary), context.client_id or "a client", error)
         return
     expected = []
     for result in response.topics:
         if result.error_code in {ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS}:
             expected.append(result.name)
         else:
-            _log.warning("topic %s not created when asked for: %s", result.name, result.error_message)
+            _log.warning("Failed to auto-create topic %s: %s", result.name, result.error_message)
     await wait_for_metadata(broker, lambda image: have_leaders(image, expected), CREATION_WAIT_MS)
 
 

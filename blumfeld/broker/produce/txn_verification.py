@@ -153,10 +153,10 @@ def _refusal(error: ErrorCode, version: int) -> AppendResult:
     if error is ErrorCode.TRANSACTION_ABORTABLE and version < ABORTABLE_VERSION:
         error = ErrorCode.INVALID_TXN_STATE
     if error is ErrorCode.INVALID_TXN_STATE:
-        return AppendResult(error, message="the partition was not added to the transaction")
+        return AppendResult(error, message="Partition was not added to the transaction")
     if error in AWAY or (error is ErrorCode.CONCURRENT_TRANSACTIONS and version < ADDING_VERSION):
         return AppendResult(
             ErrorCode.NOT_ENOUGH_REPLICAS,
-            message=f"the transaction's coordinator has not confirmed the partition: {error.name}",
+            message=f"Unable to verify that the partition was added to the transaction: {error.name}",
         )
     return AppendResult(error)

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 def make_authorizer(config: Config, clock: Clock) -> Authorizer:
     """Create the authorizer. It has no ACLs until they are loaded from the metadata."""
     wanted = authorization(config)
-    assert wanted is not None, "there is no access control"
+    assert wanted is not None, "no authorizer is configured"
     complaints = Complaints(clock)
     return Authorizer(
         wanted.super_users, everybody=wanted.everybody, tell=lambda refusal: complaints.add("refused", "%s", refusal)
