@@ -65,7 +65,7 @@ class Run:
         return (self.state if self.change is None else self.change) in TERMINAL
 
     def set(self, state: RecordState) -> None:
-        """Set the state and clear the lock. A terminal state also clears the delivery history, so that runs can merge."""
+        """Set the state and clear the lock. A terminal state also clears the delivery count and batch."""
         self.state = state
         self.member, self.locked_until_ms, self.change = NOBODY, 0, None
         if state in TERMINAL:
@@ -125,7 +125,7 @@ class Runs:
             self._runs.append(run)
 
     def within(self, first: int, last: int) -> list[Run]:
-        """Split runs at the range's boundaries and return those inside it. Call `merge_adjacent` after changing them."""
+        """Split runs at the range's boundaries and return those inside it. Call `merge_adjacent` afterwards."""
         low = self._boundary(first)
         return self._runs[low : self._boundary(last + 1)]
 

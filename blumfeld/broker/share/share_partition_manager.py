@@ -160,7 +160,7 @@ class Sharing:
     # Leadership changes.
 
     def on_elected(self, partition: Partition) -> None:
-        """Keep the partition's share-partitions in a new leader epoch, unless another broker may have led in between."""
+        """Keep the partition's share-partitions in a new leader epoch, unless an epoch was skipped."""
         for shared in list(self._by_partition.get((partition.topic, partition.index), ())):
             shared.lead_on()
 
