@@ -12,6 +12,7 @@ from copy import copy
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from blumfeld.client.errors import ClientError, NoBroker, NoKafka, OutOfReach, RequestFailed, UnsupportedByPeer, check
+from blumfeld.concurrency.backoff import Backoff
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.messages.create_partitions import CreatePartitionsRequest
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
@@ -142,15 +143,14 @@ class ClusterClient:
     async def retry(self, attempt: Callable[[], Awaitable[T]]) -> T:
         """Call `attempt` until it succeeds, fails for good, or time is up; then the last error is raised."""
         began = self._env.clock.monotonic()
-        pause = RETRY_S
+        backoff = Backoff(RETRY_S, MAX_RETRY_S)
         while True:
             try:
                 return await attempt()
             except (RequestFailed, NoBroker, LinkError) as error:
-                if self._env.clock.monotonic() + pause > began + self.patience_s(error):
+                if self._env.clock.monotonic() + backoff.next_delay_s() > began + self.patience_s(error):
                     raise
-            await asyncio.sleep(pause)
-            pause = min(pause * 2, MAX_RETRY_S)
+            await asyncio.sleep(backoff.delay_s)
 
     def patience_s(self, error: ClientError | LinkError) -> float:
         """How long what failed so is tried again, from the first time on."""

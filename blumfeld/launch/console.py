@@ -17,6 +17,7 @@ from collections.abc import Mapping, Sequence
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final
 
+from blumfeld.concurrency.backoff import Backoff
 from blumfeld.launch.errors import StartError, busy_port
 from blumfeld.launch.private_files import write_privately
 from blumfeld.launch.process import able_to_import_us
@@ -129,13 +130,14 @@ class Console:
 
     def _keep(self, command: Sequence[str]) -> None:
         """Have it run until we stop."""
-        pause = AGAIN_S
+        backoff = Backoff(AGAIN_S, LONGEST_AGAIN_S)
         descriptor = self._socket.fileno()
         environment = {
             name: value for name, value in able_to_import_us(os.environ).items() if name not in _OF_OTHER_CLUSTERS
         }
         environment[PASSWORD] = self._password
         while not self._stopping.is_set():
+            delay_s = backoff.next_delay_s()
             try:
                 self._child = subprocess.Popen(  # noqa: S603  our own module
                     [*command, "--socket", str(descriptor), "--stop-with-stdin"],
@@ -152,9 +154,8 @@ class Console:
                     self._end()
                 code = self._child.wait()
                 if not self._stopping.is_set():
-                    _log.warning("the console ended with %s; it is started again in %.0f s", code, pause)
-            self._stopping.wait(pause)
-            pause = min(pause * 2, LONGEST_AGAIN_S)
+                    _log.warning("the console ended with %s; it is started again in %.0f s", code, delay_s)
+            self._stopping.wait(delay_s)
 
     def _end(self) -> None:
         """Tell the process that runs."""

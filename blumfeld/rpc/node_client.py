@@ -32,6 +32,7 @@ import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
+from blumfeld.concurrency.backoff import Backoff
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.rpc.connection import Conversation
 from blumfeld.rpc.errors import (
@@ -111,7 +112,7 @@ class Link:
         self._on_lost = on_lost
         self._access = access
         self._refusal: HandshakeFailed | LoginFailed | None = None
-        self._pause_s = 0.0
+        self._backoff = Backoff(FIRST_PAUSE_S, LAST_PAUSE_S)
         self._paused_until = 0.0
         self._logs_in_at: float | None = None  # anew
         self._conversation: Conversation | None = None
@@ -202,11 +203,11 @@ class Link:
             conversation = await self._converse()
         except (HandshakeFailed, LoginFailed) as refusal:
             self._refusal = refusal.with_traceback(None)
-            self._pause_s = min(max(self._pause_s * 2, FIRST_PAUSE_S), LAST_PAUSE_S)
-            self._paused_until = now() + self._pause_s
+            self._paused_until = now() + self._backoff.next_delay_s()
             self._access.refused(str(refusal))
             raise
-        self._refusal, self._pause_s = None, 0.0
+        self._refusal = None
+        self._backoff.reset()
         return conversation
 
     async def _converse(self) -> Conversation:

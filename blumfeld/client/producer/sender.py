@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from blumfeld.client.cluster import MAX_RETRY_S, RETRY_S
 from blumfeld.client.errors import ClientError, NoBroker, RequestFailed, check, no_such_partition
 from blumfeld.client.producer.idempotence import NOBODY, OUT_OF_STEP, WRITTEN, Batch, Fate, Identity, Lane
+from blumfeld.concurrency.backoff import Backoff
 from blumfeld.protocol.compression import Codec
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.messages.produce import ProduceRequest
@@ -82,7 +83,7 @@ class Route:
     lane: Lane[Parcel]
     place: Place | None = None
     finding: asyncio.Task[None] | None = None
-    pause_s: float = 0.0
+    backoff: Backoff = field(default_factory=lambda: Backoff(RETRY_S, MAX_RETRY_S))
 
 
 class Delivery:
@@ -220,8 +221,8 @@ class Delivery:
     async def _find(self, route: Route) -> None:
         """Learn who leads, and who we are; after a pause, if something has just failed."""
         try:
-            if route.pause_s:
-                await asyncio.sleep(route.pause_s)
+            if route.backoff.delay_s:
+                await asyncio.sleep(route.backoff.delay_s)
             if route.lane.identity is None:
                 identity = await self._identify()
                 if route.lane.identity is None:
@@ -284,7 +285,8 @@ class Delivery:
             fate = lane.drop(parcel)
         if fate is not None:
             self._settle(route, parcel, fate, error, base)
-            route.pause_s = 0.0 if error is None else route.pause_s
+            if error is None:
+                route.backoff.reset()
         self._pump(route)
 
     async def _ask(self, route: Route, parcel: Parcel, place: Place) -> tuple[ErrorCode, str | None, int]:
@@ -323,12 +325,12 @@ class Delivery:
     def _slow_down(self, route: Route) -> None:
         """Something failed: another may lead now, or soon."""
         route.place = None
-        route.pause_s = min(max(route.pause_s * 2, RETRY_S), MAX_RETRY_S)
+        route.backoff.next_delay_s()
 
     def _is_late(self, route: Route, parcel: Parcel, patience_s: float) -> bool:
         if patience_s and self._timeout_s is not None:
             return False  # its timer says when
-        return self._cluster.env.clock.monotonic() + route.pause_s > parcel.began + patience_s
+        return self._cluster.env.clock.monotonic() + route.backoff.delay_s > parcel.began + patience_s
 
     def _expire(self, route: Route, parcel: Parcel) -> None:
         """A batch's time is up."""

@@ -32,6 +32,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from blumfeld.cluster.log_ends import LOG_ENDS_TAG
 from blumfeld.cluster.membership.controller_channel import ControllerUnavailable, NoController
+from blumfeld.concurrency.backoff import Backoff
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.broker_heartbeat import BrokerHeartbeatRequest, BrokerHeartbeatResponse
 from blumfeld.protocol.messages.broker_registration import BrokerRegistrationRequest, BrokerRegistrationResponse
@@ -305,7 +306,7 @@ class BrokerLifecycle:
     async def _register(self) -> None:
         deadline = self._clock.monotonic() + self._registration_timeout_s
         request = self._registration()
-        retry_s = FIRST_RETRY_S
+        backoff = Backoff(FIRST_RETRY_S, LAST_RETRY_S)
         while not self._is_superseded:
             remaining_ms = (deadline - self._clock.monotonic()) * 1000
             response: BrokerRegistrationResponse = await self._channel.send(request, timeout_ms=max(remaining_ms, 1.0))
@@ -321,14 +322,13 @@ class BrokerLifecycle:
                 self._on_registered(-1)
             if error in FATAL:
                 raise RegistrationRefused(f"the controller refuses this broker: {error.name}: {error.text}")
-            if self._clock.monotonic() + retry_s >= deadline:
+            if self._clock.monotonic() + backoff.next_delay_s() >= deadline:
                 raise ControllerUnavailable(
                     f"no registration within initial.broker.registration.timeout.ms: {error.name}"
                 )
             _log.info("registration waits: %s", error.name)
             self.refusal = f"{error.name}: {error.text}"
-            await asyncio.sleep(retry_s)
-            retry_s = min(retry_s * 2, LAST_RETRY_S)
+            await asyncio.sleep(backoff.delay_s)
 
     def _registration(self) -> BrokerRegistrationRequest:
         identity = self._identity

@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 from blumfeld.cluster.controller.context import ControllerContext
 from blumfeld.cluster.membership.envelope import unwrap, wrap
 from blumfeld.cluster.membership.producer_id_manager import ProducerIds
+from blumfeld.concurrency.backoff import Backoff
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.messages.allocate_producer_ids import AllocateProducerIdsRequest
 from blumfeld.protocol.messages.envelope import EnvelopeResponse
@@ -199,7 +200,7 @@ class ControllerChannel:
     ) -> Any:
         clock = self._env.clock
         deadline = clock.monotonic() + timeout_ms / 1000
-        retry_s = FIRST_RETRY_S
+        backoff = Backoff(FIRST_RETRY_S, LAST_RETRY_S)
         while True:
             try:
                 answer = await self._ask(request, on_the_wire, context, (deadline - clock.monotonic()) * 1000)
@@ -216,10 +217,9 @@ class ControllerChannel:
                 if while_possible and self._quorum.majority_is_gone:
                     raise NoController(reason) from error
             self.trouble = reason
-            if clock.monotonic() + retry_s >= deadline:
+            if clock.monotonic() + backoff.next_delay_s() >= deadline:
                 raise ControllerUnavailable(reason)
-            await asyncio.sleep(retry_s)
-            retry_s = min(retry_s * 2, LAST_RETRY_S)
+            await asyncio.sleep(backoff.delay_s)
 
     async def _ask(self, request: Request, on_the_wire: Request, context: ControllerContext, timeout_ms: float) -> Any:
         """One try at whoever leads now."""

@@ -32,6 +32,7 @@ from typing import TYPE_CHECKING, Final
 from blumfeld.cluster.replica.corrupt_batches import report_on_follower
 from blumfeld.cluster.replica.fetch_session_handler import FetchSession
 from blumfeld.cluster.replica.partition import Role
+from blumfeld.concurrency.backoff import Backoff
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
@@ -87,8 +88,8 @@ class _State:
     """One partition that is fetched."""
 
     __slots__ = (
+        "backoff",
         "corrupt_offset",
-        "delay_s",
         "is_throttled",
         "leader_epoch",
         "partition",
@@ -102,7 +103,8 @@ class _State:
         self.leader_epoch = partition.leader_epoch
         self.since = since
         """Answers to requests up to this number are not for it."""
-        self.delay_s = 0.0
+        self.backoff: Backoff | None = None
+        """The retry backoff while fetches of this partition fail."""
         self.is_throttled = False
         self.corrupt_offset = -1
         """The fetch offset for which a corrupt batch was last reported."""
@@ -286,7 +288,7 @@ class Replication:
                 )
             self._delay(partition, now)
             return False
-        state.delay_s = 0.0
+        state.backoff = None
         if result.must_flush and self._flush is not None:
             state.ready_at = float("inf")
             self._session.remove(partition)
@@ -366,8 +368,8 @@ class Replication:
     def _delay(self, partition: Partition, now: float) -> None:
         """Leave it alone for a while: longer each time, up to replica.fetch.backoff.ms."""
         state = self._states[partition]
-        state.delay_s = min(max(state.delay_s * 2, FIRST_DELAY_S), self._options.backoff_s)
-        self._leave_alone(partition, now + state.delay_s)
+        state.backoff = state.backoff or Backoff(FIRST_DELAY_S, self._options.backoff_s)
+        self._leave_alone(partition, now + state.backoff.next_delay_s())
 
     def _leave_alone(self, partition: Partition, until: float) -> None:
         self._states[partition].ready_at = until

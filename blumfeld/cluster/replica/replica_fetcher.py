@@ -23,6 +23,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, Any, Final
 
 from blumfeld.cluster.replica.follower_fetch_state import FetchOptions, Replication
+from blumfeld.concurrency.backoff import Backoff
 from blumfeld.concurrency.time_slicing import Pace
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
@@ -84,7 +85,6 @@ class ReplicaFetcher:
         self._membership = membership
         self._locate = locate
         self._timeout_ms = timeout_ms
-        self._max_reconnect_s = options.backoff_s
         self._settle = settle
         self._flush = flush
         self._replication = Replication(membership.node_id, options, self._make_durable)
@@ -96,7 +96,7 @@ class ReplicaFetcher:
         """What the timer is set to."""
         self._overtake_after_s = OVERTAKE_AFTER_S
         self._resting_until = 0.0
-        self._reconnect_s = 0.0
+        self._reconnect_backoff = Backoff(FIRST_RECONNECT_S, options.backoff_s)
         self._stopped = False
         self._pace = Pace(env.clock.monotonic)
 
@@ -133,7 +133,8 @@ class ReplicaFetcher:
         if any((link.host, link.port) != address for link in self._links):
             self._abandon()
         if not self._in_flight:
-            self._resting_until = self._reconnect_s = 0.0
+            self._resting_until = 0.0
+            self._reconnect_backoff.reset()
             self._ask_at(0.0)
 
     async def stop(self) -> None:
@@ -253,7 +254,7 @@ class ReplicaFetcher:
             self._ask_at(now + self._overtake_after_s)
 
     def _take(self, link: Link, number: int, response: FetchResponse, now: float) -> Iterator[None]:
-        self._reconnect_s = 0.0
+        self._reconnect_backoff.reset()
         self._membership.unreachable.discard(self._leader_id)
         for partition in self._replication.answered(number, response, now):
             self._settle(partition)
@@ -282,9 +283,9 @@ class ReplicaFetcher:
         """The connection failed: begin again in a while."""
         self._abandon()
         self._membership.unreachable.add(self._leader_id)
-        self._reconnect_s = min(max(self._reconnect_s * 2, FIRST_RECONNECT_S), self._max_reconnect_s)
-        self._resting_until = now + self._reconnect_s
-        _log.debug("fetching from broker %d rests for %g s: %s", self._leader_id, self._reconnect_s, error)
+        delay_s = self._reconnect_backoff.next_delay_s()
+        self._resting_until = now + delay_s
+        _log.debug("fetching from broker %d rests for %g s: %s", self._leader_id, delay_s, error)
 
     async def _locate_lost(self, link: Link) -> None:
         """Ask where the leader's logs begin and end, for partitions whose offset it does not have."""

@@ -13,6 +13,7 @@ import logging
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple, TypeAlias, TypeVar, cast
 
+from blumfeld.concurrency.backoff import Backoff
 from blumfeld.concurrency.time_slicing import unhurried
 from blumfeld.coordinator.broker_pool import OtherBrokers
 from blumfeld.coordinator.share.machine import Deleted, Initialized, Read, Summary, Written, refused
@@ -166,7 +167,7 @@ class ShareStates:
         """Ask about all partitions, again about those whose coordinator cannot answer yet, while patience lasts."""
         answers: dict[ShareKey, R] = {}
         left = dict(parts)
-        ends, pause_s = self._clock.monotonic() + PATIENCE_S, FIRST_PAUSE_S
+        ends, backoff = self._clock.monotonic() + PATIENCE_S, Backoff(FIRST_PAUSE_S, LONGEST_PAUSE_S)
         if left and not self._coordinator.topic.exists:
             await self._coordinator.topic.ensure(CREATION_WAIT_MS)
         while left:
@@ -175,8 +176,7 @@ class ShareStates:
             left = {key: part for key, part in left.items() if answers[key].error_code in NOT_YET}
             if not left or self._clock.monotonic() >= ends:
                 break
-            await asyncio.sleep(pause_s)
-            pause_s = min(pause_s * 2, LONGEST_PAUSE_S)
+            await asyncio.sleep(backoff.next_delay_s())
         return answers
 
     async def _ask_once(self, question: _Question[R], parts: Mapping[ShareKey, Any]) -> list[Any]:

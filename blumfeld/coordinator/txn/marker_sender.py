@@ -25,6 +25,7 @@ import logging
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Final
 
+from blumfeld.concurrency.backoff import Backoff
 from blumfeld.coordinator.broker_pool import OtherBrokers
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.messages.write_txn_markers import WriteTxnMarkersRequest, WriteTxnMarkersResponse
@@ -59,7 +60,7 @@ SETTLED: Final = frozenset(
 class _Ending:
     """A decided transaction: the partitions that have no marker yet, and those of them that wait for another try."""
 
-    __slots__ = ("done", "left", "markers", "over", "pause_s", "resting", "timer")
+    __slots__ = ("backoff", "done", "left", "markers", "over", "resting", "timer")
 
     def __init__(self, markers: Markers, done: Callable[[], None]) -> None:
         self.markers = markers
@@ -67,7 +68,7 @@ class _Ending:
         self.left = set(markers.partitions)
         self.resting: set[TopicPartition] = set()
         self.timer: asyncio.TimerHandle | None = None
-        self.pause_s = 0.0
+        self.backoff = Backoff(FIRST_PAUSE_S, LONGEST_PAUSE_S)
         self.over = False
 
     def end(self) -> None:
@@ -275,8 +276,7 @@ class MarkerSender:
             return
         ending.resting |= partitions
         if ending.timer is None:
-            ending.pause_s = min(max(ending.pause_s * 2, FIRST_PAUSE_S), LONGEST_PAUSE_S)
-            ending.timer = asyncio.get_running_loop().call_later(ending.pause_s, self._try_again, ending)
+            ending.timer = asyncio.get_running_loop().call_later(ending.backoff.next_delay_s(), self._try_again, ending)
 
     def _try_again(self, ending: _Ending) -> None:
         if ending.timer is not None:

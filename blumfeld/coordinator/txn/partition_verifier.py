@@ -17,6 +17,7 @@ import logging
 from collections.abc import Awaitable, Collection, Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeAlias
 
+from blumfeld.concurrency.backoff import Backoff
 from blumfeld.coordinator.broker_pool import OtherBrokers
 from blumfeld.coordinator.runtime.lazy_response import Later
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
@@ -132,14 +133,13 @@ class TransactionVerifier:
     async def _confirm_later(
         self, question: tuple[str, int, int, frozenset[TopicPartition], bool], reply: Errors | Awaitable[Errors]
     ) -> Errors:
-        ends, pause_s = self._clock.monotonic() + PATIENCE_S, FIRST_PAUSE_S
+        ends, backoff = self._clock.monotonic() + PATIENCE_S, Backoff(FIRST_PAUSE_S)
         while True:
             errors = reply if isinstance(reply, Mapping) else await reply
             is_ending = question[-1] and ErrorCode.CONCURRENT_TRANSACTIONS in errors.values()
             if not is_ending or self._clock.monotonic() >= ends:
                 return _for_writers(errors)
-            await asyncio.sleep(pause_s)
-            pause_s *= 2
+            await asyncio.sleep(backoff.next_delay_s())
             reply = self._ask(*question)
 
     def apply(self, delta: MetadataDelta) -> None:

@@ -16,6 +16,7 @@ import logging
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
+from blumfeld.concurrency.backoff import Backoff
 from blumfeld.env import key_files, web
 from blumfeld.security.oauth.claims import SHOWN, TokenRefused
 
@@ -127,8 +128,8 @@ class WebKeys:
         self._clock = clock
         self._refresh_s = config.int("sasl.oauthbearer.jwks.endpoint.refresh.ms") / 1000
         self._first_pause_s = config.int("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms") / 1000
-        self._last_pause_s = config.int("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms") / 1000
-        self._pause_s = self._first_pause_s
+        max_backoff_s = config.int("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms") / 1000
+        self._backoff = Backoff(self._first_pause_s, max_backoff_s)
         self._keys: list[PyJWK] = []
         self._old_at = self._next_at = clock.monotonic()
         self._missing: dict[str, float] = {}  # key ids, and until when they are not asked for again
@@ -178,11 +179,10 @@ class WebKeys:
             if not self._trouble or not self._keys:
                 _log.warning("the keys of sasl.oauthbearer.jwks.endpoint.url=%s can't be had: %s", self._url, error)
             self._trouble = str(error)
-            self._next_at = self._clock.monotonic() + self._pause_s
-            self._pause_s = min(self._pause_s * 2, self._last_pause_s)
+            self._next_at = self._clock.monotonic() + self._backoff.next_delay_s()
         else:
             self._trouble = ""
-            self._pause_s = self._first_pause_s
+            self._backoff.reset()
             now = self._clock.monotonic()
             self._old_at, self._next_at = now + self._refresh_s, now + self._first_pause_s
             for key in self._keys:

@@ -7,6 +7,7 @@ import errno
 import os
 from typing import TYPE_CHECKING, Any
 
+from blumfeld.concurrency.backoff import Backoff
 from blumfeld.testing.simulation.network import PortWay
 from blumfeld.testing.simulation.transport import SimulatedTransport
 
@@ -29,7 +30,7 @@ class Connecting:
         self._port = port
         self._own_port = loop.host.next_port()
         self._future: asyncio.Future[SimulatedTransport] = loop.create_future()
-        self._pause_s = FIRST_RETRY_S
+        self._backoff = Backoff(FIRST_RETRY_S)
         self._is_made = False
         target = universe.network.host_at(loop.host, address)
         if target is None:
@@ -53,8 +54,7 @@ class Connecting:
     def _send(self) -> None:
         if self._future.done() or self._loop.is_over:
             return
-        self._universe.after(self._pause_s, self._send)
-        self._pause_s *= 2
+        self._universe.after(self._backoff.next_delay_s(), self._send)
         self._travel(self._there, self._arrive)
 
     def _travel(self, way: PortWay, arrive: Any, *arguments: Any) -> None:
