@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from blumfeld.client.errors import ClientError, NoBroker, NoKafka, OutOfReach, RequestFailed, UnsupportedByPeer, check
 from blumfeld.concurrency.backoff import Backoff
+from blumfeld.concurrency.time_slicing import yield_to_loop
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.messages.create_partitions import CreatePartitionsRequest
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
@@ -138,7 +139,7 @@ class ClusterClient:
         """Close every connection."""
         for link in [*self._bootstrap, *self._links.values()]:
             link.close()
-        await asyncio.sleep(0)
+        await yield_to_loop()
 
     async def retry(self, attempt: Callable[[], Awaitable[T]]) -> T:
         """Call `attempt` until it succeeds, fails for good, or time is up; then the last error is raised."""

@@ -1,10 +1,11 @@
-"""Long work of the event loop, in the order in which it came and in short turns.
+"""Time slicing: long work on the event loop stops regularly so that other connections are served.
 
-Owns the queue. A piece of work is an iterator that stops between two steps wherever others may go on. Somebody may wait
-for what a generator returns: that begins at once, whatever else is under way, and only its rest stands in the queue.
+A coroutine yields with `yield_to_loop`, after a number of items (`unhurried`) or after a time (`TimeSlice`). Code that is
+not a coroutine passes a generator to `Pace`. The sizes of all slices are in `budgets.py`.
 
-Invariants: what takes less than a turn is done when `do` returns, as if it had been called; only the rest of a long one
-comes later, and whatever is behind it waits for it. A piece of work that fails holds nothing up behind it.
+Invariants:
+- Work that takes less than one slice is complete when `Pace.do` returns, unless earlier work is still queued.
+- A `Pace` runs queued work in order. Work that raises an exception does not block the work behind it.
 """
 
 from __future__ import annotations
@@ -12,11 +13,44 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Generator, Iterable, Iterator
-from typing import Final, TypeVar
+from typing import TypeVar
+
+from blumfeld.concurrency import budgets
 
 T = TypeVar("T")
 
-TURN_S: Final = 0.001
+
+async def yield_to_loop() -> None:
+    """Let the event loop poll its sockets and run other callbacks before the caller continues."""
+    await asyncio.sleep(0)
+
+
+class TimeSlice:
+    """The time that a coroutine may run before it should yield to the event loop.
+
+    Args:
+        monotonic: The clock, in seconds.
+        duration_s: The length of each slice. The first slice starts now.
+    """
+
+    def __init__(self, monotonic: Callable[[], float], duration_s: float = budgets.DEFAULT_SLICE_S) -> None:
+        self._monotonic = monotonic
+        self._duration_s = duration_s
+        self.restart()
+
+    @property
+    def is_over(self) -> bool:
+        """Whether the current slice is used up."""
+        return self._monotonic() >= self._deadline
+
+    def restart(self) -> None:
+        """Start a new slice."""
+        self._deadline = self._monotonic() + self._duration_s
+
+    async def yield_to_loop(self) -> None:
+        """Yield to the event loop, then start a new slice."""
+        await yield_to_loop()
+        self.restart()
 
 
 async def unhurried(items: Iterable[T], at_once: int) -> AsyncIterator[T]:
@@ -24,7 +58,7 @@ async def unhurried(items: Iterable[T], at_once: int) -> AsyncIterator[T]:
     for number, item in enumerate(items, 1):
         yield item
         if number % at_once == 0:
-            await asyncio.sleep(0)
+            await yield_to_loop()
 
 
 class Pace:
@@ -32,12 +66,12 @@ class Pace:
 
     Args:
         monotonic: the clock, in seconds.
-        turn_s: how long a turn is; `TURN_S` if left out.
+        turn_s: how long a turn is; `budgets.DEFAULT_SLICE_S` if left out.
     """
 
     def __init__(self, monotonic: Callable[[], float], turn_s: float | None = None) -> None:
         self._monotonic = monotonic
-        self._turn_s = TURN_S if turn_s is None else turn_s
+        self._turn_s = budgets.DEFAULT_SLICE_S if turn_s is None else turn_s
         self._works: deque[Iterator[None]] = deque()
         self._is_over = False
 

@@ -22,6 +22,8 @@ from blumfeld.client.admin.bulk_queries import Known, Place, offsets, sizes
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST
 from blumfeld.client.groups import Groups, Summary
+from blumfeld.concurrency import budgets
+from blumfeld.concurrency.time_slicing import yield_to_loop
 from blumfeld.console.failures import TROUBLES
 from blumfeld.console.history import History
 
@@ -44,8 +46,6 @@ ABSENCE_S: Final = 10.0
 PATIENCE_S: Final = 2.0
 PIECE_MS: Final = 3000
 """How long what is asked in pieces is tried again, and a broker may take for a piece."""
-SLICE: Final = 200
-"""Topics that are looked at without a pause for others."""
 RECENT_S: Final = 300.0
 """How long ago offsets may have been added up for a rate that is one of now."""
 
@@ -230,8 +230,8 @@ class Overview:
         }
         topics = {}
         for number, found in enumerate(metadata.topics):
-            if number % SLICE == 0:
-                await asyncio.sleep(0)
+            if number % budgets.CONSOLE_TOPICS == 0:
+                await yield_to_loop()
             if found.name is None:
                 continue
             topic = _topic(found, self.topics.get(found.name))

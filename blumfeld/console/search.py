@@ -20,6 +20,7 @@ from blumfeld.client.consumer.filters import Content, Filter
 from blumfeld.client.consumer.scanning import Extent, Piece, Scan, Topic, look_up, positions_at
 from blumfeld.client.errors import no_such_partition
 from blumfeld.client.record_json import text
+from blumfeld.concurrency.time_slicing import yield_to_loop
 from blumfeld.console import texts
 from blumfeld.console.contents import VIEWS, Opened, Seen, seen, written
 from blumfeld.console.internal_records import TOPICS, opened
@@ -312,7 +313,7 @@ async def result_of(visit: Visit, search: Search) -> Result:
     rows = []
     for kept in piece.found:
         rows.append(kept.row(decoder, search.view))
-        await asyncio.sleep(0)  # some take a while: others have their turn
+        await yield_to_loop()  # some take a while: others have their turn
     left = sum(_left(at, topic.extents.get(each), search.is_backward) for each, at in piece.positions.items())
     read, found = search.read + piece.passed, search.found + len(rows)
     on = token_of(piece.positions)

@@ -14,11 +14,11 @@ written in pieces, between which others go on.
 
 from __future__ import annotations
 
-import asyncio
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from blumfeld.cluster.controller.decision import Decision
+from blumfeld.concurrency.time_slicing import yield_to_loop
 from blumfeld.control.node import Refused
 from blumfeld.control.state import (
     clear,
@@ -133,11 +133,11 @@ async def lay(node: Node, *, name: str, offset: int) -> None:
             result = log.append_as_follower(piece)
             if result.error is not ErrorCode.NONE:
                 raise Refused(f"{topic.name}-{index} cannot be written: {result.message or result.error.name}")
-            await asyncio.sleep(0)
+            await yield_to_loop()
         log.update_high_watermark(found.high_watermark)
         for producer_id in [p for p in log.producers.by_id if log.producers.by_id[p].txn_first_offset < 0]:
             del log.producers.by_id[producer_id]  # it may have gone on since, and goes on from there
-        await asyncio.sleep(0)
+        await yield_to_loop()
 
 
 def publish(node: Node, *, name: str) -> int | None:

@@ -9,6 +9,7 @@ import asyncio
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, TypeAlias
 
+from blumfeld.concurrency import budgets
 from blumfeld.concurrency.time_slicing import unhurried
 from blumfeld.coordinator.broker_pool import OtherBrokers
 from blumfeld.protocol.errors import ProtocolError
@@ -26,8 +27,6 @@ _Place: TypeAlias = tuple[bytes, int]
 LATEST: Final = -1
 EARLIEST: Final = -2
 CONSUMER: Final = -1
-AT_ONCE: Final = 200
-"""Partitions that are looked up without a pause, and asked for together."""
 
 
 class PartitionEnds:
@@ -51,7 +50,7 @@ class PartitionEnds:
     ) -> dict[_Place, int]:
         found: dict[_Place, int] = {}
         elsewhere: dict[int, list[_Place]] = {}
-        async for place in unhurried(places, AT_ONCE):
+        async for place in unhurried(places, budgets.END_OFFSET_PARTITIONS):
             partition = self._replicas.find(*place)
             registration = self._replicas.image.topics.partition(*place)
             if partition is not None and partition.is_leader:
@@ -72,8 +71,10 @@ class PartitionEnds:
         """Add to `found` what a broker leads, some partitions after the other, until it does not answer."""
         try:
             async with asyncio.timeout(timeout_ms / 1000):
-                for first in range(0, len(places), AT_ONCE):
-                    await self._ask_some(broker, places[first : first + AT_ONCE], what, timeout_ms, found)
+                for first in range(0, len(places), budgets.END_OFFSET_PARTITIONS):
+                    await self._ask_some(
+                        broker, places[first : first + budgets.END_OFFSET_PARTITIONS], what, timeout_ms, found
+                    )
         except (LinkError, ProtocolError, TimeoutError):
             return
 

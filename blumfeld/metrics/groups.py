@@ -14,6 +14,8 @@ from blumfeld.broker.api_table import SERVED
 from blumfeld.broker.context import Context
 from blumfeld.broker.dispatch import Peer
 from blumfeld.broker.metadata.response_cache import awaited
+from blumfeld.concurrency import budgets
+from blumfeld.concurrency.time_slicing import yield_to_loop
 from blumfeld.coordinator.broker_pool import OtherBrokers
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.frame import EncodedResponse
@@ -35,7 +37,6 @@ if TYPE_CHECKING:
 
 PATIENCE_S: Final = 2.0
 """What a broker has not told by then is left out: Prometheus waits for ten seconds in all."""
-AT_ONCE: Final = 20
 SHARE: Final = "share"
 _THIS_HOST: Final = "127.0.0.1"
 
@@ -151,11 +152,13 @@ class Groups:
         header = RequestHeader(request_api_key=key, request_api_version=version, correlation_id=0, client_id="metrics")
         context = Context(header, Peer(0, "", _THIS_HOST, _THIS_HOST, 0))
         answer = await awaited(handler(broker, context, request))
-        await asyncio.sleep(0)
+        await yield_to_loop()
         if isinstance(answer, EncodedResponse):
             return response_class(answer.KEY).decode(b"".join(answer.encode_parts(version)), version)
         return answer
 
 
 def _in_parts(group_ids: list[str]) -> Iterator[list[str]]:
-    return (group_ids[first : first + AT_ONCE] for first in range(0, len(group_ids), AT_ONCE))
+    return (
+        group_ids[first : first + budgets.METRICS_GROUPS] for first in range(0, len(group_ids), budgets.METRICS_GROUPS)
+    )

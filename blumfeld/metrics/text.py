@@ -6,19 +6,17 @@ is one formatted string this way, and they are made a few at a time.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable
 from typing import Final
 
-from blumfeld.concurrency.time_slicing import TURN_S
+from blumfeld.concurrency import budgets
+from blumfeld.concurrency.time_slicing import TimeSlice
 
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 GAUGE: Final = "gauge"
 COUNTER: Final = "counter"
 UNTYPED: Final = "untyped"
 """Of a count whose name some readers would change, as a counter's has to end with `_total`."""
-_AT_ONCE: Final = 50
-"""Texts between two looks at the clock; an empty one has taken longer than most."""
 _ESCAPES: Final = str.maketrans({"\\": "\\\\", '"': '\\"', "\n": "\\n"})
 
 
@@ -40,12 +38,11 @@ def labelled(**labels: object) -> str:
 async def in_turns(texts: Iterable[str], monotonic: Callable[[], float]) -> AsyncIterator[bytes]:
     """The texts, as many together as are made in a turn; then others have theirs."""
     together: list[str] = []
-    ends = monotonic() + TURN_S
+    time_slice = TimeSlice(monotonic)
     for number, text in enumerate(texts):
         together.append(text)
-        if (not text or number % _AT_ONCE == 0) and monotonic() >= ends:
+        if (not text or number % budgets.METRICS_LINES == 0) and time_slice.is_over:
             yield "".join(together).encode(errors="replace")
             together = []
-            await asyncio.sleep(0)
-            ends = monotonic() + TURN_S
+            await time_slice.yield_to_loop()
     yield "".join(together).encode(errors="replace")

@@ -19,6 +19,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING, TypeAlias
 
+from blumfeld.concurrency import budgets
 from blumfeld.env.threads import RealThreads
 from blumfeld.protocol.primitives import uuid_to_text
 from blumfeld.storage.cleaner.log_cleaner import LogCleaner
@@ -61,9 +62,6 @@ Checkpoints: TypeAlias = Iterable[tuple[str, dict[TopicPartition, int]]]
 
 _THREADS = 4
 _INDEX_BYTES = 64 << 20
-_RETENTION_S = 0.001
-"""For so long retention works before others have the loop."""
-_CHECKPOINTED_LOGS_AT_ONCE = 500
 _RESERVED_IDS = 100  # directory ids below it mean "unassigned", "lost" … (KIP-858)
 _MOST_PREFERRED = 10_000
 _VERIFIED_BYTES = 32 << 20
@@ -689,7 +687,7 @@ class LogManager:
         seen: dict[str, dict[TopicPartition, int]] = {}
 
         def go_on() -> None:
-            at_once = len(logs) if self.wake is None else _CHECKPOINTED_LOGS_AT_ONCE
+            at_once = len(logs) if self.wake is None else budgets.CHECKPOINT_LOGS
             for name, offsets in look(logs[-at_once:]):
                 seen.setdefault(name, {}).update(offsets)
             del logs[-at_once:]
@@ -702,7 +700,7 @@ class LogManager:
 
     def _write(self, directory: DataDirectory, checkpoints: Checkpoints, as_of: int) -> None:
         for name, offsets in checkpoints:
-            if len(offsets) > _CHECKPOINTED_LOGS_AT_ONCE or directory.written[name] != offsets:  # the thread looks, too
+            if len(offsets) > budgets.CHECKPOINT_LOGS or directory.written[name] != offsets:  # the thread looks, too
                 self._executor.submit(_write_checkpoint, directory, name, offsets, as_of)
 
     def _clean(self, now_ms: int) -> None:
@@ -739,7 +737,7 @@ class LogManager:
 
     def _retain(self) -> None:
         """Apply retention to some logs, and delete some of the files that it took away; the rest soon."""
-        now_ms, ends = self._clock.time_ms(), self._clock.monotonic() + _RETENTION_S
+        now_ms, ends = self._clock.time_ms(), self._clock.monotonic() + budgets.DEFAULT_SLICE_S
         has_more = self._apply_retention(now_ms, ends) or self._remove(ends)
         if has_more and self.wake is not None:
             self.wake(lambda: None if self.wake is None else self._retain())

@@ -13,8 +13,9 @@ import pytest
 from blumfeld.broker.api.fetch import fetch
 from blumfeld.broker.api.produce import produce
 from blumfeld.broker.context import InTurn
-from blumfeld.broker.produce.sliced_produce import AT_ONCE, produce_in_parts
-from blumfeld.concurrency.time_slicing import TURN_S, Pace
+from blumfeld.broker.produce.sliced_produce import produce_in_parts
+from blumfeld.concurrency import budgets
+from blumfeld.concurrency.time_slicing import Pace
 from blumfeld.env.clock import ManualClock
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
 from blumfeld.protocol.keys import ApiKey
@@ -53,7 +54,7 @@ def world() -> World:
     looks = ManualClock()
 
     def look() -> float:
-        looks.advance(TURN_S)
+        looks.advance(budgets.DEFAULT_SLICE_S)
         return looks.monotonic()
 
     for member in world.members.values():
@@ -258,7 +259,7 @@ async def test_all_replicas_of_all_partitions_are_waited_for(world: World) -> No
     request.topic_data[0].name = "copied"
     waiting = asyncio.ensure_future(ask_to_produce(world, request).answer)
     async with asyncio.timeout(PATIENCE_S):
-        while len(purgatory) < PARTITIONS // AT_ONCE:
+        while len(purgatory) < PARTITIONS // budgets.PRODUCE_PARTITIONS:
             await asyncio.sleep(0)
     assert not waiting.done()
     world.clock.advance(2)

@@ -7,7 +7,8 @@ from collections.abc import Generator, Iterator
 
 import pytest
 
-from blumfeld.concurrency.time_slicing import TURN_S, Pace
+from blumfeld.concurrency import budgets
+from blumfeld.concurrency.time_slicing import Pace
 from blumfeld.env.clock import ManualClock
 
 
@@ -37,7 +38,7 @@ async def test_short_work_is_done_when_the_call_returns() -> None:
 
 async def test_of_long_work_the_rest_comes_in_turns_and_what_follows_waits_for_it() -> None:
     office = Office()
-    office.pace.do(office.work("long", 3, TURN_S * 2))
+    office.pace.do(office.work("long", 3, budgets.DEFAULT_SLICE_S * 2))
     office.pace.do(office.work("short", 1))
     assert office.done == ["long0"]
     meanwhile: list[int] = []
@@ -62,7 +63,7 @@ async def test_who_fails_holds_nobody_up() -> None:
 
 async def test_after_the_end_no_step_is_taken() -> None:
     office = Office()
-    office.pace.do(office.work("long", 3, TURN_S * 2))
+    office.pace.do(office.work("long", 3, budgets.DEFAULT_SLICE_S * 2))
     await office.pace.stop()
     await asyncio.sleep(0.01)
     office.pace.do(office.work("late", 1))
@@ -77,7 +78,7 @@ async def test_who_waits_for_a_result_is_given_it_at_once_or_in_turns_and_no_mor
         return name
 
     assert office.pace.result_of(counting("short", 3, 0.0)) == "short"
-    long, given_up = [office.pace.result_of(counting(name, 4, TURN_S)) for name in ("long", "gone")]
+    long, given_up = [office.pace.result_of(counting(name, 4, budgets.DEFAULT_SLICE_S)) for name in ("long", "gone")]
     assert office.pace.result_of(counting("late", 1, 0.0)) == "late"
     assert isinstance(long, asyncio.Future)
     assert isinstance(given_up, asyncio.Future)
@@ -92,7 +93,7 @@ async def test_who_waits_for_a_result_is_told_of_the_failure() -> None:
     office = Office()
 
     def failing() -> Generator[None, None, None]:
-        yield from office.work("long", 2, TURN_S)
+        yield from office.work("long", 2, budgets.DEFAULT_SLICE_S)
         raise ZeroDivisionError
 
     waiting = office.pace.result_of(failing())
@@ -105,10 +106,10 @@ async def test_who_waits_for_work_in_its_order_is_told_when_it_is_done_or_has_fa
     office = Office()
 
     def counting(name: str, steps: int) -> Generator[None, None, str]:
-        yield from office.work(name, steps, TURN_S)
+        yield from office.work(name, steps, budgets.DEFAULT_SLICE_S)
         return name if steps else str(1 // steps)
 
-    office.pace.do(office.work("first", 3, TURN_S))
+    office.pace.do(office.work("first", 3, budgets.DEFAULT_SLICE_S))
     assert await office.pace.done(counting("next", 2)) == "next"
     assert office.done == ["first0", "first1", "first2", "next0", "next1"]
     with pytest.raises(ZeroDivisionError):

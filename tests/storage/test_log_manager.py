@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from blumfeld.concurrency import budgets
 from blumfeld.config.sources import Config, Layer
 from blumfeld.env.clock import ManualClock
 from blumfeld.env.disk import Disk
@@ -19,7 +20,6 @@ from blumfeld.env.faulty_disk import FaultyDisk
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.storage.directories.data_directory import DataDirectory
 from blumfeld.storage.errors import CorruptLog, StorageError
-from blumfeld.storage.log.retention import AT_ONCE
 from blumfeld.storage.log.unified_log import Log
 from blumfeld.storage.log_manager import LogManager
 from tests.storage.builders import batch, keeps_deleted_files
@@ -488,7 +488,7 @@ def test_many_segments_go_in_several_steps(office: Office) -> None:
         counts.append(len(log.segments))
         woken.pop(0)()
     assert len(log.segments) == 1
-    assert max(before - after for before, after in pairwise(counts)) <= AT_ONCE
+    assert max(before - after for before, after in pairwise(counts)) <= budgets.RETENTION_SEGMENTS
 
 
 def test_producers_expire_in_their_turn(office: Office) -> None:

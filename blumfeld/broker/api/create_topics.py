@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 from blumfeld.broker.forwarding import allowed_ms, forward
 from blumfeld.broker.metadata.auto_topic_creation import have_leaders
 from blumfeld.broker.metadata.published_image import wait_for_metadata
+from blumfeld.concurrency import budgets
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.frame import EncodedResponse
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
@@ -21,8 +22,6 @@ if TYPE_CHECKING:
 
 LONGEST_WAIT_MS: Final = 5_000
 FEW: Final = 50
-PARTITIONS_AT_ONCE: Final = 100
-"""A controller decides about all that one request names without serving anybody else."""
 
 
 async def create_topics(
@@ -54,7 +53,7 @@ def _parts(request: CreateTopicsRequest, default_partitions: int) -> Iterator[Cr
             wanted = len(topic.assignments) or (
                 topic.num_partitions if topic.num_partitions > 0 else default_partitions
             )
-            if partitions and partitions + wanted > PARTITIONS_AT_ONCE:
+            if partitions and partitions + wanted > budgets.CREATE_TOPICS_PARTITIONS:
                 yield _part(request, topics[first:position])
                 first, partitions = position, 0
             partitions += wanted

@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from blumfeld.cluster.metadata.features import SHARE_VERSION
+from blumfeld.concurrency import budgets
 from blumfeld.concurrency.time_slicing import unhurried
 from blumfeld.coordinator.share.state import ShareKey
 from blumfeld.protocol.errors import ErrorCode
@@ -30,8 +31,6 @@ _Partition: TypeAlias = DescribeShareGroupOffsetsResponse.Group.Topic.Partition
 NOWHERE: Final = -1
 UNKNOWN: Final = -1
 LAG_VERSION: Final = 1
-AT_ONCE: Final = 200
-"""Partitions that are described without a pause."""
 
 
 async def describe_share_group_offsets(
@@ -40,7 +39,7 @@ async def describe_share_group_offsets(
     """One group after the other."""
     groups = [await _describe(broker, group, with_lag=context.api_version >= LAG_VERSION) for group in request.groups]
     response = DescribeShareGroupOffsetsResponse(groups=groups)
-    if sum(len(topic.partitions) for group in groups for topic in group.topics) > AT_ONCE:
+    if sum(len(topic.partitions) for group in groups for topic in group.topics) > budgets.SHARE_DESCRIBE_PARTITIONS:
         return await broker.answers.encode(response, context.api_version)
     return response
 
@@ -74,7 +73,7 @@ async def _describe(broker: Broker, asked: DescribeShareGroupOffsetsRequest.Grou
     ends = await broker.shares.ends.of([(key.topic_id, key.partition) for key in begun]) if with_lag and begun else {}
     for name, topic_id, indexes in wanted:
         parts: list[_Partition] = []
-        async for index in unhurried(indexes, AT_ONCE):
+        async for index in unhurried(indexes, budgets.SHARE_DESCRIBE_PARTITIONS):
             key = ShareKey(asked.group_id, topic_id, index)
             part = _described(summaries[key], ends.get((topic_id, index)))
             delivering = broker.shares.delivering(key)

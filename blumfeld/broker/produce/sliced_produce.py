@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 from blumfeld.broker.context import InTurn
 from blumfeld.broker.metadata.response_cache import awaited
+from blumfeld.concurrency import budgets
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.messages.produce import ProduceRequest, ProduceResponse
 
@@ -25,8 +26,6 @@ Reply: TypeAlias = ProduceResponse | Awaitable[ProduceResponse | None] | None
 
 AS_ONE: Final = 30
 """A request about so many partitions, or fewer, is appended at once; some 15 µs for each."""
-AT_ONCE: Final = 10
-"""Partitions of a larger one that are appended between two looks at the clock: 0.2 ms each, if they have no files."""
 BYTES_AS_ONE: Final = 16 << 10
 """So many bytes take as long as one more partition."""
 
@@ -78,7 +77,7 @@ def _parts(topics: Sequence[ProduceRequest.Topic]) -> Iterator[list[ProduceReque
     for topic in topics:
         first = 0
         for number, data in enumerate(topic.partition_data):
-            if cost >= AT_ONCE:
+            if cost >= budgets.PRODUCE_PARTITIONS:
                 if number > first:
                     together.append(_piece(topic, first, number))
                 yield together

@@ -11,6 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from blumfeld.client.errors import ClientError, CorruptRecords, check, no_such_partition
+from blumfeld.concurrency.time_slicing import yield_to_loop
 from blumfeld.protocol.batch import CorruptBatch, RecordBatch, iterate_batches
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.fetch import FetchRequest
@@ -130,7 +131,7 @@ class Consumer:
                 for partition, offset in next_positions.items():
                     positions[partition] = offset if stop_at is None else min(offset, stop_at[partition])
             if not progressed and stop_at is None:
-                await asyncio.sleep(0)
+                await yield_to_loop()
 
     async def _fetch_from_leaders(
         self, topic: str, wanted: Sequence[int], positions: Mapping[int, int]

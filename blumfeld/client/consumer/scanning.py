@@ -25,6 +25,8 @@ from typing import TYPE_CHECKING, Final, Generic, NamedTuple, TypeVar
 from blumfeld.client.admin.bulk_queries import offsets
 from blumfeld.client.consumer.consumer import EARLIEST, LATEST, Answer, Consumed, Consumer
 from blumfeld.client.errors import ClientError, check
+from blumfeld.concurrency import budgets
+from blumfeld.concurrency.time_slicing import TimeSlice
 from blumfeld.protocol.batch import RecordBatch, iterate_batches
 from blumfeld.protocol.compression import decompress
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
@@ -44,9 +46,6 @@ UNPACKED_BYTES: Final = 32 << 20
 """A compressed batch that unpacks to more is not opened."""
 LONGEST_REST_S: Final = 0.005
 """Of a broker between two large answers."""
-TURN_S: Final = 0.004
-TURN_RECORDS: Final = 32
-"""After so many the clock is looked at."""
 EMPTY_ANSWERS: Final = 3
 EMPTY_PAUSE_S: Final = 0.05
 HELD_BACK: Final = 20
@@ -202,7 +201,7 @@ class Scan(Generic[T]):
         self._rest_ends: dict[int, float] = {}
         """When a broker may be asked again: it has as much time for others as for us."""
         self._damage: list[str] = []
-        self._turn_ends = 0.0
+        self._time_slice = TimeSlice(self._clock.monotonic, budgets.SCAN_SLICE_S)
 
     async def __aenter__(self) -> Scan[T]:
         return self
@@ -322,7 +321,7 @@ class Scan(Generic[T]):
         if answer.code == ErrorCode.OFFSET_OUT_OF_RANGE:  # the log begins later by now, or ends earlier
             return _Read(min(answer.log_start, end) if answer.log_start > at else end)
         read = _Read(end if not answer.batches else at)
-        self._turn_ends = self._clock.monotonic() + TURN_S
+        self._time_slice.restart()
         for batch in iterate_batches(answer.batches, torn_tail=True):
             if read.first is None:
                 read.first = batch.base_offset
@@ -347,19 +346,15 @@ class Scan(Generic[T]):
     async def _open(self, batch: RecordBatch, wanted: range, read: _Read) -> None:
         """Take what is looked for of a batch. Raises ProtocolError."""
         largest = max(UNPACKED_BYTES, batch.length)
-        if self._clock.monotonic() > self._turn_ends:
-            await self._give_way()
+        if self._time_slice.is_over:
+            await self._time_slice.yield_to_loop()
         if self._may_match is not None and not self._may_match(bytes(decompress(batch.codec, batch.payload, largest))):
             return
         for number, record in enumerate(read_records(batch, largest)):
             if record.offset in wanted and (self._is_wanted is None or self._is_wanted(record)):
                 read.found.append(record)
-            if number % TURN_RECORDS == 0 and self._clock.monotonic() > self._turn_ends:
-                await self._give_way()
-
-    async def _give_way(self) -> None:
-        await asyncio.sleep(0)
-        self._turn_ends = self._clock.monotonic() + TURN_S
+            if number % budgets.SCAN_RECORDS == 0 and self._time_slice.is_over:
+                await self._time_slice.yield_to_loop()
 
     async def _fetch(self, strand: _Strand[T], at: int, size: int) -> Answer:
         """What the leader has from an offset on: nothing, if it says so several times."""

@@ -20,6 +20,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.cluster.replica.isr import Answered, IsrProposal
+from blumfeld.concurrency import budgets
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_partition import AlterPartitionRequest, AlterPartitionResponse
 
@@ -32,7 +33,6 @@ if TYPE_CHECKING:
 _log = logging.getLogger("blumfeld.cluster.isr_changes")
 
 RETRY_S: Final = 0.05
-AT_ONCE: Final = 200
 REQUEST_TIMEOUT_MS: Final = 10_000.0
 
 _Asked = AlterPartitionRequest.Topic.Partition
@@ -59,7 +59,7 @@ class IsrQueue:
         topics: dict[bytes, list[_Asked]] = {}
         members: dict[tuple[int, int], _Asked.BrokerState] = {}
         while self._waiting and not topics:
-            for partition in list(islice(self._waiting, AT_ONCE)):
+            for partition in list(islice(self._waiting, budgets.ALTER_PARTITION_CHANGES)):
                 proposal = self._waiting.pop(partition)
                 if partition.isr.is_current(proposal):
                     self._in_flight[partition.topic_id, partition.index] = proposal

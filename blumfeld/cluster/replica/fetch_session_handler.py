@@ -15,6 +15,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from blumfeld.concurrency import budgets
 from blumfeld.protocol.messages.fetch import FetchRequest
 
 if TYPE_CHECKING:
@@ -25,7 +26,6 @@ if TYPE_CHECKING:
 NO_SESSION: Final = 0
 FIRST_EPOCH: Final = 0
 LAST_EPOCH: Final = 0x7FFFFFFF
-ADDED_AT_ONCE: Final = 500
 NOWHERE: Final = -1
 """An offset that no log ends at."""
 
@@ -122,7 +122,7 @@ class FetchSession:
         epoch = self._epoch
         topics: dict[bytes, list[_Asked]] = {}
         changed, self._changed = self._changed, {}
-        room = len(changed) if self._must_say_all else ADDED_AT_ONCE
+        room = len(changed) if self._must_say_all else budgets.FOLLOWER_NEW_PARTITIONS
         self.names_newcomers = False
         for partition in changed:
             known = self._told[partition]

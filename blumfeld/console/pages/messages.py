@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator
 from http import HTTPStatus
 from shlex import join
@@ -10,6 +9,7 @@ from shlex import join
 from starlette.responses import Response, StreamingResponse
 
 from blumfeld.client.consumer.scanning import Scan, Topic, look_up
+from blumfeld.concurrency.time_slicing import yield_to_loop
 from blumfeld.console.contents import VIEWS
 from blumfeld.console.exports import FORMATS, Format
 from blumfeld.console.failures import explained
@@ -142,5 +142,5 @@ async def _lines(visit: Visit, search: Search, topic: Topic, low: dict[int, int]
                         if size > SENT_BYTES:
                             yield b"".join(waiting)
                             waiting, size = [], 0
-                            await asyncio.sleep(0)  # sending does not always let others have their turn
+                            await yield_to_loop()  # sending does not always let others have their turn
     yield b"".join(waiting)

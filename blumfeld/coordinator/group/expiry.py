@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from blumfeld.concurrency import budgets
 from blumfeld.coordinator.group import records
 from blumfeld.coordinator.group.classic import ClassicGroup
 from blumfeld.coordinator.group.state import GroupState
@@ -26,8 +27,6 @@ if TYPE_CHECKING:
     from blumfeld.coordinator.runtime.decision import Timers
 
 SWEEP_KEY = ("sweep",)
-TOMBSTONES_PER_TURN = 1_000
-LOOKS_PER_TURN = 10_000
 NEXT_TURN_MS = 10
 
 
@@ -60,7 +59,7 @@ class Expiry:
         self.start()
         to_write: list[LogRecord] = []
         looks = 0
-        while to_do and len(to_write) < TOMBSTONES_PER_TURN and looks < LOOKS_PER_TURN:
+        while to_do and len(to_write) < budgets.EXPIRY_TOMBSTONES and looks < budgets.EXPIRY_CHECKS:
             group = self._modern.get(to_do[-1]) or self._groups.get(to_do[-1])
             if group is None:
                 to_do.pop()
@@ -110,7 +109,7 @@ class Expiry:
                 is_left = True
                 continue
             for partition in self._expired(group, topic, offsets, now_ms):
-                if len(to_write) >= TOMBSTONES_PER_TURN:
+                if len(to_write) >= budgets.EXPIRY_TOMBSTONES:
                     return False
                 if partition < 0:
                     is_left = True

@@ -17,6 +17,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from copy import copy
 from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
 
+from blumfeld.concurrency import budgets
 from blumfeld.concurrency.time_slicing import unhurried
 from blumfeld.coordinator.group.modern.refusing import Refused
 from blumfeld.coordinator.group.share import states as state_changes
@@ -50,8 +51,6 @@ R = TypeVar("R")
 Reply: TypeAlias = R | Awaitable[R]
 _Altered: TypeAlias = AlterShareGroupOffsetsResponse.Topic.Partition
 
-AT_ONCE: Final = 500
-"""Partitions that are looked at without a pause."""
 JOIN_PATIENCE_S: Final = 1.0
 
 
@@ -126,7 +125,9 @@ class ShareGroupCoordinator:
     async def _begin(self, group_id: str, epoch: int, states: States) -> None:
         starts = dict.fromkeys(_keys(group_id, state_changes.never_begun(states).items()), -1)
         failed: dict[bytes, set[int]] = {}
-        async for key, answer in unhurried((await self._states.initialize(starts, epoch)).items(), AT_ONCE):
+        async for key, answer in unhurried(
+            (await self._states.initialize(starts, epoch)).items(), budgets.SHARE_INITIALIZE_PARTITIONS
+        ):
             if answer.error_code:
                 _log.warning("group %s has no state of %s yet: %s", group_id, key.text, answer.error_message)
                 failed.setdefault(key.topic_id, set()).add(key.partition)

@@ -21,6 +21,8 @@ import logging
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Generic, TypeVar
 
+from blumfeld.concurrency import budgets
+from blumfeld.concurrency.time_slicing import TimeSlice
 from blumfeld.coordinator.runtime.deadlines import DeadlineQueue
 from blumfeld.coordinator.runtime.decision import Decision, Machine, Timers
 from blumfeld.coordinator.runtime.shard import RequestTicket, Shard, ShardTimers, State
@@ -41,9 +43,6 @@ R = TypeVar("R")
 T = TypeVar("T")
 M = TypeVar("M", bound=Machine)
 
-_SLICE_SECONDS = 0.003
-_RECORDS_PER_LOOK = 64
-_DEADLINES_PER_TURN = 500
 _STALL_MS = 500
 _GRACE_MS = 100
 _MOMENT_MS = 500
@@ -278,8 +277,7 @@ class CoordinatorRuntime(Generic[M]):
             offset = await self._replay(shard, records, offset)
 
     async def _replay(self, shard: Shard[M], records: Buffer, offset: int) -> int:
-        machine, clock = shard.machine, self._clock
-        turn_ends = clock.monotonic() + _SLICE_SECONDS
+        machine, time_slice = shard.machine, TimeSlice(self._clock.monotonic, budgets.COORDINATOR_LOAD_SLICE_S)
         for batch in iterate_batches(records):
             if batch.is_control:
                 kind = control_type(batch)
@@ -292,9 +290,8 @@ class CoordinatorRuntime(Generic[M]):
                         decoded = machine.decode(bytes(record.key), record.value)
                         if decoded is not None:
                             machine.replay(decoded, record.offset, producer_id)
-                    if count % _RECORDS_PER_LOOK == 0 and clock.monotonic() >= turn_ends:
-                        await asyncio.sleep(0)
-                        turn_ends = clock.monotonic() + _SLICE_SECONDS
+                    if count % budgets.COORDINATOR_LOAD_RECORDS == 0 and time_slice.is_over:
+                        await time_slice.yield_to_loop()
             offset = batch.next_offset
         return offset
 
@@ -304,7 +301,7 @@ class CoordinatorRuntime(Generic[M]):
         """Let happen what is due by the clock: the timer calls this, and tests that move a clock by hand."""
         now = self._now() if now is None else now
         try:
-            for _ in range(_DEADLINES_PER_TURN):
+            for _ in range(budgets.COORDINATOR_TIMEOUTS):
                 entry = self._deadlines.pop(now)
                 if entry is None:
                     break

@@ -16,10 +16,10 @@ from __future__ import annotations
 import heapq
 from collections.abc import Hashable
 
+from blumfeld.concurrency import budgets
+
 NEVER = -1
 _FEW = 64
-_AT_ONCE = 1_000
-"""How many earlier entries are put back in one piece."""
 
 
 class Deadline:
@@ -83,7 +83,7 @@ class DeadlineQueue:
         if not self._deadlines:
             self._heap.clear()
             return None
-        for _ in range(_AT_ONCE):
+        for _ in range(budgets.DEADLINE_HEAP_ENTRIES):
             queued_ms, _, deadline = self._heap[0]
             if queued_ms == deadline.queued_ms == deadline.due_ms:
                 break

@@ -17,6 +17,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
+from blumfeld.concurrency import budgets
 from blumfeld.coordinator.runtime.decision import NOTHING, Answer, Decision, LogRecord, Ticket, Timers
 from blumfeld.coordinator.share import records
 from blumfeld.coordinator.share.batches import NO_OFFSET, StateBatch, overlay
@@ -59,7 +60,6 @@ _NOTHING_ELSE: dict[type, dict[str, Any]] = {
 PRUNE_KEY = ("prune",)
 SNAPSHOT_KEY = ("snapshot",)
 NO_EPOCH = -1
-RECORDS_PER_TURN = 1_000
 NEXT_TURN_MS = 10
 
 
@@ -238,9 +238,9 @@ class ShareMachine:
                 if state.written_ms <= oldest_ms:
                     renewed = state._replace(snapshot_epoch=state.snapshot_epoch + 1, written_ms=now_ms)
                     old.append(records.snapshot(key, renewed))
-                    if len(old) == RECORDS_PER_TURN:
+                    if len(old) == budgets.SHARE_SNAPSHOTS:
                         break
-        is_all = len(old) < RECORDS_PER_TURN
+        is_all = len(old) < budgets.SHARE_SNAPSHOTS
         self._timers.schedule(SNAPSHOT_KEY, self._config.snapshot_interval_ms if is_all else NEXT_TURN_MS)
         return Decision(old, atomic=False)
 

@@ -13,6 +13,7 @@ import logging
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple, TypeAlias, TypeVar, cast
 
+from blumfeld.concurrency import budgets
 from blumfeld.concurrency.backoff import Backoff
 from blumfeld.concurrency.time_slicing import unhurried
 from blumfeld.coordinator.broker_pool import OtherBrokers
@@ -39,9 +40,6 @@ R = TypeVar("R", Written, Read, Summary, Initialized, Deleted)
 Reply: TypeAlias = R | asyncio.Future[R]
 
 PATIENCE_S: Final = 15.0
-ASKED_AT_ONCE: Final = 20
-"""Partitions about which the coordinator here is asked without a pause."""
-LOOKED_UP_AT_ONCE: Final = 200
 FIRST_PAUSE_S: Final = 0.02
 LONGEST_PAUSE_S: Final = 1.0
 CREATION_WAIT_MS: Final = 5_000
@@ -182,7 +180,7 @@ class ShareStates:
     async def _ask_once(self, question: _Question[R], parts: Mapping[ShareKey, Any]) -> list[Any]:
         """One piece of work for each broker that has some of the states."""
         by_broker: dict[int, dict[ShareKey, Any]] = {}
-        async for key, part in unhurried(parts.items(), LOOKED_UP_AT_ONCE):
+        async for key, part in unhurried(parts.items(), budgets.SHARE_STATE_LOOKUPS):
             by_broker.setdefault(self._leader_of(key), {})[key] = part
         me = self._replicas.membership.node_id
         return [
@@ -192,7 +190,7 @@ class ShareStates:
 
     async def _ask_here(self, question: _Question[R], parts: Mapping[ShareKey, Any]) -> dict[ShareKey, R]:
         replies = {}
-        async for key, part in unhurried(parts.items(), ASKED_AT_ONCE):
+        async for key, part in unhurried(parts.items(), budgets.SHARE_STATE_CALLS):
             replies[key] = question.ask_here(self._coordinator, key, part)
         return {key: await reply if isinstance(reply, asyncio.Future) else reply for key, reply in replies.items()}
 

@@ -18,6 +18,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
+from blumfeld.concurrency import budgets
 from blumfeld.coordinator.runtime.decision import NOTHING, Answer, Decision, LogRecord, Ticket, Timers
 from blumfeld.coordinator.txn import records
 from blumfeld.coordinator.txn.config import UNLIMITED_TIMEOUT_MS
@@ -46,8 +47,6 @@ EXPIRE_KEY = ("expire",)
 COMPLETE = "complete"
 
 COMPLETION_RETRY_MS = 100
-TOMBSTONES_PER_TURN = 1_000
-LOOKS_PER_TURN = 10_000
 NEXT_TURN_MS = 10
 
 
@@ -374,12 +373,12 @@ class TransactionMachine:
         self._timers.schedule(EXPIRE_KEY, self._config.expiration_interval_ms)
         oldest_ms = now_ms - self._config.id_expiration_ms
         tombstones: list[LogRecord] = []
-        for _ in range(min(len(to_look_at), LOOKS_PER_TURN)):
+        for _ in range(min(len(to_look_at), budgets.EXPIRY_CHECKS)):
             transactional_id = to_look_at.pop()
             found = self.transactions.get(transactional_id)
             if found is not None and _is_at_rest(found) and found.updated_ms <= oldest_ms:
                 tombstones.append(records.tombstone(transactional_id))
-                if len(tombstones) == TOMBSTONES_PER_TURN:
+                if len(tombstones) == budgets.EXPIRY_TOMBSTONES:
                     break
 
         def go_on() -> Decision:

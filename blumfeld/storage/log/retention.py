@@ -11,15 +11,13 @@ loses only what lies below its start.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
+
+from blumfeld.concurrency import budgets
 
 if TYPE_CHECKING:
     from blumfeld.storage.log.unified_log import Log
     from blumfeld.storage.segment.log_segment import Segment
-
-
-AT_ONCE: Final = 5
-"""Segments that are deleted in one go: their files are renamed, which takes 0.2 ms for each."""
 
 
 def apply(log: Log, now_ms: int) -> int:
@@ -46,7 +44,7 @@ def remove(log: Log) -> int:
     if not pending(log):
         return 0
     start = min(log.log_start_offset, log.home.durable_start(log))
-    last = log.segments[min(AT_ONCE, len(log.segments) - 1)].base_offset
+    last = log.segments[min(budgets.RETENTION_SEGMENTS, len(log.segments) - 1)].base_offset
     return log.delete_old_segments(
         lambda _, following: following is not None and following.base_offset <= min(start, last), "retention"
     )

@@ -9,12 +9,13 @@ import pytest
 
 from blumfeld.broker.api.alter_partition_reassignments import alter_partition_reassignments
 from blumfeld.broker.api.create_partitions import create_partitions
-from blumfeld.broker.api.create_topics import PARTITIONS_AT_ONCE, create_topics
+from blumfeld.broker.api.create_topics import create_topics
 from blumfeld.broker.api.delete_topics import delete_topics
 from blumfeld.broker.api.elect_leaders import elect_leaders
 from blumfeld.broker.api.list_partition_reassignments import list_partition_reassignments
 from blumfeld.broker.api.unregister_broker import unregister_broker
 from blumfeld.broker.api.update_features import update_features
+from blumfeld.concurrency import budgets
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest
 from blumfeld.protocol.messages.create_partitions import CreatePartitionsRequest
@@ -55,7 +56,7 @@ async def test_a_new_topic_can_be_used_when_the_answer_is_there(admin: Admin) ->
 
 async def test_many_topics_are_made_some_at_a_time_and_answered_together(admin: Admin) -> None:
     names = [f"topic-{n}" for n in range(7)]
-    request = CreateTopicsRequest(topics=[new_topic(name, PARTITIONS_AT_ONCE // 2, 1) for name in names])
+    request = CreateTopicsRequest(topics=[new_topic(name, budgets.CREATE_TOPICS_PARTITIONS // 2, 1) for name in names])
     response = await admin.ask(create_topics, request)
     assert [(t.name, t.error_code) for t in response.topics] == [(name, ErrorCode.NONE) for name in names]
     assert [len(asked.topics) for asked in admin.channel.asked] == [2, 2, 2, 1]
@@ -63,7 +64,7 @@ async def test_many_topics_are_made_some_at_a_time_and_answered_together(admin: 
 
 async def test_a_topic_named_twice_is_refused_however_far_apart(admin: Admin) -> None:
     names = ["twice", *(f"topic-{n}" for n in range(3)), "twice"]
-    request = CreateTopicsRequest(topics=[new_topic(name, PARTITIONS_AT_ONCE, 1) for name in names])
+    request = CreateTopicsRequest(topics=[new_topic(name, budgets.CREATE_TOPICS_PARTITIONS, 1) for name in names])
     response = await admin.ask(create_topics, request)
     assert {t.name for t in response.topics if t.error_code == ErrorCode.INVALID_REQUEST} == {"twice"}
 

@@ -9,6 +9,7 @@ import pytest
 
 from blumfeld.cluster.membership.controller_channel import ControllerUnavailable
 from blumfeld.cluster.replica.alter_partition_manager import IsrChanges
+from blumfeld.concurrency import budgets
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.alter_partition import AlterPartitionResponse
 from tests.cluster.world import World
@@ -64,7 +65,7 @@ async def test_proposals_of_one_moment_travel_together() -> None:
 
 
 async def test_very_many_proposals_travel_in_parts(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("blumfeld.cluster.replica.alter_partition_manager.AT_ONCE", 2)
+    monkeypatch.setattr(budgets, "ALTER_PARTITION_CHANGES", 2)
     world, channel, changes = _world_with_changes()
     world.create_topic([1, 2], partitions=5)
     for index in range(5):

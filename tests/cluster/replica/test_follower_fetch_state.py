@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from blumfeld.cluster.replica.follower_fetch_state import FetchOptions, Replication
+from blumfeld.concurrency import budgets
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.fetch import FetchResponse
 from blumfeld.storage.log.log_config import LogConfig
@@ -119,7 +120,7 @@ def test_a_session_that_the_leader_forgot_begins_anew(world: World) -> None:
 def test_very_many_partitions_are_added_to_a_session_little_by_little(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("blumfeld.cluster.replica.fetch_session_handler.ADDED_AT_ONCE", 3)
+    monkeypatch.setattr(budgets, "FOLLOWER_NEW_PARTITIONS", 3)
     world.create_topic([1, 2], partitions=8)
     asked = []
     for _ in range(4):

@@ -14,7 +14,7 @@ from blumfeld.broker.api.fetch import fetch
 from blumfeld.broker.api.list_offsets import list_offsets
 from blumfeld.cluster.replica.partition import Partition
 from blumfeld.cluster.replica.replica_fetcher import Fetchers
-from blumfeld.concurrency import time_slicing
+from blumfeld.concurrency import budgets
 from blumfeld.config.sources import Config, Layer
 from blumfeld.env.clock import SystemClock
 from blumfeld.env.entropy import SeededEntropy
@@ -156,7 +156,7 @@ async def test_what_comes_while_both_connections_are_busy_is_told_when_one_is_fr
 async def test_an_answer_about_many_partitions_leaves_others_their_turn(
     world: Replicating, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(time_slicing, "TURN_S", 0.0)
+    monkeypatch.setattr(budgets, "DEFAULT_SLICE_S", 0.0)
     loop, follower, partitions = asyncio.get_running_loop(), world[2], range(10)
     turns, settled = 0, list[int]()
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from blumfeld.concurrency import budgets
 from blumfeld.coordinator.group import expiry, records
 from blumfeld.coordinator.group.records import CommittedOffset
 from blumfeld.protocol.errors import ErrorCode
@@ -110,13 +111,13 @@ def test_an_empty_group_that_never_came_to_be_goes() -> None:
 
 def test_a_sweep_is_done_in_turns() -> None:
     world = world_with_retention()
-    count = 2 * expiry.TOMBSTONES_PER_TURN + 10
+    count = 2 * budgets.EXPIRY_TOMBSTONES + 10
     world.commit({("orders", n): n for n in range(count)})
     world.commit({T0: 1}, group_id="other")
     world.advance(RETENTION - CHECK)
     written = len(world.log)
     world.advance(CHECK)
-    assert len(world.log) - written <= expiry.TOMBSTONES_PER_TURN + 1
+    assert len(world.log) - written <= budgets.EXPIRY_TOMBSTONES + 1
     world.advance(10 * expiry.NEXT_TURN_MS)
     assert (world.state(), world.state("other")) == ("Dead", "Dead")
 

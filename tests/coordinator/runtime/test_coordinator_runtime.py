@@ -10,6 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from blumfeld.concurrency import budgets
 from blumfeld.coordinator.runtime import coordinator_runtime as runtime_module
 from blumfeld.coordinator.runtime.coordinator_runtime import CoordinatorRuntime
 from blumfeld.coordinator.runtime.decision import NOTHING, Answer, Decision, LogRecord, Ticket, Timers
@@ -449,7 +450,7 @@ async def test_an_empty_log_is_served_at_once(setup: Setup) -> None:
 
 
 async def test_a_long_log_does_not_hold_up_the_loop(setup: Setup, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(runtime_module, "_SLICE_SECONDS", 0.0)
+    monkeypatch.setattr(budgets, "COORDINATOR_LOAD_SLICE_S", 0.0)
     monkeypatch.setattr(runtime_module, "_RECORDS_PER_LOOK", 1)
     setup.lead(filled(500))
     turns = 0
@@ -711,7 +712,7 @@ async def test_a_deadline_that_fails_does_not_hold_up_the_others(setup: Setup, m
 
 
 async def test_thousands_that_are_due_do_not_hold_up_the_loop(setup: Setup, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(runtime_module, "_DEADLINES_PER_TURN", 10)
+    monkeypatch.setattr(budgets, "COORDINATOR_TIMEOUTS", 10)
     setup.lead()
     for n in range(25):
         setup.machine().timers.schedule((str(n),), 5)

@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from blumfeld.concurrency import budgets
 from blumfeld.coordinator.group.config import GroupConfig
 from blumfeld.coordinator.group.consumer.group import ConsumerGroup
-from blumfeld.coordinator.group.modern import assigning
 from blumfeld.coordinator.group.streams.group import StreamsGroup
 from blumfeld.coordinator.runtime.decision import Answer, Decision
 from blumfeld.protocol.messages.heartbeat import HeartbeatResponse
@@ -129,8 +129,8 @@ class World:
     def run(self) -> World:
         with pytest.MonkeyPatch.context() as patch:
             if self._assigns_in_slices:
-                patch.setattr(assigning, "MEMBERS_AT_ONCE", 0)
-                patch.setattr(assigning, "RECORDS_IN_A_SLICE", 1)
+                patch.setattr(budgets, "INLINE_ASSIGNMENT_MEMBERS", 0)
+                patch.setattr(budgets, "ASSIGNMENT_RECORDS", 1)
             return self._run()
 
     def _run(self) -> World:

@@ -12,6 +12,7 @@ import logging
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.cluster.controller.decision import Decision, Turn
+from blumfeld.concurrency import budgets
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.create_delegation_token import (
     CreateDelegationTokenRequest,
@@ -39,7 +40,6 @@ _log = logging.getLogger("blumfeld.cluster.controller.delegation_tokens")
 NAMES_REQUESTER: Final = 3
 """The first version of an answer that tells a token's requester from its owner."""
 NO_TIME: Final = -1
-SWEPT_AT_ONCE: Final = 1_000
 _LAST_TIME_MS: Final = 2**63 - 1
 
 
@@ -136,10 +136,10 @@ def sweep_expired_tokens(turn: Turn) -> Decision[bool]:
     """Expired tokens go; whether there are more."""
     expired = [token for token in turn.image.security.tokens.values() if _has_expired(token, turn.time_ms)]
     records: list[Record] = []
-    for token in expired[:SWEPT_AT_ONCE]:
+    for token in expired[: budgets.EXPIRED_TOKENS]:
         _log.info("delegation token %s of %s has expired", token.token_id, token.owner)
         records.append(RemoveDelegationTokenRecord(token_id=token.token_id))
-    return Decision(records, len(expired) > SWEPT_AT_ONCE, atomic=False)
+    return Decision(records, len(expired) > budgets.EXPIRED_TOKENS, atomic=False)
 
 
 def _why_not(context: ControllerContext, tokens: DelegationTokens | None) -> ErrorCode:

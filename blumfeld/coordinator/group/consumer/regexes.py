@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+from blumfeld.concurrency import budgets
 from blumfeld.coordinator.group.consumer import records
 from blumfeld.coordinator.group.consumer.group import ConsumerGroup, ResolvedRegex
 from blumfeld.coordinator.group.modern.refusing import Refused
@@ -22,8 +23,6 @@ if TYPE_CHECKING:
     from blumfeld.coordinator.group.modern.kind import Partition
     from blumfeld.coordinator.runtime.decision import LogRecord
 
-CHARACTERS_IN_A_SLICE = 4_000
-"""Topic name characters matched before other requests get a turn, over all patterns of the group."""
 REFRESH_INTERVAL_MS = 600_000
 """They are resolved that often even if no topic has come. Kafka has an option for it that it does not document."""
 
@@ -129,7 +128,7 @@ class Regexes:
                 if matches is None:
                     continue
                 for name in names:
-                    if characters >= CHARACTERS_IN_A_SLICE:
+                    if characters >= budgets.REGEX_CHARACTERS:
                         characters = 0
                         yield
                     characters += len(name)

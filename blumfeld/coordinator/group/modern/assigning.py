@@ -10,6 +10,7 @@ from __future__ import annotations
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Protocol, TypeVar
 
+from blumfeld.concurrency import budgets
 from blumfeld.coordinator.group.modern.assignors.spec import Assignor, GroupSpec, at_once
 from blumfeld.coordinator.group.modern.group import NO_PARTITIONS, Assignment, ModernGroup
 from blumfeld.coordinator.runtime.decision import NOTHING, Decision
@@ -19,11 +20,6 @@ if TYPE_CHECKING:
 
     from blumfeld.coordinator.runtime.decision import LogRecord, Timers
 
-MEMBERS_AT_ONCE = 100
-PARTITIONS_AT_ONCE = 1_000
-"""A group that has no more is assigned within a request."""
-MEMBERS_IN_A_SLICE = 500
-RECORDS_IN_A_SLICE = 100
 RETRY_MS = 1_000
 """When to begin anew where a slice could not be written."""
 
@@ -76,8 +72,8 @@ class Assigner(Generic[G]):
         """The target for these members, in that epoch of the group; None: it is made in slices, from now on."""
         if group.group_id in self._work:
             return None
-        spec = self._assignments.spec(group, members) if len(members) <= MEMBERS_AT_ONCE else None
-        if spec is None or sum(spec.partition_counts.values()) > PARTITIONS_AT_ONCE:
+        spec = self._assignments.spec(group, members) if len(members) <= budgets.INLINE_ASSIGNMENT_MEMBERS else None
+        if spec is None or sum(spec.partition_counts.values()) > budgets.INLINE_ASSIGNMENT_PARTITIONS:
             self._timers.schedule((self._kind, "assign", group.group_id), 0)
             return None
         targets = at_once(self._assignments.assignor(group, members)(spec))
@@ -116,7 +112,7 @@ class Assigner(Generic[G]):
         yield []
         epoch, members = group.epoch, dict(group.members)
         parts: list[GroupSpec] = []
-        for some in _portions(members, MEMBERS_IN_A_SLICE):
+        for some in _portions(members, budgets.ASSIGNMENT_MEMBERS):
             parts.append(self._assignments.spec(group, some))
             yield []
         spec = _joined(parts)
@@ -132,7 +128,7 @@ class Assigner(Generic[G]):
         records: list[LogRecord] = []
         for record in self._changed(group, members, targets, group.members):
             records.append(record)
-            if len(records) == RECORDS_IN_A_SLICE:
+            if len(records) == budgets.ASSIGNMENT_RECORDS:
                 now_ms = yield records
                 records = []
         if group.epoch == epoch and group.members.keys() != members.keys():

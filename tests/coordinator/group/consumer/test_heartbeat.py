@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from blumfeld.coordinator.group.modern import assigning
+from blumfeld.concurrency import budgets
 from blumfeld.protocol.errors import ErrorCode
 from tests.coordinator.group.consumer.members import Member, beat, settle
 from tests.coordinator.group.world import Topics, World
@@ -88,8 +88,8 @@ def test_a_static_member_may_come_back_while_a_large_group_is_assigned(
     ada, bob, eve, tom = [Member(world, name, instance_id=name) for name in ("ada", "bob", "eve", "tom")]
     ada.join()
     bob.join()
-    monkeypatch.setattr(assigning, "MEMBERS_AT_ONCE", 1)
-    monkeypatch.setattr(assigning, "RECORDS_IN_A_SLICE", 1)
+    monkeypatch.setattr(budgets, "INLINE_ASSIGNMENT_MEMBERS", 1)
+    monkeypatch.setattr(budgets, "ASSIGNMENT_RECORDS", 1)
     eve.join()
     tom.join()
     group = world.machine.consumer.group("g")

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from blumfeld.concurrency import budgets
 from blumfeld.coordinator.group.config import SETTINGS
-from blumfeld.coordinator.group.modern import assigning
 from blumfeld.coordinator.group.streams.statuses import StatusCode
 from blumfeld.protocol.errors import ErrorCode
 from tests.coordinator.group.streams.members import Member, beat, make_missing, settle, subtopology, topology
@@ -118,7 +118,7 @@ def test_topics_that_grow_bring_tasks(world: World) -> None:
 def test_a_group_that_is_too_large_for_one_request_is_assigned_soon(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(assigning, "PARTITIONS_AT_ONCE", 0)
+    monkeypatch.setattr(budgets, "INLINE_ASSIGNMENT_PARTITIONS", 0)
     ada = Member(world, "ada")
     ada.join()
     assert ada.statuses == [StatusCode.ASSIGNMENT_DELAYED]
@@ -128,7 +128,7 @@ def test_a_group_that_is_too_large_for_one_request_is_assigned_soon(
 
 
 def test_a_target_that_is_made_while_first_members_are_awaited_is_theirs(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(assigning, "PARTITIONS_AT_ONCE", 0)
+    monkeypatch.setattr(budgets, "INLINE_ASSIGNMENT_PARTITIONS", 0)
     world = world_with(initial_rebalance_delay_ms=3_000)
     ada, bob = Member(world, "ada"), Member(world, "bob")
     ada.join()
