@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Generic, TypeAlias, TypeVar
 
 from blumfeld.broker.metadata.response_cache import Answers
-from blumfeld.concurrency.serial_executor import OneThread
+from blumfeld.concurrency.executor import ThreadPool
 from blumfeld.concurrency.time_slicing import Pace
 
 if TYPE_CHECKING:
@@ -70,9 +70,12 @@ class Member:
     cluster_id: str
     image: MetadataImage
     controller: ControllerChannel
-    computing: OneThread = field(default_factory=OneThread, kw_only=True)
+    computing: ThreadPool = field(init=False)
     meter: Meter | None = field(default=None, kw_only=True)
     """None: nobody wants metrics."""
+
+    def __post_init__(self) -> None:
+        self.computing = ThreadPool(self.env.threads, "computing")
 
 
 def _without_transactions() -> TransactionCoordinator:
@@ -88,7 +91,7 @@ class Broker(Member):
     purgatory: Purgatory
     fetch_sessions: FetchSessions
     recently_fenced: RecentlyFenced
-    answers: Answers = field(default_factory=Answers)
+    answers: Answers = field(init=False)
     pace: Pace = field(init=False)
     """For requests about many partitions."""
     open_transactions: Callable[[], TransactionCoordinator] = _without_transactions
@@ -101,6 +104,8 @@ class Broker(Member):
     """Returns False while another process may have taken over this broker's id."""
 
     def __post_init__(self) -> None:
+        Member.__post_init__(self)  # super() does not work in a dataclass with slots
+        self.answers = Answers(self.env.threads)
         self.pace = Pace(self.env.clock.monotonic)
 
     @property

@@ -46,7 +46,7 @@ COORDINATOR_LOAD_RECORDS: Final = 64
 COORDINATOR_TIMEOUTS: Final = 500
 """Expired timeouts handled in one step."""
 DEADLINE_HEAP_ENTRIES: Final = 1_000
-"""Entries moved in one step while a deadline heap is rebuilt."""
+"""Stale heap entries requeued in one search for the next deadline."""
 EXPIRY_TOMBSTONES: Final = 1_000
 """Tombstones written in one step of offset expiry or transactional ID expiry."""
 EXPIRY_CHECKS: Final = 10_000

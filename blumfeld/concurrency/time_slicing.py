@@ -1,7 +1,7 @@
 """Time slicing: long work on the event loop stops regularly so that other connections are served.
 
-A coroutine yields with `yield_to_loop`, after a number of items (`unhurried`) or after a time (`TimeSlice`). Code that is
-not a coroutine passes a generator to `Pace`. The sizes of all slices are in `budgets.py`.
+A coroutine yields with `yield_to_loop`, after a number of items (`unhurried`) or after a time (`TimeSlice`). Other code
+passes a generator to `Pace`. The sizes of all slices are in `budgets.py`.
 
 Invariants:
 - Work that takes less than one slice is complete when `Pace.do` returns, unless earlier work is still queued.

@@ -14,7 +14,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Final
 
-from blumfeld.concurrency.serial_executor import OneThread
+from blumfeld.concurrency.executor import ThreadPool
 from blumfeld.config.listeners import controllers_listener
 from blumfeld.config.values import ConfigError
 from blumfeld.security.access import OPEN, Access, access_to
@@ -85,7 +85,7 @@ class NodeAccess:
         self._mechanism_property = mechanism_property
         self._env = env
         self._access: Access | None = None
-        self._thread = OneThread()
+        self._thread = ThreadPool(env.threads, "credentials")
         self._files: object = None
         self._refusals: dict[str, float] = {}  # and when they are to be said
 

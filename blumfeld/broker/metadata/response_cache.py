@@ -20,13 +20,14 @@ from collections.abc import Awaitable, Callable, Hashable, Iterable, Iterator, S
 from functools import partial
 from typing import TYPE_CHECKING, Final, Generic, TypeAlias, TypeVar, cast
 
-from blumfeld.concurrency.serial_executor import OneThread
+from blumfeld.concurrency.executor import ThreadPool
 from blumfeld.protocol.frame import EncodedResponse
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Reply
     from blumfeld.cluster.metadata.image import MetadataImage
     from blumfeld.cluster.metadata.topics import TopicImage
+    from blumfeld.env.threads import Threads
     from blumfeld.protocol.schema import Response
 
 MAX_KEPT_BYTES: Final = 16 << 20
@@ -43,12 +44,12 @@ T = TypeVar("T")
 class Answers:
     """Answers by question, for the newest metadata that anybody has asked about."""
 
-    def __init__(self) -> None:
+    def __init__(self, threads: Threads) -> None:
         self._basis: Basis = ()
         self._made: dict[Hashable, EncodedResponse] = {}
         self._making: dict[Hashable, _Making] = {}
         self._kept_bytes = 0
-        self._thread = OneThread()
+        self._thread = ThreadPool(threads, "metadata")
 
     def give(
         self, image: MetadataImage, question: Hashable, version: int, make: Callable[[], Response]
@@ -99,7 +100,7 @@ class _Making:
 
     __slots__ = ("_to_do", "_version", "_waiting", "basis", "future")
 
-    def __init__(self, thread: OneThread, version: int, basis: Basis, make: Callable[[], Response]) -> None:
+    def __init__(self, thread: ThreadPool, version: int, basis: Basis, make: Callable[[], Response]) -> None:
         self.basis = basis
         self._to_do = [make]
         self._version = version

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 from blumfeld.broker.share.delivery_state import Deliveries, Saved, Word
 from blumfeld.broker.share.limits import Limits
 from blumfeld.cluster.replica.partition_listeners import Signal
+from blumfeld.concurrency.executor import run_in_thread
 from blumfeld.config.durations import milliseconds
 from blumfeld.coordinator.runtime.shard import RequestTicket
 from blumfeld.protocol.errors import ErrorCode
@@ -126,7 +127,7 @@ class SharedPartition:
 
     def _find(self, result: LookUpResult) -> None:
         if result.cold is not None:
-            self._when(asyncio.get_running_loop().run_in_executor(None, result.cold), self._find)
+            self._when(run_in_thread(result.cold), self._find)
         elif result.error is not ErrorCode.NONE:
             self.close(result.error)
         else:
@@ -171,7 +172,7 @@ class SharedPartition:
             self._is_at_rest()
 
         self.is_reading = True
-        self._when(asyncio.get_running_loop().run_in_executor(None, work), done)
+        self._when(run_in_thread(work), done)
 
     def release(self, member: str) -> None:
         """A member fetches here no more."""

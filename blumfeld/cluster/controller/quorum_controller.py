@@ -41,6 +41,7 @@ from blumfeld.cluster.metadata.features import UnsupportedFeature
 from blumfeld.cluster.metadata.image import MetadataImage
 from blumfeld.cluster.metadata.versions import encode_record
 from blumfeld.cluster.raft.listener import BatchTooLargeError
+from blumfeld.concurrency.executor import run_in_thread
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.keys import ApiKey
 from blumfeld.protocol.messages.broker_heartbeat import BrokerHeartbeatRequest
@@ -214,7 +215,7 @@ class QuorumController:
         for _ in range(_ATTEMPTS):
             turn = self._turn(term, context)
             try:
-                ahead = await asyncio.get_running_loop().run_in_executor(None, work_out, decide, turn, request)
+                ahead = await run_in_thread(work_out, decide, turn, request)
             except Exception:  # noqa: BLE001  as above
                 return _failed(request)
             if self._term is not term:

@@ -58,6 +58,7 @@ from blumfeld.cluster.raft.listener import BatchTooLargeError, LeaderAndEpoch, O
 from blumfeld.cluster.raft.quorum_state import encode
 from blumfeld.cluster.raft.rpc import apis
 from blumfeld.cluster.raft.rpc.describe_quorum import describe_quorum, state_of
+from blumfeld.concurrency.executor import run_in_thread
 from blumfeld.config.listeners import is_every_address, is_loopback
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
@@ -250,7 +251,7 @@ class RaftDriver:
         if failed:
             self._storage.abandon()
         else:
-            await asyncio.get_running_loop().run_in_executor(None, self._storage.close)
+            await run_in_thread(self._storage.close)
 
     # ------------------------------------------------------------ what others use
 

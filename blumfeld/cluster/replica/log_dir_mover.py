@@ -16,6 +16,7 @@ import logging
 from typing import TYPE_CHECKING, Any, Final
 
 from blumfeld.cluster.replica.log_dir_move import Move, Stage, Throttle
+from blumfeld.concurrency.executor import run_in_thread
 from blumfeld.security.quotas.rates import MS, SimpleRate, Window
 from blumfeld.storage.errors import StorageError
 
@@ -211,7 +212,7 @@ class Moves:
         if not callable(following):
             await asyncio.sleep(min(following, LONGEST_SLEEP_S))
             return True
-        work = asyncio.get_running_loop().run_in_executor(None, following)
+        work = run_in_thread(following)
         self._work[work] = None
         work.add_done_callback(self._work.pop)
         try:

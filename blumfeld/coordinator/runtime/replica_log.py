@@ -6,10 +6,10 @@ gone after any await.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from blumfeld.concurrency.executor import run_in_thread
 from blumfeld.coordinator.runtime.shard_log import Appended
 from blumfeld.protocol.errors import ErrorCode
 
@@ -87,7 +87,7 @@ class ReplicaLog:
             raise OSError("the replica is gone")
         result = partition.log.read(offset, max_bytes)
         if result.cold is not None:
-            result = await asyncio.get_running_loop().run_in_executor(None, result.cold)
+            result = await run_in_thread(result.cold)
         if result.error is not ErrorCode.NONE:
             raise OSError(f"reading at offset {offset} failed: {result.error.name}")
         return result.records

@@ -6,10 +6,10 @@ takes milliseconds, so a thread does it.
 
 from __future__ import annotations
 
-import asyncio
 from base64 import b64encode
 from typing import TYPE_CHECKING
 
+from blumfeld.concurrency.executor import run_in_thread
 from blumfeld.security.delegation_tokens import hmac_of, parse_principal
 from blumfeld.security.sasl.scram import Found, Kind, new_credential
 
@@ -37,9 +37,7 @@ class TokenCredentials:
         made = self._made.get(token_id)
         if made is None:
             password = b64encode(hmac_of(secret, token_id)).decode()
-            made = await asyncio.get_running_loop().run_in_executor(
-                None, new_credential, self._kind, token_id, password, self._ground.env.entropy
-            )
+            made = await run_in_thread(new_credential, self._kind, token_id, password, self._ground.env.entropy)
             tokens = self._ground.known().tokens
             self._made = {known: kept for known, kept in self._made.items() if known in tokens}
             self._made[token_id] = made

@@ -11,7 +11,6 @@ Invariant: who is unknown is answered like everybody, with a salt that stays the
 
 from __future__ import annotations
 
-import asyncio
 import hmac
 import re
 from base64 import b64decode, b64encode
@@ -21,6 +20,7 @@ from hashlib import pbkdf2_hmac
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from blumfeld.concurrency.executor import run_in_thread
 from blumfeld.protocol.messages.metadata_log import UserScramCredentialRecord
 from blumfeld.security.principal import Principal
 from blumfeld.security.sasl.exchange import LoginRefused, Step
@@ -292,9 +292,7 @@ class ScramClient:
         salt = _decoded(message["salt"])
         salted = self._salted.get((salt, iterations))
         if salted is None:
-            salted = await asyncio.get_running_loop().run_in_executor(
-                None, kind.salted, self._password, salt, iterations
-            )
+            salted = await run_in_thread(kind.salted, self._password, salt, iterations)
             self._salted.clear()
             self._salted[salt, iterations] = salted
         unproven = f"c={_NO_BINDING},r={message['nonce']}"

@@ -12,6 +12,7 @@ from blumfeld.broker.metadata import response_cache as module
 from blumfeld.broker.metadata.response_cache import Answers
 from blumfeld.cluster.metadata.image import MetadataImage
 from blumfeld.cluster.metadata.topics import TopicsImage
+from blumfeld.env.threads import RealThreads
 from blumfeld.protocol.frame import EncodedResponse
 from blumfeld.protocol.messages.list_groups import ListGroupsResponse
 
@@ -24,7 +25,7 @@ class Clerk:
     def __init__(self) -> None:
         self.made = 0
         self.may_go_on = threading.Event()
-        self.answers = Answers()
+        self.answers = Answers(RealThreads())
         self.image = MetadataImage()
 
     def make(self) -> ListGroupsResponse:

@@ -10,9 +10,9 @@ import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-if TYPE_CHECKING:
-    from concurrent.futures import Executor
+from blumfeld.concurrency.executor import ThreadPool
 
+if TYPE_CHECKING:
     from blumfeld.env.threads import Threads as Source
 
 WORKERS = 3
@@ -32,15 +32,14 @@ class Threads:
     """
 
     def __init__(self, source: Source, *, volatile: bool, on_error: Otherwise) -> None:
-        self._source = source
         self._volatile = volatile
         self._on_error = on_error
-        self._executor: Executor | None = None
+        self._pool = ThreadPool(source, "raft", WORKERS)
 
     @property
     def used(self) -> bool:
         """Whether any thread was made."""
-        return self._executor is not None
+        return self._pool.is_started
 
     def run(
         self,
@@ -54,9 +53,7 @@ class Threads:
         if self._volatile:
             loop.call_soon(self._run_here, loop, work, arguments, then, otherwise)
             return
-        if self._executor is None:
-            self._executor = self._source.pool(WORKERS, "raft")
-        future = loop.run_in_executor(self._executor, work, *arguments)
+        future = self._pool.do(work, *arguments)
         future.add_done_callback(lambda done: self._done(done, then, otherwise))
 
     def result_of(self, work: Callable[..., Any], *arguments: Any) -> asyncio.Future[Any]:
@@ -76,8 +73,7 @@ class Threads:
 
     async def close(self) -> None:
         """Let what is under way be finished."""
-        if self._executor is not None:
-            await asyncio.get_running_loop().run_in_executor(None, self._executor.shutdown)
+        await self._pool.close()
 
     def _run_here(
         self,
