@@ -11,7 +11,6 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from blumfeld.concurrency import budgets
-from blumfeld.coordinator.runtime import coordinator_runtime as runtime_module
 from blumfeld.coordinator.runtime.coordinator_runtime import CoordinatorRuntime
 from blumfeld.coordinator.runtime.decision import NOTHING, Answer, Decision, LogRecord, Ticket, Timers
 from blumfeld.coordinator.runtime.shard_log import Transaction
@@ -451,7 +450,7 @@ async def test_an_empty_log_is_served_at_once(setup: Setup) -> None:
 
 async def test_a_long_log_does_not_hold_up_the_loop(setup: Setup, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(budgets, "COORDINATOR_LOAD_SLICE_S", 0.0)
-    monkeypatch.setattr(runtime_module, "_RECORDS_PER_LOOK", 1)
+    monkeypatch.setattr(budgets, "COORDINATOR_LOAD_RECORDS", 1)
     setup.lead(filled(500))
     turns = 0
     while setup.runtime.is_loading:
