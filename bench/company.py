@@ -19,6 +19,7 @@ from typing import Any, Final
 from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition
 
 from bench.load import CONSUMER
+from bench.raw import Raw, decoded, framed
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
 from blumfeld.protocol.messages.fetch import FetchRequest
@@ -28,7 +29,6 @@ from blumfeld.protocol.messages.list_offsets import ListOffsetsRequest
 from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.protocol.messages.sync_group import SyncGroupRequest
 from blumfeld.protocol.schema import Request
-from tests.raw import Raw, decoded, framed
 
 REPLAYED, REPLAYED_PARTITIONS = "replayed", 50
 COMPRESSED, COMPRESSED_RECORDS, FIRST_TIMESTAMP = "compressed", 200_000, 1_700_000_000_000

@@ -18,6 +18,7 @@ from bench import load
 from bench.figures import Figures, Goal, at_most
 from bench.first_ack import wait_for_metadata
 from bench.peers.peer import Peer
+from bench.steady import SteadyProducer
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.errors import ClientError
 from blumfeld.env.environment import Env
@@ -25,7 +26,6 @@ from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest
 from blumfeld.protocol.messages.metadata import MetadataResponse
 from blumfeld.rpc.node_client import LinkError
-from tests.cluster_e2e.steady import SteadyProducer
 
 T = TypeVar("T")
 

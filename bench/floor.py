@@ -20,6 +20,7 @@ from typing import NamedTuple
 
 from bench import company, load
 from bench.peers.ours import BlumfeldPeer
+from bench.raw import Raw
 from blumfeld.protocol.frame import encode_request
 from blumfeld.protocol.messages.fetch import FetchRequest
 from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
@@ -27,7 +28,6 @@ from blumfeld.protocol.messages.heartbeat import HeartbeatRequest
 from blumfeld.protocol.messages.produce import ProduceRequest
 from blumfeld.protocol.records import Record, build_batch
 from blumfeld.protocol.schema import Request
-from tests.raw import Raw
 
 MIB = 1 << 20
 REPEATS = 3

@@ -35,8 +35,8 @@ from bench.peers import peers
 from bench.peers.kafka import KafkaPeer
 from bench.peers.peer import MakePeer, Peer
 from bench.peers.processes import resident_mib
+from bench.raw import Raw
 from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
-from tests.raw import Raw
 
 GOOD = "good"
 INTERVAL_S = 0.005

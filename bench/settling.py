@@ -37,13 +37,13 @@ from bench.peers import OURS, peers
 from bench.peers.ours import BlumfeldPeer
 from bench.peers.peer import MakePeer
 from bench.peers.processes import cpu_seconds
+from bench.raw import Raw, decoded, framed
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.consumer_group_describe import ConsumerGroupDescribeRequest
 from blumfeld.protocol.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
 from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
 from blumfeld.protocol.messages.heartbeat import HeartbeatRequest
 from blumfeld.protocol.schema import Request
-from tests.raw import Raw, decoded, framed
 
 TOPIC, PARTITIONS, MEMBERS, IDLE = "settling", 30, 10, 1000
 GOAL, IDLE_GOAL = at_most(0.3), at_most(5)

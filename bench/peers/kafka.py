@@ -9,8 +9,8 @@ import time
 from collections.abc import Mapping
 from pathlib import Path
 
+from bench.peers.jars import JarsMissing, kafka_jars
 from blumfeld.launch.ports import free_port
-from tests.interop.java import JarsMissing, kafka_jars
 
 CLUSTER_ID = "AAAAAAAAQAC5AAAAAAAAAA"
 START_TIMEOUT_S = 120.0

@@ -30,7 +30,6 @@ from blumfeld.cluster.raft.io import checkpoint
 from blumfeld.env.disk import make_durable_directories
 from blumfeld.env.paths import join
 from blumfeld.launch.errors import StartError
-from blumfeld.launch.formatting import FIRST_RECORDS
 from blumfeld.protocol.messages.metadata_log import AccessControlEntryRecord, decode_metadata_record
 from blumfeld.security.acls import Rule
 from blumfeld.security.sasl.scram import FEWEST_ITERATIONS, KINDS, MOST_ITERATIONS, credential, new_credential
@@ -51,7 +50,7 @@ _PARTS: Final = {"name", "password", "iterations", "salt", "saltedpassword"}
 
 def read_first_records(disk: Disk, directory: str) -> list[Record]:
     """The records of the file there. Raises CorruptBatch, ProtocolError, OSError."""
-    batches = checkpoint.Checkpoint(disk, join(directory, FIRST_RECORDS), BOOTSTRAP_SNAPSHOT).batches()
+    batches = checkpoint.Checkpoint(disk, join(directory, checkpoint.BOOTSTRAP_FILE), BOOTSTRAP_SNAPSHOT).batches()
     return [decode_metadata_record(value) for batch in batches for value in batch]
 
 
@@ -65,7 +64,9 @@ def write_first_records(
     values = [encode_record(record, version) for record in (*feature_records(levels), *records)]
     contents = checkpoint.Contents(NO_VOTERS, 0, 0, values)
     make_durable_directories(env.disk, directory)
-    checkpoint.write(env.disk, directory, BOOTSTRAP_SNAPSHOT, contents, now_ms=env.clock.time_ms(), name=FIRST_RECORDS)
+    checkpoint.write(
+        env.disk, directory, BOOTSTRAP_SNAPSHOT, contents, now_ms=env.clock.time_ms(), name=checkpoint.BOOTSTRAP_FILE
+    )
 
 
 def parse_levels(release: str | None, features: Sequence[str]) -> dict[str, int] | None:

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING
 from blumfeld.cluster.raft.core.log_outline import BOOTSTRAP_SNAPSHOT
 from blumfeld.cluster.raft.core.voters import NO_VOTERS, Endpoint, ReplicaKey, Voter, VoterSet
 from blumfeld.cluster.raft.io.bootstrap import write_bootstrap_checkpoint
-from blumfeld.cluster.raft.io.checkpoint import file_name
+from blumfeld.cluster.raft.io.checkpoint import BOOTSTRAP_FILE, file_name
 from blumfeld.config.listeners import controllers_listener, parse_listeners, parse_voters, split_address
 from blumfeld.env.disk import make_durable_directories
 from blumfeld.env.paths import join, parent
@@ -40,7 +40,6 @@ if TYPE_CHECKING:
     from blumfeld.protocol.schema import Record
 
 METADATA_DIRECTORY = "__cluster_metadata-0"
-FIRST_RECORDS = "bootstrap.checkpoint"
 VOTES_AS = "voter.directory.id"
 """A line of ours in meta.properties; Apache Kafka passes it over."""
 
@@ -65,7 +64,7 @@ def first_records(config: Config, env: Env) -> tuple[Record, ...]:
     directory = _metadata_root(config)
     users = config.optional_str("blumfeld.create.users")
     acls = config.optional_str("blumfeld.create.acls")
-    has_file = env.disk.exists(join(directory, FIRST_RECORDS))
+    has_file = env.disk.exists(join(directory, BOOTSTRAP_FILE))
     if not users and not acls and not has_file:
         return ()
     from blumfeld.launch.bootstrap_metadata import parse_acl, parse_user, read_first_records

@@ -15,11 +15,9 @@ from contextlib import contextmanager
 from struct import Struct as Format
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from blumfeld.protocol.schema import StructMeta
-
 if TYPE_CHECKING:
     from blumfeld.protocol.fields import Field
-    from blumfeld.protocol.schema import Message, Struct
+    from blumfeld.protocol.schema import Message, Struct, StructMeta
 
 FIXED: Final = {
     "Bool": "?",
@@ -144,8 +142,8 @@ class Source:
 
 def default_of(field: Field) -> Any:
     """The field's default: a value, or a callable that makes a fresh one. Of a struct: the shared one."""
-    if isinstance(field.default, StructMeta):
-        return shared_default(field.default)
+    if isinstance(field.type, type) and field.default is field.type:
+        return shared_default(field.type)
     return field.default
 
 
@@ -158,7 +156,7 @@ def shared_default(struct: StructMeta) -> Struct:
     if found is None:
         instance: Any = struct()
         frozen = type.__new__(
-            StructMeta,
+            type(struct),
             struct.__name__,
             (struct,),
             {"__slots__": (), "__setattr__": _refuse, "__qualname__": struct.__qualname__},

@@ -15,13 +15,15 @@ from __future__ import annotations
 from struct import Struct as Format
 from struct import calcsize
 from struct import error as struct_error
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from blumfeld.protocol.compile import FIXED, Dialect, Source, dialect_of, layout_of
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.fields import Field
 from blumfeld.protocol.primitives import decode_unsigned_varint, read_tagged_fields
-from blumfeld.protocol.schema import Decoder, Message, StructMeta
+
+if TYPE_CHECKING:
+    from blumfeld.protocol.schema import Decoder, Message, StructMeta
 
 MAX_ELEMENTS: Final = 1_000_000
 """Structs, strings and tagged fields that one message may have. An element of two bytes becomes an object of
@@ -179,7 +181,7 @@ class _DecoderSource:
     def _field(self, field: Field, target: str) -> None:
         if field.is_array:
             self._array(field, target)
-        elif isinstance(field.type, StructMeta):
+        elif isinstance(field.type, type):
             self._inner_struct(field, field.type, target)
         elif field.type in FIXED:
             self._read(FIXED[field.type], target)
@@ -272,7 +274,7 @@ class _DecoderSource:
         source.add(f"{items} = {target} = []")
         with source.block(f"while {count}:"):
             source.add(f"{count} -= 1")
-            if isinstance(field.type, StructMeta):
+            if isinstance(field.type, type):
                 self._struct(field.type, item)
             else:
                 self._sized(field.type, compact, False, item, f"an element of {field.name}")
@@ -282,6 +284,5 @@ class _DecoderSource:
 
 def _has_records(struct: StructMeta) -> bool:
     return any(
-        _has_records(field.type) if isinstance(field.type, StructMeta) else field.type == "Records"
-        for field in struct.fields
+        _has_records(field.type) if isinstance(field.type, type) else field.type == "Records" for field in struct.fields
     )

@@ -12,12 +12,14 @@ from __future__ import annotations
 
 from struct import Struct as Format
 from struct import error as struct_error
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from blumfeld.protocol.compile import FIXED, Dialect, Source, default_of, dialect_of, layout_of
-from blumfeld.protocol.fields import NO_VERSIONS, Field
+from blumfeld.protocol.fields import NO_VERSIONS, Field, UnsupportedFieldError
 from blumfeld.protocol.primitives import encode_unsigned_varint
-from blumfeld.protocol.schema import Encoder, Message, StructMeta, UnsupportedFieldError
+
+if TYPE_CHECKING:
+    from blumfeld.protocol.schema import Encoder, Message, StructMeta
 
 LARGE_RECORDS: Final = 4096
 """From this size on, Records are not copied into the message."""
@@ -172,7 +174,7 @@ class _EncoderSource:
         if default is list:
             return value if field.nullable == NO_VERSIONS else f"{value} != []"
         expression = self._source.default(field)
-        if isinstance(field.type, StructMeta) and not callable(default):
+        if isinstance(field.type, type) and not callable(default):
             return f"{value} is not {expression} and {value} != {expression}"
         return f"{value} != {expression}"
 
@@ -219,7 +221,7 @@ class _EncoderSource:
     def _field(self, field: Field, value: str) -> None:
         if field.is_array:
             self._array(field, value)
-        elif isinstance(field.type, StructMeta):
+        elif isinstance(field.type, type):
             self._inner_struct(field, field.type, value)
         elif field.type in FIXED:
             self._write(FIXED[field.type], value)
@@ -290,12 +292,12 @@ class _EncoderSource:
         item = source.name("y")
         self._arrays += 1
         with source.block(f"for {item} in {items}{' or ()' * nullable}:"):
-            if isinstance(field.type, StructMeta):
+            if isinstance(field.type, type):
                 self._struct(field.type, item)
             else:
                 self._sized(field.type, compact, False, item, f"an element of {field.name}")
             self._flush()
-            if self._arrays == 1 and self._out == "out" and isinstance(field.type, StructMeta):
+            if self._arrays == 1 and self._out == "out" and isinstance(field.type, type):
                 with source.block(f"if len(out) > {MANY_PIECES}:"):
                     source.add('parts.append(b"".join(out))')
                     source.add("out.clear()")

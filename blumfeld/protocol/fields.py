@@ -20,6 +20,10 @@ MISSING: Any = object()
 _UNBOUNDED = 32767
 
 
+class UnsupportedFieldError(ValueError):
+    """A message cannot be encoded in the requested version. This is a bug in the sender, never in the peer."""
+
+
 class VersionRange(NamedTuple):
     """Versions `low` to `high`, both included. `version in range` tests for them."""
 

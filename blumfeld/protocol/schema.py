@@ -33,7 +33,7 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import TYPE_CHECKING, Any, ClassVar, Self, cast, dataclass_transform
 
-from blumfeld.protocol.fields import MISSING, Field, VersionRange, field, parse_versions
+from blumfeld.protocol.fields import MISSING, Field, UnsupportedFieldError, VersionRange, field, parse_versions
 from blumfeld.protocol.primitives import Buffer
 
 if TYPE_CHECKING:
@@ -55,10 +55,6 @@ __all__ = [
 
 Encoder = Callable[[Any], "list[Buffer]"]
 Decoder = Callable[[Buffer, int], Any]
-
-
-class UnsupportedFieldError(ValueError):
-    """A message was to be encoded in a version that cannot express it: our bug, never the peer's."""
 
 
 @dataclass_transform(kw_only_default=True, eq_default=True, field_specifiers=(field,))

@@ -121,9 +121,8 @@ class Kafka:
 
         def __getattr__(self, name: str) -> Any:
             """Say where that is which brokers have: `fault`, `clock`."""
-            from blumfeld.testing.cluster import Cluster
-
-            is_theirs = not name.startswith("_") and hasattr(Cluster, name)
+            cluster = vars(self).get("_controlled")
+            is_theirs = not name.startswith("_") and hasattr(type(cluster), name)
             where = f": its brokers have it, kafka.cluster.{name}" if is_theirs else ""
             raise AttributeError(f"'Kafka' object has no attribute {name!r}{where}", name=name, obj=self)
 

@@ -6,12 +6,12 @@ import asyncio
 import time
 from collections.abc import Callable, Mapping
 
+from bench.steady import SteadyProducer
 from blumfeld.env.environment import Env
 from blumfeld.protocol.messages.describe_quorum import DescribeQuorumRequest, DescribeQuorumResponse
 from blumfeld.protocol.messages.elect_leaders import ElectLeadersRequest
 from blumfeld.rpc.node_client import Link, LinkError
 from blumfeld.testing import Cluster, Kafka
-from tests.cluster_e2e.steady import SteadyProducer
 
 METADATA_TOPIC = "__cluster_metadata"
 EVERYBODY = [1, 2, 3]

@@ -7,8 +7,8 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition
 from kafka import KafkaConsumer as PythonConsumer
 from kafka import KafkaProducer as PythonProducer
 
+from bench.steady import SteadyProducer
 from blumfeld.testing import Cluster
-from tests.cluster_e2e.steady import SteadyProducer
 from tests.cluster_e2e.story import assert_exact, leader, put_leader_on, wait_for_isr, wait_until
 
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from bench.steady import SteadyProducer
 from blumfeld.testing import Cluster
-from tests.cluster_e2e.steady import SteadyProducer
 from tests.cluster_e2e.story import (
     assert_exact,
     elect_preferred_leaders,

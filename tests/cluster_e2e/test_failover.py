@@ -7,11 +7,11 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
+from bench.steady import SteadyProducer
 from blumfeld.protocol.messages.metadata import MetadataRequest
 from blumfeld.testing import Cluster
 from tests.cluster_e2e.conftest import CONFIG
 from tests.cluster_e2e.conftest import PATIENCE_S as START_S
-from tests.cluster_e2e.steady import SteadyProducer
 from tests.cluster_e2e.story import (
     active_controller,
     assert_exact,

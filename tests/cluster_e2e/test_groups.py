@@ -10,9 +10,9 @@ from confluent_kafka import Consumer, KafkaException
 from kafka import KafkaConsumer as PythonConsumer
 from kafka.errors import KafkaConnectionError
 
+from bench.steady import SteadyProducer
 from blumfeld.testing import Cluster
 from blumfeld.testing.kafka import unique_name
-from tests.cluster_e2e.steady import SteadyProducer
 from tests.cluster_e2e.story import assert_exact, wait_for_isr, wait_until
 
 

@@ -7,8 +7,8 @@ import time
 
 import pytest
 
+from bench.steady import SteadyProducer
 from blumfeld.testing import Cluster
-from tests.cluster_e2e.steady import SteadyProducer
 from tests.cluster_e2e.story import assert_exact, wait_for_isr
 
 PATIENCE_S = 20.0

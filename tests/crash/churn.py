@@ -29,13 +29,14 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TypeAlias
 
+from bench.peers.jars import kafka_jars
 from blumfeld.coordinator.group.records import decode
 from blumfeld.protocol.messages.describe_share_group_offsets import DescribeShareGroupOffsetsRequest
 from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
 from blumfeld.testing import Cluster, Kafka
 from tests.crash.owners import check_owners
 from tests.interop.clients.shares import set_group_config
-from tests.interop.java import java_command, kafka_jars
+from tests.interop.java import java_command
 from tests.interop.java_program import PROGRAMS
 from tests.raw import Raw
 

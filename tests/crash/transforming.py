@@ -21,8 +21,9 @@ import time
 from pathlib import Path
 from typing import IO
 
+from bench.peers.jars import JarsMissing, kafka_jars
 from tests.crash.history import History, Transaction, Transforming
-from tests.interop.java import JarsMissing, java_command, kafka_jars
+from tests.interop.java import java_command
 
 JAVA = "java"
 PROGRAM = Path(__file__).parent / "transformers" / "Transformer.java"

@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterator
 from importlib.metadata import version
 from pathlib import Path
 
+from bench.peers.jars import kafka_jars
 from blumfeld.protocol.frame import decode_request_header
 from blumfeld.protocol.keys import ApiKey
 from tests.interop.clients.aio import Aio
@@ -25,7 +26,6 @@ from tests.interop.clients.kafka_python import KafkaPython
 from tests.interop.golden import aiokafka_calls, confluent_calls, kafka_python_calls
 from tests.interop.golden.common import Step, common_steps, last_steps
 from tests.interop.golden.logs import harvest
-from tests.interop.java import kafka_jars
 from tests.interop.kafka import ApacheKafka
 from tests.interop.proxy import Connection, RecordingProxy
 from tests.protocol.golden import logged

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import re
 
-from tests.interop.java import kafka_jars
+from bench.peers.jars import kafka_jars
 from tests.protocol.messages.catalogue import Versioned
 from tests.protocol.messages.oracles import Kafka
 from tests.protocol.messages.recordings import FOLDER, Recording, recordings, write

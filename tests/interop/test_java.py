@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.interop import java
+from bench.peers import jars
 
 ROOT = Path(__file__).parents[2]
 NEEDS_JAVA = "tests/coordinator/group/test_records.py::test_kafka_still_writes_these_bytes"
@@ -70,7 +70,7 @@ def with_maven(tmp_path: Path, code: int) -> Path:
 
 
 def fetch() -> list[str]:
-    return [Path(jar).name for jar in java.kafka_jars.__wrapped__()]
+    return [Path(jar).name for jar in jars.kafka_jars.__wrapped__()]
 
 
 def test_jars_are_fetched_once_and_nobody_sees_half_of_them(libs: Path, tmp_path: Path) -> None:
@@ -83,11 +83,11 @@ def test_jars_are_fetched_once_and_nobody_sees_half_of_them(libs: Path, tmp_path
 
 def test_where_maven_fails_no_jars_are_left(libs: Path, tmp_path: Path) -> None:
     with_maven(tmp_path, 1)
-    with pytest.raises(java.JarsMissing, match="Maven failed"):
+    with pytest.raises(jars.JarsMissing, match="Maven failed"):
         fetch()
     assert not list(libs.rglob("*.jar"))
 
 
 def test_without_maven_it_is_said_where_jars_were_looked_for(libs: Path) -> None:
-    with pytest.raises(java.JarsMissing, match=str(libs)):
+    with pytest.raises(jars.JarsMissing, match=str(libs)):
         fetch()

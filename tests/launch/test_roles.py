@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from bench.steady import SteadyProducer
 from blumfeld.env.environment import Env
 from blumfeld.launch.ports import free_port
 from blumfeld.launch.process import BrokerProcess
@@ -24,7 +25,6 @@ from blumfeld.protocol.schema import Request
 from blumfeld.rpc.node_client import Link, LinkError
 from blumfeld.storage.directories.checkpoint import decode_properties
 from blumfeld.testing import Kafka
-from tests.cluster_e2e.steady import SteadyProducer
 from tests.cluster_e2e.story import wait_until
 from tests.launch.brokers import contents, refused
 

@@ -1,4 +1,4 @@
-"""A cluster goes from plain text to SASL_SSL while it is used: three rolling restarts, as docs/guides/security.md says."""
+"""A cluster in use moves from plaintext to SASL_SSL in three rolling restarts, as the security guide describes."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 from confluent_kafka import Consumer
 
+from bench.steady import SteadyProducer
 from blumfeld.testing import Kafka
 from tests.certificates import Certificates
-from tests.cluster_e2e.steady import SteadyProducer
 from tests.cluster_e2e.story import wait_until
 from tests.launch.trio import NODES, Trio, plain_users, voters_known_at
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
-from blumfeld.cluster.raft.io.integrity import CRC_COVERS_FROM, segment_files
-from blumfeld.protocol.batch import BASE_OFFSET, CRC, LAST_OFFSET_DELTA, LEADER_EPOCH
+from blumfeld.cluster.raft.io.files import segment_files
+from blumfeld.protocol.batch import ATTRIBUTES_AT, BASE_OFFSET, CRC, LAST_OFFSET_DELTA, LEADER_EPOCH
 from blumfeld.protocol.checksum import crc32c
 from blumfeld.storage.directories import checkpoint, strays
 from blumfeld.storage.directories.loading import METADATA_TOPIC
@@ -79,7 +79,7 @@ def _inspect(disk: Disk, path: str, topic: str, partition: int) -> PartitionLog:
         try:
             with suppress(BadBatch):
                 for _, header, data in scan(file, 0, file.size):
-                    if crc32c(data[CRC_COVERS_FROM:]) != header[CRC]:
+                    if crc32c(data[ATTRIBUTES_AT:]) != header[CRC]:
                         break
                     last_epoch, end_offset = (
                         header[LEADER_EPOCH],

@@ -7,13 +7,15 @@ takes milliseconds, so a thread does it.
 from __future__ import annotations
 
 from base64 import b64encode
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from blumfeld.concurrency.executor import run_in_thread
 from blumfeld.security.delegation_tokens import hmac_of, parse_principal
-from blumfeld.security.sasl.scram import Found, Kind, new_credential
+from blumfeld.security.sasl.exchange import ScramIdentity
 
 if TYPE_CHECKING:
+    from blumfeld.env.entropy import Entropy
     from blumfeld.protocol.messages.metadata_log import UserScramCredentialRecord
     from blumfeld.security.sasl.exchange import Ground
 
@@ -21,12 +23,14 @@ if TYPE_CHECKING:
 class TokenCredentials:
     """Of one mechanism, for logins with `tokenauth=true`."""
 
-    def __init__(self, ground: Ground, kind: Kind) -> None:
+    def __init__(
+        self, ground: Ground, new_credential: Callable[[str, str, Entropy], UserScramCredentialRecord]
+    ) -> None:
         self._ground = ground
-        self._kind = kind
+        self._new_credential = new_credential
         self._made: dict[str, UserScramCredentialRecord] = {}
 
-    async def find(self, token_id: str) -> Found | str:
+    async def find(self, token_id: str) -> ScramIdentity | str:
         """The credential, and whom the token stands for; or why there is none."""
         secret = self._ground.config.optional_str("delegation.token.secret.key")
         token = self._ground.known().tokens.get(token_id)
@@ -37,9 +41,9 @@ class TokenCredentials:
         made = self._made.get(token_id)
         if made is None:
             password = b64encode(hmac_of(secret, token_id)).decode()
-            made = await run_in_thread(new_credential, self._kind, token_id, password, self._ground.env.entropy)
+            made = await run_in_thread(self._new_credential, token_id, password, self._ground.env.entropy)
             tokens = self._ground.known().tokens
             self._made = {known: kept for known, kept in self._made.items() if known in tokens}
             self._made[token_id] = made
         owner = parse_principal(token.owner)._replace(by_token=True)
-        return Found(made, owner, token.expiration_timestamp)
+        return ScramIdentity(made, owner, token.expiration_timestamp)

@@ -38,6 +38,14 @@ class Step(NamedTuple):
     trouble: str | None = None
 
 
+class ScramIdentity(NamedTuple):
+    """A SCRAM credential, the principal that it authenticates, and its expiry time if it has one."""
+
+    credential: UserScramCredentialRecord
+    principal: Principal
+    ends_at_ms: int | None = None
+
+
 class LoginRefused(Exception):
     """SASL authentication failed.
 
@@ -56,7 +64,7 @@ class ServerExchange(Protocol):
     """The server side of one SASL authentication."""
 
     def step(self, token: bytes) -> Step | Awaitable[Step]:
-        """Process the client's next token and return the reply, or an awaitable of it. May raise AuthenticationError."""
+        """Process the client's next token and return the reply or an awaitable. May raise AuthenticationError."""
         ...
 
 

@@ -15,6 +15,7 @@ import hmac
 import re
 from base64 import b64decode, b64encode
 from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
 from hashlib import new as digest_by
 from hashlib import pbkdf2_hmac
 from types import MappingProxyType
@@ -23,7 +24,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from blumfeld.concurrency.executor import run_in_thread
 from blumfeld.protocol.messages.metadata_log import UserScramCredentialRecord
 from blumfeld.security.principal import Principal
-from blumfeld.security.sasl.exchange import LoginRefused, Step
+from blumfeld.security.sasl.exchange import LoginRefused, ScramIdentity, Step
 from blumfeld.security.sasl.jaas import credentials_of
 
 if TYPE_CHECKING:
@@ -112,20 +113,12 @@ def _xor(one: bytes, other: bytes) -> bytes:
 # --- the server's side ---------------------------------------------------------------------------------------------
 
 
-class Found(NamedTuple):
-    """A credential, and who logs in by it until when."""
-
-    credential: UserScramCredentialRecord
-    principal: Principal
-    ends_at_ms: int | None = None
-
-
 def serve(ground: Ground) -> Callable[[], ServerExchange]:
     """Logins of the users that the cluster has credentials of."""
     from blumfeld.security.sasl.by_token import TokenCredentials
 
     kind, secret = KINDS[ground.mechanism], ground.env.entropy.token(32)
-    by_token = TokenCredentials(ground, kind).find
+    by_token = TokenCredentials(ground, partial(new_credential, kind)).find
     return lambda: ScramServer(kind, ground.known(), ground.env.entropy, secret, by_token)
 
 
@@ -142,14 +135,14 @@ class ScramServer:
         known: Known,
         entropy: Entropy,
         secret: bytes,
-        by_token: Callable[[str], Awaitable[Found | str]],
+        by_token: Callable[[str], Awaitable[ScramIdentity | str]],
     ) -> None:
         self._by_token = by_token
         self._kind = kind
         self._known = known
         self._entropy = entropy
         self._secret = secret
-        self._found: Found | None = None
+        self._found: ScramIdentity | None = None
         self._shown: UserScramCredentialRecord | None = None
         self._why = ""
         self._nonce = ""
@@ -178,7 +171,7 @@ class ScramServer:
 
     async def _begin_by_token(self, token_id: str) -> Step:
         found = await self._by_token(token_id)
-        if isinstance(found, Found):
+        if isinstance(found, ScramIdentity):
             self._found, self._why = found, f"it does not know the HMAC of delegation token {token_id!r}"
         else:
             self._why = found
@@ -192,12 +185,12 @@ class ScramServer:
         self._said += f",{first}"
         return Step(first.encode())
 
-    def _find(self, name: str) -> Found | None:
+    def _find(self, name: str) -> ScramIdentity | None:
         """Whose name that is, and the credential."""
         found = self._known.scram.get((name, self._kind.number))
         if found is not None:
             self._why = f"the password of {name[:100]!r} is another one"
-            return Found(found, Principal("User", name))
+            return ScramIdentity(found, Principal("User", name))
         others = [kind.name for kind in KINDS.values() if (name, kind.number) in self._known.scram]
         self._why = f"no user {name[:100]!r} has a password for {self._kind.name}"
         self._why += f", only for {others[0]}" if others else " (kafka-configs --entity-type users sets one)"

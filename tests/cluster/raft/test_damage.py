@@ -12,6 +12,7 @@ from blumfeld.cluster.raft.core.options import RaftOptions
 from blumfeld.cluster.raft.io import backups, integrity, marks
 from blumfeld.cluster.raft.io.batches import data_batch
 from blumfeld.cluster.raft.io.checkpoint import Contents
+from blumfeld.cluster.raft.io.files import segment_files, snapshot_files
 from blumfeld.cluster.raft.io.healing import MAX_DAMAGED_BACKUPS, discard_damaged_log
 from blumfeld.cluster.raft.io.integrity import DamagedLogError
 from blumfeld.cluster.raft.io.salvage import salvage
@@ -83,7 +84,7 @@ async def test_a_flipped_bit_in_a_snapshot_is_detected_and_the_log_replaces_it()
     node = await sole_voter()
     await node.driver.write_snapshot(node.recorder.end, 1, RECORDS)
     await node.stop()
-    flip(node.disk, integrity.snapshot_files(node.disk, DIRECTORY)[node.recorder.end], -700)
+    flip(node.disk, snapshot_files(node.disk, DIRECTORY)[node.recorder.end], -700)
     with pytest.raises(CorruptBatch):
         await node.start()
     assert salvaged_records(node.disk) == RECORDS
@@ -189,7 +190,7 @@ def test_a_segment_that_a_power_cut_brought_back_leaves_no_gap() -> None:
     for offset in 1, 4:
         storage.write_snapshot(OffsetAndEpoch(offset, 1), Contents(voters_of(1), 1, 5, [b"x"]))
     storage.close()
-    disk.remove(dict(integrity.segment_files(disk, DIRECTORY))[2])
+    disk.remove(dict(segment_files(disk, DIRECTORY))[2])
     _, outline = opened(disk)
     assert (outline.start_offset, outline.end_offset, outline.snapshots) == (4, 6, [OffsetAndEpoch(4, 1)])
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from blumfeld.cluster.raft.core import election, replication, snapshot, voter_changes
+from blumfeld.cluster.raft.core import election, follower, replication, snapshot, voter_changes
 from blumfeld.cluster.raft.core.events import (
     Answered,
     Append,
@@ -171,7 +171,7 @@ ANSWER_HANDLERS: dict[type, Callable[[RaftCore, Any, InFlight], bool]] = {
     VoteResponse: election.on_vote_response,
     BeginQuorumEpochResponse: election.on_begin_quorum_epoch_response,
     EndQuorumEpochResponse: election.on_end_quorum_epoch_response,
-    FetchResponse: replication.on_fetch_response,
+    FetchResponse: follower.on_fetch_response,
     FetchSnapshotResponse: snapshot.on_fetch_snapshot_response,
     UpdateVoterResponse: voter_changes.on_update_voter_response,
     ChangeVotersResponse: voter_changes.on_change_voters_response,
@@ -181,7 +181,7 @@ POLLS: dict[type, Callable[[RaftCore, Any], None]] = {
     Unattached: election.poll_unattached,
     Prospective: election.poll_prospective,
     Candidate: election.poll_candidate,
-    Follower: replication.poll_follower,
+    Follower: follower.poll_follower,
     Leader: _poll_leader,
     Resigned: election.poll_resigned,
 }

@@ -13,16 +13,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from blumfeld.cluster.raft.core import snapshot, voter_changes
 from blumfeld.cluster.raft.core.events import (
     Append,
-    AppendFetched,
     AppendRecords,
     Flush,
     Flushed,
     HighWatermark,
     ReplyWithRecords,
-    Truncate,
 )
 from blumfeld.cluster.raft.core.log_outline import Position
 from blumfeld.cluster.raft.core.messages import (
@@ -32,13 +29,12 @@ from blumfeld.cluster.raft.core.messages import (
     FetchRequest,
     FetchResponse,
 )
-from blumfeld.cluster.raft.core.roles import Follower, Leader, Parked
+from blumfeld.cluster.raft.core.roles import Leader, Parked
 from blumfeld.cluster.raft.core.voters import ReplicaKey
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
-    from blumfeld.cluster.raft.core.peers import InFlight
     from blumfeld.cluster.raft.core.state_machine import RaftCore
 
 OBSERVER_SESSION_MS = 300_000
@@ -279,88 +275,3 @@ def may_fetch(core: RaftCore) -> bool:
         request_flush(core)
         return False
     return True
-
-
-def poll_follower(core: RaftCore, role: Follower) -> None:
-    if core.now >= role.fetch_deadline and core.may_stand and not core.shutting_down:
-        return core.become_prospective()
-    if core.peers.any_in_flight or not may_fetch(core):
-        return None
-    if core.peers.is_pausing(role.leader_id, core.now):
-        return core.fetch_from_anybody()
-    if core.peers.is_ready(role.leader_id, core.now):
-        change = voter_changes.request_due(core, role)
-        if change is not None:
-            request: Any = change
-        elif role.download is not None:
-            request = snapshot.fetch_snapshot_request(core, role.download)
-        else:
-            request = fetch_request(core)
-        core.send(role.leader_id, role.leader_id, core.pick_endpoint(role.endpoints), request)
-    return None
-
-
-def on_fetch_response(core: RaftCore, response: FetchResponse, in_flight: InFlight) -> bool:
-    handled = core.absorb(response)
-    if handled is not None:
-        _doubt_leader(core, response, in_flight)
-        return False  # where it changed nothing, the same node is not asked again at once
-    if response.error:
-        return core.unexpected(response, in_flight)
-    role = core.role
-    if not isinstance(role, Follower) or role.leader_id != response.leader_id:
-        return False
-    if response.diverging is not None:
-        good = _truncate(core, response.diverging)
-    elif response.snapshot is not None:
-        good = snapshot.begin_download(core, role, response.snapshot)
-    else:
-        good = _append_fetched(core, role, response)
-    if good:
-        role.fetch_deadline = core.now + core.options.fetch_timeout_ms
-        role.has_fetched = True
-        role.suspected = False
-    return good
-
-
-def _doubt_leader(core: RaftCore, response: FetchResponse, in_flight: InFlight) -> None:
-    """The leader itself says that it does not lead this epoch: it resigned, or restarted."""
-    role = core.role
-    if (
-        isinstance(role, Follower)
-        and role.leader_id == in_flight.peer
-        and role.epoch == response.epoch
-        and response.error == ErrorCode.NOT_LEADER_OR_FOLLOWER
-    ):
-        core.give_up_on_leader(role)
-
-
-def _truncate(core: RaftCore, diverging: OffsetAndEpoch) -> bool:
-    offset = core.log.truncation_point(diverging)
-    if offset < max(core.high_watermark, core.log.start_offset):
-        core.complain(f"the leader wants the log cut at {offset}, below the high watermark {core.high_watermark}")
-        return False
-    if offset < core.log.end_offset:
-        core.log.truncate(offset)
-        core.emit(Truncate(offset))
-    return True
-
-
-def _append_fetched(core: RaftCore, role: Follower, response: FetchResponse) -> bool:
-    log = core.log
-    good = 0
-    for batch in response.batches:
-        if (
-            batch.base_offset != log.end_offset
-            or batch.last_offset < batch.base_offset
-            or not log.last_epoch <= batch.epoch <= role.epoch
-        ):
-            core.complain(f"the leader sent {batch}, which does not follow {log.end}")
-            break
-        log.append(batch)
-        good += 1
-    if good:
-        core.emit(AppendFetched(response.batches[:good], response.records))
-        request_flush(core)
-    advance_high_watermark(core, min(log.end_offset, response.high_watermark))
-    return good == len(response.batches)

@@ -37,6 +37,8 @@ if TYPE_CHECKING:
 SUFFIX = ".checkpoint"
 PARTIAL = ".part"
 FETCHED = ".fetched"
+BOOTSTRAP_FILE = "bootstrap.checkpoint"
+"""The file with the records that the first controller of a new cluster writes to the metadata log."""
 _NAME = re.compile(r"(\d{20})-(\d{10})\.checkpoint(\.part|\.deleted)?")
 _RECORDS_IN_BATCH = 1024
 _BYTES_IN_BATCH = 1 << 20

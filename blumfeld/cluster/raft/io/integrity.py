@@ -13,38 +13,21 @@ from typing import TYPE_CHECKING
 
 from blumfeld.cluster.raft.core.log_outline import BOOTSTRAP_SNAPSHOT
 from blumfeld.cluster.raft.io import checkpoint, marks
+from blumfeld.cluster.raft.io.files import segment_files, snapshot_files
 from blumfeld.cluster.raft.io.recovery import InconsistentLogError
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
-from blumfeld.env import paths
+from blumfeld.protocol.batch import ATTRIBUTES_AT
 from blumfeld.protocol.checksum import crc32c
-from blumfeld.storage.segment.log_segment import LOG_SUFFIX
 from blumfeld.storage.segment.scan import BadBatch, scan
 
 if TYPE_CHECKING:
     from blumfeld.env.disk import Disk
 
-CRC_COVERS_FROM = 21
 _CONTROL = 0x20
 
 
 class DamagedLogError(InconsistentLogError):
     """Metadata that had been flushed is damaged or missing."""
-
-
-def segment_files(disk: Disk, directory: str) -> list[tuple[int, str]]:
-    """Return the base offset and path of each segment, in ascending order."""
-    names = (name for name in disk.list(directory) if name[20:] == LOG_SUFFIX and name[:20].isdigit())
-    return [(int(name[:20]), paths.join(directory, name)) for name in names]
-
-
-def snapshot_files(disk: Disk, directory: str) -> dict[OffsetAndEpoch, str]:
-    """Return the path of each complete snapshot, including one that was fetched and is not installed yet."""
-    found = {}
-    for name in disk.list(directory):
-        parsed = checkpoint.parse_name(name.removesuffix(checkpoint.FETCHED))
-        if parsed is not None and parsed[1]:
-            found[parsed[0]] = paths.join(directory, name)
-    return found
 
 
 def verify(disk: Disk, directory: str) -> int:
@@ -96,7 +79,7 @@ class _Walk:
         try:
             for position, header, data in scan(file, 0, file.size):
                 first, _, epoch, _, crc, attributes, last_delta = header[:7]
-                if crc32c(data[CRC_COVERS_FROM:]) != crc:
+                if crc32c(data[ATTRIBUTES_AT:]) != crc:
                     raise BadBatch(position, "CRC mismatch")
                 if first != self.offset:
                     raise BadBatch(position, f"found offset {first}, expected {self.offset}")

@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING
 from blumfeld.cluster.raft.core.voters import NO_VOTERS
 from blumfeld.cluster.raft.io import marks
 from blumfeld.cluster.raft.io.batches import voters_in
-from blumfeld.cluster.raft.io.integrity import CRC_COVERS_FROM, segment_files, snapshot_files
+from blumfeld.cluster.raft.io.files import segment_files, snapshot_files
 from blumfeld.cluster.raft.listener import OffsetAndEpoch
-from blumfeld.protocol.batch import HEADER_SIZE, MAGIC, PREFIX_SIZE, RecordBatch
+from blumfeld.protocol.batch import ATTRIBUTES_AT, HEADER_SIZE, MAGIC, PREFIX_SIZE, RecordBatch
 from blumfeld.protocol.checksum import crc32c
 from blumfeld.protocol.records import ControlType, read_control_records
 
@@ -154,7 +154,7 @@ def _fits(data: memoryview, position: int, length: int) -> bool:
 
 def _syndrome(data: memoryview, position: int, length: int) -> int:
     """Return the difference between the stored and the computed CRC; 0 if they match."""
-    computed = crc32c(data[position + CRC_COVERS_FROM : position + PREFIX_SIZE + length])
+    computed = crc32c(data[position + ATTRIBUTES_AT : position + PREFIX_SIZE + length])
     return computed ^ _integer(data, position + _CRC_AT, 4)
 
 
@@ -187,11 +187,11 @@ def _corrected_batch(data: memoryview, position: int) -> RecordBatch | None:
     syndrome = _syndrome(data, position, stored)
     batch = bytearray(data[position : position + PREFIX_SIZE + stored])
     if syndrome.bit_count() == 1:  # the bit is in the stored CRC
-        batch[_CRC_AT:CRC_COVERS_FROM] = (_integer(data, position + _CRC_AT, 4) ^ syndrome).to_bytes(4, "big")
+        batch[_CRC_AT:ATTRIBUTES_AT] = (_integer(data, position + _CRC_AT, 4) ^ syndrome).to_bytes(4, "big")
         return RecordBatch(bytes(batch))
     # A CRC is linear: flipping a bit changes it by a value that depends only on the bit's distance from the end.
     effect = 1
-    for distance in range((len(batch) - CRC_COVERS_FROM) * 8):
+    for distance in range((len(batch) - ATTRIBUTES_AT) * 8):
         effect = effect >> 1 ^ _POLYNOMIAL if effect & 1 else effect >> 1
         if effect == syndrome:
             batch[-1 - distance // 8] ^= 0x80 >> distance % 8
