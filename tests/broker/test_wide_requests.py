@@ -102,7 +102,7 @@ def ask_to_produce(world: World, request: ProduceRequest) -> Any:
 async def test_all_partitions_are_read_while_others_are_served(
     world: World, monkeypatch: pytest.MonkeyPatch, encoded_at_once: int
 ) -> None:
-    monkeypatch.setattr("blumfeld.broker.fetch.sliced_fetch.ENCODED_AT_ONCE", encoded_at_once)
+    monkeypatch.setattr("blumfeld.broker.api.fetch.INLINE_ENCODE_PARTITIONS", encoded_at_once)
     for index in range(0, PARTITIONS, 2):
         world[1].produce(f"value {index}", index=index)
     others = Others()

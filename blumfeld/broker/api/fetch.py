@@ -6,8 +6,8 @@ metadata log is fetched from controllers, not here.
 
 A fetch with enough to tell is answered by plain return. Otherwise one waiter goes into the purgatory: under its
 session, which its partitions wake, or under each of its partitions. Records that are not in memory are read in a
-thread. What is asked of many partitions is done in short turns (`broker/fetch/sliced_fetch.py`), and so is a large
-answer.
+thread. A fetch that has many partitions, or that takes longer than one time slice to read, continues in a task that
+yields to the event loop between slices.
 
 Differences to Apache Kafka: of a session only partitions that moved are looked at (see
 `broker/fetch/fetch_session_cache.py`); a fetch that is overtaken by the next one of its session is answered at once,
@@ -19,11 +19,12 @@ watermark at once; there they do with the next records, or after replica.fetch.w
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Hashable, Iterable, Iterator
+from collections.abc import Awaitable, Generator, Hashable, Iterable
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from blumfeld.broker.metadata.leader_hints import leader_of, node_endpoints
+from blumfeld.broker.metadata.response_cache import awaited
 from blumfeld.broker.request_slices import PARTITIONS_AT_ONCE
 from blumfeld.cluster.replica.purgatory import EXPIRED
 from blumfeld.cluster.replica.read_result import refused
@@ -53,6 +54,9 @@ LITTLE_SHIFT: Final = 6
 are left for a batch so small; their records come with one of the next answers."""
 READ_AT_ONCE: Final = 20
 """Partitions with much to read take 30 µs each, and a record that arrives meanwhile is to wait for less than 1 ms."""
+INLINE_ENCODE_PARTITIONS: Final = 2000
+INLINE_ENCODE_BYTES: Final = 256 << 10
+"""Within both limits, encoding takes 1 to 2 ms on the event loop, which is less than waiting for a thread."""
 COLD_AT_ONCE: Final = 4
 """Partitions of one fetch that wait for the device together; others want threads, too."""
 SENT_ELSEWHERE: Final = frozenset({ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH})
@@ -65,23 +69,13 @@ def fetch(
     work = Fetching(broker, context, request)
     if work.plan.error is not ErrorCode.NONE:
         return FetchResponse(error_code=work.plan.error, responses=[])
-    if len(work.plan.entries) > PARTITIONS_AT_ONCE:
-        from blumfeld.broker.fetch.sliced_fetch import fetch_in_turns
-
-        return fetch_in_turns(broker, request, context.api_version, work)
-    now = broker.env.clock.monotonic()
-    if len(work.plan.entries) > READ_AT_ONCE:
-        work.begin_reading(now)
-        entries = iter(list(work.plan.entries))
-        work.read_some(islice(entries, READ_AT_ONCE), now)
-        if work.will_be_large:
-            return _answer_large(work, entries, now)
-        work.read_some(entries, now)
-        work.end_reading()
-    else:
-        work.read(now)
+    is_wide = len(work.plan.entries) > PARTITIONS_AT_ONCE
+    # The first slice runs here, so that the scheduler charges it to this connection.
+    pending = broker.pace.result_of(_read_steps(work, broker.env.clock.monotonic()))
+    if pending is not None or is_wide:
+        return _fetch_in_slices(broker, request, context.api_version, work, pending)
     if not work.bytes and work.has_moved:
-        work.read(now=None)
+        work.read_again()
     if work.cold:
         return _answer_cold(work)
     if work.is_due or request.max_wait_ms <= 0 or work.has_nothing_to_wait_for:
@@ -89,16 +83,49 @@ def fetch(
     return broker.purgatory.wait(work.keys(), request.max_wait_ms, work.attempt)
 
 
-async def _answer_large(work: Fetching, entries: Iterator[Entry], now: float) -> FetchResponse:
-    """There is enough to answer. Read the other partitions, a few in each turn of the loop, and answer in one more."""
-    await asyncio.sleep(0)
-    while not work.is_overtaken and (some := list(islice(entries, READ_AT_ONCE))):
-        work.read_some(some, now)
-        await asyncio.sleep(0)
+async def _fetch_in_slices(
+    broker: Broker, request: FetchRequest, version: int, work: Fetching, pending: Awaitable[None] | None
+) -> FetchResponse | EncodedResponse:
+    """Finish a fetch in time slices. `pending` is the rest of its first read, if there is any."""
+    monotonic = broker.env.clock.monotonic
+    deadline = monotonic() + request.max_wait_ms / 1000
+    await awaited(pending)
+    if not work.bytes and not work.cold and work.has_moved:
+        await awaited(broker.pace.result_of(_read_steps(work, None)))
+    while not (work.cold or work.is_due or work.is_overtaken or work.has_nothing_to_wait_for):
+        left_ms = (deadline - monotonic()) * 1000
+        if left_ms <= 0:
+            break
+        # An append between two slices wakes no waiter, so read again instead of waiting.
+        if not work.has_moved and await broker.purgatory.wait(work.keys(), left_ms, work.wake) is EXPIRED:
+            deadline = monotonic()  # the control port can expire a fetch early
+        await awaited(broker.pace.result_of(_read_steps(work, None)))
+    await read_cold(work)
+    response = await awaited(broker.pace.result_of(_response_steps(work)))
+    partitions = len(work.readings)
+    is_small = partitions <= INLINE_ENCODE_PARTITIONS and work.bytes <= INLINE_ENCODE_BYTES
+    return response if is_small or partitions <= PARTITIONS_AT_ONCE else await broker.answers.encode(response, version)
+
+
+def _read_steps(work: Fetching, now: float | None) -> Generator[None, None, None]:
+    """Read the partitions of a fetch, and yield between groups. `now` is None if the fetch has been read before."""
+    work.begin_reading(now)
+    entries = list(work.plan.entries)
+    for first in range(0, len(entries), READ_AT_ONCE):
+        if first:
+            yield
+        if work.is_overtaken:
+            break
+        work.read_some(entries[first : first + READ_AT_ONCE], now)
     work.end_reading()
-    if work.cold:
-        await read_cold(work)
-    return work.respond()
+
+
+def _response_steps(work: Fetching) -> Generator[None, None, FetchResponse]:
+    answers, readings = Answers(), iter(work.readings.items())
+    while group := list(islice(readings, PARTITIONS_AT_ONCE)):
+        work.answer_some(group, answers)
+        yield
+    return work.put_together(answers)
 
 
 async def _answer_cold(work: Fetching) -> FetchResponse:
@@ -192,11 +219,10 @@ class Fetching:
 
     # --- reading -----------------------------------------------------------------------------------------------
 
-    def read(self, now: float | None) -> None:
-        """Read every partition that may have something. `now` is None when the fetch has waited before."""
-        self.begin_reading(now)
-        self.read_some(list(self.plan.entries), now)
-        self.end_reading()
+    def read_again(self) -> None:
+        """Read all partitions again without yielding."""
+        for _ in _read_steps(self, None):
+            pass
 
     def begin_reading(self, now: float | None) -> None:
         """Nothing is read yet."""
@@ -248,11 +274,6 @@ class Fetching:
             if reading.error is not ErrorCode.NONE or reading.diverging is not None or reading.elsewhere >= 0:
                 self.has_refused = True
         self._remaining_bytes = remaining
-
-    @property
-    def will_be_large(self) -> bool:
-        """Whether there is much already, enough to answer, and room for more."""
-        return self.bytes >= max(LARGE_BYTES, self._min_bytes) and self._remaining_bytes > 0
 
     def end_reading(self) -> None:
         """Everything is read: is it enough?"""
@@ -378,10 +399,14 @@ class Fetching:
         if not self.is_worth_reading(key):
             return None
         if not self.is_overtaken:
-            self.read(now=None)
+            self.read_again()
             if key is not EXPIRED and not self.is_due:
                 return None
         return self.respond()
+
+    def wake(self, key: Hashable) -> Hashable | None:
+        """Return `key` if a sliced fetch should read again. This is its purgatory callback."""
+        return key if self.is_worth_reading(key) else None
 
     @property
     def has_moved(self) -> bool:

@@ -6,6 +6,7 @@ import asyncio
 import threading
 from collections.abc import Awaitable, Callable
 from functools import partial
+from itertools import count
 from types import SimpleNamespace
 from typing import Any, cast
 
@@ -15,6 +16,8 @@ from blumfeld.broker.api.fetch import COLD_AT_ONCE, READ_AT_ONCE, fetch, read_co
 from blumfeld.broker.fetch.fetch_session_cache import FetchSessions
 from blumfeld.cluster.replica.partition import Partition
 from blumfeld.cluster.replica.replica_selector import nearest_in_rack
+from blumfeld.concurrency.time_slicing import Pace
+from blumfeld.control.wire import is_fetch
 from blumfeld.env.memory_disk import MemoryFile
 from blumfeld.protocol.batch import iterate_batches
 from blumfeld.protocol.errors import ErrorCode
@@ -249,6 +252,8 @@ async def test_a_large_answer_about_some_partitions_is_made_in_turns(world: Worl
     for index in range(READ_AT_ONCE + 5):
         world[1].produce("x" * 100_000, index=index)
     asked = request(*((index, 0) for index in range(READ_AT_ONCE + 5)), max_bytes=50 << 20)
+    usual_pace = world[1].broker.pace
+    world[1].broker.pace = Pace(count().__next__)  # every step uses up a time slice
     answer = ask(world, asked)
     assert isinstance(answer, Awaitable)
     turns: list[None] = []
@@ -264,8 +269,25 @@ async def test_a_large_answer_about_some_partitions_is_made_in_turns(world: Worl
     assert len(turns) > 2
     assert [len(data.records or b"") for data in found] == [world[1].partition(n).log.size for n in range(len(found))]
     assert len(found) == READ_AT_ONCE + 5
+    world[1].broker.pace = usual_pace
     few = ask(world, request(*((index, 0) for index in range(READ_AT_ONCE + 5)), max_bytes=1000))
     assert len(parts(few)) == READ_AT_ONCE + 5, "little is answered at once"
+
+
+@pytest.mark.parametrize("partitions", [1, READ_AT_ONCE + 5, 150])
+async def test_the_control_port_can_expire_a_waiting_fetch_of_any_size(world: World, partitions: int) -> None:
+    world.create_topic([1], partitions=partitions)
+    purgatory = world[1].with_purgatory()
+    world[1].broker.pace = Pace(count().__next__)
+    waiting = asyncio.ensure_future(
+        ask(world, request(*((index, 0) for index in range(partitions)), max_wait_ms=600_000))
+    )
+    async with asyncio.timeout(60):
+        while not len(purgatory):
+            await asyncio.sleep(0)
+        purgatory.hurry(is_fetch)
+        assert len(parts(await waiting)) == partitions
+    assert not len(purgatory)
 
 
 @pytest.mark.parametrize("limit", [0, -1, -(1 << 31)])
