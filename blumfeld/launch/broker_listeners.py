@@ -1,7 +1,7 @@
 """The open listeners of a broker, which follow the dynamic config `listeners`.
 
 Dynamic configs are in the metadata, so a broker first binds its static listeners and applies the dynamic ones when it
-has caught up. It answers no request before that, so a removed listener never serves again after a restart.
+has caught up. It handles no request before that, so a removed listener never serves again after a restart.
 
 Invariant: one change is applied at a time, and a change that fails leaves the broker running.
 """
@@ -73,13 +73,13 @@ class BrokerListeners:
             await self._task
 
     def serve(self) -> None:
-        """Start answering requests."""
+        """Start handling requests on all listeners."""
         self._is_serving = True
         for listener in self.serving:
             listener.serve()
 
     def configure(self, config: Config) -> None:
-        """Note the broker's current configuration, with its dynamic configs."""
+        """Update the listeners for a new broker configuration, including dynamic configs."""
         previous, self._config = self._config, config
         names = ("listeners", "listener.security.protocol.map")
         if all(config[name] == previous[name] for name in names):

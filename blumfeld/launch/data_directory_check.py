@@ -1,6 +1,6 @@
-"""A directory that is named for a cluster's data and is another one: what it is, and which was likely meant.
+"""Checks that `--data` does not point at the wrong level of an existing cluster's directory tree.
 
-Taken as a new one it would get a cluster of its own, and records that are looked for would seem to be gone.
+Otherwise a new, empty cluster would be created there, and the existing records would appear to be lost.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from blumfeld.storage.directories.checkpoint import PARTITION_METADATA
 
 
 def check_place(data: str) -> None:
-    """Raise PlanError where `data` is a part of what a broker or a cluster keeps."""
+    """Raise PlanError if `data` is a subdirectory of an existing cluster's or broker's data."""
     path = os.path.abspath(data)
     above = os.path.dirname(path)
     if is_home(path):
@@ -32,7 +32,7 @@ def check_place(data: str) -> None:
 
 
 def check_new(plan: Plan, data: str) -> None:
-    """Raise PlanError where a new plan's brokers have logs already, which belong to another cluster."""
+    """Raise PlanError if the directories of a new plan already contain logs of another cluster."""
     for node in plan.nodes:
         found = None if node.directory is None else kept_cluster_id(node.directory)
         if found not in (None, plan.cluster_id):

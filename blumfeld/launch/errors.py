@@ -1,4 +1,4 @@
-"""Why a node can't start, in words that say what to do."""
+"""Startup errors, and messages that explain their cause and fix."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ IN_THE_WAY = (errno.ENOTDIR, errno.EEXIST, errno.EISDIR)
 
 
 class StartError(Exception):
-    """The node can't start as it is told to. The message says why and what to do."""
+    """The node cannot start with the given configuration. The message states the cause and the fix."""
 
 
 def start_failures() -> tuple[type[Exception], ...]:
-    """What a start may raise without a defect of ours: what it was told, or what it found, is not right."""
+    """Return the exception types of expected startup failures, such as bad configuration or data, as opposed to bugs."""
     from blumfeld.cluster.membership.broker_lifecycle import RegistrationRefused
     from blumfeld.cluster.membership.controller_channel import ControllerUnavailable
     from blumfeld.config.values import ConfigError
@@ -28,7 +28,7 @@ def start_failures() -> tuple[type[Exception], ...]:
 
 
 def _damages() -> tuple[type[Exception], ...]:
-    """What a metadata log that does not read is refused with."""
+    """Return the exception types that indicate a corrupt metadata log."""
     from blumfeld.cluster.raft.io.recovery import InconsistentLogError
     from blumfeld.cluster.raft.quorum_state import CorruptQuorumStateError
     from blumfeld.protocol.batch import CorruptBatch
@@ -37,7 +37,7 @@ def _damages() -> tuple[type[Exception], ...]:
 
 
 def explain(error: Exception, metadata_directory: str) -> str:
-    """What to say when a start failed with one of `start_failures`."""
+    """Return the message for a startup error of one of the types in `start_failures`."""
     if isinstance(error, OSError):
         return explain_os_error(error)
     if isinstance(error, _damages()):
@@ -50,7 +50,7 @@ def explain(error: Exception, metadata_directory: str) -> str:
 
 
 def explain_os_error(error: OSError) -> str:
-    """What went wrong with which file, and what to do about it."""
+    """Return a message with the file name, the OS error and a suggested fix."""
     if error.filename is None or error.errno is None:
         return str(error)
     what = f"{error.filename}: {error.strerror or error}"
@@ -64,7 +64,7 @@ def explain_os_error(error: OSError) -> str:
 
 
 def busy_port(host: str, port: int, error: OSError) -> str:
-    """What to say when an address can't be bound; for a busy port, who holds it."""
+    """Return the message for a failed bind. If the port is in use, name the process that uses it."""
     if error.errno == errno.EADDRINUSE:
         holder = _holder_of(port)
         by = f" by {holder}" if holder else ""
@@ -81,7 +81,7 @@ def busy_port(host: str, port: int, error: OSError) -> str:
 
 
 def _holder_of(port: int) -> str | None:
-    """`name (pid 123)` of the process that listens on a port, where /proc tells."""
+    """Return `name (pid 123)` for the process that listens on `port`, or None if /proc does not show it."""
     inodes = set()
     for table in ("/proc/net/tcp", "/proc/net/tcp6"):
         with suppress(OSError), open(table, encoding="ascii") as lines:
@@ -100,7 +100,7 @@ def _holder_of(port: int) -> str | None:
 
 
 def _name_of(pid: str) -> str:
-    """The program's name; the module's where an interpreter runs one, as for a broker of a cluster."""
+    """Return the program name of a process, or the module name for `python -m MODULE`."""
     with open(f"/proc/{pid}/comm", encoding="utf-8") as comm:
         name = comm.read().strip()
     if name.startswith("python"):

@@ -1,14 +1,13 @@
-"""A process that has imported what a broker needs, and forks one whenever it is asked to.
+"""A fork server: a process that imports the broker's modules once and forks a broker on each request.
 
-Both ends are here: `Nursery` and `Child`, as the process that wants brokers has them, and `main`, the process itself
-(`python -m blumfeld.launch.forkserver`). It has no threads. Its standard input is a socket; each request comes with
-three descriptors: the child's standard input, its output, and a leash. By the leash the child's id comes back, and its
-exit code when it has ended; only the nursery holds its other end.
+`ForkServer` and `ForkedProcess` are the client side, and `main` is the server (`python -m blumfeld.launch.forkserver`).
+The server has no threads, and its standard input is a socket. Each request carries three file descriptors: the child's
+standard input, its output, and a status socket. The server writes the child's PID to the status socket, and later its
+exit code. Only the server holds that end of the socket.
 
-When whoever asked has gone, however it ended, children have a moment to stop by themselves; then they are killed, and
-the directories that were only for them are removed. So they are when whoever asked is a worker of pytest-xdist, and the
-pytest that it works for has gone. The worker would go on for some seconds: it is interrupted, as by Ctrl-C, and has the
-same moment to end.
+When the client exits for any reason, the children get a grace period to stop. Then they are killed and their temporary
+directories are removed. The same happens if the client is a pytest-xdist worker and the main pytest process exits. The
+worker would otherwise run on for several seconds, so it receives SIGINT and the same grace period.
 """
 
 from __future__ import annotations
@@ -40,9 +39,9 @@ POLL_S: Final = 0.01
 FORK_TIMEOUT_S: Final = 60.0
 EXIT_TIMEOUT_S: Final = 30.0
 FIXED: Final = ("PYTHON", "LD_", "DYLD_", "MALLOC_", "GLIBC_", "LANG", "LC_")
-"""Variables that an interpreter looks at when it begins, by how they start."""
+"""Prefixes of the environment variables that take effect only at interpreter startup, so a fork cannot change them."""
 WORKER: Final = "PYTEST_XDIST_WORKER"
-"""A variable that only such workers have."""
+"""An environment variable that is set only in pytest-xdist workers."""
 LIMITS: Final = tuple(getattr(resource, name) for name in dir(resource) if name.startswith("RLIMIT_"))
 WARM: Final = (
     "encodings.idna",
@@ -60,11 +59,11 @@ WARM: Final = (
 )
 
 
-# --- as those see it that want brokers ---------------------------------------------------------------------------
+# Client side.
 
 
 class Child:
-    """A process that was forked; what `subprocess.Popen` has, as far as it is needed."""
+    """A process forked by the fork server, with the required subset of the `subprocess.Popen` interface."""
 
     stdout = None
 
@@ -78,18 +77,18 @@ class Child:
 
     @property
     def pid(self) -> int:
-        """Its id; waits until it has one."""
+        """The process ID. Blocks until the fork server has reported it."""
         self._receive_pid(FORK_TIMEOUT_S)
         if not self._pid:
             raise ProcessLookupError("the process that should have forked it has ended, or does not respond")
         return self._pid
 
     def poll(self) -> int | None:
-        """Its exit code, or None while it runs."""
+        """Return the exit code, or None if the process is running."""
         return self._end(0)
 
     def wait(self, timeout: float) -> int:
-        """Its exit code, once it has ended. Raises `subprocess.TimeoutExpired`."""
+        """Wait for the process to exit and return its exit code. Raises `subprocess.TimeoutExpired`."""
         code = self._end(timeout)
         if code is None:
             raise subprocess.TimeoutExpired("blumfeld", timeout)
@@ -106,15 +105,15 @@ class Child:
     def _end(self, timeout_s: float) -> int | None:
         if self._code is None and self._receive_pid(timeout_s) and self._is_readable(timeout_s):
             with socket.socket(fileno=os.dup(self._leash)) as leash:
-                found = leash.recv(NUMBER.size, socket.MSG_PEEK)  # it stays there, because several threads may wait
-            if not found and self._pid:  # the nursery was killed, so nothing supervises its child any more
+                found = leash.recv(NUMBER.size, socket.MSG_PEEK)  # peek, because several threads may be waiting
+            if not found and self._pid:  # the fork server was killed, so its child is no longer supervised
                 with suppress(ProcessLookupError):
                     os.kill(self._pid, signal.SIGKILL)
             self._code = NUMBER.unpack(found)[0] if found else -int(signal.SIGKILL)
         return self._code
 
     def _receive_pid(self, timeout_s: float) -> bool:
-        """Read the child's id, which is 0 if the nursery ended first. Return False on a timeout."""
+        """Read the child's PID, which is 0 if the fork server exited first. Return False on a timeout."""
         if self._lock.acquire(timeout=timeout_s):
             try:
                 if self._pid is None and self._is_readable(timeout_s):
@@ -131,7 +130,7 @@ class Child:
 
 
 class Nursery:
-    """The process, started at once; it takes requests while it still imports."""
+    """The client of a fork server process, which the constructor starts. Requests queue until its imports finish."""
 
     def __init__(self, environment: Mapping[str, str]) -> None:
         self._owner = os.getpid()
@@ -142,7 +141,7 @@ class Nursery:
         self._socket, theirs = socket.socketpair()
         self._socket.settimeout(FORK_TIMEOUT_S)
         with theirs:
-            self._process = subprocess.Popen(  # noqa: S603  our own module
+            self._process = subprocess.Popen(  # noqa: S603  runs Blumfeld itself
                 [sys.executable, "-P", "-m", "blumfeld.launch.forkserver", *self._whom_to_watch()],
                 stdin=theirs.fileno(),
                 stdout=subprocess.DEVNULL,
@@ -162,22 +161,22 @@ class Nursery:
 
     @property
     def is_there(self) -> bool:
-        """Whether it runs, and is this process's own."""
+        """Whether the fork server is running and was started by this process."""
         return self._owner == os.getpid() and self._process.poll() is None
 
     @property
     def is_orphaned(self) -> bool:
-        """Whether nobody wants to know any more what this process does."""
+        """Whether this process is a pytest-xdist worker whose main pytest process has exited."""
         return self._owner == os.getpid() and self._master not in (None, os.getppid())
 
     def can(self, environment: Mapping[str, str]) -> bool:
-        """Whether its children may have this environment."""
+        """Return whether a child can be forked with `environment`, which must have the same startup-only variables."""
         return _fixed(environment) == self._fixed
 
     def fork(self, arguments: Sequence[str], environment: Mapping[str, str], log: int, scratch: str) -> Child:
-        """Have a child run `blumfeld ARGUMENTS` here, its output appended to `log`. Raises OSError.
+        """Fork a child that runs `blumfeld ARGUMENTS` in the current directory and writes to `log`. Raises OSError.
 
-        `scratch`: a directory that nobody wants any more when this process has gone.
+        `temp_dir` is removed when this process exits.
         """
         request = {
             "arguments": list(arguments),
@@ -204,7 +203,7 @@ class Nursery:
         return child
 
     def close(self) -> None:
-        """End it, and what it has forked."""
+        """Stop the fork server and its children."""
         if self._owner == os.getpid():
             self._socket.close()
             try:
@@ -213,7 +212,9 @@ class Nursery:
                 self._process.kill()
 
     def _let_go(self) -> None:
-        """This process was forked from the one that owns all this, and must not keep it alive."""
+        """Close inherited descriptors after the owner forks, so that the copy does not keep the server or brokers
+        alive.
+        """
         self._socket.close()
         for child in self._children:
             with suppress(OSError):
@@ -224,7 +225,7 @@ _nursery: Nursery | None = None
 
 
 def nursery(environment: Mapping[str, str]) -> Nursery | None:
-    """The one that this process has, begun now if need be; None where its children could not have this environment."""
+    """Return this process's fork server, starting it if needed, or None if it cannot fork with `environment`."""
     global _nursery
     if _nursery is not None and _nursery.is_orphaned:
         raise RuntimeError("pytest has gone, for which this worker would start a broker")
@@ -237,12 +238,15 @@ def _fixed(environment: Mapping[str, str]) -> dict[str, str]:
     return {name: value for name, value in environment.items() if name.startswith(FIXED)}
 
 
-# --- the process itself ------------------------------------------------------------------------------------------
+# Server side.
 
 
 def nurse(master: int | None = None, worker: int | None = None) -> list[str] | None:
-    """Fork until nobody asks any more, or `master` ends, for which `worker` asked. Returns in each child, too: its
-    command's arguments."""
+    """Fork a child for each request until the client disconnects or the process `master` exits.
+
+    `master` and `worker` are the PIDs of the main pytest process and of its xdist worker, if the client is one. In each
+    child, return the command's arguments. In the server, return None.
+    """
     control = socket.socket(fileno=os.dup(0))
     control.setblocking(True)  # gevent creates socket pairs in non-blocking mode
     waking, wake = os.pipe()
@@ -277,7 +281,7 @@ def nurse(master: int | None = None, worker: int | None = None) -> list[str] | N
             return _become(request, [*descriptors, waking, wake, *masters])
         for descriptor in descriptors:
             os.close(descriptor)
-        with suppress(OSError):  # who asked may be gone already
+        with suppress(OSError):  # the client may have exited already
             leash.sendall(NUMBER.pack(pid))
         leashes[pid] = leash
     _end(leashes, control, orphan)
@@ -287,17 +291,17 @@ def nurse(master: int | None = None, worker: int | None = None) -> list[str] | N
 
 
 def _watched(pid: int | None) -> list[int]:
-    """A descriptor that can be read when that process has ended, where the system has such."""
+    """Return a list with a pidfd that becomes readable when `pid` exits, or an empty list if none is available."""
     if pid is None or not hasattr(os, "pidfd_open"):
         return []
     try:
         return [os.pidfd_open(pid)]
-    except OSError:  # it has ended, or the system has none
+    except OSError:  # the process has exited, or pidfds are not supported
         return []
 
 
 def _receive(control: socket.socket) -> tuple[dict[str, Any] | None, list[int]]:
-    """The next request and its descriptors; None at the end."""
+    """Return the next request and its file descriptors. The request is None if the client has disconnected."""
     with suppress(ConnectionError):
         size, descriptors, _, _ = socket.recv_fds(control, NUMBER.size, 3)
         if size:
@@ -315,7 +319,7 @@ def _gone() -> bytes:
 
 
 def _become(request: Mapping[str, Any], descriptors: list[int]) -> list[str]:
-    """Be the process that was asked for, as if it had been started by its command."""
+    """Set up a forked child's streams, directory, environment and limits, and return its arguments."""
     stdin, log, *_ = descriptors
     os.setsid()
     for descriptor, place in ((stdin, 0), (log, 1), (log, 2)):
@@ -334,7 +338,7 @@ def _become(request: Mapping[str, Any], descriptors: list[int]) -> list[str]:
 
 
 def _reap(leashes: dict[int, socket.socket]) -> None:
-    """Say of each child that has ended with which code."""
+    """Reap the children that have exited, and send each exit code to the client."""
     while leashes:
         pid, status = os.waitpid(-1, os.WNOHANG)
         if pid == 0:
@@ -344,8 +348,11 @@ def _reap(leashes: dict[int, socket.socket]) -> None:
 
 
 def _end(leashes: dict[int, socket.socket], control: socket.socket, orphan: int | None) -> None:
-    """Their standard input has ended with the one who asked for them, and tells them to stop; or `orphan` does, when it
-    is interrupted."""
+    """Wait for the children to exit, and kill those that remain after the grace period.
+
+    Children stop when the client exits, because that closes their standard input. `orphan` is an xdist worker that is
+    still running; it is interrupted so that it stops its brokers, and is killed after the grace period too.
+    """
     deadline = time.monotonic() + GRACE_S
     _signal(orphan, signal.SIGINT)
     while (leashes or _is_busy(orphan, control)) and time.monotonic() < deadline:
@@ -360,14 +367,14 @@ def _end(leashes: dict[int, socket.socket], control: socket.socket, orphan: int 
 
 
 def _signal(parent: int | None, number: signal.Signals) -> None:
-    """As long as that is this process's parent, its id is nobody else's."""
+    """Signal `parent` only if it is still the parent process, which guarantees that the PID has not been reused."""
     if parent == os.getppid():
         with suppress(ProcessLookupError):
             os.kill(parent, number)
 
 
 def _is_busy(parent: int | None, control: socket.socket) -> bool:
-    """Whether it is there, and has not come to its end: then it asks for nothing more, and waits for this process."""
+    """Return whether `parent` is alive and still connected. After it disconnects, it only waits for this process."""
     if parent != os.getppid():
         return False
     try:
@@ -379,7 +386,7 @@ def _is_busy(parent: int | None, control: socket.socket) -> bool:
 
 
 def main() -> None:
-    """Import, then fork. What can't be imported is said by the child that needs it."""
+    """Preload the modules and serve fork requests. An import error is left for the child that needs the module."""
     gc.disable()
     for name in WARM:
         with suppress(ImportError):
@@ -387,7 +394,7 @@ def main() -> None:
     gc.freeze()
     arguments = nurse(*map(int, sys.argv[1:]))
     if arguments is None:
-        os._exit(0)  # whoever ends waits for this, and nothing here is worth tidying up
+        os._exit(0)  # skip interpreter cleanup, because the exiting client waits for this process
     sys.argv[1:] = arguments
     runpy.run_module("blumfeld", run_name="__main__", alter_sys=True)
 

@@ -1,7 +1,7 @@
-"""Whether nodes answer, asked from outside their process: over a plain socket, without event loop or configuration.
+"""A node health check that uses a plain socket, without an event loop or the configuration modules.
 
-Light to import: a container's health check is a new process every few seconds. So a listener with TLS is asked for no
-more than the beginning of a handshake: it comes from the node's own thread and loop, and takes no certificate.
+This module must be cheap to import, because a container starts a new health check process every few seconds. For a TLS
+listener it only starts a handshake. The reply comes from the node's event loop and needs no client certificate.
 """
 
 from __future__ import annotations
@@ -15,33 +15,32 @@ import time
 from collections.abc import Iterable
 
 READY_FILE = "BLUMFELD_READY_FILE"
-"""The variable that names the ready file of the node that runs here, where an image sets one."""
+"""The environment variable with the path of the local node's ready file. The container image sets it."""
 READY_MESSAGE = "BLUMFELD_READY_MESSAGE"
 """The variable with extra lines that a node prints when it is ready. `{node_id}` in them is replaced."""
 TIMEOUT_S = 2.5
-EVERY_ADDRESS = ("", "0.0.0.0", "::")  # noqa: S104  recognised, not bound
+EVERY_ADDRESS = ("", "0.0.0.0", "::")  # noqa: S104  compared, not bound
 _CLIENT = b"blumfeld-health"
 _CORRELATION = 1
 _REQUEST = struct.pack(f">hhih{len(_CLIENT)}s", 18, 0, _CORRELATION, len(_CLIENT), _CLIENT)
-"""ApiVersions 0, which every version of every broker answers; ours once it is unfenced, so that it says more than an
-open port does."""
+"""An ApiVersions v0 request. Every broker supports it, and Blumfeld responds only once the broker is unfenced."""
 _ANSWER = struct.Struct(">iih")
 _TLS_HANDSHAKE = 0x16
 _RESET = struct.pack("ii", 1, 0)
-"""SO_LINGER by which a connection ends without a farewell: the node sees no client that distrusts it."""
+"""The SO_LINGER value that closes a connection with a reset, so that the node does not report a failed handshake."""
 
 
 class Silent(Exception):
-    """A node that does not answer, and why."""
+    """A node failed the health check. The message gives the cause."""
 
 
 def health() -> int | None:
-    """`blumfeld health` without arguments, where nodes said where they listen: the exit code. None: they did not."""
+    """Check the nodes listed in `$BLUMFELD_READY_FILE` and return the exit code, or None if there is no ready file."""
     nodes = addresses(os.environ.get(READY_FILE))
     if not nodes:
         return None
     try:
-        print(f"{ask(nodes)} answers")  # noqa: T201  a command's output
+        print(f"{ask(nodes)} answers")  # noqa: T201  command output
     except Silent as error:
         print(f"Error: {error}", file=sys.stderr)  # noqa: T201
         return 1
@@ -49,7 +48,7 @@ def health() -> int | None:
 
 
 def addresses(ready_file: str | None) -> list[tuple[str, int, bool]]:
-    """Where the nodes listen that wrote this ready file, and whether with TLS; none while it is not there."""
+    """Return the (host, port, uses TLS) of each node in a ready file, or an empty list if the file does not exist."""
     if not ready_file:
         return []
     try:
@@ -64,7 +63,7 @@ def addresses(ready_file: str | None) -> list[tuple[str, int, bool]]:
 
 
 def ask(nodes: Iterable[tuple[str, int, bool]], timeout_s: float = TIMEOUT_S) -> str:
-    """Have an answer from each of them within `timeout_s`, all in all; returns their addresses. Raises Silent."""
+    """Check that all nodes respond within a total of `timeout_s`, and return their addresses. Raises `Silent`."""
     deadline = time.monotonic() + timeout_s
     asked = []
     for host, port, has_tls in nodes:
@@ -78,12 +77,12 @@ def ask(nodes: Iterable[tuple[str, int, bool]], timeout_s: float = TIMEOUT_S) ->
 
 
 def _greet(address: tuple[str, int], deadline: float) -> None:
-    """Begin a handshake, and see it answered."""
+    """Send a TLS ClientHello and check that the reply is a handshake record."""
     import ssl
 
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
-    context.verify_mode = ssl.CERT_NONE  # nothing is told to whoever answers
+    context.verify_mode = ssl.CERT_NONE  # no data is sent over this connection
     incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
     try:
         context.wrap_bio(incoming, outgoing).do_handshake()

@@ -1,9 +1,9 @@
-"""Topics that a node makes when it starts (`KAFKA_CREATE_TOPICS`), as container images of old did.
+"""Creation of the topics in `KAFKA_CREATE_TOPICS` at startup, as in older Kafka container images.
 
-Owns the making of what is missing; topics that exist stay as they are. Every node of a cluster may be told the same
-list: whoever comes first makes them.
+Existing topics are left unchanged. Every node of a cluster can be given the same list, and the first one to start
+creates the topics.
 
-Invariant: no topic keeps the broker from serving, nor the others from being made; what cannot be had is warned of.
+Invariant: a topic that cannot be created only causes a warning. It does not block startup or the other topics.
 """
 
 from __future__ import annotations
@@ -26,19 +26,19 @@ _log = logging.getLogger("blumfeld")
 
 TIMEOUT_S = 30.0
 ALONE_S = 1.0
-"""How long a broker of which no other is known waits for more of them."""
+"""The time that a broker with no configured peers waits for other brokers before it lowers a replication factor."""
 RETRY_S = 0.1
 WAITS = frozenset({ErrorCode.INVALID_REPLICATION_FACTOR, ErrorCode.REQUEST_TIMED_OUT, ErrorCode.NOT_CONTROLLER})
-"""Too few brokers have registered yet, or no controller is active: it is tried again."""
+"""The errors that are retried, because too few brokers have registered or no controller is active yet."""
 _THERE = (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS)
 
 
 async def make_first_topics(broker: Broker, *, nodes: int = 1) -> None:
-    """Make the configured topics that are missing, and return when this broker knows those that could be made.
+    """Create the configured topics that are missing, and wait until they appear in this broker's metadata.
 
     Args:
-        broker: this one, which serves.
-        nodes: how many the plan of its cluster has.
+        broker: The local broker, which must be serving.
+        nodes: The number of nodes in the cluster's plan.
     """
     clock = broker.env.clock
     deadline = clock.monotonic() + TIMEOUT_S
@@ -75,7 +75,7 @@ async def make_first_topics(broker: Broker, *, nodes: int = 1) -> None:
 
 
 def _wanted(broker: Broker) -> dict[str, NewTopic]:
-    """The topics by name: the first of each."""
+    """Return the configured topics by name. Log a warning for invalid entries and duplicates, which are skipped."""
     wrong: list[ConfigError] = []
     wanted: dict[str, NewTopic] = {}
     for topic in parse_create_topics(broker.config, wrong):
@@ -87,7 +87,7 @@ def _wanted(broker: Broker) -> dict[str, NewTopic]:
 
 
 def _with_fewer_replicas(broker: Broker, topic: NewTopic) -> NewTopic:
-    """The topic with as many replicas as there are brokers."""
+    """Return `topic` with a replication factor that the registered brokers can satisfy."""
     brokers = max(1, len(broker.image.cluster.brokers))
     return topic if 0 < topic.replicas <= brokers else topic._replace(replicas=brokers)
 

@@ -1,12 +1,12 @@
-"""The interpreter of a serving process: when it collects garbage, and how threads take turns.
+"""Garbage collector and thread switching settings for a broker process.
 
-The collector rests while the node starts, then looks at newer objects only. Start-up makes some 35,000 objects that
-stay (modules, classes, tables, the metadata that was loaded); walking them again and again while they are made took a
-tenth of the start, and walking them later would be a pause for nothing. Requests are freed by reference counts: a
-broker under load makes hardly any garbage for the collector.
+The collector is disabled during startup, and afterwards ignores the objects that exist by then. Startup creates about
+35,000 long-lived objects (modules, classes, tables and metadata). Scanning them repeatedly would take a tenth of the
+startup time and cause needless pauses later. Requests are freed by reference counting, so a broker under load creates
+little cyclic garbage.
 
-The event loop shares the interpreter with threads that compute (compaction, recovery, look-ups by time): it gets it
-back within a tenth of a millisecond, where Python's own setting makes it wait for five.
+The event loop shares the GIL with CPU-bound threads (compaction, recovery and timestamp lookups). A short switch
+interval returns the GIL to the loop within 0.1 ms instead of Python's default of 5 ms.
 """
 
 from __future__ import annotations
@@ -15,30 +15,33 @@ import gc
 import sys
 
 SWITCH_INTERVAL_S = 0.0001
-"""How long a thread that waits for the interpreter leaves it to another."""
+"""The time that a thread waits for the GIL before it forces a switch."""
 
 YOUNG_OBJECTS = 1_000
-"""How many more objects there must be before the young ones are looked at."""
+"""The net number of allocations that triggers a generation 0 collection."""
 YOUNG_PER_MIDDLE = 1
-"""Each object that stays is looked at twice in any case; the more often, the shorter the pauses. A burst of metadata or
-a thousand members of a group make many: 10,000 at once take 2 ms and more."""
+"""The number of generation 0 collections per generation 1 collection.
+
+A surviving object is scanned twice regardless, so frequent collections only shorten the pauses. A metadata burst or a
+large group creates many survivors, and scanning 10,000 at once takes at least 2 ms.
+"""
 MIDDLE_PER_OLD = 600
-"""Looking at all of them takes far longer."""
+"""The number of generation 1 collections per full collection, which is far more expensive."""
 
 
 def take_short_turns() -> None:
-    """Let no thread keep the interpreter from another for long."""
+    """Shorten the GIL switch interval, so that no thread blocks another for long."""
     sys.setswitchinterval(SWITCH_INTERVAL_S)
 
 
 def prepare() -> None:
-    """Collect nothing until `resume`; short turns from now on."""
+    """Disable garbage collection until `resume` is called, and shorten the GIL switch interval."""
     gc.disable()
     take_short_turns()
 
 
 def resume() -> None:
-    """Collect from now on, but never what is there by now."""
+    """Enable garbage collection, excluding all objects that exist now."""
     gc.freeze()
     gc.set_threshold(YOUNG_OBJECTS, YOUNG_PER_MIDDLE, MIDDLE_PER_OLD)
     gc.enable()

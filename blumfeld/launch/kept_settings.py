@@ -1,4 +1,4 @@
-"""The profile, `--set` settings and `--config` file that a data directory keeps until the user changes them.
+"""The profile, `--set` settings and `--config` path that are saved in a data directory for later starts.
 
 A start that omits them must not fall back to defaults, because the default retention would delete old records.
 
@@ -6,7 +6,7 @@ A start that omits them must not fall back to defaults, because the default rete
 |---|---|
 | a cluster in `--data DIR` | `DIR/cluster.json` (`plan.py`) |
 | overrides given with `--node 2` | `DIR/2.settings.json` |
-| a node that properties describe | `blumfeld-settings.json` in each of its log directories |
+| a node configured by properties | `blumfeld-settings.json` in each of its log directories |
 
 Invariant: an open control port is never inherited, whether a setting, the profile or the file opened it.
 """
@@ -29,9 +29,9 @@ LOG_DIRECTORY_FILE: Final = "blumfeld-settings.json"
 NODE_SUFFIX: Final = ".settings.json"
 CONTROL_PORT: Final = "blumfeld.control.port"
 NO_FILE: Final = ""
-"""A `config_file` that removes the kept one."""
+"""The `config_file` value that removes the saved properties file path."""
 LINE_PREFIX: Final = "  kept "
-"""The start of each line that reports kept settings."""
+"""The prefix of each startup output line that reports saved settings."""
 
 
 class Settings(NamedTuple):
@@ -40,7 +40,7 @@ class Settings(NamedTuple):
     profile: str | None = None
     config_file: str | None = None
     values: tuple[str, ...] = ()
-    """`name=value` texts."""
+    """The `--set` settings, as `name=value` strings."""
     unset: tuple[str, ...] = ()
 
     def without(self, newer: Settings) -> Settings:
@@ -55,7 +55,7 @@ class Settings(NamedTuple):
         )
 
     def then(self, newer: Settings) -> Settings:
-        """Return the settings of a later start with `newer`."""
+        """Return the effective settings of a later start that is given `newer`."""
         older = self.without(newer)
         return Settings(
             newer.profile or older.profile,
@@ -65,7 +65,7 @@ class Settings(NamedTuple):
         )
 
     def check_config_file(self, directory: str) -> None:
-        """Raise PlanError if the file that `directory` keeps no longer exists."""
+        """Raise PlanError if the properties file whose path is saved in `directory` no longer exists."""
         if self.config_file and not os.path.isfile(self.config_file):
             raise PlanError(
                 f"{directory} was last started with --config {self.config_file}, and that file no longer exists."
@@ -94,14 +94,14 @@ NOTHING: Final = Settings()
 
 
 class Kept(NamedTuple):
-    """The settings of a start that has a data directory, and the files that have to record them."""
+    """The settings of a start that has a data directory, and the files in which to save them."""
 
     settings: Settings
     files: Sequence[tuple[str, Settings]] = ()
     """Paths with their new contents."""
     warnings: Sequence[str] = ()
     are_copies: bool = False
-    """Whether all files have the same contents, so that a failed log directory may miss its copy."""
+    """Whether all files have the same contents, so that a write to a failed log directory can be skipped."""
     lists_nodes: bool = False
     """Whether the files are overrides that `settings` does not include."""
 
@@ -126,7 +126,7 @@ class Kept(NamedTuple):
 
 
 def without_names(names: Container[str], values: Iterable[str]) -> tuple[str, ...]:
-    """Return the `name=value` texts whose name is not in `names`."""
+    """Return the `name=value` strings whose name is not in `names`."""
     return tuple(text for text in values if text.partition("=")[0].strip() not in names)
 
 
@@ -136,25 +136,25 @@ def _opens_control_port(text: str) -> bool:
 
 
 def of_cluster(plan: Plan) -> Settings:
-    """Return the settings that a cluster keeps for all its nodes. Raises PlanError and OSError."""
+    """Return the saved settings that apply to all nodes of a cluster. Raises PlanError and OSError."""
     settings = Settings(plan.profile, plan.config_file, (*plan.settings, *plan.address_settings))
     return settings.then(of_node(plan.nodes[0])) if len(plan.nodes) == 1 else settings
 
 
 def of_data(data: str | None) -> Settings:
-    """Return the settings that `--data` keeps, be it a cluster or a log directory. Raises PlanError and OSError."""
+    """Return the settings saved in `--data`, which is a cluster or a log directory. Raises PlanError and OSError."""
     if data is None:
         return NOTHING
     return of_cluster(Plan.load(os.path.join(data, PLAN_FILE))) if is_home(data) else of_log_directories([data])
 
 
 def of_node(node: NodePlan) -> Settings:
-    """Return the overrides that one node of a cluster keeps. Raises PlanError and OSError."""
+    """Return the saved overrides of one node of a cluster. Raises PlanError and OSError."""
     return NOTHING if node.directory is None else _read(node.directory + NODE_SUFFIX)
 
 
 def of_log_directories(directories: Iterable[str]) -> Settings:
-    """Return the settings of a node that is started by its log directories. Raises PlanError."""
+    """Return the settings saved in a node's log directories. Raises PlanError."""
     for directory in directories:
         try:
             if (planned := _planned_node(directory)) is not None:
@@ -171,7 +171,7 @@ def of_log_directories(directories: Iterable[str]) -> Settings:
 def files_of_log_directories(
     directories: Sequence[str], settings: Settings, changes: Settings
 ) -> list[tuple[str, Settings]]:
-    """Return the files that record `settings`. A node of a plan records only its `changes`, beside that plan."""
+    """Return the files in which to save `settings`. A node of a plan saves only its `changes`, next to the plan file."""
     planned = _planned_node(directories[0])
     if planned is not None:
         return [(f"{planned[1].directory}{NODE_SUFFIX}", of_node(planned[1]).then(changes))]
@@ -188,7 +188,7 @@ def _planned_node(directory: str) -> tuple[Plan, NodePlan] | None:
 
 
 def remaining_overrides(plan: Plan, newer: Settings) -> list[tuple[str, Settings]]:
-    """Return the nodes' override files after a start of the whole cluster with `newer`, which replaces them."""
+    """Return the per-node overrides that remain after the whole cluster is started with the settings `newer`."""
     nodes = [(node.directory, of_node(node)) for node in plan.nodes]
     return [(path + NODE_SUFFIX, own.without(newer)) for path, own in nodes if path is not None and own != NOTHING]
 
@@ -197,8 +197,8 @@ def remaining_overrides(plan: Plan, newer: Settings) -> list[tuple[str, Settings
 def restored_on_failure(plan: Plan, home: str | None, *failures: type[Exception]) -> Iterator[None]:
     """Restore the plan file of `home` if the block, which saves `plan` there, raises one of `failures`.
 
-    Otherwise a setting that made one start fail would be kept, and make every later start fail. A plan that added
-    nodes or a guard is not undone, because the metadata may already depend on it.
+    Otherwise a setting that made one start fail would be saved and make every later start fail. A plan that added nodes
+    or enabled security is not reverted, because the metadata may already depend on it.
     """
     before = Plan.load(os.path.join(home, PLAN_FILE)) if home is not None and is_home(home) else None
     try:

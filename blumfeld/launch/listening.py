@@ -1,4 +1,4 @@
-"""Binding one listener, and saying in words why it cannot be bound."""
+"""Creation and binding of a listener, with its TLS and SASL setup."""
 
 from __future__ import annotations
 
@@ -32,9 +32,9 @@ async def listen(
     known: Callable[[], Known],
     on_closed: Callable[[int], None] | None = None,
 ) -> Listener:
-    """A listener that accepts; its end is added to `undo`. `known`: gives who may log in.
+    """Bind a listener and append its stop action to `undo`. `known` returns the current credentials for SASL.
 
-    Raises StartError where the address can't be had, ConfigError where logins or encryption can't.
+    Raises StartError if the address cannot be bound, and ConfigError if the TLS or SASL configuration is invalid.
     """
     connect = _connecting(endpoint, env, config, known)
     listener = Listener(
@@ -66,7 +66,7 @@ def add_request_metrics(dispatcher: Dispatcher, meter: Meter | None) -> None:
 def _connecting(
     endpoint: Endpoint, env: Env, config: Config, known: Callable[[], Known]
 ) -> Callable[[Listener], Connection]:
-    """What serves a connection, by the listener's security protocol."""
+    """Return the connection factory for the listener's security protocol."""
     if not endpoint.security_protocol.startswith("SASL_"):
         return Connection
     from blumfeld.broker.network.sasl_connection import LoginConnection
@@ -77,7 +77,7 @@ def _connecting(
 
 
 def _encryption(endpoint: Endpoint, env: Env, config: Config) -> Encryption | None:
-    """What encrypts the connections of a listener; None where they are plain. Raises ConfigError."""
+    """Return the TLS layer of a listener, or None if the listener does not use TLS. Raises ConfigError."""
     if not endpoint.security_protocol.endswith("SSL"):
         return None
     from blumfeld.broker.network.tls_listener import Encryption
@@ -86,7 +86,7 @@ def _encryption(endpoint: Endpoint, env: Env, config: Config) -> Encryption | No
 
 
 def check_encryption(endpoints: Iterable[Endpoint], config: Config) -> None:
-    """Whether all can be set up that have TLS: before anything is written or bound. Raises ConfigError."""
+    """Validate the TLS configuration of all listeners before anything is written or bound. Raises ConfigError."""
     for endpoint in endpoints:
         if endpoint.security_protocol.endswith("SSL"):
             from blumfeld.security.tls.credentials import Credentials
@@ -95,9 +95,9 @@ def check_encryption(endpoints: Iterable[Endpoint], config: Config) -> None:
 
 
 def with_controller_ports(listeners: Listeners) -> Listeners:
-    """Any free port of a controller listener, chosen now: the quorum is told of it before anything is bound.
+    """Replace port 0 in controller listeners with a free port, because the quorum needs the port before it is bound.
 
-    Raises OSError where none is free.
+    Raises OSError if no port is free.
     """
     taken: set[int] = set()
     ports = {}

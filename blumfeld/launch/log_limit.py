@@ -1,7 +1,7 @@
-"""A bound on what the process writes to its log, whatever goes wrong how often.
+"""Rate limiting of log output.
 
-Every statement that logs may write `BURST` lines per `INTERVAL_S`; what it wrote beyond that is counted, and told with
-its next line. So neither a peer nor a defect can fill a disk with messages or tracebacks.
+Each logging statement may write `BURST` lines per `INTERVAL_S`. Further lines are dropped, and their count is appended
+to the statement's next line. Neither a peer nor a bug can therefore fill a disk with messages or tracebacks.
 """
 
 from __future__ import annotations
@@ -14,19 +14,19 @@ from typing import Final
 INTERVAL_S: Final = 10.0
 BURST: Final = 20
 _STATEMENTS: Final = 1000
-"""How many statements are remembered; a program has fewer that log at all."""
+"""The maximum number of tracked logging statements, which is more than the program has."""
 
 
 class LogLimit(logging.Filter):
-    """To be added to a handler. A statement is the line of code that logs, whatever its arguments are."""
+    """A handler filter that rate-limits each logging statement, identified by its file and line number."""
 
     def __init__(self, monotonic: Callable[[], float] = time.monotonic) -> None:
         super().__init__()
         self._monotonic = monotonic
-        self._written: dict[tuple[str, int], tuple[float, int]] = {}  # statement → start of its interval, lines in it
+        self._written: dict[tuple[str, int], tuple[float, int]] = {}  # (interval start, line count) by statement
 
     def filter(self, record: logging.LogRecord) -> bool:
-        """Whether to write it."""
+        """Return whether the record is within its statement's limit."""
         now = self._monotonic()
         statement = (record.pathname, record.lineno)
         started, count = self._written.get(statement, (now, 0))

@@ -1,8 +1,8 @@
-"""One node as a process: event loop, signals, logging, readiness, exit code.
+"""The process of one node: event loop, signals, logging, readiness and exit code.
 
-Owns the process’s life from arguments to exit code. SIGTERM and SIGINT stop cleanly with exit code 0; so does the
-end of standard input where the parent asked for that. Further SIGTERMs change nothing, since some senders tell a whole
-group and its leader (`timeout`, supervisors); a second Ctrl-C ends at once.
+SIGTERM and SIGINT cause a clean shutdown with exit code 0. So does the end of standard input with `--stop-with-stdin`.
+Further SIGTERMs are ignored, because `timeout` and some supervisors signal both the process and its group. A second
+Ctrl-C exits immediately.
 """
 
 from __future__ import annotations
@@ -73,11 +73,13 @@ def serve(
     console: Console | None = None,
     kept: Kept | None = None,
 ) -> int:
-    """Run one node until it is told to stop; the process's exit code. Raises StartError.
+    """Run one node until it is asked to stop, and return the process exit code. Raises StartError.
 
-    `clients`: files by which they get in, where there is a guard. `plant`: is given the broker's address, and done
-    before it is said to be ready; may raise StartError. `console`: is started once the node serves.
-    `kept`: settings that are saved and printed once the node serves, when it holds the lock of its directories.
+    Args:
+        clients: The client configuration files of a secured cluster, by client type.
+        load_seed: Called with the broker's address before readiness is reported. It may raise StartError.
+        console: The web console, which is started once the node is serving.
+        kept: The settings to save and print once the node is serving and holds its directory locks.
     """
     started = time.monotonic()
     _set_up_logging()
@@ -152,11 +154,11 @@ async def _serve(
         console.start(ready)
     _greet(
         here, node, config, time.monotonic() - started, clients, pages, kept
-    )  # first: who waits for the file has all that was said before
+    )  # print before writing the ready file, so that the output is complete when the file appears
     beside_data = os.path.join(config.log_dirs[0], IN_DATA) if config.keeps_data else None
     ready_files = [ready_file] if ready_file else []
     if beside_data is not None:
-        with contextlib.suppress(OSError):  # that directory may be offline; who looks there will not find it
+        with contextlib.suppress(OSError):  # the directory may be offline, which must not fail the start
             Ready.withdraw(beside_data)
             if control:
                 ready.write(beside_data)
@@ -199,7 +201,7 @@ def _with_current_listener(ready: Ready, node: Node, paths: list[str]) -> Ready:
 
 
 async def bring_up(node: Node, stopping: asyncio.Event) -> bool:
-    """Start it; whether it is up: not where it was told to stop before, or could not go on."""
+    """Start the node. Return False if a shutdown request or a fatal error interrupted the start."""
     starting, told = asyncio.ensure_future(node.start()), asyncio.ensure_future(stopping.wait())
     await asyncio.wait({starting, told}, return_when=asyncio.FIRST_COMPLETED)
     told.cancel()
@@ -214,7 +216,7 @@ async def bring_up(node: Node, stopping: asyncio.Event) -> bool:
 
 
 async def take_down(node: Node) -> bool:
-    """Stop it; whether all could be closed. What the disk refused is said; the next start recovers from it."""
+    """Stop the node and return whether the shutdown was clean. A disk error is logged; the next start recovers from it."""
     try:
         await node.stop()
     except OSError as error:
@@ -243,7 +245,7 @@ def _greet(
     second += "".join(f"\n{line}" for line in (kept.describe() if kept else ()))
     if node.is_broker and config.is_given("advertised.listeners"):
         second += f"\n  clients are sent to  {', '.join(node.advertised)}"
-    if node.control is not None and node.control.count("/") == len("//"):  # no secret is told to whoever reads logs
+    if node.control is not None and node.control.count("/") == len("//"):  # never print a URL that contains the secret
         second += f"\n  tests control it at  {node.control}"
     if pages:
         second += f"\n  console  {pages}"
@@ -264,8 +266,8 @@ def _greet(
     if message := os.environ.get(READY_MESSAGE):
         second += "\n" + message.replace("{node_id}", str(here.id))
     try:
-        print(f"{first}\n{second}", flush=True)  # noqa: T201  also where there is no output at all
-    except OSError:  # whoever read it has gone, which ends no broker; nor is what is left to be written at the exit
+        print(f"{first}\n{second}", flush=True)  # noqa: T201  print also works if sys.stdout is None
+    except OSError:  # A closed stdout must not stop the broker or fail the flush at exit.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
 
 
@@ -285,5 +287,5 @@ def _run(main: Coroutine[Any, Any, int]) -> int:
         from asyncio import run
     try:
         return int(run(main))
-    finally:  # the loop took its handlers along, and all is closed
+    finally:  # closing the loop removed its signal handlers, and the shutdown is complete
         signal.signal(signal.SIGTERM, signal.SIG_IGN)

@@ -1,11 +1,11 @@
-"""One node put together: log directories, raft replica, and by its roles controller, broker, or both; taken down again.
+"""Assembly, startup and shutdown of one node: log directories, Raft replica, and controller and broker roles.
 
-Owns the order of start and stop. A single broker is a cluster of one and takes the same path: its own quorum elects it,
-its own controller registers it. A node that is only a controller has no broker half (`broker_role.py`); one that is
-only a broker observes the quorum.
+A single broker is a cluster of one and takes the same path: its own quorum elects it and its own controller registers
+it. A controller-only node has no `BrokerRole`, and a broker-only node observes the quorum.
 
-Start: directories locked → metadata log opened (a quorum of one leads at once) → listeners bound → registered, caught
-up → unfenced. Stop is the reverse: leaderships moved away, listeners drained, coordinators, replicas, raft, logs.
+The startup order is: lock the directories, open the metadata log (a quorum of one leads immediately), bind the
+listeners, register, catch up, and get unfenced. Shutdown is the reverse: move leaderships away, drain the listeners,
+and stop the coordinators, replicas, Raft and logs.
 """
 
 from __future__ import annotations
@@ -62,14 +62,14 @@ MIN_IN_SYNC = "min.insync.replicas"
 
 
 class Node:
-    """Broker, controller, or both, in this process.
+    """A broker, a controller or both, running in this process.
 
     Args:
-        plan: the cluster that the node belongs to.
-        node_id: which node of it.
-        config: its properties.
-        on_fault: called with what happened when the node can't go on.
-        env: its world (default: the machine's, but no file system where no log directory is given).
+        plan: The cluster that the node belongs to.
+        node_id: The node's ID in the plan.
+        config: The node's configuration.
+        on_fault: Called with a description of a fatal error.
+        env: The I/O environment. Defaults to the real one, with an in-memory disk if no log directory is configured.
     """
 
     def __init__(
@@ -97,9 +97,9 @@ class Node:
         self._awaited = Awaited(self._waits_for, self._env.clock.monotonic)
         self._undo: Undo = []
         self.control: str | None = None
-        """The address of the control port, where there is one: all that it takes to ask there."""
+        """The URL of the control port, including its secret if it has one, or None if the port is disabled."""
         self.metrics: str | None = None
-        """Where Prometheus reads metrics, if anywhere."""
+        """The URL of the Prometheus endpoint, or None if metrics are disabled."""
 
     @property
     def _client_endpoints(self) -> Sequence[Endpoint]:
@@ -108,23 +108,23 @@ class Node:
 
     @property
     def host(self) -> str:
-        """Where clients connect (of a controller alone: other nodes): the host of the first listener."""
+        """The host of the first broker listener, or of the first controller listener on a controller-only node."""
         host = (self._client_endpoints or self._listeners.controller)[0].host
         return LOOPBACK if is_every_address(host) else host
 
     @property
     def port(self) -> int:
-        """The port that listener is bound to."""
+        """The bound port of the first listener."""
         return self._controlling[0].port if self.broker is None else self.broker.port
 
     @property
     def has_tls(self) -> bool:
-        """Whether that listener is encrypted."""
+        """Whether the first listener uses TLS."""
         return (self._client_endpoints or self._listeners.controller)[0].security_protocol.endswith("SSL")
 
     @property
     def advertised(self) -> list[str]:
-        """Where clients are sent, by listener: as advertised, or else to the address that they dialled."""
+        """The advertised address of each broker listener, for display."""
         advertised = self._listeners.advertised
         return [
             str(advertised[end.name]) if end.name in advertised else f"{end.name} as dialled"
@@ -133,7 +133,7 @@ class Node:
 
     @property
     def is_broker(self) -> bool:
-        """Whether process.roles has clients served; otherwise this is a controller alone."""
+        """Whether `process.roles` includes `broker`."""
         return bool(self._listeners.broker)
 
     @property
@@ -141,13 +141,15 @@ class Node:
         return "controller" in self._config.list("process.roles")
 
     def may_raise(self, feature: str) -> bool:
-        """Whether this node is the one to say that a feature could be raised: its controller is active."""
+        """Return whether `feature` can be upgraded. Only the active controller returns True, so the hint appears once."""
         is_lower = self._loader.image.features.level(feature) < SUPPORTED_FEATURES[feature].high
         return is_lower and bool(self._loader.image.features.levels) and self._channel.leader_id == self.node_id
 
     @property
     def overruled_min_in_sync(self) -> str | None:
-        """The cluster's min.insync.replicas, where this broker's properties say something else, which has no effect."""
+        """The cluster-wide `min.insync.replicas` if it overrides a different static value of this broker, otherwise
+        None.
+        """
         standing = self._loader.image.configs.cluster_defaults.get(MIN_IN_SYNC)
         is_other = (
             standing is not None and self._config.is_given(MIN_IN_SYNC) and self._config.text(MIN_IN_SYNC) != standing
@@ -155,7 +157,7 @@ class Node:
         return standing if is_other and self.is_broker else None
 
     async def start(self) -> None:
-        """Start everything; serving when this returns. Raises OSError, StorageError or what refused us."""
+        """Start all components and return once the node is serving. Raises one of the errors in `start_failures`."""
         config, env = self._config, self._env
         check_encryption((*self._listeners.broker, *self._listeners.controller), config)
         format_directory(self._plan, self.node_id, config, env)
@@ -221,7 +223,7 @@ class Node:
         self._is_up = True
 
     async def _access(self) -> tuple[GivesAccess, GivesAccess]:
-        """How this node is let in by other brokers, and by controllers. Raises ConfigError."""
+        """Return the security settings for connecting to other brokers and to controllers. Raises ConfigError."""
         config, listeners, env = self._config, self._listeners, self._env
         if all(end.security_protocol == "PLAINTEXT" for end in listeners.broker) and (
             controllers_listener(config)[1] == "PLAINTEXT"
@@ -251,7 +253,7 @@ class Node:
         await broker.loaded()
 
     async def _open_control_port(self, number: int) -> None:
-        """Nothing of it is imported before somebody comes."""
+        """Bind the control port. Its modules are imported on the first connection."""
         port: Port | None = None
         ends = (*self._listeners.broker, *self._listeners.controller)
         is_open = self._authorizer is None and all(end.security_protocol == "PLAINTEXT" for end in ends)
@@ -275,7 +277,7 @@ class Node:
         self.control = f"http://{LOOPBACK}:{socket.port}" + (f"/{secret}" if secret else "")
 
     def _make_meter(self) -> Meter:
-        """What counts for those who read metrics."""
+        """Create the topic and request counters for the metrics endpoint."""
         from blumfeld.broker.middleware.request_metrics import Requests
         from blumfeld.broker.middleware.topic_metrics import Meter
 
@@ -330,7 +332,7 @@ class Node:
         )
 
     def _on_directory_failure(self, loop: asyncio.AbstractEventLoop) -> Callable[[bytes], None]:
-        """What a thread that met the failure calls."""
+        """Return a thread-safe callback that reports a log directory failure to the event loop."""
 
         def told(directory_id: bytes) -> None:
             loop.call_soon_threadsafe(self._directory_failed)
@@ -338,7 +340,7 @@ class Node:
         return told
 
     def _directory_failed(self) -> None:
-        """A node without any directory has nothing to do."""
+        """Handle a log directory failure. It is fatal if no directory remains online."""
         if not self._logs.directory_ids():
             self._on_fault("all log directories are offline: see above why, repair them, and start the broker again")
         elif self.broker is not None:
@@ -361,7 +363,7 @@ class Node:
         )
 
     def _register_controller(self, controller: QuorumController) -> Undo:
-        """See to it that the metadata name this controller; what is to be undone."""
+        """Keep this controller registered in the metadata, and return the shutdown actions."""
         if self._registration is None:
             return []
         registrar = ControllerRegistrar(self._channel, self._registration, is_active=lambda: controller.is_active)
@@ -369,11 +371,11 @@ class Node:
         return [registrar.stop]
 
     def _apply(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """Metadata moved, on a node that is no broker."""
+        """Apply a metadata update on a controller-only node."""
         self._member.image = image
 
     def _guarded(self, controller: QuorumController | None) -> LocalController | None:
-        """The controller for all who ask it; where there is access control, with its guard."""
+        """Create the authorizer if one is configured, and return the controller with authorization applied."""
         config = self._config
         if not config.str("authorizer.class.name"):
             return controller
@@ -393,7 +395,8 @@ class Node:
         node = ControllerNode(guarded, member)
         admission = Admission(config)
         await admission.look_up(config, self._env.network)
-        meter = self._member.meter if self.broker is None else None  # where there are clients, theirs alone count
+        # a combined node records only the broker's requests
+        meter = self._member.meter if self.broker is None else None
         for endpoint in self._listeners.controller:
             dispatcher = controller_dispatcher(node, self._authorizer)
             add_request_metrics(dispatcher, meter)
@@ -417,7 +420,9 @@ class Node:
             self._logs.turn(self._env.clock.time_ms())
 
     def _waits_for(self) -> str | None:
-        """For whom this node waits now, and why: see `Awaited`."""
+        """Describe the quorum leader or registration that this node is waiting for, or return None if it is not
+        waiting.
+        """
         raft = self._raft
         if raft.hears_leader:
             return None if self.broker is None else self.broker.waits_for
@@ -434,9 +439,9 @@ class Node:
         return "; ".join([who, *raft.unanswered(), *([hint] if hint else [])])
 
     async def stop(self) -> None:
-        """Stop everything that was started, in reverse order; safe at any point of the start.
+        """Stop all started components in reverse order. This is safe at any point during startup.
 
-        What fails keeps nothing else from being stopped: the first error is raised at the end.
+        A failing step does not skip the remaining steps. The first error is raised at the end.
         """
         failed: Exception | None = None
         while self._undo:

@@ -1,7 +1,7 @@
-"""How many files and connections the process may hold open: the soft limit goes up to the hard one.
+"""Raising of the process's soft limit on open files to the hard limit.
 
-Shells start programs with a soft limit of 1,024 or even 256 (macOS), which a broker with a thousand clients or
-partitions passes easily. Nothing else of the process depends on the limit being low.
+Shells set a soft limit of 1,024, or 256 on macOS, which a broker with a thousand clients or partitions exceeds. Nothing
+in the process depends on a low limit.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ _OPTION = "blumfeld.max.open.files"
 _FEWEST = 64
 _ENOUGH = 1 << 20
 _DEFAULT_OF_MACOS = 10_240
-"""macOS takes no more than this where the hard limit is "unlimited"."""
+"""The highest soft limit that macOS accepts when the hard limit is "unlimited"."""
 
 
 def raise_open_files() -> int | None:
-    """Raise the soft limit of open files as far as it goes; what it is now, None where there is no such thing."""
+    """Raise the soft limit on open files as far as possible. Return the new limit, or None if there is no limit."""
     try:
         import resource
     except ImportError:  # Windows
@@ -38,7 +38,7 @@ def raise_open_files() -> int | None:
 
 
 def bound_open_files(config: Config, limit: int | None) -> Config:
-    """`config` with no more segment files open than half of what the process may have: the rest is for connections."""
+    """Return `config` with open segment files capped at half of `limit`, which leaves the rest for connections."""
     if limit is None or config.int(_OPTION) <= limit // 2:
         return config
     fewer = str(max(limit // 2, _FEWEST))

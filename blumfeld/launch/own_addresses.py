@@ -1,11 +1,10 @@
-"""Where other nodes find this one, as far as its configuration leaves that open.
+"""Selection and validation of the addresses at which other nodes reach this node.
 
-A listener on every interface is registered under a host that others can use, as by Apache Kafka: this host's canonical
-name. Where that is no use, since it does not even resolve here, or to loopback alone, it is the address by which this
-host reaches the addresses of the quorum. A quorum that is named by loopback addresses alone is all on this machine, and
-so is a node that nobody can join: then it is loopback, and no name is looked up.
+As in Apache Kafka, a listener bound to all interfaces is registered under the host's canonical name. If that name does
+not resolve, or resolves only to loopback, the local address that routes to the quorum is used instead. If the quorum
+has only loopback addresses, or no other node can join, loopback is used without any DNS lookup.
 
-Clients are another matter: without `advertised.listeners` they are told the address that they dialled.
+Clients are handled separately: without `advertised.listeners`, they receive the address that they connected to.
 """
 
 from __future__ import annotations
@@ -33,19 +32,19 @@ _Found = TypeVar("_Found")
 LOOPBACK = "127.0.0.1"
 _LOCALHOST = ("localhost", LOOPBACK, "::1")
 PATIENCE_S = 2.0
-"""How long names may take that a start has to know."""
+"""The timeout of each DNS lookup during startup."""
 
 
 def told(endpoints: Iterable[Endpoint], host: str) -> tuple[Endpoint, ...]:
-    """The endpoints as others are told them: every interface is `host`."""
+    """Return the endpoints with each wildcard address replaced by `host`."""
     return tuple(end._replace(host=host) if is_every_address(end.host) else end for end in endpoints)
 
 
 async def own_host(config: Config, listeners: Listeners, names: Names) -> str:
-    """The host to register listeners under that are on every interface."""
+    """Return the host name to register for listeners that are bound to all interfaces."""
     advertised = (listeners.advertised.get(bound.name, bound) for bound in listeners.broker)
     if not any(is_every_address(end.host) for end in (*advertised, *listeners.controller_advertised)):
-        return LOOPBACK  # nobody asks
+        return LOOPBACK  # the value is not used
     servers = _servers(config)
     if all(map(is_loopback, servers)) and (servers or not listeners.controller):
         return LOOPBACK
@@ -69,7 +68,7 @@ async def own_host(config: Config, listeners: Listeners, names: Names) -> str:
 
 
 async def is_own_quorum(config: Config, listeners: Listeners, names: Names) -> bool:
-    """Whether no other controller is named: no bootstrap server, or none but our own addresses."""
+    """Return whether `controller.quorum.bootstrap.servers` is empty or lists only this node's own addresses."""
     own = {(end.host, end.port) for end in (*listeners.controller, *listeners.controller_advertised)}
     for host, port in parse_bootstrap(config):
         if (host, port) in own:
@@ -93,7 +92,7 @@ async def _accepts(names: Names, bound: str, host: str) -> bool:
 
 
 async def check_controllers_are_found(config: Config, listeners: Listeners, node_id: int, names: Names) -> None:
-    """A controller that tells others a loopback address is found by nobody on another host. Raises StartError."""
+    """Raise StartError if this controller advertises a loopback address although another one is on a different host."""
     others = [voter.host for voter in parse_voters(config) if voter.id != node_id]
     others += [host for host, _ in parse_bootstrap(config)]
     for end in listeners.controller_advertised:
@@ -108,10 +107,10 @@ async def check_controllers_are_found(config: Config, listeners: Listeners, node
 
 
 async def check_brokers_meet(cluster: ClusterImage, own_id: int, own: RegisteredEndpoint, names: Names) -> None:
-    """A broker that registered under a loopback address, which brokers on other hosts cannot use. Raises StartError.
+    """Raise StartError if this broker registered a loopback address although another broker is on a different host.
 
-    Another broker is on another host where its inter-broker listener or its controller is, or where it registered under
-    the very same loopback address.
+    A broker is on a different host if its inter-broker or controller listener is, or if it registered the same loopback
+    address and port as this broker.
     """
     if not is_loopback(own.host):
         return
@@ -131,14 +130,14 @@ async def check_brokers_meet(cluster: ClusterImage, own_id: int, own: Registered
 
 
 def _servers(config: Config) -> list[str]:
-    """The hosts at which configuration looks for the quorum."""
+    """Return the hosts of the configured quorum voters and bootstrap servers."""
     return list(
         dict.fromkeys([*(voter.host for voter in parse_voters(config)), *(host for host, _ in parse_bootstrap(config))])
     )
 
 
 async def _own_name(names: Names) -> str | None:
-    """The canonical name, where it may be of use to others."""
+    """Return this host's canonical name if it resolves to a local non-loopback address, otherwise None."""
     name = await _in_time(names.own_name())
     if name is None or is_loopback(name):
         return None
@@ -153,13 +152,13 @@ async def _is_here(names: Names, host: str) -> bool:
 
 
 async def _is_elsewhere(names: Names, host: str) -> bool:
-    """Whether that is another host, for certain."""
+    """Return whether `host` resolves, and only to addresses of other machines."""
     addresses = await _addresses(names, host)
     return bool(addresses) and not any(is_loopback(address) or names.is_own(address) for address in addresses)
 
 
 async def _addresses(names: Names, host: str) -> list[str]:
-    """Its addresses; none where they are not known in time."""
+    """Resolve `host`, or return an empty list if the lookup fails or times out."""
     return [host] if is_address(host) else await _in_time(names.addresses(host)) or []
 
 
@@ -167,5 +166,5 @@ async def _in_time(looking_up: Awaitable[_Found]) -> _Found | None:
     try:
         async with asyncio.timeout(PATIENCE_S):
             return await looking_up
-    except (OSError, ValueError):  # TimeoutError is one
+    except (OSError, ValueError):  # TimeoutError is an OSError
         return None

@@ -1,8 +1,8 @@
-"""What `up` is about to run: the nodes of one cluster, their ports, identities and directories.
+"""The plan of a local cluster: its nodes with their ports, IDs and directories.
 
-Owns the file that keeps this between starts (`DIR/cluster.json`), so that the same directory starts the same cluster:
-same cluster id, same directory ids, same ports. Broker *i* (1…N) listens on port P+i−1, or a free port each for P = 0,
-and keeps its files in DIR/*i*. Every node is broker and controller at once.
+The plan is saved in `DIR/cluster.json`, so that the same directory always starts with the same cluster ID, directory
+IDs and ports. With first port P, broker i (1 to N) listens on port P+i-1, or on a free port if P is 0, and stores its
+files in `DIR/i`. Every node is both a broker and a controller.
 """
 
 from __future__ import annotations
@@ -27,7 +27,10 @@ if TYPE_CHECKING:
 
 PLAN_FILE = "cluster.json"
 BEGUN = ".begun"
-"""`DIR/3.begun` beside a plan: its node 3 has had a directory. If that is gone, the node's votes must not count on."""
+"""The suffix of a marker file, such as `DIR/3.begun`, that records that a node's directory was once formatted.
+
+If that directory is lost, the node's earlier votes are lost too, so it must not return as the same voter.
+"""
 LOOPBACK = "127.0.0.1"
 HIGHEST_PORT = 65_535
 
@@ -36,17 +39,17 @@ CLUSTER_IDS = "ASCII letters, digits and signs, without blanks and backslashes"
 
 
 def is_cluster_id(text: str) -> bool:
-    """Whether it stays itself in meta.properties: Apache Kafka's own are UUIDs, but it takes others as well."""
+    """Return whether `text` can be stored unescaped in `meta.properties`. Kafka also accepts IDs that are not UUIDs."""
     return text.isascii() and text.isprintable() and not set(text) & {" ", "\\"}
 
 
 class PlanError(ValueError):
-    """The plan asked for contradicts the directory, or itself. The message says what to do."""
+    """The requested cluster is inconsistent or conflicts with the data directory. The message states the fix."""
 
 
 @dataclass(frozen=True, slots=True)
 class NodePlan:
-    """One node."""
+    """The ID, addresses and directory of one planned node."""
 
     id: int
     host: str
@@ -54,32 +57,33 @@ class NodePlan:
     controller_port: int
     directory_id: bytes
     directory: str | None
-    """Where its logs are; None: in memory."""
+    """The node's log directory, or None if its data is in memory."""
     addresses: Mapping[str, str] = field(default_factory=dict)
-    """The properties that say where it listens, where that was configured; else it is `host` and `port`."""
+    """The node's listener properties, if listeners were configured. Otherwise `host` and `port` apply."""
     joins: bool = False
     """Whether the node was added to an existing cluster: it joins the quorum instead of being an initial voter."""
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """One cluster."""
+    """The nodes and shared settings of a cluster."""
 
     cluster_id: str
     profile: str
     settings: tuple[str, ...]
-    """`name=value` for every node, as given by `--set`."""
+    """The `--set` settings for all nodes, as `name=value` strings."""
     nodes: tuple[NodePlan, ...]
     config_file: str | None = None
-    """The properties file of all nodes."""
+    """The path of the properties file for all nodes."""
     guard: str | None = None
-    """The directory of what keeps others out (`launch/security/cluster_security.py`), if something does."""
+    """The directory of the cluster's security files (see `Guard`), or None if the cluster is not secured."""
     is_temporary: bool = False
-    """Its data go with who started it, so nothing waits for the device: they outlive a killed process, no power cut."""
+    """Whether the data is temporary and is therefore not fsynced. It survives a killed process but not a power failure.
+    """
     address_settings: tuple[str, ...] = ()
     """The `--set` settings from which the nodes' `addresses` were derived, kept for the next start."""
     allows_control: bool = True
-    """False if the latest start did not ask for a control port, so that a kept profile or file opens none."""
+    """False if the latest start did not request a control port, so that a saved profile or file cannot open one."""
 
     @classmethod
     def make(
@@ -96,12 +100,12 @@ class Plan:
         grow: bool = False,
         pick: Callable[[str, set[int]], int] = free_port,
     ) -> Plan:
-        """A new plan, or the one that `data` keeps with this call's profile and settings.
+        """Create a plan, or load the one saved in `data` and apply the given profile and settings.
 
-        `node_id` is the first node's. `grow` adds nodes to the kept plan until it has `brokers`. `pick` finds ports
-        that nobody uses.
+        `node_id` is the ID of the first node. `grow` adds nodes to a saved plan until it has `brokers` nodes. `pick`
+        returns a free port.
 
-        Raises PlanError where `data` keeps a cluster of another size or id, OSError where no port is free.
+        Raises PlanError if `data` holds a cluster of another size or ID, and OSError if no port is free.
         """
         if data is not None and os.path.exists(os.path.join(data, PLAN_FILE)):
             kept = cls.load(os.path.join(data, PLAN_FILE))
@@ -138,7 +142,7 @@ class Plan:
 
     @classmethod
     def load(cls, path: str) -> Plan:
-        """Read a plan file. Raises PlanError where it does not read as one, and OSError."""
+        """Read a plan file. Raises PlanError if it is invalid, and OSError if it cannot be read."""
         try:
             with open(path, encoding="utf-8") as file:
                 return cls._read(json.load(file), os.path.dirname(os.path.abspath(path)))
@@ -180,10 +184,10 @@ class Plan:
 
     @classmethod
     def configured(cls, config: Config, cluster_id: str | None, profile: str, new_id: str | None = None) -> Plan:
-        """The plan of one node that properties describe whole: id, listeners, directories, quorum.
+        """Create the plan of a single node whose ID, listeners, directories and quorum come from its properties.
 
-        `new_id` is the cluster's id where neither `cluster_id` says it nor the directory. Raises ConfigError where
-        listeners contradict each other, or the cluster's id is none.
+        `new_id` is the cluster ID to use if neither `cluster_id` nor the log directory provides one. Raises ConfigError
+        if the listeners are inconsistent or the cluster ID is invalid.
         """
         for given in (cluster_id, new_id):
             if given is not None and not is_cluster_id(given):
@@ -204,7 +208,7 @@ class Plan:
         return cls(cluster_id or kept or new_id or uuid_to_text(entropy.uuid()), profile, (), (node,))
 
     def save(self, path: str) -> None:
-        """Write the plan file, complete or not at all; durable on return, unless it is temporary."""
+        """Write the plan file atomically. It is durable on return, unless the plan is temporary."""
         text = {
             "cluster_id": self.cluster_id,
             "profile": self.profile,
@@ -232,16 +236,16 @@ class Plan:
 
         disk, path = self.disk, os.path.abspath(path)
         make_durable_directories(disk, os.path.dirname(path))
-        write_privately(path, json.dumps(text, indent=2), sync=not self.is_temporary)  # settings may be passwords
+        write_privately(path, json.dumps(text, indent=2), sync=not self.is_temporary)  # settings may contain passwords
         if not any(node.directory is not None and is_log_directory(node.directory) for node in self.nodes):
-            for node in self.nodes:  # nothing is left of any: the cluster begins anew
+            for node in self.nodes:  # no node has data, so the cluster starts afresh
                 with suppress(FileNotFoundError):
                     os.remove(os.path.join(os.path.dirname(path), f"{node.id}{BEGUN}"))
         disk.sync_directory(os.path.dirname(path))
 
     @property
     def disk(self) -> RealDisk:
-        """Where its data are, unless they are in memory."""
+        """The disk for the cluster's files. It skips fsync if the plan is temporary."""
         if not self.is_temporary:
             return RealDisk()
         from blumfeld.env.hasty_disk import HastyDisk
@@ -249,16 +253,13 @@ class Plan:
         return HastyDisk()
 
     def _guard_beside(self, path: str) -> str:
-        """Relative where it is in the same directory, which may move."""
+        """Return the security directory, as a relative path if it is inside the data directory, which can be moved."""
         assert self.guard is not None
         home = os.path.dirname(os.path.abspath(path))
         return os.path.relpath(self.guard, home) if self.guard.startswith(home + os.sep) else self.guard
 
     def keep(self, data: str) -> None:
-        """Write the plan file of `data`, unless one of the nodes runs there: nothing is to change under it.
-
-        Raises PlanError, and OSError.
-        """
+        """Save the plan in `data`. Raises PlanError if one of its nodes is running, and OSError."""
         for node in self.nodes:
             lock = None if node.directory is None else os.path.join(node.directory, LOCK)
             if lock is None or not os.path.exists(lock):
@@ -273,18 +274,18 @@ class Plan:
         self.save(os.path.join(data, PLAN_FILE))
 
     def node(self, node_id: int) -> NodePlan:
-        """The node of that id. Raises PlanError where there is none."""
+        """Return the node with the ID `node_id`. Raises PlanError if there is none."""
         for node in self.nodes:
             if node.id == node_id:
                 return node
         raise PlanError(f"there is no broker {node_id}: this cluster has 1 to {len(self.nodes)}")
 
     def properties(self, node_id: int) -> dict[str, str | list[str]]:
-        """The broker properties that this plan proposes for one node."""
+        """Return the default broker properties that the plan provides for one node."""
         node = self.node(node_id)
         factor = str(min(3, len(self.nodes)))
         host = f"[{node.host}]" if ":" in node.host else node.host
-        # A quorum of one needs no address: nobody else is to reach it.
+        # A quorum of one needs no controller listener, because no other node connects to it.
         controller = f",CONTROLLER://{LOOPBACK}:{node.controller_port}" if len(self.nodes) > 1 else ""
         properties: dict[str, str | list[str]] = {
             "node.id": str(node.id),
@@ -316,7 +317,7 @@ def _added_node(nodes: tuple[NodePlan, ...], data: str, pick: Callable[[str, set
 
 
 def kept_cluster_id(directory: str) -> str | None:
-    """The cluster whose data a node's directory holds; None where it holds none."""
+    """Return the cluster ID in a log directory's `meta.properties`, or None if the directory is not formatted."""
     try:
         with open(os.path.join(directory, META_PROPERTIES), "rb") as file:
             return decode_properties(file.read()).get("cluster.id")
@@ -325,21 +326,20 @@ def kept_cluster_id(directory: str) -> str | None:
 
 
 def is_home(data: str) -> bool:
-    """Whether a directory keeps a cluster: its plan, and each node's logs in a directory below."""
+    """Return whether `data` is a cluster directory, which has a plan file and a subdirectory for each node."""
     return os.path.exists(os.path.join(data, PLAN_FILE))
 
 
 def is_log_directory(path: str) -> bool:
-    """Whether a directory is a node's own."""
+    """Return whether `path` is a formatted log directory."""
     return os.path.exists(os.path.join(path, META_PROPERTIES))
 
 
 def is_guarded(data: str | None) -> bool:
-    """Whether clients of the cluster there had to show something the last time (`launch/security/cluster_security.py`):
-    they still have to."""
+    """Return whether the cluster in `data` was started with authentication or TLS, which then stays enabled."""
     return data is not None and os.path.exists(os.path.join(data, "guard", "nodes.json"))
 
 
 def holds_data(path: str) -> bool:
-    """Whether a broker or a cluster has kept something there."""
+    """Return whether `path` is a cluster directory or a formatted log directory."""
     return is_home(path) or is_log_directory(path)

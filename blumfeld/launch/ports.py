@@ -1,10 +1,9 @@
-"""Free ports for listeners that are configured as port 0.
+"""Selection of free ports for listeners that are configured with port 0.
 
-Taken below the range from which the system gives ports to outgoing connections: a broker that is killed finds its port
-free when it comes back, because no client's connection can have got it in between. Nor does another process that picks
-ports (test runs have several) get it before it is bound, or while its broker is down: on Linux, what a process picked
-last is claimed by a name in the abstract socket namespace, which the system gives to one process and takes back when
-that ends.
+Ports are chosen below the ephemeral range, so that no outgoing connection can take a broker's port while it restarts.
+On Linux, a process also reserves its most recent ports by binding a name in the abstract socket namespace, which the
+kernel releases when the process exits. That keeps concurrent Blumfeld processes, such as parallel tests, from choosing
+a port that is not yet bound or whose broker is down.
 """
 
 from __future__ import annotations
@@ -22,13 +21,13 @@ TRIES = 200
 MAX_CLAIMS = 64
 
 _claims: deque[int] = deque()
-"""Descriptors of what this process claims, the oldest first."""
+"""The file descriptors of this process's port reservations, oldest first."""
 
 
 def free_port(host: str, taken: set[int] | None = None) -> int:
-    """A port on `host` that can be bound now, is not in `taken`, and that nobody picked lately.
+    """Return a port on `host` that is free, is not in `taken`, and is not reserved by a Blumfeld process.
 
-    Raises OSError where none was found.
+    Raises OSError if none is found.
     """
     chance = random.SystemRandom()
     for _ in range(TRIES):
@@ -51,7 +50,7 @@ def is_free(host: str, port: int) -> bool:
 
 
 def _claim(port: int) -> bool:
-    """Whether the port is ours from now on, until this process ends or has picked `MAX_CLAIMS` others."""
+    """Try to reserve `port` until this process exits or has reserved `MAX_CLAIMS` newer ports. Return success."""
     if sys.platform != "linux":
         return True
     try:
@@ -59,7 +58,7 @@ def _claim(port: int) -> bool:
             claim.bind(f"\0blumfeld-port-{port}")
             _claims.append(claim.detach())
     except OSError as error:
-        return error.errno != errno.EADDRINUSE  # anything else: there are no such names here
+        return error.errno != errno.EADDRINUSE  # other errors mean that abstract sockets are unavailable
     if len(_claims) > MAX_CLAIMS:
         os.close(_claims.popleft())
     return True

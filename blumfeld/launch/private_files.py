@@ -1,4 +1,4 @@
-"""Files that only their owner can read, since there may be passwords in them: complete, or not there at all."""
+"""Atomic writes of files that may contain passwords and are readable only by their owner."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ def naming_errors(path: str) -> Iterator[None]:
 
 
 def write_privately(path: str, text: str, *, sync: bool = False) -> None:
-    """Replace a file. With `sync` its contents are durable on return. Raises OSError."""
+    """Atomically replace a file, with mode 0600. With `sync`, the contents are durable on return. Raises OSError."""
     partial = f"{path}.part"
     with suppress(FileNotFoundError):
-        os.remove(partial)  # one that was left there may be open to others
+        os.remove(partial)  # a leftover file may have wider permissions
     descriptor = os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     with naming_errors(path), os.fdopen(descriptor, "w", encoding="utf-8") as file:
         file.write(text if text.endswith("\n") else f"{text}\n")

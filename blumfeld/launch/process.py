@@ -1,7 +1,7 @@
-"""A `blumfeld` process of its own, seen from the one that started it: start, readiness, signals, output.
+"""Management of a `blumfeld` child process: start, readiness, signals and output.
 
-Used by the supervisor of `up --brokers N` and by the test fixture. The child ends by itself when this process dies,
-however it dies: its standard input is a pipe that nobody else holds (`--stop-with-stdin`).
+The supervisor of `up --brokers N` and the test fixtures use this module. The child always exits when its parent dies,
+because its standard input is a pipe that only the parent holds (`--stop-with-stdin`).
 """
 
 from __future__ import annotations
@@ -24,21 +24,21 @@ if TYPE_CHECKING:
 
 POLL_S = 0.005
 LAST_WORDS_S = 1.0
-"""How long output of a child that ended, or is ready, may still be on its way."""
+"""The maximum wait for a child's remaining output after it has exited or become ready."""
 LOG_TAIL_LINES = 30
 KILL_TIMEOUT_S = 30.0
 CAN_FORK = sys.platform == "linux"
-"""macOS has `fork` too, but its system libraries are not safe to use in the child."""
+"""Whether the fork server can be used. macOS has `fork`, but its system libraries are unsafe in a forked child."""
 
 
 class StartFailed(RuntimeError):
-    """A broker process ended, or did not become ready in time. The message carries the end of its log."""
+    """A broker process exited or did not become ready in time. The message includes the end of its log."""
 
 
 def able_to_import_us(environment: Mapping[str, str]) -> dict[str, str]:
-    """The child looks for no module in its working directory (`-P`): an application may have a `queue.py` there.
+    """Return `environment` with this package added to PYTHONPATH if it is not installed in site-packages.
 
-    Where this package is not installed but found otherwise, that place is named.
+    The child runs with `-P`, because a file such as `queue.py` in the working directory would shadow a module.
     """
     home = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
     if home in site.getsitepackages():
@@ -48,7 +48,7 @@ def able_to_import_us(environment: Mapping[str, str]) -> dict[str, str]:
 
 
 def warm_up() -> None:
-    """Begin to make ready what processes with a `scratch` directory are forked from."""
+    """Start the fork server in the background, so that the first broker starts faster."""
     if CAN_FORK:
         from blumfeld.launch.forkserver import nursery
 
@@ -56,7 +56,7 @@ def warm_up() -> None:
 
 
 class BrokerProcess:
-    """One child process that runs `blumfeld up …` and reports readiness by file."""
+    """A child process that runs `blumfeld up …` and reports readiness through a ready file."""
 
     def __init__(
         self,
@@ -67,10 +67,12 @@ class BrokerProcess:
         on_line: Callable[[str], None] | None = None,
         scratch: str | None = None,
     ) -> None:
-        """`on_line` is called with every line of output, in a thread; the log file gets them in any case.
+        """Prepare the child process without starting it.
 
-        `scratch`: a directory that is wanted no longer than this process is there. Given that, the child is forked from
-        one that has imported all, where the platform has it.
+        Args:
+            on_line: Called from a thread with each line of output. The log file receives the output either way.
+            scratch: A temporary directory to remove when this process exits. If it is given, the child is created by
+                the fork server on platforms that support it.
         """
         self._arguments = tuple(arguments)
         self._on_line = on_line
@@ -83,7 +85,7 @@ class BrokerProcess:
 
     @property
     def pid(self) -> int:
-        """The process id of the child that runs, or ran last."""
+        """The process ID of the current or most recent child."""
         assert self._child is not None, "not started"
         return self._child.pid
 
@@ -93,24 +95,25 @@ class BrokerProcess:
 
     @property
     def exit_code(self) -> int | None:
-        """None while it runs; negative: the signal that ended it."""
+        """The exit code, which is the negated signal number if a signal killed the child, or None while it is running."""
         return None if self._child is None else self._child.poll()
 
     def command(self) -> list[str]:
-        """What is run."""
+        """Return the child's command line."""
         return [sys.executable, "-P", "-m", "blumfeld", *self._own_arguments()]
 
     def _own_arguments(self) -> list[str]:
         return [*self._arguments, "--ready-file", self._ready_file, "--stop-with-stdin"]
 
     def start(self, environment: Mapping[str, str] | None = None) -> None:
-        """Start the child, in this process's environment unless told otherwise; its output goes to the log file."""
+        """Start the child with its output appended to the log file. `environment` defaults to that of this process."""
         assert not self.is_running
-        self.wait(0.0)  # gives back what one before it left
+        self.wait(0.0)  # release the resources of the previous child
         Ready.withdraw(self._ready_file)
         environment = able_to_import_us(os.environ if environment is None else environment)
         with open(self.log_file, "ab") as log:
-            self._child = self._forked(environment, log.fileno()) or subprocess.Popen(  # noqa: S603  our own module
+            # runs Blumfeld itself
+            self._child = self._forked(environment, log.fileno()) or subprocess.Popen(  # noqa: S603
                 self.command(),
                 stdin=subprocess.PIPE,
                 stdout=log if self._on_line is None else subprocess.PIPE,
@@ -125,7 +128,7 @@ class BrokerProcess:
             self._copier.start()
 
     def _forked(self, environment: Mapping[str, str], log: int) -> Child | None:
-        """The child, from the nursery; None where there can be none, or not with this environment."""
+        """Create the child through the fork server, or return None if that is not possible."""
         if self._scratch is None or not CAN_FORK:
             return None
         from blumfeld.launch.forkserver import nursery
@@ -133,7 +136,7 @@ class BrokerProcess:
         try:
             found = nursery(environment)
             return None if found is None else found.fork(self._own_arguments(), environment, log, self._scratch)
-        except OSError:  # it was killed meanwhile, or this directory is gone
+        except OSError:  # the fork server was killed, or the working directory was removed
             return None
 
     def _copy_output(self, child: subprocess.Popen[bytes], on_line: Callable[[str], None]) -> None:
@@ -147,15 +150,18 @@ class BrokerProcess:
                 for line in lines:
                     on_line(line.decode("utf-8", "replace"))
                 greets = greets or GREETING.encode() in found
-                if greets and not begun:  # all lines of a greeting are written at once
+                if greets and not begun:  # the startup banner is written in a single call
                     self._has_greeted.set()
         if begun:
             on_line(begun.decode("utf-8", "replace"))
         self._has_greeted.set()
 
     def poll_ready(self) -> Ready | None:
-        """What the ready file says once it is there, and what the child said before was passed on. Raises StartFailed
-        where the child ended before."""
+        """Return the ready file's content, or None if the child is not ready yet.
+
+        The child's startup output is passed to `on_line` first. Raises StartFailed if the child exited before it was
+        ready.
+        """
         ready = Ready.read(self._ready_file)
         if ready is not None and self._copier is not None:
             self._has_greeted.wait(LAST_WORDS_S)
@@ -167,12 +173,13 @@ class BrokerProcess:
 
     @property
     def _name(self) -> str:
-        """What its user knows it by: a node of the cluster, not the files that tell it which."""
+        """A short name of the child for error messages, such as `node 2` or `blumfeld up`."""
         words = iter(self._arguments)
-        return f"node {next(words)}" if "--node" in words else f"blumfeld {self._arguments[0]}"  # others may be secret
+        # the other arguments may contain passwords
+        return f"node {next(words)}" if "--node" in words else f"blumfeld {self._arguments[0]}"
 
     def wait_ready(self, timeout_s: float) -> Ready:
-        """Wait for readiness. Raises StartFailed."""
+        """Wait until the child is ready and return the ready file's content. Raises StartFailed."""
         deadline = time.monotonic() + timeout_s
         while (ready := self.poll_ready()) is None:
             if time.monotonic() > deadline:
@@ -181,23 +188,23 @@ class BrokerProcess:
         return ready
 
     def signal(self, number: int) -> None:
-        """Send a signal to the child if it runs."""
+        """Send a signal to the child if it is running."""
         if self._child is not None and self._child.poll() is None:
             self._child.send_signal(number)
 
     def stop(self, timeout_s: float = 30.0) -> int:
-        """Stop cleanly (SIGTERM), or by force after `timeout_s`. Returns the exit code."""
+        """Stop the child with SIGTERM, kill it after `timeout_s`, and return its exit code."""
         self.signal(signal.SIGCONT)
         self.signal(signal.SIGTERM)
         return self.wait(timeout_s)
 
     def kill(self) -> None:
-        """SIGKILL, and wait until it is gone."""
+        """Kill the child with SIGKILL and wait for it to exit."""
         self.signal(signal.SIGKILL)
         self.wait(KILL_TIMEOUT_S)
 
     def wait(self, timeout_s: float) -> int:
-        """Wait for the end, forcing it after `timeout_s`. Returns the exit code."""
+        """Wait for the child to exit, kill it after `timeout_s`, and return its exit code."""
         if self._child is None:
             return 0
         try:
@@ -210,7 +217,7 @@ class BrokerProcess:
         return code
 
     def tail(self, lines: int = LOG_TAIL_LINES) -> str:
-        """The end of the child's output."""
+        """Return the last lines of the child's output."""
         try:
             with open(self.log_file, encoding="utf-8", errors="replace") as log:
                 return "".join(log.readlines()[-lines:]).rstrip("\n")

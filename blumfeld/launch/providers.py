@@ -31,7 +31,7 @@ ALLOWED_CLASSES: Final = "org.apache.kafka.automatic.config.providers"
 _PARAMETERS: Final = {ENV: "param.allowlist.pattern", FILE: "param.allowed.paths", DIRECTORY: "param.allowed.paths"}
 
 _Lookup = Callable[[str, str], str]
-"""Return the value for a path and a key, or raise LookupError with the cause."""
+"""A provider's lookup function. It returns the value for a path and a key, or raises LookupError with the cause."""
 
 
 def resolve_providers(properties: Mapping[str, str], environment: Mapping[str, str], source: str) -> dict[str, str]:

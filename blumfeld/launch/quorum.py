@@ -1,4 +1,4 @@
-"""The metadata replica of a node, from plan and properties: voters, options."""
+"""Construction of a node's Raft replica from the plan and the configuration."""
 
 from __future__ import annotations
 
@@ -43,12 +43,12 @@ async def make_raft(
     links: PeerLinks,
     on_fault: Callable[[str], None],
 ) -> RaftDriver:
-    """The raft replica of this node over its formatted directories. Raises StartError.
+    """Create the Raft replica of a node whose directories are formatted. Raises StartError.
 
-    `host` is where others find the controller listeners that are on every interface.
+    `host` is the host name to advertise for controller listeners that are bound to all interfaces.
 
-    The first of log.dirs is who the replica is, also where that is offline and the metadata log is elsewhere: by the
-    id of another one, a voter would be none.
+    The replica's directory ID is that of the first entry of `log.dirs`, even if that directory is offline and the
+    metadata log is elsewhere. With another directory's ID, the quorum would not recognize the voter.
     """
     directory = metadata_directory(config)
     given, dials = parse_voters(config), controllers_listener(config)[0]
@@ -59,7 +59,7 @@ async def make_raft(
             raise StartError(f"{config.log_dirs[0]} says who this controller is, and cannot be read: repair it")
         directory_id = logs.directory_ids()[0]
     others = [(node.host, node.controller_port) for node in plan.nodes if node.id != node_id]
-    is_lost = bool(others) and directory_id != plan.node(node_id).directory_id  # then the others are the quorum
+    is_lost = bool(others) and directory_id != plan.node(node_id).directory_id  # if so, join the other nodes' quorum
     if not is_lost and is_blank(env.disk, directory):
         is_alone = await is_own_quorum(config, listeners, env.network.names)
         format_quorum(env, directory, first_voters(plan, node_id, config, directory_id, is_alone=is_alone))
@@ -93,7 +93,7 @@ async def make_raft(
 
 def _blank_voter_wait_ms(config: Config, logs: LogManager) -> float:
     if not config.keeps_data:
-        return config.int("controller.quorum.fetch.timeout.ms")  # a running voter is heard within this time
+        return config.int("controller.quorum.fetch.timeout.ms")  # a running voter responds within this time
     # Partition logs prove that the cluster is not new, so an empty metadata log was lost.
     return math.inf if any(True for _ in logs.logs()) else BLANK_VOTER_WAIT_MS
 

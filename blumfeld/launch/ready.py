@@ -1,15 +1,16 @@
-"""The ready file: machine-readable proof that produce and group join work.
+"""The ready file: a JSON file that signals that clients can produce and join groups.
 
-Appears complete or not at all (written beside, then renamed), and goes when what it speaks of ends:
-`{"bootstrap_servers": "127.0.0.1:9092,…", "cluster_id": …, "brokers": [{"id": 1, "pid": 123, "host": …, "port": …}],
-"controllers": [], "pid": 123, "ready_ms": 1767225600000}`, where `controllers` are nodes that are nothing else.
-A node whose first listener has TLS says `"tls": true`, too. Where clients have to show something, `clients` are files
-that say what (`{"java": path, …}`). `control` has the address of each node's control port, where there is one
-(`{"1": "http://127.0.0.1:…"}`); others may not read the file then. `metrics` has in the same way where each node's
-metrics are read. `console` is the address of the web pages of `up --console`.
+The file is written atomically and removed on shutdown. It has these keys:
 
-Only a process that was killed leaves it behind. A reader can tell: no process has that `pid` (the one that was started,
-which several brokers have in common), or one that is younger than `ready_ms`. The next start removes it first.
+- `bootstrap_servers`, `cluster_id`, `pid` (of the started command) and `ready_ms`.
+- `brokers` and `controllers` (controller-only nodes): lists of objects with `id`, `pid`, `host` and `port`, and `"tls":
+  true` if the node's first listener uses TLS.
+- `clients`, for a secured cluster: the paths of client configuration files, such as `{"java": path}`.
+- `control` and `metrics`, if enabled: each node's URL, by node ID. With `control`, only the owner can read the file.
+- `console`, with `up --console`: the URL of the web console.
+
+Only a killed process leaves the file behind. The file is stale if no process has that `pid`, or if that process started
+after `ready_ms`. The next start removes it first.
 """
 
 from __future__ import annotations
@@ -23,14 +24,14 @@ from dataclasses import asdict, dataclass, field
 from typing import Any
 
 IN_DATA = "ready.json"
-"""In a log directory of a node with a control port: the ready file, for who knows where its data are."""
+"""The name of the ready file that a node with a control port writes in its log directory, for `--data` lookups."""
 GREETING = "  ready in "
-"""Is in what a node says on standard output when it serves, before the file appears."""
+"""A substring of the startup banner, which a node prints before it writes the ready file."""
 
 
 @dataclass(frozen=True, slots=True)
 class ReadyBroker:
-    """One node that serves."""
+    """The entry of one running node in the ready file."""
 
     id: int
     pid: int
@@ -39,18 +40,18 @@ class ReadyBroker:
     tls: bool = False
 
     def as_dict(self) -> dict[str, Any]:
-        """What the file says of it."""
+        """Return the node's JSON object for the ready file."""
         return {name: value for name, value in asdict(self).items() if name != "tls" or value}
 
     @property
     def address(self) -> str:
-        """`host:port`, as clients are told it."""
+        """The node's address as `host:port`."""
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
 
 
 @dataclass(frozen=True, slots=True)
 class Ready:
-    """What the ready file says."""
+    """The content of a ready file."""
 
     cluster_id: str
     brokers: tuple[ReadyBroker, ...]
@@ -58,20 +59,20 @@ class Ready:
     ready_ms: int = field(default_factory=lambda: time.time_ns() // 1_000_000)
     controllers: tuple[ReadyBroker, ...] = ()
     clients: Mapping[str, str] = field(default_factory=dict)
-    """Files by which clients get in, by what they are for; none where everybody does."""
+    """The paths of the client configuration files by client type. Empty if the cluster is not secured."""
     control: Mapping[str, str] = field(default_factory=dict)
-    """Addresses of control ports by node id."""
+    """The control port URLs, by node ID."""
     console: str = ""
-    """The address of its web pages, where there are some."""
+    """The URL of the web console, or an empty string."""
     metrics: Mapping[str, str] = field(default_factory=dict)
-    """Where Prometheus reads metrics, by node id."""
+    """The URLs of the Prometheus endpoints, by node ID."""
 
     @property
     def bootstrap_servers(self) -> str:
         return ",".join(broker.address for broker in self.brokers)
 
     def write(self, path: str) -> None:
-        """Write to `path` so that a reader sees all of it or nothing."""
+        """Write the ready file to `path` atomically."""
         said = {
             "bootstrap_servers": self.bootstrap_servers,
             "cluster_id": self.cluster_id,
@@ -85,7 +86,7 @@ class Ready:
             **({"metrics": dict(self.metrics)} if self.metrics else {}),
         }
         text = json.dumps(said)
-        if self.control:  # may be a secret
+        if self.control:  # control URLs may contain a secret
             from blumfeld.launch.private_files import write_privately
 
             write_privately(path, text)
@@ -99,20 +100,20 @@ class Ready:
         os.replace(partial, path)
 
     def take_back(self, path: str) -> None:
-        """Remove what `write` wrote: nobody serves any more. What another process wrote there since stays."""
+        """Remove the ready file at `path`, unless another process has overwritten it."""
         with suppress(OSError, ValueError, KeyError, TypeError):
             if Ready.read(path) == self:
                 os.remove(path)
 
     @staticmethod
     def withdraw(path: str) -> None:
-        """Remove what an earlier run left at `path`: it proves nothing of the one that begins."""
+        """Remove a ready file that an earlier run left at `path`."""
         with suppress(FileNotFoundError):
             os.remove(path)
 
     @classmethod
     def read(cls, path: str) -> Ready | None:
-        """What `path` says, or None while it does not exist."""
+        """Read the ready file at `path`, or return None if it does not exist."""
         try:
             with open(path, encoding="utf-8") as file:
                 found: dict[str, Any] = json.load(file)

@@ -1,11 +1,11 @@
-"""From what was asked for to the nodes that run: their plan, and the properties of each.
+"""Resolution of command-line options and configuration sources into a cluster plan and each node's configuration.
 
-Owns which source says what: `up` starts what `resolve` finds, `config` shows it, `format` and `health` go by it.
-The command line wins over the settings that the data directory keeps (`kept_settings.py`), those over the environment,
-that over the properties file, that over what an image or a plan proposes.
+`up` starts the result of `resolve`, `config` prints it, and `format` and `health` use it too. In order of decreasing
+precedence, the sources are the command line, the settings saved in the data directory, the environment, the properties
+file, and the defaults of the container image or the plan.
 
-One node is what its properties describe; with `--data`, or several brokers, the plan says who and where each one is
-(ids, directories, controllers), and addresses that were configured are those of the first, the others' follow.
+A single node is defined by its properties. With `--data` or several brokers, the plan defines the node IDs, directories
+and controllers. Configured listeners then apply to the first node, and the other nodes' ports are derived from them.
 """
 
 from __future__ import annotations
@@ -45,7 +45,8 @@ if TYPE_CHECKING:
 
 DEFAULT_PORT = 9092
 SHARED_CLUSTER_ID = "5L6g3nShT-eMCtK--X86sw"
-"""Of nodes that name a quorum and were told no id, as in Apache Kafka's image: each of them has to come to the same."""
+"""The cluster ID of nodes that configure a quorum but no ID. It is fixed, as in Apache Kafka's image, so they agree.
+"""
 _DESCRIBES = ("node.id", "process.roles", "listeners", "controller.quorum.voters")
 _FACTORS = (
     "offsets.topic.replication.factor",
@@ -58,7 +59,7 @@ _QUORUM = ("controller.quorum.voters", "controller.quorum.bootstrap.servers")
 
 
 class Request(NamedTuple):
-    """What the command line asks for; None: nothing was said."""
+    """The command-line options of a start. None means that the option was not given."""
 
     brokers: int | None = None
     port: int | None = None
@@ -69,58 +70,59 @@ class Request(NamedTuple):
     cluster_id: str | None = None
     guard: Guard | None = None
     unset: tuple[str, ...] = ()
-    """Names of kept settings to remove. A `config_file` of `NO_FILE` removes the kept file."""
+    """The names of saved settings to remove. A `config_file` of `NO_FILE` removes the saved properties file path."""
     grow: bool = False
     default_profile: str | None = None
-    """The profile to use if none is given or kept."""
+    """The profile to use if none is given or saved."""
 
     @property
     def changes(self) -> Settings:
-        """The changes to the settings that the data directory keeps."""
+        """The changes that this request makes to the saved settings."""
         path = self.config_file and os.path.abspath(self.config_file)
         return Settings(self.profile, path, self.settings, self.unset)
 
 
 class Resolved(NamedTuple):
-    """The cluster that is asked for, and the properties of one node of it."""
+    """The resolved cluster plan, and the configuration of one of its nodes."""
 
     plan: Plan
     node_id: int
     config: Config
     home: str | None
-    """The directory that keeps the plan."""
+    """The directory in which the plan is saved, or None."""
     kept: Kept | None = None
-    """The settings to keep for the next start; None without a data directory."""
+    """The settings to save for the next start, or None if there is no data directory."""
 
 
 class _Sources(NamedTuple):
-    """All that was said, apart from options that stand for several properties."""
+    """All configuration sources of a start, before options such as `--port` are expanded into properties."""
 
     request: Request
     environment: Mapping[str, str]
     inputs: Inputs
     image: list[Layer]
     inherited: Settings
-    """The kept settings that this start does not replace."""
+    """The saved settings that this start does not replace."""
 
     @classmethod
     def read(
         cls, request: Request, environment: Mapping[str, str], inherited: Settings = NOTHING, *, mounted: bool = True
     ) -> _Sources:
-        """`mounted`: whether data go to what is mounted, where nobody says where."""
+        """Read all sources. If `mounted` is true, a mounted volume is the default data directory."""
         path = inherited.config_file or request.config_file
         inputs = read_inputs(path, (*inherited.values, *request.settings), environment)
         environment = inputs.environment
         image = default_properties(environment)
         layers = [Layer(IMAGE, image)] if image else []
         directory = mounted_data(environment) if mounted else None
-        if directory is not None:  # log.dir gives way to anybody's; not so log.dirs, where data would be left behind
+        # Any other source can override `log.dir`. Use `log.dirs` for existing data, so that it is not abandoned.
+        if directory is not None:
             name = "log.dirs" if holds_data(directory) else "log.dir"
             layers.append(Layer(IMAGE, {name: [directory]}))
         return cls(request, environment, inputs, [*layers, *inputs.layers], inherited)
 
     def inheriting(self, kept: Settings, directory: str) -> _Sources:
-        """Return these sources with the settings kept in a directory that they name. Raises as `resolve`."""
+        """Return these sources combined with the settings saved in `directory`. Raises the same errors as `resolve`."""
         request = self.request
         if request.data is not None:  # `resolve` has read them already
             return self
@@ -132,7 +134,7 @@ class _Sources(NamedTuple):
 
     @property
     def profile(self) -> str | None:
-        """The profile that is given or kept."""
+        """The profile that is given, saved or the default of the request, or None."""
         return self.request.profile or self.inherited.profile or self.request.default_profile
 
     def config(
@@ -158,10 +160,10 @@ class _Sources(NamedTuple):
 
 
 def _inherited(kept: Settings, request: Request, directory: str) -> Settings:
-    """Return the kept settings that a start inherits. Raises PlanError if the kept file is missing."""
+    """Return the saved settings that a start inherits. Raises PlanError if the saved properties file is missing."""
     inherited = kept.without(request.changes)
     inherited.check_config_file(directory)
-    if (request.brokers or 1) > 1:  # a single broker that grows may have kept its id
+    if (request.brokers or 1) > 1:  # a single broker that grows into a cluster may have saved its ID
         inherited = inherited._replace(values=without_names(("node.id", "broker.id"), inherited.values))
     return inherited
 
@@ -169,15 +171,15 @@ def _inherited(kept: Settings, request: Request, directory: str) -> Settings:
 def resolve(
     request: Request, environment: Mapping[str, str], *, node_id: int | None = None, dry: bool = False
 ) -> Resolved:
-    """What `up` with these arguments starts, and the properties of one of its nodes (None: of the first).
+    """Return the plan that `up` would start for a request, and the configuration of one of its nodes.
 
     Args:
-        request: the command line.
-        environment: the process's variables.
-        node_id: of a cluster, the node whose properties are wanted.
-        dry: nothing is to start, so that no free port is looked for.
+        request: The command-line options.
+        environment: The environment variables of the process.
+        node_id: The node whose configuration is returned. Defaults to the first node.
+        dry: Do not look for free ports, because nothing will be started.
 
-    Raises ConfigError, PlanError, StartError, OSError.
+    Raises ConfigError, PlanError, StartError and OSError.
     """
     if node_id is not None and request.data is not None and is_home(request.data):
         plan = Plan.load(os.path.join(request.data, PLAN_FILE))
@@ -233,7 +235,7 @@ def _cluster(
 
 
 def _alone_with_kept(sources: _Sources, given: Config, *, dry: bool) -> Resolved:
-    """Resolve a node that is not part of a plan, with the settings that its log directories keep."""
+    """Resolve a node that is not part of a plan, applying the settings saved in its log directories."""
     request = sources.request
     directories = [request.data] if request.data is not None else list(given.log_dirs) if given.keeps_data else []
     if not directories:
@@ -242,7 +244,7 @@ def _alone_with_kept(sources: _Sources, given: Config, *, dry: bool) -> Resolved
     if any(before):
         sources = sources.inheriting(before, directories[0])
         given = sources.config()
-    is_redirected = request.data is None and list(given.log_dirs) != directories  # by a kept file
+    is_redirected = request.data is None and list(given.log_dirs) != directories  # by the saved properties file
     resolved = _alone(sources, given, directories if is_redirected else None, dry=dry)
     after = before.then(request.changes)
     profile = after.profile or (None if resolved.plan.profile == "dev" else resolved.plan.profile)
@@ -254,13 +256,13 @@ def _alone_with_kept(sources: _Sources, given: Config, *, dry: bool) -> Resolved
 
 
 def _not_kept(request: Request, values: tuple[str, ...]) -> list[str]:
-    """Return a warning for each name of `--unset` that is not among the kept `values`."""
+    """Return a warning for each `--unset` name that is not among the saved `values`."""
     names = parse_settings(values)
     return [f"--unset {name} has no effect: no such setting is kept" for name in request.unset if name not in names]
 
 
 def _overridden(given: Config) -> list[str]:
-    """Return a warning for each value of a variable or the properties file that a kept setting overrides."""
+    """Return a warning for each value from a variable or the properties file that a saved setting overrides."""
     kept = next((layer.properties for layer in given.layers if layer.origin == _KEPT), {})
     return [
         f"{name} from {layer.origin} is overridden by a kept setting: remove that with --unset {name}"
@@ -271,7 +273,7 @@ def _overridden(given: Config) -> list[str]:
 
 
 def _without_inherited_control(config: Config, request: Request, settings: Settings) -> Config:
-    """Close a control port that only the kept profile or the kept file opens. `settings` includes `request`."""
+    """Disable a control port that only the saved profile or properties file enables. `settings` includes `request`."""
     origin = config.origin(CONTROL_PORT)
     is_inherited = origin == f"profile {settings.profile}" or (
         origin == settings.config_file and not request.config_file
@@ -284,10 +286,10 @@ def _without_inherited_control(config: Config, request: Request, settings: Setti
 def resolve_planned(
     plan: Plan, node_id: int, request: Request, environment: Mapping[str, str], *, is_new_start: bool = False
 ) -> Resolved:
-    """Resolve one node of an existing plan, with its own kept settings and those of `request`.
+    """Resolve one node of an existing plan, with its own saved settings and those of `request`.
 
     `is_new_start` is true for a user's `--node`, and false for a child process of the command that saved the plan.
-    Raises as `resolve`.
+    Raises the same errors as `resolve`.
     """
     if request.brokers not in (None, len(plan.nodes)):
         raise PlanError(f"that cluster has {len(plan.nodes)} broker(s), not {request.brokers}: leave --brokers out")
@@ -313,7 +315,7 @@ def resolve_planned(
 
 
 def _home(request: Request, given: Config) -> str | None:
-    """The directory that keeps, or will keep, a cluster's plan and below it each node's logs; None: there is none."""
+    """Return the cluster directory that holds or will hold the plan and the nodes' logs, or None if there is none."""
     directories = given.log_dirs if given.keeps_data else []
     several = (request.brokers or 1) > 1
     data = request.data
@@ -335,12 +337,12 @@ def _home(request: Request, given: Config) -> str | None:
 
 
 def _is_described(given: Config) -> bool:
-    """Whether properties say which node this is, or where it listens."""
+    """Return whether the properties set the node's ID, roles, listeners or voters."""
     return any(given.is_given(name) for name in _DESCRIBES)
 
 
 def _alone(sources: _Sources, given: Config, directories: list[str] | None = None, *, dry: bool) -> Resolved:
-    """One node, wherever its properties say, or in `directories`."""
+    """Resolve a single node from its properties. `directories`, if given, overrides `log.dirs`."""
     request = sources.request
     described = _is_described(given)
     is_bare = described and (request.brokers, request.port, request.data) == (None, None, None)
@@ -370,24 +372,24 @@ def _first(environment: Mapping[str, str], names: Iterable[str]) -> str | None:
 
 
 def _proposal(node_id: int | None, profile: str) -> dict[str, str | list[str]]:
-    """What a broker is of which nothing is said, but perhaps an old broker.id."""
+    """Return the default ID and listener of a broker that configures neither, apart from a legacy `broker.id`."""
     proposed: dict[str, str | list[str]] = {
         "node.id": "1" if node_id is None else str(node_id),
         "listeners": f"PLAINTEXT://{LOOPBACK}:{DEFAULT_PORT}",
     }
-    if profile == "none":  # or the internal topics could not be made
+    if profile == "none":  # otherwise the internal topics could not be created
         proposed |= dict.fromkeys(_FACTORS, "1")
     return proposed
 
 
 def _plan(sources: _Sources, given: Config, home: str | None, count: int, *, dry: bool) -> Plan:
-    """The plan of a cluster, or of the one broker in a directory of its own."""
+    """Return the plan of a multi-broker cluster, or of a single broker with a cluster directory."""
     request = sources.request
     kept = home is not None and is_home(home)
     first = 1 if count > 1 or given.node_id is None else given.node_id
     new_id = None if kept else _first(sources.environment, (CLUSTER_ID, *CLUSTER_ID_SYNONYMS))
     if new_id is not None and not is_cluster_id(new_id):
-        new_id = None  # somebody else's
+        new_id = None  # the variable is probably meant for another program
     settings = sources.inherited.then(request.changes)
     plan = Plan.make(
         brokers=request.brokers,
@@ -427,13 +429,13 @@ def _plan(sources: _Sources, given: Config, home: str | None, count: int, *, dry
 
 
 def _planned(sources: _Sources, plan: Plan, node_id: int) -> Config:
-    """The properties of a node whose id, directory and quorum the plan decides."""
+    """Return the configuration of a node whose ID, directory and quorum come from the plan."""
     node, several = plan.node(node_id), len(plan.nodes) > 1
     given = sources.config()
     port = sources.request.port
     if port == 0 and node.addresses:
         port = None
-    if port is not None:  # of the first broker; 0: as planned
+    if port is not None:  # --port is the first broker's port; 0 means the planned port
         port = port + plan.nodes.index(node) if port else node.port
     decided = {"node.id": str(node.id), "broker.id": str(node.id)}
     if several:
@@ -462,7 +464,7 @@ def _planned(sources: _Sources, plan: Plan, node_id: int) -> Config:
 
 
 def _check_guarded(config: Config) -> None:
-    """Raise ConfigError where clients would come in by a listener that nobody guards."""
+    """Raise ConfigError if a secured cluster has a custom listener, which would bypass the security settings."""
     from blumfeld.launch.security.cluster_security import GUARDED
 
     names = {endpoint.name for endpoint in parse_listeners(config).broker}
@@ -472,9 +474,9 @@ def _check_guarded(config: Config) -> None:
 
 
 def _left_elsewhere(plan: Plan, given: Config) -> list[str]:
-    """Where 0.1.0 put the logs of a plan's only broker, if not below the plan: they are found there for ever.
+    """Return the log directories that version 0.1.0 used for a plan's only broker, if they are not the planned one.
 
-    There `log.dirs` won over `--data`, and a comma in that path made two of it.
+    In that version, `log.dirs` took precedence over `--data`, and a comma in the path split it into two directories.
     """
     own = plan.nodes[0].directory
     if own is None or len(plan.nodes) > 1 or is_log_directory(own) or not is_home(os.path.dirname(own)):
@@ -484,14 +486,14 @@ def _left_elsewhere(plan: Plan, given: Config) -> list[str]:
 
 
 def _with_port(plan: Plan, config: Config) -> Plan:
-    """The plan with the port that its only broker serves at, so that the next start finds it there."""
+    """Return the plan with its only broker's actual port, so that the next start uses the same port."""
     listeners = parse_listeners(config).broker
     port = listeners[0].port if listeners else 0
     return replace(plan, nodes=(replace(plan.nodes[0], port=port or plan.nodes[0].port),))
 
 
 def _check_several(request: Request, given: Config, count: int) -> None:
-    """Several brokers from here are a quorum of their own: what names another one cannot be meant."""
+    """Raise ConfigError for quorum, role and directory properties that conflict with a local multi-broker cluster."""
     allowed = f"left out where --brokers makes a cluster of {count}: its nodes are the quorum"
     elsewhere = {
         "controller.quorum.voters": len(parse_voters(given)) > 1,
@@ -507,8 +509,8 @@ def _check_several(request: Request, given: Config, count: int) -> None:
 
 
 def _check(config: Config, node_id: int, *, alone: bool) -> None:
-    """Whether the properties make sense for that node. Raises ConfigError."""
-    for name in ("node.id", "broker.id"):  # only --set can still say otherwise
+    """Validate the configuration of one node. Raises ConfigError."""
+    for name in ("node.id", "broker.id"):  # only --set can override the planned ID
         if config.origin(name) == "--set" and config.int(name) != node_id:
             allowed = f"left out where a plan numbers the nodes: this is node {node_id} of it"
             raise ConfigError(name, config.text(name), config.origin(name), allowed)

@@ -1,4 +1,4 @@
-"""How a process of ours is told to end: SIGTERM, Ctrl-C, or the end of its standard input."""
+"""Shutdown requests to a Blumfeld process: SIGTERM, Ctrl-C, or the end of standard input."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ import sys
 
 
 def listen_for_the_end(stopping: asyncio.Event, stop_with_stdin: bool) -> None:
-    """Set `stopping` then. `stop_with_stdin`: the parent holds the other end, and wants us to end with it."""
+    """Set `stopping` on SIGTERM or SIGINT and, with `stop_with_stdin`, when the parent closes standard input."""
     loop = asyncio.get_running_loop()
-    with contextlib.suppress(NotImplementedError):  # event loops of Windows have none
+    with contextlib.suppress(NotImplementedError):  # Windows event loops do not support signal handlers
         loop.add_signal_handler(signal.SIGTERM, stopping.set)
         loop.add_signal_handler(signal.SIGINT, _on_interrupt, stopping)
     if stop_with_stdin:

@@ -1,7 +1,6 @@
-"""Saying for whom a node waits: soon after it began to, then more and more seldom, and once when it is over.
+"""Log messages that explain what a node is waiting for, at increasing intervals and once when the wait ends.
 
-Owns when something is said; what is awaited, others tell. Nothing is said of what is over within a moment, such as an
-election, or a start together with others.
+Short waits, such as an election or a simultaneous start of several nodes, are not logged.
 """
 
 from __future__ import annotations
@@ -13,15 +12,15 @@ from typing import Final
 _log = logging.getLogger("blumfeld")
 
 PAUSES_S: Final = (1.0, 5.0, 20.0, 60.0)
-"""Before the first time, the second, and so on; the last one for all others."""
+"""The delays before the first, second and later messages. The last delay repeats."""
 
 
 class Awaited:
-    """One node's waiting.
+    """A logger of one node's waits.
 
     Args:
-        what: what the node waits for now; None where it does not.
-        monotonic: the clock.
+        describe_wait: Returns a description of the current wait, or None if the node is not waiting.
+        monotonic: Returns monotonic time in seconds.
     """
 
     def __init__(self, what: Callable[[], str | None], monotonic: Callable[[], float]) -> None:
@@ -32,7 +31,7 @@ class Awaited:
         self._next = 0.0
 
     def look(self) -> None:
-        """Say it, if it is time. To be called every now and then."""
+        """Log the current wait if a message is due. Call this periodically."""
         what = self._what()
         now = self._monotonic()
         if what is None:

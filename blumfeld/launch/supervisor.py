@@ -1,8 +1,7 @@
-"""Several brokers under one command: started, waited for, watched, stopped together.
+"""The supervisor of `up --brokers N`, which starts, monitors and stops one child process per node.
 
-Owns one child process for each node of the plan. Their output comes out in one stream, each line with its node's
-prefix. SIGTERM and SIGINT are passed on by stopping every child cleanly. A child that ends by itself is reported, and
-with `restart` started again; the others go on.
+The children's output is merged into one stream, with a node prefix on each line. SIGTERM and SIGINT stop all children
+cleanly. A child that exits unexpectedly is reported, and restarted if `restart` is set. The others keep running.
 """
 
 from __future__ import annotations
@@ -30,14 +29,14 @@ STOP_TIMEOUT_S = 30.0
 
 
 class Supervisor:
-    """The children of one `up --brokers N`.
+    """The manager of the broker processes of one `up --brokers N`.
 
     Args:
-        plan: the nodes; its file must be written already.
-        plan_file: that file.
-        scratch: a directory for ready files and logs.
-        restart: start a broker again that ended by itself.
-        by_hand: the command that does so with `--node ID` behind it, where there is one.
+        plan: The cluster plan, which must already be saved in `plan_file`.
+        plan_file: The path of the plan file.
+        temp_dir: The directory for ready files and logs.
+        restart: Whether to restart a broker that exits unexpectedly.
+        restart_command: The command that, with `--node ID` appended, restarts a broker manually, if there is one.
     """
 
     def __init__(
@@ -59,16 +58,16 @@ class Supervisor:
         }
         self._dead: set[int] = set()
         self.ready_files = [os.path.join(scratch, f"{node.id}.ready") for node in plan.nodes]
-        """Of the children: each writes its own when it serves."""
+        """The path of each child's ready file."""
 
     def _printer(self, node_id: int) -> Callable[[str], None]:
         return lambda line: _say(node_id, line)
 
     def start(self, on_ready: Callable[[], object] = lambda: None) -> Ready | None:
-        """Start all, wait until all serve. None where it was told to stop before; raises StartFailed, also where one
-        ends, and OSError. In all of these cases none is left running.
+        """Start all brokers and wait until they are ready. `on_ready` is called once for each broker.
 
-        `on_ready` is called once for each that serves.
+        Returns None if a signal interrupts the start. Raises StartFailed if a broker exits or times out, and OSError.
+        In all these cases, no broker is left running.
         """
         signal.signal(signal.SIGTERM, self._on_signal)
         signal.signal(signal.SIGINT, self._on_signal)
@@ -107,7 +106,7 @@ class Supervisor:
         self._stopping.set()
 
     def watch(self) -> None:
-        """Return when told to stop, or when no child runs any more."""
+        """Monitor the children until a shutdown is requested or all of them have exited."""
         while not self._stopping.wait(WATCH_S):
             for node_id, child in self._children.items():
                 if child.is_running or node_id in self._dead:
@@ -123,9 +122,10 @@ class Supervisor:
                 return
 
     def _forget(self, node_id: int) -> None:
-        """What it had in memory is gone, and what it voted: it comes back as another replica.
+        """Give a restarting in-memory node a new directory ID, because it has lost its log and its votes.
 
-        Not where the others are too few to elect a leader: then it is the same one again, and votes for who knows most.
+        If the remaining nodes are too few to elect a leader, the node keeps its ID, so that it can vote for the most
+        up-to-date replica.
         """
         if self._plan.node(node_id).directory is None and 2 * self._serving > len(self._children):
             from blumfeld.env.entropy import SystemEntropy
@@ -137,12 +137,15 @@ class Supervisor:
 
     @property
     def _serving(self) -> int:
-        """How many serve now; a ready file may be that of one that was killed."""
+        """The number of children that are running and ready. A ready file alone could be left by a killed child."""
         children = zip(self._children.values(), self.ready_files, strict=True)
         return sum(child.is_running and Ready.read(file) is not None for child, file in children)
 
     def stop(self) -> int:
-        """Stop all cleanly; 0, or the first exit code that is not: of those that run, or of all where none does."""
+        """Stop all children and return the first nonzero exit code, or 0.
+
+        Children that had already exited are considered only if all of them had.
+        """
         for child in self._children.values():
             child.signal(signal.SIGTERM)
         codes = {node_id: child.wait(STOP_TIMEOUT_S) for node_id, child in self._children.items()}
@@ -151,6 +154,6 @@ class Supervisor:
 
 
 def _say(node_id: int, line: str) -> None:
-    with suppress(OSError):  # whoever read it has gone: that ends nobody
+    with suppress(OSError):  # a closed stderr must not stop the cluster
         sys.stderr.write(f"node {node_id} | {line}\n")
         sys.stderr.flush()

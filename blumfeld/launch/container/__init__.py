@@ -1,1 +1,1 @@
-"""The environment variables and mounted files of other Kafka images."""
+"""Support for the environment variables and mounted files of other Kafka container images."""

@@ -23,7 +23,7 @@ SECTION: Final = "KafkaServer"
 JAAS_FILE: Final = "java.security.auth.login.config"
 _REFERENCE: Final = r"\$\{([^{}]+)\}"
 _PROPERTY_NAME: Final = r"[A-Za-z][A-Za-z0-9]*(?:[._-][A-Za-z0-9]+)+"
-"""Words with separators, such as `sam.password` or `SAM_PASSWORD`."""
+"""The pattern of a system property name: words with separators, such as `sam.password` or `SAM_PASSWORD`."""
 _DEFINITION: Final = r"""(["'])-D([^\s=]+)=(.*?)\1|(?<!\S)-D([^\s=]+)=(?:(=?)(["'])(.*?)\6(?!\S)|(\S*))"""
 
 

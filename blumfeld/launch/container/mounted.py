@@ -1,7 +1,7 @@
-"""What is mounted where an image expects it: a properties file, and a place for data.
+"""Discovery of the properties file and data volume that are mounted into the container.
 
-An image names the places in its environment (`BLUMFELD_MOUNTED_CONFIG`, `BLUMFELD_MOUNTED_DATA`), those of other images
-among them: files written for these keep their data where their volume is.
+The image lists the candidate paths in `BLUMFELD_MOUNTED_CONFIG` and `BLUMFELD_MOUNTED_DATA`. They include the paths of
+other Kafka images, so that compose files written for those images still store data on their volumes.
 """
 
 from __future__ import annotations
@@ -16,10 +16,10 @@ from blumfeld.launch.plan import holds_data
 
 MOUNTS = "/proc/self/mountinfo"
 MOUNT_POINT = 4
-"""The field of that table."""
+"""The index of the mount point field in a line of `MOUNTS`."""
 BITNAMI_MOUNT = "/bitnami/kafka/config"
 BITNAMI_CONFIG = "/opt/bitnami/kafka/config"
-"""Bitnami's image copies `BITNAMI_MOUNT` here at start. Files are also mounted here directly."""
+"""The directory to which Bitnami's image copies `BITNAMI_MOUNT` at startup. Files can also be mounted here."""
 
 
 def mounted_config(environment: Mapping[str, str]) -> str | None:
@@ -59,7 +59,7 @@ def copied_path(path: str, environment: Mapping[str, str]) -> str:
 
 
 def _may_exist(path: str) -> bool:
-    """Count a broken link or an unreadable directory as a file: reading it then fails, and it is not skipped."""
+    """Return whether `path` may exist. A broken link or unreadable directory counts, so that reading it fails visibly."""
     try:
         os.lstat(path)
     except OSError as error:
@@ -68,7 +68,10 @@ def _may_exist(path: str) -> bool:
 
 
 def mounted_data(environment: Mapping[str, str]) -> str | None:
-    """The directory that holds data already, else the first that is mounted, else the last; None of none."""
+    """Return the data directory to use, or None if the image lists no candidates.
+
+    The first candidate that already has data is preferred, then the first on a mounted volume, then the last one.
+    """
     places = [place for place in environment.get(MOUNTED_DATA, "").split(os.pathsep) if place]
     if not places:
         return None
@@ -80,7 +83,7 @@ def mounted_data(environment: Mapping[str, str]) -> str | None:
 
 
 def _is_mounted(path: str, mounts: set[str]) -> bool:
-    """Whether a mount that is not the root of everything holds the path."""
+    """Return whether `path` is on a mount other than the root file system."""
     path = os.path.abspath(path)
     while path != os.path.dirname(path):
         if path in mounts:

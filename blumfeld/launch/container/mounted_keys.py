@@ -1,8 +1,8 @@
-"""Key stores where the images of others expect them, named by variables as there.
+"""Translation of the key store conventions of other Kafka images into `ssl.*` properties.
 
-Apache's image and Confluent's have files below `/etc/kafka/secrets`, and passwords in files beside them; Bitnami's has
-files of fixed names, and one password for all. What is found becomes the variables of the `ssl.*` properties that it
-means; those that are given themselves win.
+The Apache and Confluent images keep key stores and password files in `/etc/kafka/secrets`. The Bitnami image uses fixed
+file names and a single password. Both conventions are converted to `KAFKA_SSL_*` variables. Explicitly set variables
+take precedence.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ def _of_apache(environment: Mapping[str, str]) -> Iterator[tuple[str, str]]:
 
 
 def _bitnami_trust_store(environment: Mapping[str, str]) -> Iterator[tuple[str, str]]:
-    """Apply KAFKA_TLS_TRUSTSTORE_FILE beside a key store that is configured by properties."""
+    """Yield the variables for KAFKA_TLS_TRUSTSTORE_FILE when the key store is configured by properties."""
     if not environment.get(_TRUSTED):
         return
     kind = (environment.get(_TYPE) or "JKS").upper()

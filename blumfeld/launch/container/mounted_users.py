@@ -104,7 +104,7 @@ def _check_passwords(users: Sequence[str], passwords: Sequence[str]) -> tuple[st
 
 
 def _account(environment: Mapping[str, str], prefix: str, default_user: str) -> dict[str, str]:
-    """Return the user and password of a node, or nothing if it has no password."""
+    """Return a node account as `{user: password}`, or an empty dict if it has no password."""
     password = environment.get(f"{prefix}_PASSWORD")
     return {environment.get(f"{prefix}_USER") or default_user: password} if password else {}
 

@@ -1,4 +1,4 @@
-"""Stop the start if an environment variable or Java option would leave the broker more open than in other images."""
+"""Checks that reject a start if a variable or Java option would leave the broker less secure than in other images."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ UNREAD_FILES: Final = (
     "/opt/kafka/config/kraft/server.properties",
     "/bitnami/kafka/conf/server.properties",
 )
-"""Other places where Kafka distributions keep their properties."""
+"""The paths of properties files in other Kafka distributions, which this image does not read."""
 _TLS_LIMITS: Final = {
     "jdk.tls.server.cipherSuites": "set ssl.cipher.suites instead",
     "jdk.tls.server.protocols": "set ssl.enabled.protocols instead",
@@ -42,7 +42,7 @@ _CERTIFICATE_LIMITS: Final = {
     "com.sun.net.ssl.checkRevocation": "certificate revocation is not checked",
     "ocsp.enable": "certificate revocation is not checked",
 }
-"""The same for listeners that ask for client certificates."""
+"""Java properties that restrict client certificates, each with the reason why it cannot be enforced."""
 
 
 def check_variables(config: Config, environment: Mapping[str, str]) -> None:

@@ -1,4 +1,4 @@
-"""`recover copy`: makes a copied data directory a cluster of its own, which can run beside the original.
+"""`recover copy`: turn a copied data directory into an independent cluster that can run alongside the original.
 
 Invariant: only files inside the copy change, and the copy keeps no address at which it would contact the original.
 """
@@ -49,11 +49,11 @@ def plan_copy(
     port: int = 0,
     cluster_id: str | None = None,
 ) -> Repair:
-    """Plan to separate a copy from its original. Raises StartError.
+    """Plan the separation of a copy from its original. Raises StartError.
 
     Args:
-        home: the directory of `plan`; None for a node whose properties name its ports.
-        port: the first broker's new port; 0 picks free ports.
+        home: The directory of `plan`, or None for a node whose ports are set by its properties.
+        port: The first broker's new port; 0 picks free ports.
     """
     repair = Repair()
     found = survey(repair, nodes)
@@ -103,7 +103,7 @@ def require_inside(home: str, nodes: Sequence[StoppedNode]) -> None:
 
 
 def _with_new_ports(plan: Plan, config: Config, port: int) -> Plan:
-    """Return the plan with new ports. Configured addresses, read from the first node's `config`, move along."""
+    """Return the plan with new ports. Configured listeners, read from the first node's `config`, are shifted too."""
     taken = {each for node in plan.nodes for each in (node.port, node.controller_port)}
     configured = [name for name in _LISTENERS if config.is_given(name) and config.origin(name) != PLAN]
 

@@ -1,4 +1,4 @@
-"""The metadata that a repair is going to write, and the log directories that it is going to move."""
+"""The metadata that a repair will write, and the partition directories that it will move."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ class Draft:
         self.configs = {resource: dict(values) for resource, values in image.configs.resources.items()}
         self.moves: list[Move] = []
         self.foreign: set[tuple[str, int]] = set()
-        """The partitions whose logs were written under other metadata, which allocated its own producer ids."""
+        """The partitions whose logs were written under other metadata, which allocated its own producer IDs."""
 
     def image(self) -> MetadataImage:
         by_id = {id_: TopicImage(name, id_, self.partitions[name]) for name, id_ in self.topic_ids.items()}
@@ -65,7 +65,9 @@ class Draft:
             self.configs.setdefault(ConfigResource.topic(name), {}).setdefault(RETENTION, "-1")
 
     def assign(self, name: str, index: int, holders: Sequence[StoppedNode]) -> None:
-        """Make the nodes that hold a partition's log its replicas, creating it and any lower partitions."""
+        """Assign a partition to the nodes that have its log. Create the partition and any lower ones if they are
+        missing.
+        """
         partitions, ids = self.partitions[name], tuple(node.id for node in holders)
         count_property = INTERNAL_TOPICS.get(name) if not partitions else None
         count = max(index + 1, holders[0].config.int(count_property) if count_property else 0)
@@ -88,7 +90,7 @@ class Draft:
         node.logs[restored.key] = restored
 
     def move_logs(self, node: StoppedNode) -> None:
-        """Carry out a node's moves."""
+        """Perform the planned directory moves of one node."""
         moves = [move for move in self.moves if move.node is node]
         for log_dir in node.log_dirs if moves else ():
             partition_logs.forget_checkpoints(node.env.disk, log_dir, {move.restored.key for move in moves})
@@ -98,7 +100,7 @@ class Draft:
             partition_logs.move_back(node.env.disk, move.stray.path, move.restored)
 
     def forget_foreign_producers(self, logs: LogManager) -> None:
-        """Keep the records of a new producer from being dropped as duplicates of an old one with the same id."""
+        """Clear the producer state of foreign logs, so that a new producer with a reused ID is not seen as a duplicate."""
         for log in filter(None, (logs.get(*key) for key in sorted(self.foreign))):
             if log.log_end_offset and log.last_stable_offset == log.high_watermark == log.log_end_offset:
                 log.snapshots.remove_above(-1)

@@ -1,4 +1,4 @@
-"""Decides which replicas may lead each partition after a repair.
+"""Selection of the replicas that may lead each partition after a repair.
 
 Every partition starts without a leader, and the controller elects one from the ISR when its broker is unfenced. The ISR
 is reduced to the best logs on the repaired nodes if one of them was in sync and all other in-sync replicas are lost.
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from blumfeld.launch.recovery.nodes import StoppedNode
 
 EPOCH_MARGIN = 1_000
-"""Covers the leader changes that only the lost voters knew of."""
+"""The increment of leader and partition epochs. It exceeds any changes that only the lost voters had recorded."""
 
 
 def choose_leaders(

@@ -91,7 +91,7 @@ class StoppedNode:
 
     @cached_property
     def logs(self) -> dict[tuple[str, int], PartitionLog]:
-        """The live logs, as they will be after the steps that were planned so far."""
+        """The live logs by topic and partition, as they will be after the steps planned so far."""
         return {log.key: log for path in self.log_dirs for log in live_logs(self.env.disk, path)}
 
     @cached_property
@@ -124,7 +124,7 @@ class StoppedNode:
 
     @contextmanager
     def opened_logs(self, broker_epoch: int) -> Iterator[LogManager]:
-        """Recover the partition logs, and close them as a clean shutdown with `broker_epoch` does."""
+        """Open and recover the partition logs. On exit, close them and record a clean shutdown with `broker_epoch`."""
         env = self.env
         logs = LogManager(self.config, env.disk, env.clock, env.entropy, threads=env.threads)
         self.unlock()  # the log manager takes the same locks

@@ -1,4 +1,4 @@
-"""`recover quorum` and `recover rejoin`: a new quorum from one node's metadata, and the return of the former voters."""
+"""`recover quorum` and `recover rejoin`: rebuild the quorum from one node's metadata and rejoin the former voters."""
 
 from __future__ import annotations
 
@@ -122,7 +122,7 @@ def _restore_known_strays(repair: Repair, draft: Draft, nodes: Sequence[StoppedN
 
 
 def make_up_for_losses(repair: Repair, draft: Draft, nodes: Sequence[StoppedNode]) -> None:
-    """Recreate the topics that only the logs know of, and keep a lost config from causing deletions."""
+    """Recreate topics that have logs but no metadata, and disable retention in case a retention config was lost."""
     holders: dict[tuple[str, int], list[StoppedNode]] = {}
     for node in nodes:
         for log in node.logs.values():
@@ -144,7 +144,7 @@ def make_up_for_losses(repair: Repair, draft: Draft, nodes: Sequence[StoppedNode
 def plan_rejoin(nodes: Sequence[StoppedNode], cluster_id: str | None = None) -> Repair:
     """Plan to clear the nodes' metadata, so that they fetch it from the quorum. Raises StartError.
 
-    `cluster_id` moves them to another cluster: a copy of the one that they belong to.
+    If `cluster_id` is given, the nodes are moved to that cluster, which must be a copy of their current one.
     """
     repair = Repair()
     for node in nodes:

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 @dataclass(slots=True)
 class Repair:
-    """Planning a repair only reads files. Nothing is written before `apply`."""
+    """The findings and steps of a repair. Planning only reads files; nothing is written before `apply`."""
 
     findings: list[str] = field(default_factory=list)
     """The state of the nodes, and warnings."""

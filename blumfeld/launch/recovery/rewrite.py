@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from blumfeld.launch.recovery.repair import Repair
 
 PRODUCER_ID_MARGIN = 1_000_000
-"""Covers the producer ids that were allocated in metadata that is lost."""
+"""The increment of the next producer ID. It skips IDs that were allocated in the lost metadata."""
 _LISTED = 5
 
 

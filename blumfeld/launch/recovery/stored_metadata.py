@@ -1,7 +1,7 @@
-"""Reads the metadata image of a stopped node, and replaces its metadata log with a snapshot.
+"""Reading of a stopped node's metadata, and replacement of its metadata log with a snapshot.
 
-The snapshot lies far ahead of the old log in offset and epoch. Every other replica therefore recognises the rebuild
-(`cluster/raft/history.py`), and broker epochs, which are offsets, keep rising.
+The snapshot is far ahead of the old log in offset and epoch. Every other replica therefore detects the rebuild, and
+broker epochs, which are offsets, keep increasing.
 
 Invariant: the snapshot replaces the log in one rename, so an interrupted repair leaves the old or the new metadata.
 """
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from blumfeld.protocol.schema import Record
 
 OFFSET_MARGIN = 1_000_000
-"""Covers the records that only the lost voters had."""
+"""The offset increment of the new snapshot. It exceeds any records that only the lost voters had."""
 
 
 class StoredMetadata(NamedTuple):
@@ -50,7 +50,7 @@ class StoredMetadata(NamedTuple):
 
     @property
     def rank(self) -> tuple[int, int, bool]:
-        """Orders copies of the metadata: the newest first, and among those an undamaged one."""
+        """The sort key for copies of the metadata. Newer copies rank higher, and an undamaged copy wins a tie."""
         return (*marks.in_log_order(self.found.end), not self.found.losses)
 
 
@@ -96,7 +96,7 @@ def _records(found: Salvaged) -> Iterator[Record]:
 
 
 def _committed(records: Iterable[Record]) -> Iterator[Record]:
-    """Leave out metadata transactions that were aborted or did not end."""
+    """Yield the records, omitting those of aborted or unfinished metadata transactions."""
     held: list[Record] | None = None
     for record in records:
         if isinstance(record, metadata_log.BeginTransactionRecord):

@@ -1,4 +1,4 @@
-"""`recover strays`: serves stray logs again.
+"""`recover strays`: restore stray partition logs.
 
 If all voters are among the stopped nodes, the metadata is rewritten, so unknown topics can be recreated. Otherwise the
 metadata cannot change, and a stray can only replace an empty partition that has this node as its only replica.

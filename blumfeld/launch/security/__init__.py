@@ -1,1 +1,1 @@
-"""The security set-up of clusters that `up` or a test creates: users, certificates, tokens and ACLs."""
+"""Security setup for clusters that `up` or a test creates: users, certificates, tokens and ACLs."""

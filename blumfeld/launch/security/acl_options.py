@@ -1,6 +1,7 @@
-"""Access control lists in words: the options of `kafka-acls`, for `blumfeld acls` and for `blumfeld up --acl`.
+"""The ACL options of `kafka-acls`, as used by `blumfeld acls` and `blumfeld up --acl`.
 
-Owns what the words stand for, roles (`--producer`, `--consumer`) included. A principal without a kind is a user.
+This module converts the options, including the `--producer` and `--consumer` shortcuts, into ACLs and ACL filters. A
+principal without a type prefix is a `User`.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ _NAMED: Final = {
     "delegation_token": _R.DELEGATION_TOKEN,
     "user_principal": _R.USER,
 }
-"""The options that name resources."""
+"""The resource type of each option that selects resources by name."""
 
 PRODUCER: Final = {
     _R.TOPIC: (_O.WRITE, _O.DESCRIBE, _O.CREATE),
@@ -46,7 +47,7 @@ CONSUMER: Final = {_R.TOPIC: (_O.READ, _O.DESCRIBE), _R.GROUP: (_O.READ,)}
 
 
 class _Operation(click.ParamType):  # type: ignore[type-arg]  # generic only to type checkers
-    """`Read`, `describe-configs`, `ALTER_CONFIGS`."""
+    """The click type of an ACL operation, in any of the spellings `Read`, `describe-configs` or `ALTER_CONFIGS`."""
 
     name = "operation"
 
@@ -98,14 +99,14 @@ _OPTIONS: Final = (
 
 
 def acl_options(function: F) -> F:
-    """The options of a command about access control lists; it is given a `Wanted`."""
+    """Add the ACL options to a command. `Wanted.of` parses their values."""
     for option in reversed(_OPTIONS):
         function = option(function)
     return function
 
 
 class Wanted(NamedTuple):
-    """What was said, put in order."""
+    """The principals, hosts, operations and resources selected by the ACL options."""
 
     allowed: tuple[str, ...]
     denied: tuple[str, ...]
@@ -117,7 +118,7 @@ class Wanted(NamedTuple):
 
     @classmethod
     def of(cls, values: dict[str, Any]) -> Wanted:
-        """Take the options' values out of those of a command. UsageError: they contradict each other."""
+        """Pop the ACL options from a command's values and parse them. Raises UsageError if they conflict."""
         take = values.pop
         allowed = (*take("principals"), *take("allow_principal"))
         denied = take("deny_principal")
@@ -150,7 +151,7 @@ class Wanted(NamedTuple):
         )
 
     def rules(self) -> list[Rule]:
-        """The ACLs to make. UsageError: something is missing."""
+        """Return the ACLs to create. Raises UsageError if a principal or a resource is missing."""
         if self.pattern in ("match", "any"):
             raise click.UsageError(f"--resource-pattern-type {self.pattern} is for finding ACLs, not for making them")
         if not self.allowed and not self.denied:
@@ -182,7 +183,7 @@ class Wanted(NamedTuple):
         return operations
 
     def filters(self) -> list[Filter]:
-        """The ACLs meant: all that say these things, whatever else they say."""
+        """Return the filters that match the selected ACLs. An option that was not given matches any value."""
         if self.roles:
             return [
                 Filter(
@@ -217,11 +218,11 @@ class Wanted(NamedTuple):
 @click.command(add_help_option=False)
 @acl_options
 def _words(**_: Any) -> None:
-    """What may stand in one text."""
+    """Declare the options that one ACL rule string can contain. The command is used only as a parser."""
 
 
 def rules_of(text: str) -> list[Rule]:
-    """The ACLs that a text stands for, written as behind `blumfeld acls add`: `alice --producer --topic orders`."""
+    """Parse a rule in the syntax of `blumfeld acls add`, such as `alice --producer --topic orders`, into ACLs."""
     try:
         context = _words.make_context("--acl", shlex.split(text))
         return Wanted.of(context.params).rules()
@@ -231,7 +232,7 @@ def rules_of(text: str) -> list[Rule]:
 
 
 def text_of(rule: Rule) -> str:
-    """A text that stands for this ACL alone."""
+    """Format one ACL in the syntax of `blumfeld acls add`."""
     who = Permission(rule.permission_type).name.lower()
     words = [f"--{who}-principal", rule.principal, "--operation", Operation(rule.operation).name.lower()]
     if rule.host != WILDCARD:

@@ -1,7 +1,6 @@
-"""A certificate authority to throw away: its certificate, and those that it signs for servers and clients.
+"""A disposable certificate authority that issues server and client certificates for local clusters and tests.
 
-For clusters on one's own machine, and for tests. Needs the package `cryptography`. Keys are P-256: made in no time, and
-every client knows them.
+It requires the `cryptography` package. Keys use P-256, which is fast to generate and supported by all clients.
 """
 
 from __future__ import annotations
@@ -19,18 +18,18 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 NAME = "Blumfeld's own CA"
 VALID = timedelta(days=3650)
 _BEGUN = timedelta(days=1)
-"""Clocks differ."""
+"""The time by which certificates are backdated, to tolerate clock skew."""
 
 
 class Issued(NamedTuple):
-    """A private key and its certificates, its own first, as PEM."""
+    """A private key and its certificate chain, leaf first, in PEM format."""
 
     key: str
     chain: str
 
 
 class Authority:
-    """A new one, whose key nobody can have; `kept` has one from before. `name`: of the CA."""
+    """A certificate authority with a newly generated key and the common name `name`."""
 
     def __init__(self, name: str = NAME) -> None:
         self._key = ec.generate_private_key(ec.SECP256R1())
@@ -44,7 +43,7 @@ class Authority:
 
     @classmethod
     def kept(cls, key: str, certificate: str) -> Authority:
-        """The one with this key and certificate, as PEM. Raises ValueError."""
+        """Load an existing authority from its PEM key and certificate. Raises ValueError."""
         authority = cls.__new__(cls)
         authority._key = load_pem_private_key(key.encode(), None)
         authority._certificate = x509.load_pem_x509_certificate(certificate.encode())
@@ -53,17 +52,19 @@ class Authority:
 
     @property
     def key(self) -> str:
-        """The CA's private key as PEM: who has it can be anybody."""
+        """The CA's private key in PEM format. It must stay secret, because it can sign a certificate for any identity."""
         return _key_as_pem(self._key)
 
     @property
     def certificate(self) -> str:
-        """The CA's certificate as PEM: what others trust."""
+        """The CA's certificate in PEM format, for trust stores."""
         return str(self._certificate.public_bytes(Encoding.PEM), "ascii")
 
     def issue(self, name: str, hosts: Iterable[str] = (), *, valid: timedelta = VALID) -> Issued:
-        """A certificate for `CN=name`, as a server at these names and addresses or as a client. It has expired where
-        `valid` is negative."""
+        """Issue a client or server certificate for `CN=name`, with `hosts` as its subject alternative names.
+
+        A negative `valid` produces an expired certificate.
+        """
         key = ec.generate_private_key(ec.SECP256R1())
         builder = (
             _builder(_name(name), self._name, key, valid)

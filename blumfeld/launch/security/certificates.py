@@ -1,7 +1,7 @@
-"""Certificates that `up --tls` makes: their part of what guards a cluster.
+"""Certificate generation for `up --tls`.
 
-A certificate authority of the cluster's own signs a new certificate for this host at every start. The authority itself
-is kept beside the data, for its owner alone, so that clients that trust it go on doing so.
+The cluster's own certificate authority signs a new server certificate at every start. The authority is saved with the
+data, readable only by its owner, so that clients can keep their trust stores across restarts.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from blumfeld.launch.security.cluster_security import Guard
 
 Fault: TypeAlias = Literal["expired", "wrong host"]
-"""What is wrong with a certificate on purpose, for tests of what clients do then."""
+"""A deliberate defect in the server certificate, for testing how clients react."""
 
 CA: Final = "ca.pem"
 CA_KEY: Final = "ca-key.pem"
@@ -29,7 +29,7 @@ _ELSEWHERE: Final = ("wrong.host.invalid",)
 
 
 def encrypt(guard: Guard, advertised: Iterable[str] = (), fault: Fault | None = None) -> None:
-    """Have clients speak TLS. `advertised`: listeners with other names of this host. Raises StartError."""
+    """Enable TLS for clients. The hosts of the `advertised` listeners are added to the certificate. Raises StartError."""
     try:
         from blumfeld.launch.security.certificate_authority import VALID, Authority
     except ImportError as error:
@@ -48,7 +48,7 @@ def encrypt(guard: Guard, advertised: Iterable[str] = (), fault: Fault | None = 
 
 
 def _names() -> tuple[str, ...]:
-    """What this host calls itself, whole and without its domain."""
+    """Return this machine's host name with and without its domain."""
     name = socket.gethostname()
     return name, name.partition(".")[0]
 

@@ -1,11 +1,11 @@
-"""A cluster that lets in only clients that show something: what its nodes are told, and files by which clients get in.
+"""The security configuration of a local cluster: broker properties and matching client configuration files.
 
-Owns a private directory: `guard/` in a cluster's data, else one that goes with the command. Nobody but its owner can
-read it. What guards (`token_issuer.py`) adds its part to a `Guard` before the nodes' properties are resolved; then all
-is saved, and whoever starts a node of the plan reads it there.
+The files are in a directory that only its owner can read: `guard/` in the data directory, or a temporary directory. The
+users, TLS, OAuth and ACL modules each add their settings to a `Guard` before the node properties are resolved. It is
+then saved, and every process that starts a node of the plan reads it.
 
-Clients' listener is called CLIENTS then. Nodes of a cluster talk by one of their own, INTERNAL, on this host alone, and
-log in there by a secret.
+The client listener of a secured cluster is named CLIENTS. Nodes connect to each other on a loopback listener named
+INTERNAL and authenticate with a shared secret.
 """
 
 from __future__ import annotations
@@ -26,10 +26,10 @@ from blumfeld.security.sasl.plain import MODULE_CLASS
 
 NODE_FILE: Final = "nodes.json"
 NODES: Final = "nodes"
-"""The user that nodes are to each other."""
-NODES_SECRET: Final = "nodes-secret"  # noqa: S105  its file
+"""The user name with which nodes authenticate to each other."""
+NODES_SECRET: Final = "nodes-secret"  # noqa: S105  a file name, not a secret
 GUARDED: Final = frozenset({"CLIENTS", "INTERNAL"})
-"""The listeners of a broker with a guard."""
+"""The broker listener names of a secured cluster."""
 JAVA, LIBRDKAFKA, PYTHON = "java.properties", "librdkafka.properties", "kafka_python.py"
 _PROTOCOLS: Final = {
     (False, False): "PLAINTEXT",
@@ -42,10 +42,15 @@ _LOOPBACK: Final = "127.0.0.1"
 
 @dataclass(slots=True)
 class Guard:
-    """What guards add their parts to.
+    """The accumulated security settings of a cluster.
 
-    `mechanisms`: of SASL, the first is what clients' files use. `nodes`: properties of the nodes. `files`: more files,
-    by name. `java`, `librdkafka`, `python`: clients' settings; `python_code` is what those values need before.
+    Attributes:
+        mechanisms: The enabled SASL mechanisms. The client configuration files use the first one.
+        nodes: Broker properties for all nodes.
+        files: The contents of additional files, by file name.
+        java: Settings for Java clients.
+        librdkafka: Settings for librdkafka clients.
+        python_code: Python source that the expressions in `python` depend on.
     """
 
     directory: str
@@ -57,7 +62,7 @@ class Guard:
     java: dict[str, str] = field(default_factory=dict)
     librdkafka: dict[str, str] = field(default_factory=dict)
     python: dict[str, str] = field(default_factory=dict)
-    """Values are expressions."""
+    """Settings for kafka-python. The values are Python expressions."""
     python_code: str = ""
 
     def __post_init__(self) -> None:
@@ -65,7 +70,7 @@ class Guard:
 
     @classmethod
     def beside(cls, data: str | None) -> Guard:
-        """For the cluster in `data`; None: its data are in memory."""
+        """Create the settings for the cluster in `data`, or in a temporary directory if `data` is None."""
         if data is None:
             return cls(tempfile.mkdtemp(prefix="blumfeld-"), is_temporary=True)
         return cls(os.path.join(os.path.abspath(data), "guard"))
@@ -78,11 +83,11 @@ class Guard:
             shutil.rmtree(self.directory, ignore_errors=True)
 
     def path(self, name: str) -> str:
-        """Where a file of this guard is, or will be."""
+        """Return the path of a file in the security directory."""
         return os.path.join(self.directory, name)
 
     def kept(self, name: str) -> str | None:
-        """What an earlier start saved."""
+        """Return the content of a file saved by an earlier start, or None if it does not exist."""
         try:
             return Path(self.path(name)).read_text()
         except FileNotFoundError:
@@ -90,18 +95,18 @@ class Guard:
 
     @property
     def protocol(self) -> str:
-        """The security protocol of clients' listener."""
+        """The security protocol of the client listener."""
         return _PROTOCOLS[bool(self.mechanisms), self.is_encrypted]
 
     @property
     def node_properties(self) -> dict[str, str]:
-        """What every node is told."""
+        """The security properties for every node."""
         protocols = f"CLIENTS:{self.protocol},INTERNAL:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT"
         mechanisms = {"sasl.enabled.mechanisms": ",".join(self.mechanisms)} if self.mechanisms else {}
         return {"listener.security.protocol.map": protocols, **mechanisms, **self._between_nodes(), **self.nodes}
 
     def _between_nodes(self) -> dict[str, str]:
-        """A login by which they know each other, and nobody else."""
+        """Return the SASL/PLAIN properties with which nodes authenticate to each other using the shared secret."""
         secret = self.files[NODES_SECRET]
         module = written(MODULE_CLASS, [("username", NODES), ("password", secret), (f"user_{NODES}", secret)])
         own = {"sasl.enabled.mechanisms": "PLAIN", "plain.sasl.jaas.config": module}
@@ -113,12 +118,12 @@ class Guard:
 
     @property
     def client_files(self) -> dict[str, str]:
-        """Files for clients, by what they are for."""
+        """The paths of the client configuration files, by client type."""
         names = {"java": JAVA, "librdkafka": LIBRDKAFKA, "python": PYTHON}
         return {kind: self.path(name) for kind, name in names.items()}
 
     def save(self) -> None:
-        """Write all files. Raises OSError."""
+        """Write the node properties and the client configuration files. Raises OSError."""
         os.makedirs(self.directory, mode=0o700, exist_ok=True)
         os.chmod(self.directory, 0o700)
         write_privately(self.path(NODE_FILE), json.dumps(self.node_properties, indent=2))
@@ -140,13 +145,13 @@ def _lines(properties: Mapping[str, str]) -> str:
 
 
 def read_node_properties(directory: str) -> dict[str, str]:
-    """What a saved guard tells every node. Raises OSError."""
+    """Return the node properties saved in a security directory. Raises OSError."""
     found: dict[str, str] = json.loads(Path(directory, NODE_FILE).read_text())
     return found
 
 
 def guarded_listeners(host: str, port: int, controller: str, *, alone: bool) -> dict[str, str]:
-    """The listeners of one node with a guard. `controller`: `,NAME://host:port` of its controller's, if it has one."""
+    """Return the listener properties of a secured node. `controller` is `,NAME://host:port` or empty."""
     internal = "" if alone else f",INTERNAL://{_LOOPBACK}:0"
     return {
         "listeners": f"CLIENTS://{host}:{port}{internal}{controller}",
@@ -154,11 +159,11 @@ def guarded_listeners(host: str, port: int, controller: str, *, alone: bool) -> 
     }
 
 
-# --- where guards of running clusters are ---------------------------------------------------------------------------
+# Lookup of a running cluster's security directory by broker port.
 
 
 def _places() -> Path:
-    """A directory of this user's, which nobody else can write to. Raises OSError."""
+    """Return the current user's private runtime directory, creating it if needed. Raises OSError."""
     base = os.environ.get("XDG_RUNTIME_DIR")
     user = getattr(os, "getuid", lambda: 0)()
     place = Path(base if base and os.path.isdir(base) else tempfile.gettempdir(), f"blumfeld-{user}")
@@ -170,7 +175,7 @@ def _places() -> Path:
 
 
 class Signposts:
-    """Tells `blumfeld token` which directory guards the cluster at a port, while it runs."""
+    """A context manager that publishes a running cluster's security directory by port, for `blumfeld token`."""
 
     def __init__(self, directory: str, ports: list[int]) -> None:
         self._directory = directory
@@ -187,7 +192,7 @@ class Signposts:
 
 
 def guard_at(port: int) -> str | None:
-    """The directory that guards the cluster with a broker at this port of this host. Raises OSError."""
+    """Return the security directory of the local cluster that has a broker on `port`, or None. Raises OSError."""
     try:
         return (_places() / str(port)).read_text()
     except FileNotFoundError:

@@ -1,6 +1,6 @@
-"""Access control lists that `up --acl` says: their part of what guards a cluster.
+"""The initial ACLs of `up --acl`.
 
-They are in the metadata that a new cluster begins with, where `blumfeld acls` and Apache Kafka's command change them.
+They are written to the bootstrap metadata of a new cluster. Afterwards `blumfeld acls` or `kafka-acls` changes them.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ FILE: Final = "acls.tsv"
 
 
 def permit(guard: Guard, rules: Iterable[Rule], *, is_new: bool) -> None:
-    """Have clients do what these ACLs allow, and nothing else. `is_new`: the cluster has no metadata yet.
+    """Enable the authorizer with `rules` as the initial ACLs. `is_new` is true if the cluster has no metadata yet.
 
-    Raises StartError where it does not begin with them any more.
+    Raises StartError if the cluster already exists and was created with different rules.
     """
     lines = "".join("\t".join(rule.words) + "\n" for rule in rules)
     kept = guard.kept(FILE)

@@ -1,7 +1,7 @@
-"""All that guards a cluster, put together: what is asked for now, and what an earlier start has left in its data.
+"""Assembly of a cluster's security settings from the current options and those saved by an earlier start.
 
-`blumfeld up` and the clusters of tests come here. Each part (`users`, `issuer`, `certificates`, `permissions`) is
-imported when it is wanted.
+Both `blumfeld up` and the test clusters use this module. The modules for users, tokens and certificates are imported
+only when they are needed.
 """
 
 from __future__ import annotations
@@ -31,22 +31,23 @@ def put_up(
     acls: Sequence[str] = (),
     seed: Seed | None = None,
 ) -> Issuer | None:
-    """Add to a guard what the cluster in `data` is to have. Raises StartError, OSError, and BadParameter for an ACL.
+    """Add the requested and the previously saved security features to `guard`.
 
     Args:
-        guard: the one beside these data.
-        data: the cluster's directory; None: it is in memory.
-        users: passwords by name.
-        mechanism: how they log in, if that is said.
-        oauth: clients are to have bearer tokens.
-        client: whom those of clients' files name.
-        tls: clients are to speak TLS.
-        fault: what is wrong with the certificate on purpose.
-        advertised: listeners with other names of this host; asked where there is TLS.
-        acls: rules as `blumfeld acls add` takes them. They count where clients log in.
-        seed: its users are let in, too, and the one that may put everything there.
+        guard: The security settings of the cluster in `data`.
+        data: The cluster's data directory, or None if its data is in memory.
+        users: Passwords by user name.
+        mechanism: The SASL mechanism for `users`, or None for the saved or default one.
+        oauth: Whether clients authenticate with bearer tokens.
+        client: The OAuth client ID in the client configuration files.
+        tls: Whether clients use TLS.
+        fault: A deliberate defect in the server certificate.
+        advertised: Returns the advertised listeners, whose hosts are added to the certificate. Called only with TLS.
+        acls: Rules in the syntax of `blumfeld acls add`. They apply only if authentication is enabled.
+        seed: A seed whose users are added, together with the superuser that loads it.
 
-    Returns the issuer of tokens, if there is one, for as long as the cluster is to run.
+    Returns the token issuer, if any, which the caller must keep running with the cluster. Raises StartError, OSError,
+    and BadParameter for an invalid ACL.
     """
     from blumfeld.launch.plan import holds_data
     from blumfeld.launch.security import initial_acls

@@ -1,8 +1,8 @@
-"""An issuer of bearer tokens for a cluster on one's own machine: `up --oauth`, `blumfeld token`.
+"""An OAuth token issuer for local clusters, used by `up --oauth` and `blumfeld token`.
 
-Owns its private key and its clients' secret, which stay in a cluster's data. Brokers read the public key from a file;
-clients get tokens at a small address on loopback (RFC 6749, client credentials): whoever knows the secret is who they
-say. It answers programs of this host, and no web page: no browser's request, and none by another name than this host's.
+The private key and the client secret are saved with the cluster's data. Brokers read the public key from a file.
+Clients get tokens from a loopback HTTP endpoint with the client credentials grant (RFC 6749), and a client that knows
+the secret can use any client ID. The endpoint rejects browser requests and requests with a non-local Host header.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ LIFETIME_S: Final = 3_600
 LARGEST_FORM: Final = 64 << 10
 SILENCE_S: Final = 5.0
 NEVER_S: Final = 3_600.0
-"""How seldom the server looks whether it is to end: it goes with the process."""
+"""The HTTP server's shutdown poll interval. It is long because shutdown wakes the server with a connection."""
 _HOSTS: Final = ("127.0.0.1", "localhost")
 _CLASS: Final = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLogin"
 _HANDLER: Final = "callback.handler.class"
@@ -67,7 +67,7 @@ class Tokens(AbstractTokenProvider):
 
 
 def sign(key: str, name: str, *, lifetime_s: float = LIFETIME_S, scopes: Sequence[str] = ()) -> str:
-    """A token for `name`, signed with a private key (PEM)."""
+    """Return a JWT for the subject `name`, signed with the PEM private key `key`."""
     import jwt
 
     now = time.time()
@@ -79,10 +79,10 @@ def sign(key: str, name: str, *, lifetime_s: float = LIFETIME_S, scopes: Sequenc
 
 
 class Issuer:
-    """The issuer of one cluster, which serves as a context manager, also again.
+    """The token issuer of one cluster. It serves requests while used as a context manager, and can be reused.
 
-    `client`: whom clients' files name. Raises StartError where what it needs is not installed, OSError where no port
-    can be had.
+    `client` is the client ID in the client configuration files. Raises StartError if PyJWT is not installed, and
+    OSError if no port can be bound.
     """
 
     def __init__(self, guard: Guard, client: str = "alice") -> None:
@@ -138,7 +138,7 @@ class Issuer:
         ending = Thread(target=self._server.shutdown, daemon=True)
         ending.start()
         while ending.is_alive():
-            with suppress(OSError):  # it looks up when somebody comes
+            with suppress(OSError):  # a connection wakes the server so that it notices the shutdown
                 create_connection((_HOSTS[0], self._server.server_port), SILENCE_S).close()
             ending.join(0.02)
         self._server.server_close()
@@ -146,7 +146,7 @@ class Issuer:
 
 
 def _keys(kept: str | None) -> tuple[str, str]:
-    """The private key as PEM, and its public half as a key set."""
+    """Load or generate the signing key. Return it in PEM format, and its public key as a JWKS document."""
     import jwt
     from cryptography.hazmat.primitives.asymmetric import ec
     from cryptography.hazmat.primitives.serialization import (
@@ -170,7 +170,7 @@ class _Server(ThreadingHTTPServer):
         self.key, self.secret, self.public = key, secret, public
         try:
             super().__init__((_HOSTS[0], port), _Answers)
-        except OSError:  # somebody has the port of the last time
+        except OSError:  # the saved port is in use
             super().__init__((_HOSTS[0], 0), _Answers)
 
 
@@ -186,14 +186,14 @@ class _Answers(BaseHTTPRequestHandler):
     server: _Server
 
     def do_GET(self) -> None:
-        """The public key, for whoever does not read files."""
+        """Serve the public key set (JWKS) at `/keys`."""
         if self.path != "/keys" or not self._is_for_us():
             self._say(404, {"error": "not_found"})
         else:
             self._say(200, json.loads(self.server.public))
 
     def do_POST(self) -> None:
-        """A token."""
+        """Issue a token for a client credentials request."""
         try:
             if not self._is_for_us():
                 raise _Refused(403, "access_denied", "no web page gets tokens here")
@@ -218,7 +218,7 @@ class _Answers(BaseHTTPRequestHandler):
         return {name: values[-1] for name, values in parse_qs(self.rfile.read(int(size)).decode("latin-1")).items()}
 
     def _name(self, form: dict[str, str]) -> str:
-        """Whose token it is to be: who knows the secret may say any name."""
+        """Authenticate the request and return its client ID. Any ID is accepted with the correct secret."""
         name, secret = form.get("client_id", ""), form.get("client_secret", "")
         scheme, _, given = self.headers.get("Authorization", "").partition(" ")
         if scheme.lower() == "basic":
@@ -238,4 +238,4 @@ class _Answers(BaseHTTPRequestHandler):
         self.wfile.write(body)
 
     def log_message(self, *_: Any) -> None:
-        """Nothing: a secret might be in it."""
+        """Suppress request logging, because a request line could contain a secret."""

@@ -1,7 +1,7 @@
-"""Users that `up --user` lets in: their part of what guards a cluster.
+"""The SASL users of `up --user`.
 
-SCRAM users are in the metadata that a new cluster begins with, where Apache Kafka's commands change them; those of
-PLAIN are in the properties of its nodes. Owns what is kept of them in the guard's directory, for its owner alone.
+SCRAM users are written to the bootstrap metadata of a new cluster, and can be changed later with `kafka-configs`. PLAIN
+users are stored in the node properties. The users are also saved in the private security directory.
 """
 
 from __future__ import annotations
@@ -32,9 +32,9 @@ _CHANGED_BY: Final = "kafka-configs --entity-type users changes them"
 
 
 def read_users(given: Iterable[str], ask: Callable[[str], str]) -> dict[str, str]:
-    """Passwords by user, of `NAME:PASSWORD`, `NAME` (`ask` knows the password) and `@FILE` with such lines.
+    """Parse `--user` values into passwords by user name. Raises StartError and OSError.
 
-    Raises StartError, OSError.
+    A value is `NAME:PASSWORD`, `NAME` (`get_password` supplies the password), or `@FILE` with one such value per line.
     """
     users = {}
     for text in given:
@@ -47,7 +47,8 @@ def read_users(given: Iterable[str], ask: Callable[[str], str]) -> dict[str, str
 
 
 def _lines_of(path: str) -> list[tuple[str, str]]:
-    """Return the user lines of a file, each after its place for error messages. Comments start with `#`.
+    """Return (location, line) for each user line of a file. The location is for error messages. Comments start with
+    `#`.
 
     Raises StartError if the file names no user, since the broker would then start without authentication.
     """
@@ -68,9 +69,9 @@ def _lines_of(path: str) -> list[tuple[str, str]]:
 
 
 def admit(guard: Guard, users: Mapping[str, str], mechanism: str | None = None, *, is_new: bool = True) -> None:
-    """Have the cluster let in these users, and those of earlier starts. `is_new`: it has no metadata yet.
+    """Enable SASL for `users` and the users of earlier starts. `is_new` is true if the cluster has no metadata yet.
 
-    Raises StartError where that is not possible any more.
+    Raises StartError if that would change the SCRAM users of an existing cluster.
     """
     text = guard.kept(FILE)
     kept = json.loads(text) if text else {"mechanism": None, "users": {}}
@@ -96,7 +97,7 @@ def admit(guard: Guard, users: Mapping[str, str], mechanism: str | None = None, 
 
 
 def _scram_user(mechanism: str, name: str, password: str, salt: bytes) -> str:
-    """As `--add-scram` has it, without the password itself."""
+    """Format a user in `--add-scram` syntax, with the salted password instead of the password."""
     if not name.isascii() or any(mark in name for mark in ',]"'):
         raise StartError(
             f'--user {name}: for SCRAM, names are in ASCII, without `,`, `]` and `"`; --sasl plain takes any'
@@ -107,7 +108,7 @@ def _scram_user(mechanism: str, name: str, password: str, salt: bytes) -> str:
 
 
 def login_of(mechanism: str, name: str, password: str) -> str:
-    """What a client's `sasl.jaas.config` says."""
+    """Return the `sasl.jaas.config` value for a client with these credentials."""
     return written(MODULE_CLASS if mechanism == PLAIN else SCRAM_CLASS, [("username", name), ("password", password)])
 
 
@@ -118,7 +119,7 @@ def _tell_clients(guard: Guard, mechanism: str, name: str, password: str) -> Non
 
 
 def _in_java(text: str) -> str:
-    """A value of a properties file, as Java reads it."""
+    """Escape a value for a Java properties file, with Unicode escapes for non-ASCII characters."""
     escaped = text.replace("\\", "\\\\").encode("utf-16-be", "surrogatepass")
     units = (int.from_bytes(escaped[at : at + 2], "big") for at in range(0, len(escaped), 2))
     return "".join(chr(unit) if 32 <= unit < 127 else f"\\u{unit:04x}" for unit in units)

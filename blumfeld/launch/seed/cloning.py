@@ -1,6 +1,6 @@
-"""What a cluster has, as a seed for another one: topics with their configs and last records, and ACLs.
+"""Export of a cluster's topics, topic configs, latest records and ACLs as a seed for another cluster.
 
-Only reads. Replicas, and where they are, are a matter of the new cluster; so are offsets, groups and passwords.
+The source cluster is only read. Replica placement, offsets, groups and passwords are not copied.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 TOPICS_AT_ONCE: Final = 200
 SET_FOR_TOPIC: Final = 1
-"""Where a config comes from."""
+"""The DescribeConfigs source code DYNAMIC_TOPIC_CONFIG."""
 OF_THE_CLUSTER: Final = (
     "min.insync.replicas",
     "leader.replication.",
@@ -32,13 +32,13 @@ OF_THE_CLUSTER: Final = (
     "remote.",
     "local.retention.",
 )
-"""Configs, or how they begin, that say something about the brokers there."""
+"""Names or prefixes of topic configs that depend on the source cluster's brokers and are not copied."""
 
 
 async def seed_of(cluster: ClusterClient, wanted: Collection[str], records: int) -> tuple[Seed, str | None]:
-    """All topics or those wanted, with at most so many last records of each partition; and why there are no ACLs.
+    """Return a seed of the given topics, or of all topics, with up to `records` latest records per partition.
 
-    Raises ClientError, LinkError.
+    The second result is the error message if the ACLs could not be read. Raises ClientError and LinkError.
     """
     metadata = await cluster.metadata(wanted or None)
     for topic in metadata.topics:
@@ -66,7 +66,7 @@ async def seed_of(cluster: ClusterClient, wanted: Collection[str], records: int)
 
 
 async def _configs(cluster: ClusterClient, names: Iterable[str]) -> dict[str, dict[str, str]]:
-    """What was set for each topic."""
+    """Return the topic-level config overrides of each topic, without the cluster-specific ones."""
     resource = DescribeConfigsRequest.Resource
     request = DescribeConfigsRequest(
         resources=[
@@ -96,7 +96,7 @@ async def _last(consumer: Consumer, topic: str, count: int) -> list[Message]:
 
 
 def as_fields(seed: Seed) -> dict[str, Any]:
-    """The seed as it stands in a file."""
+    """Convert a seed to the structure of a seed file."""
     return {
         "topics": {
             topic.name: {

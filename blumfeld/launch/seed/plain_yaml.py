@@ -1,4 +1,4 @@
-"""YAML in which text stays text: only what says `null` or nothing is something else. Imported when a file is YAML."""
+"""A YAML parser that keeps all scalars except null as strings. It is imported only for YAML seed files."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ _KEPT = {"tag:yaml.org,2002:null", "tag:yaml.org,2002:merge"}
 
 
 class NotYaml(ValueError):
-    """The text says in which line, and why."""
+    """A document is not valid YAML. The message gives the line and the cause."""
 
 
-class _Loader(yaml.SafeLoader):  # type: ignore[misc]  # PyYAML says no types
-    """Refuses keys that are there twice, of which the last one would win."""
+class _Loader(yaml.SafeLoader):  # type: ignore[misc]  # PyYAML has no type annotations
+    """A safe loader that rejects duplicate keys instead of silently using the last value."""
 
     yaml_implicit_resolvers: ClassVar[dict[str, Any]] = {
         first: [rule for rule in rules if rule[0] in _KEPT]
@@ -31,9 +31,9 @@ class _Loader(yaml.SafeLoader):  # type: ignore[misc]  # PyYAML says no types
 
 
 def parse(text: str) -> Any:
-    """What a document says. Raises NotYaml."""
+    """Parse a YAML document. Raises `NotYaml`."""
     try:
-        return yaml.load(text, _Loader)  # noqa: S506  a safe one
+        return yaml.load(text, _Loader)  # noqa: S506  _Loader is a SafeLoader
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark
         hint = ": indent by spaces" if "\\t" in str(error.problem) else ""

@@ -1,10 +1,9 @@
-"""What a new cluster begins with besides its properties: topics with records, users, ACLs; and how that gets there.
+"""Parsing and loading of seed files, which define the initial topics, records, users and ACLs of a cluster.
 
-Owns the form of seed files: YAML, JSON or TOML, as people save them. In YAML what is not quoted is text all the same
-(`no`, `1.10`, `12:30`), and numbers are read where numbers belong. A mistake is said with its line, or with the keys
-that lead to it.
+A seed file is YAML, JSON or TOML. Unquoted YAML scalars such as `no`, `1.10` and `12:30` stay strings, and are
+converted to numbers only where a number is expected. An error names its line or its key path.
 
-Invariant: what is there stays as it is; a topic that exists gets no records.
+Invariant: existing data is never changed. A topic that already exists receives no seed records.
 """
 
 from __future__ import annotations
@@ -30,16 +29,16 @@ LARGEST_BYTES: Final = 256 << 20
 MAX_NAME_PARTS: Final = 8
 _TOPIC_KEYS: Final = ("partitions", "replication_factor", "config", "records")
 Given: TypeAlias = str | os.PathLike[str] | Mapping[str, Any]
-"""A file, or what could be in one."""
+"""The path of a seed file, or a mapping with the same structure."""
 
 
 class SeedError(StartError):
-    """A seed that cannot be read; the text says where and why."""
+    """A seed is invalid. The message gives the location and the cause."""
 
 
 @dataclass(slots=True)
 class SeedTopic:
-    """One topic. -1: the cluster's default."""
+    """A topic to create, with its initial records. A count of -1 selects the cluster's default."""
 
     name: str
     partitions: int = -1
@@ -50,21 +49,21 @@ class SeedTopic:
 
 @dataclass(slots=True)
 class Seed:
-    """`users` have their passwords; `acls` are written as for `blumfeld acls add`."""
+    """The initial content of a cluster. `users` maps names to passwords; `acls` use the syntax of `blumfeld acls add`."""
 
     topics: list[SeedTopic] = field(default_factory=list)
     users: dict[str, str] = field(default_factory=dict)
     acls: list[str] = field(default_factory=list)
 
     def users_with(self, guard: Guard, users: dict[str, str], *, is_new: bool) -> dict[str, str]:
-        """These users and its own, and in a new cluster the one that may put everything there."""
+        """Return `users` plus the seed's users and, for a new cluster, the superuser that loads the seed."""
         from blumfeld.launch.security.cluster_security import NODES, NODES_SECRET
 
         return {**users, **self.users, **({NODES: guard.files[NODES_SECRET]} if is_new else {})}
 
 
 def read_seed(given: Given) -> Seed:
-    """Take a seed from a file, or from a mapping. Raises SeedError, OSError."""
+    """Read a seed from a file or a mapping. Raises SeedError and OSError."""
     if isinstance(given, Mapping):
         return _seed(given, "seed")
     path = os.fspath(given)
@@ -73,7 +72,7 @@ def read_seed(given: Given) -> Seed:
     return _seed(_parsed(path), path)
 
 
-# --- from text to values -----------------------------------------------------------------------------------------
+# File parsing.
 
 
 def _parsed(path: str) -> Any:
@@ -128,7 +127,7 @@ def _flattened(given: Any, where: str) -> dict[str, Any]:
     return _without_duplicates(_dotted(_mapping(given, where), where), where)
 
 
-# --- from values to a seed ---------------------------------------------------------------------------------------
+# Validation of the parsed values.
 
 
 def _seed(given: Any, where: str) -> Seed:
@@ -253,11 +252,11 @@ def _shown(given: Any) -> str:
     return "nothing" if given is None else f"{given!r:.60}"
 
 
-# --- from a seed to a cluster ------------------------------------------------------------------------------------
+# Loading a seed into a cluster.
 
 
 def properties_of_planter(guard: Guard | None, lifetime_s: float = 600) -> dict[str, str]:
-    """How to get in at a cluster that is guarded, as who may do everything; for so long where tokens are asked for."""
+    """Return client properties with superuser access to a secured cluster. `lifetime_s` applies to an OAuth token."""
     if guard is None:
         return {}
     from blumfeld.config.properties import parse_properties
@@ -277,7 +276,7 @@ def properties_of_planter(guard: Guard | None, lifetime_s: float = 600) -> dict[
 
 
 async def plant_at(bootstrap_servers: str, seed: Seed, properties: dict[str, str]) -> None:
-    """Put a seed into the cluster there. Raises StartError."""
+    """Connect to a cluster and load a seed into it. Raises StartError."""
     from blumfeld.client.cluster import ClusterClient
     from blumfeld.client.errors import ClientError
     from blumfeld.env.environment import Env
@@ -296,7 +295,7 @@ async def plant_at(bootstrap_servers: str, seed: Seed, properties: dict[str, str
 
 
 async def plant(cluster: ClusterClient, seed: Seed) -> list[str]:
-    """Make the topics that are missing, with their records; which ones. Raises ClientError, LinkError."""
+    """Create the seed's missing topics with their records, and return their names. Raises ClientError and LinkError."""
     from blumfeld.client.producing import IdempotentProducer
 
     there = {topic.name for topic in (await cluster.metadata()).topics}
