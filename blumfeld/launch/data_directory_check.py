@@ -21,14 +21,14 @@ def check_place(data: str) -> None:
         if is_home(above) and len(Plan.load(os.path.join(above, PLAN_FILE)).nodes) > 1:
             node = os.path.basename(path)
             raise PlanError(
-                f"{data} holds one broker of the cluster in {above}: --data {above} starts them all,"
-                f" and with --node {node} this one"
+                f"{data} holds one broker of the cluster in {above}. Use --data {above} to start all "
+                f"brokers, and add --node {node} to start only this one"
             )
     elif is_log_directory(above):
         home = os.path.dirname(above)
-        raise PlanError(f"{data} is within the logs of a broker: name {home if is_home(home) else above}")
+        raise PlanError(f"{data} is inside a broker's log directory. Use --data {home if is_home(home) else above}")
     elif _is_partition(path):
-        raise PlanError(f"{data} holds the log of one partition, not what a broker keeps: choose another --data")
+        raise PlanError(f"{data} is the log of one partition, not a broker's data directory. Choose another --data")
 
 
 def check_new(plan: Plan, data: str) -> None:
@@ -37,10 +37,10 @@ def check_new(plan: Plan, data: str) -> None:
         found = None if node.directory is None else kept_cluster_id(node.directory)
         if found not in (None, plan.cluster_id):
             is_alone = not is_log_directory(os.path.join(data, str(node.id + 1)))
-            alone = f", or name {node.directory}" if is_alone else ""
+            alone = f", or use --data {node.directory}" if is_alone else ""
             raise PlanError(
-                f"{data} has the logs of broker {node.id} of the cluster {found}, but no {PLAN_FILE}:"
-                f" put that back from a backup{alone}"
+                f"{data} has the logs of broker {node.id} of the cluster {found}, but no {PLAN_FILE}. "
+                f"Restore that file from a backup{alone}"
             )
 
 

@@ -42,9 +42,9 @@ def explain(error: Exception, metadata_directory: str) -> str:
         return explain_os_error(error)
     if isinstance(error, _damages()):
         return (
-            f"the metadata log in {metadata_directory} cannot be used: {error}. Nothing was changed: run"
-            " `blumfeld recover quorum` with the same --data or configuration to repair it, or put that directory back"
-            " from a backup"
+            f"The metadata log in {metadata_directory} cannot be used: {error}. Nothing was changed. To "
+            "repair it, run `blumfeld recover quorum` with the same --data or configuration, or restore "
+            "the directory from a backup"
         )
     return str(error)
 
@@ -55,11 +55,14 @@ def explain_os_error(error: OSError) -> str:
         return str(error)
     what = f"{error.filename}: {error.strerror or error}"
     if error.errno in READ_ONLY:
-        return f"{what}: a broker must be able to write there; change its rights or its mount, or choose another place"
+        return (
+            f"{what}. The broker needs write access there. Change the permissions or the mount, or choose "
+            "another directory"
+        )
     if error.errno in NO_ROOM:
-        return f"{what}: free space on that file system or enlarge it, then start again; the stored data is unchanged"
+        return f"{what}. Free space on that file system or enlarge it, then start again. The stored data is unchanged"
     if error.errno in IN_THE_WAY:
-        return f"{what}: something else is where a directory or file of the broker belongs; move it away"
+        return f"{what}. The broker found a file where it needs a directory, or the reverse. Move it out of the way"
     return what
 
 
@@ -69,15 +72,15 @@ def busy_port(host: str, port: int, error: OSError) -> str:
         holder = _holder_of(port)
         by = f" by {holder}" if holder else ""
         where = host or "all interfaces"
-        choice = "choose another by --port or `listeners` (0: any free one)"
+        choice = "choose another port with --port or `listeners` (0 picks a free port)"
         if holder and holder.startswith("blumfeld"):
-            choice += "; a copied data directory gets its own ports from `blumfeld recover copy`"
-        return f"port {port} on {where} is in use{by}: stop that, or {choice}"
+            choice += "; to give a copied data directory its own ports, run `blumfeld recover copy`"
+        return f"Port {port} on {where} is in use{by}. Stop that process, or {choice}"
     if error.errno == errno.EADDRNOTAVAIL:
-        return f"{host} is no address of this machine: change `listeners`"
+        return f"{host} is not an address of this machine. Change `listeners`"
     if error.errno == errno.EACCES:
-        return f"port {port} needs more rights: choose one above 1023 with --port"
-    return f"cannot listen on {host}:{port}: {error.strerror or error}"
+        return f"Port {port} requires elevated privileges. Choose a port above 1023 with --port"
+    return f"Cannot listen on {host}:{port}: {error.strerror or error}"
 
 
 def _holder_of(port: int) -> str | None:

@@ -80,7 +80,9 @@ class Child:
         """The process ID. Blocks until the fork server has reported it."""
         self._receive_pid(FORK_TIMEOUT_S)
         if not self._pid:
-            raise ProcessLookupError("the process that should have forked it has ended, or does not respond")
+            raise ProcessLookupError(
+                "The fork server exited or did not respond before it reported the child's process ID"
+            )
         return self._pid
 
     def poll(self) -> int | None:
@@ -228,7 +230,9 @@ def nursery(environment: Mapping[str, str]) -> Nursery | None:
     """Return this process's fork server, starting it if needed, or None if it cannot fork with `environment`."""
     global _nursery
     if _nursery is not None and _nursery.is_orphaned:
-        raise RuntimeError("pytest has gone, for which this worker would start a broker")
+        raise RuntimeError(
+            "Cannot start a broker in this pytest-xdist worker because the main pytest process has exited"
+        )
     if _nursery is None or not _nursery.is_there:
         _nursery = Nursery(environment)
     return _nursery if _nursery.can(environment) else None

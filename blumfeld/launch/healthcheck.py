@@ -40,7 +40,7 @@ def health() -> int | None:
     if not nodes:
         return None
     try:
-        print(f"{ask(nodes)} answers")  # noqa: T201  command output
+        print(f"{ask(nodes)} is healthy")  # noqa: T201  command output
     except Silent as error:
         print(f"Error: {error}", file=sys.stderr)  # noqa: T201
         return 1
@@ -72,7 +72,7 @@ def ask(nodes: Iterable[tuple[str, int, bool]], timeout_s: float = TIMEOUT_S) ->
         try:
             (_greet if has_tls else _converse)(address, deadline)
         except (OSError, ValueError) as error:
-            raise Silent(f"{asked[-1]} does not answer: {error}") from error
+            raise Silent(f"{asked[-1]} does not respond: {error}") from error
     return ", ".join(asked)
 
 
@@ -94,7 +94,7 @@ def _greet(address: tuple[str, int], deadline: float) -> None:
         answer = connection.recv(1)
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET)
     if answer[:1] != bytes([_TLS_HANDSHAKE]):
-        raise ValueError("it does not speak TLS, or none that is known here")
+        raise ValueError("the listener does not use a supported version of TLS")
 
 
 def _converse(address: tuple[str, int], deadline: float) -> None:
@@ -105,8 +105,8 @@ def _converse(address: tuple[str, int], deadline: float) -> None:
             connection.settimeout(max(deadline - time.monotonic(), 0.001))
             received = connection.recv(4096)
             if not received:
-                raise ValueError("it closed the connection")
+                raise ValueError("the node closed the connection")
             answer += received
     _, correlation, code = _ANSWER.unpack_from(answer)
     if (correlation, code) != (_CORRELATION, 0):
-        raise ValueError(f"it speaks another protocol, or refuses with error {code}")
+        raise ValueError(f"the listener uses another protocol, or returned error code {code}")

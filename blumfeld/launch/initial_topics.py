@@ -56,12 +56,14 @@ async def make_first_topics(broker: Broker, *, nodes: int = 1) -> None:
                 del wanted[answer.name]
             elif code is ErrorCode.INVALID_REPLICATION_FACTOR and clock.monotonic() > patience and fewer != topic:
                 _log.warning(
-                    "KAFKA_CREATE_TOPICS: %s gets %d replica(s): there are no more brokers", topic.name, fewer.replicas
+                    "KAFKA_CREATE_TOPICS: creating %s with only %d replica(s) because there are not enough brokers",
+                    topic.name,
+                    fewer.replicas,
                 )
                 wanted[answer.name] = fewer
             elif code not in WAITS or clock.monotonic() > deadline:
                 _log.warning(
-                    "KAFKA_CREATE_TOPICS: %s is not made: %s: %s",
+                    "KAFKA_CREATE_TOPICS: cannot create %s: %s: %s",
                     answer.name,
                     code.name,
                     answer.error_message or code.text,
@@ -80,9 +82,9 @@ def _wanted(broker: Broker) -> dict[str, NewTopic]:
     wanted: dict[str, NewTopic] = {}
     for topic in parse_create_topics(broker.config, wrong):
         if wanted.setdefault(topic.name, topic) is not topic:
-            _log.warning("KAFKA_CREATE_TOPICS names %s twice: the first counts", topic.name)
+            _log.warning("KAFKA_CREATE_TOPICS lists %s twice; using the first entry", topic.name)
     for error in wrong:
-        _log.warning("KAFKA_CREATE_TOPICS: %s; it is not made", error)
+        _log.warning("KAFKA_CREATE_TOPICS: %s; skipping this topic", error)
     return wanted
 
 

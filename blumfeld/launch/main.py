@@ -40,23 +40,24 @@ _log = logging.getLogger("blumfeld")
 EXIT_FAULT = 70
 NOBODY: Mapping[str, str] = MappingProxyType({})
 WHILE_OFF = {
-    "transaction.version": "transactions work as in Apache Kafka 3.x",
-    "group.version": "consumers with group.protocol=consumer are refused",
-    "share.version": "share groups are refused",
-    "streams.version": "Kafka Streams with group.protocol=streams is refused",
+    "transaction.version": "Transactions work as in Apache Kafka 3.x",
+    "group.version": "Consumers with group.protocol=consumer are rejected",
+    "share.version": "Share groups are disabled",
+    "streams.version": "Kafka Streams applications with group.protocol=streams are rejected",
 }
 HOW_TO_RAISE = (
-    "since the cluster began with an earlier release. When no older broker is left:"
-    " kafka-features.sh --bootstrap-server HOST:PORT upgrade --feature"
+    "because the cluster was created with an earlier release. Once all brokers are upgraded, run: "
+    "kafka-features.sh --bootstrap-server HOST:PORT upgrade --feature"
 )
 MIN_IN_SYNC = "min.insync.replicas"
 HOW_TO_SET = (
-    "Properties count at its first start; later on:"
-    " kafka-configs.sh --bootstrap-server HOST:PORT --alter --entity-type brokers --entity-default --add-config"
+    "The static property applies only to a cluster's first start. To change the value, run: "
+    "kafka-configs.sh --bootstrap-server HOST:PORT --alter --entity-type brokers --entity-default "
+    "--add-config"
 )
 ALL_AT_ONCE = (
-    "`blumfeld features --release 4.3` shows how to have all features of Apache Kafka 4.3. There is no way back from"
-    " there: no earlier release opens the data then"
+    "Run `blumfeld features --release 4.3` to preview the upgrade to all features of Apache Kafka 4.3. The "
+    "upgrade cannot be undone, and earlier releases cannot open the data afterwards"
 )
 NICE_FORMAT = "%(asctime)s.%(msecs)03d %(levelname)-7s %(message)s"
 
@@ -129,7 +130,7 @@ async def _serve(
             kept.save()
     except OSError as error:
         await take_down(node)
-        raise StartError(f"cannot save the settings for the next start: {explain_os_error(error)}") from error
+        raise StartError(f"Cannot save the settings for the next start: {explain_os_error(error)}") from error
     here = ReadyBroker(node_id, os.getpid(), node.host, node.port, node.has_tls)
     if plant is not None:
         try:
@@ -185,7 +186,7 @@ async def _serve(
         ready.take_back(file)
     is_clean = await take_down(node)
     if faults:
-        _log.critical("stopped: %s", faults[0])
+        _log.critical("Stopped after a fatal error: %s", faults[0])
     return 0 if is_clean and not faults else EXIT_FAULT
 
 
@@ -220,7 +221,7 @@ async def take_down(node: Node) -> bool:
     try:
         await node.stop()
     except OSError as error:
-        _log.error("not closed cleanly: %s", explain_os_error(error))
+        _log.error("Unclean shutdown: %s", explain_os_error(error))
         return False
     return True
 
@@ -237,22 +238,22 @@ def _greet(
     import blumfeld
     from blumfeld.cluster.controller.settings import SUPPORTED_FEATURES
 
-    where = ", ".join(config.log_dirs) if config.keeps_data else "memory (gone on exit)"
-    topics = "auto-created" if config.bool("auto.create.topics.enable") else "created by hand"
+    where = ", ".join(config.log_dirs) if config.keeps_data else "in memory (lost on exit)"
+    topics = "auto-created" if config.bool("auto.create.topics.enable") else "not auto-created"
     address = f"bootstrap  {here.address}" if node.is_broker else f"controller  {here.address}"
     first = f"blumfeld {blumfeld.__version__}  node {here.id}{GREETING}{elapsed_s:.2f} s"
     second = f"  {address}      data  {where}" + (f"      topics  {topics}" if node.is_broker else "")
     second += "".join(f"\n{line}" for line in (kept.describe() if kept else ()))
     if node.is_broker and config.is_given("advertised.listeners"):
-        second += f"\n  clients are sent to  {', '.join(node.advertised)}"
+        second += f"\n  advertised listeners  {', '.join(node.advertised)}"
     if node.control is not None and node.control.count("/") == len("//"):  # never print a URL that contains the secret
-        second += f"\n  tests control it at  {node.control}"
+        second += f"\n  control port  {node.control}"
     if pages:
         second += f"\n  console  {pages}"
     if node.metrics is not None:
-        second += f"\n  metrics for Prometheus at  {node.metrics}"
+        second += f"\n  Prometheus metrics  {node.metrics}"
     if clients:
-        second += f"\n  clients get in by the files in  {os.path.dirname(next(iter(clients.values())))}"
+        second += f"\n  client config files  {os.path.dirname(next(iter(clients.values())))}"
     for feature, effect in WHILE_OFF.items():
         if node.may_raise(feature):
             second += f"\n  {effect}, {HOW_TO_RAISE} {feature}={SUPPORTED_FEATURES[feature].high}"

@@ -127,7 +127,7 @@ class Node:
         """The advertised address of each broker listener, for display."""
         advertised = self._listeners.advertised
         return [
-            str(advertised[end.name]) if end.name in advertised else f"{end.name} as dialled"
+            str(advertised[end.name]) if end.name in advertised else f"{end.name} (the address that the client used)"
             for end in self._client_endpoints
         ]
 
@@ -244,7 +244,7 @@ class Node:
         except ControllerUnavailable as error:
             what = self._waits_for() or str(error)
             raise StartError(
-                f"not registered within initial.broker.registration.timeout.ms: waited for {what}"
+                f"The broker did not register within initial.broker.registration.timeout.ms. It was waiting for {what}"
             ) from error
         if self._config.is_given("blumfeld.create.topics"):
             from blumfeld.launch.initial_topics import make_first_topics
@@ -342,7 +342,7 @@ class Node:
     def _directory_failed(self) -> None:
         """Handle a log directory failure. It is fatal if no directory remains online."""
         if not self._logs.directory_ids():
-            self._on_fault("all log directories are offline: see above why, repair them, and start the broker again")
+            self._on_fault("all log directories are offline. Fix the errors logged above and restart the broker")
         elif self.broker is not None:
             self.broker.directory_failed()
 
@@ -428,11 +428,14 @@ class Node:
             return None if self.broker is None else self.broker.waits_for
         voters = sorted(raft.voters.ids)
         if voters:
-            who = f"a leader of the metadata quorum ({raft.voters.majority} of the controllers {voters} elect it)"
+            who = (
+                f"a leader of the metadata quorum (an election needs {raft.voters.majority} of the controllers "
+                f"{voters})"
+            )
         else:
-            who = "a controller that knows the metadata quorum"
+            who = "a controller of the metadata quorum to respond"
             if self._listeners.controller:
-                who += " (a new one is made with `blumfeld format --initial-controllers`)"
+                who += " (to create a new quorum, use `blumfeld format --initial-controllers`)"
         hint = raft.vote_restriction()
         if hint is None and raft.log_end_offset and self._is_controller:
             hint = "if most controllers have lost their disks, stop all nodes and run `blumfeld recover quorum`"

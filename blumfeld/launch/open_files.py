@@ -42,4 +42,4 @@ def bound_open_files(config: Config, limit: int | None) -> Config:
     if limit is None or config.int(_OPTION) <= limit // 2:
         return config
     fewer = str(max(limit // 2, _FEWEST))
-    return config.with_layer(Layer(f"this process may open {limit} files", {_OPTION: fewer}))
+    return config.with_layer(Layer(f"the open file limit of {limit}", {_OPTION: fewer}))

@@ -60,8 +60,8 @@ async def own_host(config: Config, listeners: Listeners, names: Names) -> str:
         return LOOPBACK
     host = socket.gethostname()
     _log.warning(
-        "other nodes are told to find this one at %s, which does not even resolve here:"
-        " set advertised.listeners to addresses that they can use",
+        "Advertising this node to other nodes as %s, which does not resolve on this host. Set "
+        "advertised.listeners to addresses that the other nodes can reach",
         host,
     )
     return host
@@ -101,8 +101,9 @@ async def check_controllers_are_found(config: Config, listeners: Listeners, node
         for other in others:
             if not is_loopback(other) and await _is_elsewhere(names, other):
                 raise StartError(
-                    f"the other controllers are to find this one at {end}, but {other} is another host, where that is"
-                    f" {other} itself: let `listeners` or advertised.listeners have an address of this host"
+                    f"This controller advertises the loopback address {end}, which the controller on the "
+                    f"host {other} cannot reach. Set `listeners` or advertised.listeners to a non-loopback "
+                    "address of this host"
                 )
 
 
@@ -123,9 +124,10 @@ async def check_brokers_meet(cluster: ClusterImage, own_id: int, own: Registered
         is_clash = is_loopback(end.host) and end.port == own.port
         if is_clash or any([not is_loopback(host) and await _is_elsewhere(names, host) for host in hosts]):
             raise StartError(
-                f"the brokers' listener {own.name} is registered as {own.host}:{own.port}, and broker {broker.id} is on"
-                f" another host, where it cannot reach that: let advertised.listeners have an address of this host for"
-                f" {own.name}, or give the brokers a listener of their own (inter.broker.listener.name)"
+                f"The inter-broker listener {own.name} is registered as {own.host}:{own.port}, which broker "
+                f"{broker.id} cannot reach from another host. Set advertised.listeners to a non-loopback "
+                f"address for {own.name}, or use a separate inter-broker listener "
+                "(inter.broker.listener.name)"
             )
 
 

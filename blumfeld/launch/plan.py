@@ -35,7 +35,7 @@ LOOPBACK = "127.0.0.1"
 HIGHEST_PORT = 65_535
 
 
-CLUSTER_IDS = "ASCII letters, digits and signs, without blanks and backslashes"
+CLUSTER_IDS = "printable ASCII characters without spaces or backslashes"
 
 
 def is_cluster_id(text: str) -> bool:
@@ -113,8 +113,8 @@ class Plan:
             if brokers is not None and brokers != len(kept.nodes) and not (grow and is_larger):
                 hint = "add --grow to add brokers, " if is_larger else ""
                 raise PlanError(
-                    f"{data} holds a cluster of {len(kept.nodes)} broker(s), not {brokers}:"
-                    f" leave --brokers out, {hint}or choose another --data"
+                    f"{data} holds a cluster of {len(kept.nodes)} broker(s), not {brokers}: omit --brokers, "
+                    f"{hint}or choose another --data"
                 )
             if cluster_id not in (None, kept.cluster_id):
                 raise PlanError(f"{data} holds the cluster {kept.cluster_id}, not {cluster_id}: choose another --data")
@@ -148,8 +148,8 @@ class Plan:
                 return cls._read(json.load(file), os.path.dirname(os.path.abspath(path)))
         except (ValueError, KeyError, TypeError) as error:
             raise PlanError(
-                f"{path} does not read as a cluster's plan ({type(error).__name__}: {error}):"
-                " put it back from a backup, or choose another --data"
+                f"{path} is not a valid cluster plan ({type(error).__name__}: {error}). Restore it from a "
+                "backup, or choose another --data"
             ) from error
 
     @classmethod
@@ -168,7 +168,7 @@ class Plan:
             for node in found["nodes"]
         )
         if not nodes:
-            raise ValueError("it has no nodes")
+            raise ValueError("the plan has no nodes")
         config_file = found.get("config_file")
         return cls(
             str(found["cluster_id"]),
@@ -191,7 +191,7 @@ class Plan:
         """
         for given in (cluster_id, new_id):
             if given is not None and not is_cluster_id(given):
-                raise ConfigError("the cluster's id", given, "CLUSTER_ID", CLUSTER_IDS)
+                raise ConfigError("cluster ID", given, "CLUSTER_ID", CLUSTER_IDS)
         entropy = SystemEntropy()
         listeners = parse_listeners(config)
         client = listeners.broker[0] if listeners.broker else None
@@ -268,8 +268,8 @@ class Plan:
                 RealDisk().lock(lock).release()
             except DiskBusy:
                 raise PlanError(
-                    f"broker {node.id} of {data} is running already ({lock} is held): stop it first,"
-                    " or choose another --data"
+                    f"Broker {node.id} of {data} is already running ({lock} is locked). Stop it first, or "
+                    "choose another --data"
                 ) from None
         self.save(os.path.join(data, PLAN_FILE))
 
@@ -278,7 +278,7 @@ class Plan:
         for node in self.nodes:
             if node.id == node_id:
                 return node
-        raise PlanError(f"there is no broker {node_id}: this cluster has 1 to {len(self.nodes)}")
+        raise PlanError(f"Broker {node_id} does not exist: this cluster has brokers 1 to {len(self.nodes)}")
 
     def properties(self, node_id: int) -> dict[str, str | list[str]]:
         """Return the default broker properties that the plan provides for one node."""

@@ -34,7 +34,7 @@ def free_port(host: str, taken: set[int] | None = None) -> int:
         port = chance.randint(FIRST_PORT, LAST_PORT)
         if (taken is None or port not in taken) and is_free(host, port) and _claim(port):
             return port
-    raise OSError(f"no free port on {host} between {FIRST_PORT} and {LAST_PORT}")
+    raise OSError(f"No free port found on {host} between {FIRST_PORT} and {LAST_PORT}")
 
 
 def is_free(host: str, port: int) -> bool:

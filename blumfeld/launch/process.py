@@ -168,7 +168,7 @@ class BrokerProcess:
         if ready is None and not self.is_running:
             if self._copier is not None:
                 self._copier.join(LAST_WORDS_S)
-            raise StartFailed(f"{self._name} ended with {self.exit_code}:\n{self.tail()}")
+            raise StartFailed(f"{self._name} exited with code {self.exit_code}:\n{self.tail()}")
         return ready
 
     @property
@@ -183,7 +183,7 @@ class BrokerProcess:
         deadline = time.monotonic() + timeout_s
         while (ready := self.poll_ready()) is None:
             if time.monotonic() > deadline:
-                raise StartFailed(f"not ready after {timeout_s:.0f} s:\n{self.tail()}")
+                raise StartFailed(f"The broker was not ready after {timeout_s:.0f} s:\n{self.tail()}")
             time.sleep(POLL_S)
         return ready
 

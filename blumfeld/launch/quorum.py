@@ -56,7 +56,9 @@ async def make_raft(
     directory_id = former_id(env.disk, config.log_dirs[0]) or logs.first_directory_id
     if not directory_id:
         if "controller" in config.list("process.roles"):
-            raise StartError(f"{config.log_dirs[0]} says who this controller is, and cannot be read: repair it")
+            raise StartError(
+                f"Cannot read this controller's directory ID from {config.log_dirs[0]}. Repair that directory"
+            )
         directory_id = logs.directory_ids()[0]
     others = [(node.host, node.controller_port) for node in plan.nodes if node.id != node_id]
     is_lost = bool(others) and directory_id != plan.node(node_id).directory_id  # if so, join the other nodes' quorum

@@ -292,7 +292,7 @@ def resolve_planned(
     Raises the same errors as `resolve`.
     """
     if request.brokers not in (None, len(plan.nodes)):
-        raise PlanError(f"that cluster has {len(plan.nodes)} broker(s), not {request.brokers}: leave --brokers out")
+        raise PlanError(f"The cluster has {len(plan.nodes)} broker(s), not {request.brokers}: omit --brokers")
     node = plan.node(node_id)
     own = kept_settings.of_node(node)
     before = Settings(plan.profile, plan.config_file, plan.settings).then(own)
@@ -322,7 +322,10 @@ def _home(request: Request, given: Config) -> str | None:
     if data is None and directories and (several or (is_home(directories[0]) and not is_log_directory(directories[0]))):
         if len(directories) > 1:
             raise ConfigError(
-                "log.dirs", given.text("log.dirs"), given.origin("log.dirs"), "one directory where brokers are several"
+                "log.dirs",
+                given.text("log.dirs"),
+                given.origin("log.dirs"),
+                "a single directory when several brokers are started",
             )
         data = directories[0]
     if data is not None:
@@ -331,7 +334,7 @@ def _home(request: Request, given: Config) -> str | None:
         return data
     if several:
         raise PlanError(
-            f"{data} holds the logs of one broker, not a cluster of {request.brokers}: choose another place"
+            f"{data} holds the logs of one broker, not a cluster of {request.brokers}: choose another directory"
         )
     return None
 
@@ -469,7 +472,7 @@ def _check_guarded(config: Config) -> None:
 
     names = {endpoint.name for endpoint in parse_listeners(config).broker}
     if not names <= GUARDED:
-        allowed = "left out where the cluster has a guard (--user, --oauth, --tls), which has listeners of its own"
+        allowed = "omitted with --user, --oauth or --tls, which set up their own listeners"
         raise ConfigError("listeners", config.text("listeners"), config.origin("listeners"), allowed)
 
 
@@ -494,7 +497,7 @@ def _with_port(plan: Plan, config: Config) -> Plan:
 
 def _check_several(request: Request, given: Config, count: int) -> None:
     """Raise ConfigError for quorum, role and directory properties that conflict with a local multi-broker cluster."""
-    allowed = f"left out where --brokers makes a cluster of {count}: its nodes are the quorum"
+    allowed = f"omitted with --brokers {count}, because these nodes form their own quorum"
     elsewhere = {
         "controller.quorum.voters": len(parse_voters(given)) > 1,
         "controller.quorum.bootstrap.servers": len(parse_bootstrap(given)) > 1,
@@ -505,14 +508,16 @@ def _check_several(request: Request, given: Config, count: int) -> None:
             raise ConfigError(name, given.text(name), given.origin(name), allowed)
     for name in _DIRECTORIES:
         if request.data is not None and given.origin(name) == "--set":
-            raise ConfigError(name, given.text(name), "--set", "left out beside --data, which has one for each broker")
+            raise ConfigError(
+                name, given.text(name), "--set", "omitted with --data, which gives each broker its own directory"
+            )
 
 
 def _check(config: Config, node_id: int, *, alone: bool) -> None:
     """Validate the configuration of one node. Raises ConfigError."""
     for name in ("node.id", "broker.id"):  # only --set can override the planned ID
         if config.origin(name) == "--set" and config.int(name) != node_id:
-            allowed = f"left out where a plan numbers the nodes: this is node {node_id} of it"
+            allowed = f"omitted, because the cluster assigns the node IDs and this is node {node_id}"
             raise ConfigError(name, config.text(name), config.origin(name), allowed)
     check_served(config, alone=alone)
     check_roles(config, node_id)

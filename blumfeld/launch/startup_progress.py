@@ -36,11 +36,11 @@ class Awaited:
         now = self._monotonic()
         if what is None:
             if self._since is not None and self._said:
-                _log.warning("the wait is over after %.0f s", now - self._since)
+                _log.warning("Finished waiting after %.0f s", now - self._since)
             self._since = None
         elif self._since is None:
             self._since, self._said, self._next = now, 0, now + PAUSES_S[0]
         elif now >= self._next:
             self._said += 1
             self._next = now + PAUSES_S[min(self._said, len(PAUSES_S) - 1)]
-            _log.warning("waiting for %s", what)
+            _log.warning("Waiting for %s", what)

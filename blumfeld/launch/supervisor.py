@@ -111,8 +111,8 @@ class Supervisor:
             for node_id, child in self._children.items():
                 if child.is_running or node_id in self._dead:
                     continue
-                again = f"; `{self._by_hand} --node {node_id}` starts it again" if self._by_hand else ""
-                _say(node_id, f"ended with {child.exit_code}{again}")
+                again = f"; restart it with `{self._by_hand} --node {node_id}`" if self._by_hand else ""
+                _say(node_id, f"Exited with code {child.exit_code}{again}")
                 if self._restart and not self._stopping.wait(RESTART_PAUSE_S):
                     self._forget(node_id)
                     child.start()

@@ -44,7 +44,7 @@ def survey(
         repair.findings.append(f"Node {node.id}: {_describe(copies[node.id]) if node.log_dirs else 'no data'}")
     candidates = [node for node in nodes if survivor_id in (None, node.id)]
     if not candidates:
-        raise StartError(f"node {survivor_id} has no data. Choose a node that has, or leave out --node")
+        raise StartError(f"node {survivor_id} has no data. Choose a node that has data, or omit --node")
     owners = [node for node in candidates if source and source.startswith(node.metadata_directory + "/")]
     survivor = max(owners or candidates, key=lambda node: copies[node.id].rank)
     stored = copies[survivor.id]

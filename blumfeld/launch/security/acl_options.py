@@ -57,7 +57,7 @@ class _Operation(click.ParamType):  # type: ignore[type-arg]  # generic only to 
             if operation.name.lower().replace("_", "") == wanted and operation > Operation.ANY:
                 return operation
         known = ", ".join(o.name.lower() for o in Operation if o > Operation.ANY)
-        return self.fail(f"{value!r} is no operation; there are {known}", param, ctx)
+        return self.fail(f"{value!r} is not a valid operation. Choose from {known}", param, ctx)
 
 
 def _principal(text: str) -> str:
@@ -70,31 +70,69 @@ def _several(*names: str, metavar: str, text: str) -> Callable[[F], F]:
 
 _OPTIONS: Final = (
     click.argument("principals", nargs=-1, metavar="[PRINCIPAL]…"),
-    _several("--allow-principal", "--principal", metavar="User:NAME", text="Who; as PRINCIPAL, which is shorter."),
-    _several("--deny-principal", metavar="User:NAME", text="Who may not; this wins over whatever else allows it."),
-    _several("--allow-host", "--host", metavar="ADDRESS", text="From where only; else from everywhere."),
-    _several("--deny-host", metavar="ADDRESS", text="From where not; else from nowhere."),
-    click.option(
-        "--operation", "-o", "operations", multiple=True, type=_Operation(), help="What; everything if left out."
+    _several(
+        "--allow-principal",
+        "--principal",
+        metavar="User:NAME",
+        text="Principal to allow, the same as the PRINCIPAL argument; repeatable.",
+    ),
+    _several(
+        "--deny-principal", metavar="User:NAME", text="Principal to deny; repeatable. Deny takes precedence over allow."
+    ),
+    _several(
+        "--allow-host",
+        "--host",
+        metavar="ADDRESS",
+        text="Client address from which access is allowed; repeatable.  [default: all hosts]",
+    ),
+    _several(
+        "--deny-host",
+        metavar="ADDRESS",
+        text="Client address from which --deny-principal is denied; repeatable.  [default: all hosts]",
     ),
     click.option(
-        "--producer", is_flag=True, help="All that it takes to produce to --topic, also by --transactional-id."
+        "--operation",
+        "-o",
+        "operations",
+        multiple=True,
+        type=_Operation(),
+        help="Operation, such as read, write or describe; repeatable.  [default: all]",
     ),
-    click.option("--consumer", is_flag=True, help="All that it takes to consume --topic in --group."),
-    click.option("--idempotent", is_flag=True, help="With --producer: without --transactional-id, on old clusters."),
-    _several("--topic", "-t", metavar="NAME", text="A topic; * is all of them."),
-    _several("--group", "-g", metavar="NAME", text="A group; * is all of them."),
-    _several("--transactional-id", metavar="ID", text="A transactional id; * is all of them."),
-    _several("--delegation-token", metavar="ID", text="A delegation token."),
-    _several("--user-principal", metavar="User:NAME", text="A user whose delegation tokens it is about."),
-    click.option("--cluster", "on_cluster", is_flag=True, help="The cluster itself."),
+    click.option(
+        "--producer",
+        is_flag=True,
+        help="Select the operations that a producer needs on --topic and --transactional-id.",
+    ),
+    click.option(
+        "--consumer", is_flag=True, help="Select the operations that a consumer needs on --topic and --group."
+    ),
+    click.option(
+        "--idempotent",
+        is_flag=True,
+        help="With --producer, add IdempotentWrite on the cluster, which Kafka before 2.8 requires.",
+    ),
+    _several("--topic", "-t", metavar="NAME", text="Topic name, or * for all topics; repeatable."),
+    _several("--group", "-g", metavar="NAME", text="Group ID, or * for all groups; repeatable."),
+    _several("--transactional-id", metavar="ID", text="Transactional ID, or * for all of them; repeatable."),
+    _several("--delegation-token", metavar="ID", text="Delegation token ID; repeatable."),
+    _several(
+        "--user-principal",
+        metavar="User:NAME",
+        text="User resource, which controls access to that user's delegation tokens; repeatable.",
+    ),
+    click.option("--cluster", "on_cluster", is_flag=True, help="Select the cluster resource."),
     click.option(
         "--resource-pattern-type",
         "pattern",
         type=click.Choice(["literal", "prefixed", "match", "any"], case_sensitive=False),
-        help="prefixed: all names that begin so. To find: match, whatever concerns the name.",
+        help=(
+            "How resource names are matched. To list or remove, `match` selects every ACL that affects the "
+            "name.  [default: literal to add, otherwise any]"
+        ),
     ),
-    click.option("--prefixed", "pattern", flag_value="prefixed", help="The same as --resource-pattern-type prefixed."),
+    click.option(
+        "--prefixed", "pattern", flag_value="prefixed", help="Shorthand for --resource-pattern-type prefixed."
+    ),
 )
 
 
@@ -130,14 +168,14 @@ class Wanted(NamedTuple):
         if take("on_cluster"):
             resources.append((_R.CLUSTER, CLUSTER_NAME))
         if roles and (operations or denied):
-            raise click.UsageError("--producer and --consumer say which operations, and only allow them")
+            raise click.UsageError("--producer and --consumer cannot be combined with --operation or --deny-principal")
         if CONSUMER in roles and not (named["topic"] and named["group"]):
             raise click.UsageError("--consumer needs a --topic and a --group")
         if PRODUCER in roles and not named["topic"]:
             raise click.UsageError("--producer needs a --topic")
         if idempotent:
             if PRODUCER not in roles:
-                raise click.UsageError("--idempotent belongs to --producer")
+                raise click.UsageError("--idempotent requires --producer")
             roles.append({_R.CLUSTER: (_O.IDEMPOTENT_WRITE,)})
             resources.append((_R.CLUSTER, CLUSTER_NAME))
         return cls(
@@ -153,11 +191,13 @@ class Wanted(NamedTuple):
     def rules(self) -> list[Rule]:
         """Return the ACLs to create. Raises UsageError if a principal or a resource is missing."""
         if self.pattern in ("match", "any"):
-            raise click.UsageError(f"--resource-pattern-type {self.pattern} is for finding ACLs, not for making them")
+            raise click.UsageError(
+                f"--resource-pattern-type {self.pattern} can only be used to list or remove ACLs, not to add them"
+            )
         if not self.allowed and not self.denied:
-            raise click.UsageError("who? Name a PRINCIPAL, or --deny-principal")
+            raise click.UsageError("Missing principal: give a PRINCIPAL or --deny-principal")
         if not self.resources:
-            raise click.UsageError("to what? Name a --topic, a --group, --cluster or a --transactional-id")
+            raise click.UsageError("Missing resource: give --topic, --group, --cluster or --transactional-id")
         pattern = PatternType.PREFIXED if self.pattern == "prefixed" else PatternType.LITERAL
         rules: dict[Rule, None] = {}
         for (kind, name), (permission, principal, host) in product(self.resources, self._whom()):
@@ -179,7 +219,9 @@ class Wanted(NamedTuple):
             if operation is not _O.ALL and not SUPPORTED[kind] >> operation & 1:
                 can_be = ", ".join(o.name.lower() for o in Operation if SUPPORTED[kind] >> o & 1)
                 what = kind.name.lower().replace("_", " ")
-                raise click.UsageError(f"{operation.name.lower()} makes no sense for a {what}: it has {can_be}")
+                raise click.UsageError(
+                    f"{operation.name.lower()} is not a valid operation on a {what}. Choose from {can_be}"
+                )
         return operations
 
     def filters(self) -> list[Filter]:

@@ -136,7 +136,7 @@ class Guard:
         write_privately(self.path(LIBRDKAFKA), _lines({**common, **self.librdkafka}))
         python = {name.replace(".", "_"): repr(value) for name, value in common.items()} | self.python
         settings = "".join(f"    {name!r}: {expression},\n" for name, expression in python.items())
-        how = '"""How kafka-python gets in: KafkaConsumer("topic", bootstrap_servers="…", **SETTINGS)."""\n'
+        how = '"""Security settings for kafka-python: KafkaConsumer("topic", bootstrap_servers="…", **SETTINGS)."""\n'
         write_privately(self.path(PYTHON), f"{how}{self.python_code}\nSETTINGS = {{\n{settings}}}\n")
 
 
@@ -170,7 +170,7 @@ def _places() -> Path:
     place.mkdir(mode=0o700, exist_ok=True)
     found = place.lstat()
     if place.is_symlink() or (os.name == "posix" and (found.st_uid != user or found.st_mode & 0o077)):
-        raise PermissionError(13, "belongs to others, or can be read by them", str(place))
+        raise PermissionError(13, "The directory is owned by or accessible to another user", str(place))
     return place
 
 

@@ -29,8 +29,8 @@ def permit(guard: Guard, rules: Iterable[Rule], *, is_new: bool) -> None:
     kept = guard.kept(FILE)
     if lines and not is_new and lines != kept:
         raise StartError(
-            "--acl: a new cluster begins with these, and this one is there already:"
-            + (" `blumfeld acls` changes them" if kept else " choose another --data")
+            "--acl applies only to a new cluster, and this cluster already exists."
+            + (" Use `blumfeld acls` to change its ACLs" if kept else " Choose another --data")
         )
     guard.files[FILE] = lines = lines or kept or ""
     guard.nodes |= {

@@ -51,17 +51,17 @@ from kafka.net.sasl.oauth import AbstractTokenProvider
 
 
 class Tokens(AbstractTokenProvider):
-    """Of the cluster's own issuer."""
+    """Fetches tokens from the cluster's built-in issuer."""
 
-    token_and_end = ("", 0.0)
+    token_and_expiry = ("", 0.0)
 
     def token(self):
-        if time.time() > self.token_and_end[1]:
+        if time.time() > self.token_and_expiry[1]:
             form = {"grant_type": "client_credentials", "client_id": CLIENT, "client_secret": "SECRET"}
-            with urlopen("URL", urlencode(form).encode(), timeout=10) as answer:
-                said = json.load(answer)
-            self.token_and_end = said["access_token"], time.time() + 0.8 * said["expires_in"]
-        return self.token_and_end[0]
+            with urlopen("URL", urlencode(form).encode(), timeout=10) as response:
+                body = json.load(response)
+            self.token_and_expiry = body["access_token"], time.time() + 0.8 * body["expires_in"]
+        return self.token_and_expiry[0]
 
 '''
 
@@ -89,7 +89,7 @@ class Issuer:
         try:
             key, public = _keys(guard.kept(KEY_FILE))
         except ImportError as error:
-            raise StartError("--oauth needs what is missing here: pip install 'blumfeld[oauth]'") from error
+            raise StartError("--oauth requires PyJWT. Install it with: pip install 'pyjwt[crypto]>=2.12'") from error
         secret = (guard.kept(SECRET_FILE) or secrets.token_urlsafe(24)).strip()
         self._open = partial(_Server, key, secret, public)
         self._server = self._open(int(guard.kept(PORT_FILE) or 0))
@@ -196,11 +196,11 @@ class _Answers(BaseHTTPRequestHandler):
         """Issue a token for a client credentials request."""
         try:
             if not self._is_for_us():
-                raise _Refused(403, "access_denied", "no web page gets tokens here")
+                raise _Refused(403, "access_denied", "Browser requests and non-local Host headers are not allowed")
             form = self._form()
             name = self._name(form)
             if form.get("grant_type") != "client_credentials":
-                raise _Refused(400, "unsupported_grant_type", "there is client_credentials alone")
+                raise _Refused(400, "unsupported_grant_type", "Only the client_credentials grant type is supported")
         except _Refused as refused:
             self._say(refused.status, {"error": refused.error, "error_description": str(refused)})
             return
@@ -214,7 +214,7 @@ class _Answers(BaseHTTPRequestHandler):
     def _form(self) -> dict[str, str]:
         size = self.headers.get("Content-Length", "")
         if not size.isdecimal() or int(size) > LARGEST_FORM:
-            raise _Refused(400, "invalid_request", "there is no form, or too large a one")
+            raise _Refused(400, "invalid_request", "The request body is missing or too large")
         return {name: values[-1] for name, values in parse_qs(self.rfile.read(int(size)).decode("latin-1")).items()}
 
     def _name(self, form: dict[str, str]) -> str:
@@ -225,7 +225,7 @@ class _Answers(BaseHTTPRequestHandler):
             with suppress(ValueError):
                 name, _, secret = b64decode(given).decode().partition(":")
         if not name or not compare_digest(secret.encode(), self.server.secret.encode()):
-            raise _Refused(401, "invalid_client", "that secret is not the one of this cluster's clients")
+            raise _Refused(401, "invalid_client", "The client ID is missing or the client secret is wrong")
         return name
 
     def _say(self, status: int, said: dict[str, Any]) -> None:

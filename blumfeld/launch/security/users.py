@@ -28,7 +28,7 @@ USUAL: Final = "SCRAM-SHA-512"
 PLAIN: Final = "PLAIN"
 MECHANISMS: Final = (*KINDS, PLAIN)
 SALT_BYTES: Final = 18
-_CHANGED_BY: Final = "kafka-configs --entity-type users changes them"
+_CHANGED_BY: Final = "use `blumfeld users` or kafka-configs --entity-type users to change them"
 
 
 def read_users(given: Iterable[str], ask: Callable[[str], str]) -> dict[str, str]:
@@ -42,7 +42,7 @@ def read_users(given: Iterable[str], ask: Callable[[str], str]) -> dict[str, str
             name, colon, password = line.partition(":")
             users[name] = password if colon else ask(name)
             if not name or not users[name]:
-                raise StartError(f"--user is written NAME:PASSWORD, neither empty{place}")
+                raise StartError(f"--user must be NAME:PASSWORD, and neither part may be empty{place}")
     return users
 
 
@@ -80,10 +80,10 @@ def admit(guard: Guard, users: Mapping[str, str], mechanism: str | None = None, 
     if mechanism in KINDS:
         is_known = (mechanism, known) == (kept["mechanism"], kept["users"])
         if not is_new and not is_known:
-            there = f" (it has {', '.join(kept['users'])})" if kept["users"] else ""
+            there = f" (with the users {', '.join(kept['users'])})" if kept["users"] else ""
             raise StartError(
-                f"--user: SCRAM users begin with a new cluster, and this one is there already{there}: {_CHANGED_BY};"
-                " or choose another --data, or --sasl plain"
+                f"--user creates SCRAM users only in a new cluster, and this cluster already exists{there}: "
+                f"{_CHANGED_BY}, choose another --data, or use --sasl plain"
             )
         guard.nodes["blumfeld.create.users"] = "\n".join(
             _scram_user(mechanism, name, password, token_bytes(SALT_BYTES)) for name, password in known.items()
@@ -100,7 +100,8 @@ def _scram_user(mechanism: str, name: str, password: str, salt: bytes) -> str:
     """Format a user in `--add-scram` syntax, with the salted password instead of the password."""
     if not name.isascii() or any(mark in name for mark in ',]"'):
         raise StartError(
-            f'--user {name}: for SCRAM, names are in ASCII, without `,`, `]` and `"`; --sasl plain takes any'
+            f'--user {name}: SCRAM user names must be ASCII and must not contain `,`, `]` or `"`. Use '
+            "--sasl plain for other names"
         )
     salted = KINDS[mechanism].salted(password, salt, FEWEST_ITERATIONS)
     secret = f"salt={b64encode(salt).decode()},saltedpassword={b64encode(salted).decode()}"

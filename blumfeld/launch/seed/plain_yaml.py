@@ -25,7 +25,7 @@ class _Loader(yaml.SafeLoader):  # type: ignore[misc]  # PyYAML has no type anno
         seen = set()
         for key in (key for key, _ in node.value if isinstance(key, yaml.ScalarNode)):
             if key.value in seen:
-                raise NotYaml(f"line {key.start_mark.line + 1}: {key.value!r} is there twice: leave one out")
+                raise NotYaml(f"line {key.start_mark.line + 1}: duplicate key {key.value!r}: remove one of the two")
             seen.add(key.value)
         return super().construct_mapping(node, deep=deep)
 
@@ -36,7 +36,7 @@ def parse(text: str) -> Any:
         return yaml.load(text, _Loader)  # noqa: S506  _Loader is a SafeLoader
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark
-        hint = ": indent by spaces" if "\\t" in str(error.problem) else ""
-        raise NotYaml(f"line {mark.line + 1 if mark else 1}: no YAML: {error.problem}{hint}") from None
+        hint = ": indent with spaces, not tabs" if "\\t" in str(error.problem) else ""
+        raise NotYaml(f"line {mark.line + 1 if mark else 1}: invalid YAML: {error.problem}{hint}") from None
     except (yaml.YAMLError, RecursionError) as error:
-        raise NotYaml(f"no YAML: {error}") from None
+        raise NotYaml(f"invalid YAML: {error}") from None

@@ -68,7 +68,10 @@ def read_seed(given: Given) -> Seed:
         return _seed(given, "seed")
     path = os.fspath(given)
     if os.path.getsize(path) > LARGEST_BYTES:
-        raise SeedError(f"{path}: larger than {LARGEST_BYTES >> 20} MB; `blumfeld produce --json` takes any amount")
+        raise SeedError(
+            f"{path}: the file is larger than {LARGEST_BYTES >> 20} MB. Use `blumfeld produce --json` to load "
+            "more records"
+        )
     return _seed(_parsed(path), path)
 
 
@@ -85,7 +88,7 @@ def _parsed(path: str) -> Any:
         try:
             return tomllib.loads(text.replace("\r\n", "\n"))
         except tomllib.TOMLDecodeError as error:
-            raise SeedError(f"{path}: no TOML: {error}") from None
+            raise SeedError(f"{path}: invalid TOML: {error}") from None
         except RecursionError:
             raise SeedError(f"{path}: nested too deeply") from None
     if text.lstrip()[:1] == "{":
@@ -93,7 +96,7 @@ def _parsed(path: str) -> Any:
             return json.loads(text, object_pairs_hook=partial(_without_duplicates, where=path))
         except json.JSONDecodeError as error:
             if path.lower().endswith(".json"):
-                raise SeedError(f"{path}, line {error.lineno}: no JSON: {error.msg}") from None
+                raise SeedError(f"{path}, line {error.lineno}: invalid JSON: {error.msg}") from None
         except RecursionError:
             raise SeedError(f"{path}: nested too deeply") from None
     from blumfeld.launch.seed.plain_yaml import NotYaml, parse
@@ -142,9 +145,11 @@ def _seed(given: Any, where: str) -> Seed:
         pairs = list(_dotted_topics(pairs)) if where.lower().endswith(".toml") else pairs
     for name, settings in pairs:
         if not isinstance(name, str) or not name:
-            raise SeedError(f"{where}: topics: one has no name; write `- name: orders`, or `orders: {{partitions: 3}}`")
+            raise SeedError(
+                f"{where}: topics: a topic has no name; write `- name: orders`, or `orders: {{partitions: 3}}`"
+            )
         if name in (topic.name for topic in seed.topics):
-            raise SeedError(f"{where}: topics: {name} is there twice: leave one out")
+            raise SeedError(f"{where}: topics: duplicate topic {name}: remove one of the two")
         seed.topics.append(_topic(name, settings or {}, f"{where}: topics.{name}"))
     users = found.get("users") or {}
     if isinstance(users, list):
@@ -152,11 +157,13 @@ def _seed(given: Any, where: str) -> Seed:
         users = _without_duplicates(listed, f"{where}: users")
     for name, password in _flattened(users, f"{where}: users").items():
         if not password or ":" in name:
-            raise SeedError(f"{where}: users.{name}: needs a password, and no colon in the name; write `alice: secret`")
+            raise SeedError(
+                f"{where}: users.{name}: a user needs a password and a name without a colon; write `alice: secret`"
+            )
         seed.users[name] = _text(password, f"{where}: users.{name}")
     acls = found.get("acls") or []
     if not isinstance(acls, list):
-        raise SeedError(f"{where}: acls: a list is expected, of rules like `alice --producer --topic orders`")
+        raise SeedError(f"{where}: acls: expected a list of rules such as `alice --producer --topic orders`")
     seed.acls = [_text(rule, f"{where}: acls") for rule in acls]
     return seed
 
@@ -186,7 +193,10 @@ def _topic(name: str, given: Any, where: str) -> SeedTopic:
     found = _mapping(given, where, _TOPIC_KEYS)
     records = found.get("records") or []
     if not isinstance(records, list):
-        raise SeedError(f"{where}.records: a list is expected: `- two coffees`, or `- {{key: table 4, value: a tea}}`")
+        raise SeedError(
+            f"{where}.records: expected a list, with items such as `- two coffees` or `- "
+            f"{{key: table 4, value: a tea}}`"
+        )
     config = _flattened(found.get("config") or {}, f"{where}.config")
     return SeedTopic(
         name,
@@ -216,15 +226,16 @@ def _record(given: Any, where: str) -> Message:
 
 def _mapping(given: Any, where: str, known: tuple[str, ...] | None = None) -> Mapping[str, Any]:
     if not isinstance(given, Mapping):
-        names = f" with {', '.join(known)}" if known else ""
-        raise SeedError(f"{where}: names with values are expected{names}, not {_shown(given)}")
+        names = f" with the keys {', '.join(known)}" if known else ""
+        raise SeedError(f"{where}: expected a mapping{names}, not {_shown(given)}")
     for key in given:
         if not isinstance(key, str):
-            raise SeedError(f"{where}: {key!r} is no name: put it in quotes")
+            raise SeedError(f"{where}: the key {key!r} is not a string: put it in quotes")
         if known is not None and key not in known:
             meant = get_close_matches(key, known, n=1)
             raise SeedError(
-                f"{where}: {key!r} means nothing here: " + (f"did you mean {meant[0]}?" if meant else ", ".join(known))
+                f"{where}: unknown key {key!r}: "
+                + (f"did you mean {meant[0]}?" if meant else f"expected one of {', '.join(known)}")
             )
     return given
 
@@ -234,7 +245,7 @@ def _text(given: Any, where: str) -> str:
         return str(given).lower()
     if isinstance(given, str | int | float):
         return str(given)
-    raise SeedError(f"{where}: text is expected, not {_shown(given)}")
+    raise SeedError(f"{where}: expected a string, not {_shown(given)}")
 
 
 def _config(given: Any, where: str) -> str:
@@ -244,7 +255,7 @@ def _config(given: Any, where: str) -> str:
 def _number(given: Any, where: str) -> int:
     text = _text(given, where)
     if not text.removeprefix("-").isdecimal() or len(text) > 19:
-        raise SeedError(f"{where}: a whole number is expected, not {_shown(given)}")
+        raise SeedError(f"{where}: expected an integer, not {_shown(given)}")
     return int(text)
 
 
@@ -289,7 +300,7 @@ async def plant_at(bootstrap_servers: str, seed: Seed, properties: dict[str, str
     try:
         await plant(cluster, seed)
     except (ClientError, LinkError, ValueError) as error:
-        raise StartError(f"seed: {error}") from error
+        raise StartError(f"Cannot load the seed: {error}") from error
     finally:
         await cluster.close()
 
