@@ -1,18 +1,18 @@
-"""What opening and keeping logs can fail with.
+"""Defines the exceptions of the storage package.
 
-Owns the exceptions that leave `storage/`; refusals of appends and reads are error codes in their results instead, and a
-device's errors stay `OSError`. `WouldWait` never leaves it.
+Rejected appends and reads are reported as error codes in their results, and disk errors remain `OSError`. `WouldBlock`
+is used only inside the package.
 """
 
 from __future__ import annotations
 
 
 class StorageError(Exception):
-    """A directory or a log cannot be used; the text says which, why, and what to do."""
+    """A log or log directory cannot be used. The message states the cause and the fix."""
 
 
 class CorruptLog(StorageError):
-    """Data that had been flushed are damaged or gone: the log cannot be served.
+    """Flushed data is damaged or missing, so the log cannot be served.
 
     `intact_offset` is the base offset of a segment. The segments before it need no recovery if the loss is accepted.
     """
@@ -27,8 +27,8 @@ class IncompleteLog(CorruptLog):
 
 
 class WouldWait(Exception):
-    """The event loop cannot have it at once: it is not in memory, or too much. A thread can."""
+    """An operation would block the event loop, because its data is not cached or is too large. Retry it in a thread."""
 
 
 class SliceLost(Exception):
-    """Records that were to be sent from their file are no longer there as they were."""
+    """The records of a file slice were truncated, removed or became unreadable before they were sent."""

@@ -1,8 +1,8 @@
-"""The fixed binary layouts of a log directory, declared once with construct.
+"""Declares the binary formats of the files in a log directory, using the construct library.
 
-Owns the declarations that documents, tools and tests read; the hot paths have the same layouts as `struct` formats,
-and a test holds the two together. Import it in tools, tests and cold paths only: construct is slow to import and to
-run."""
+Hot paths use equivalent `struct` formats, and a test checks that they match. Import this module only in tools, tests
+and rarely used code, because construct is slow to import and to run.
+"""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ from construct import (
 )
 
 OffsetIndexEntry = Struct("relative_offset" / Int32sb, "position" / Int32sb)
-"""`.index`: the last offset of a batch, relative to the segment's base, and where the batch starts."""
+"""An `.index` entry: a batch's last offset, relative to the segment's base offset, and its file position."""
 
 TimeIndexEntry = Struct("timestamp" / Int64sb, "relative_offset" / Int32sb)
-"""`.timeindex`: the largest timestamp so far, and the last offset of the batch that has it."""
+"""A `.timeindex` entry: the largest timestamp so far, and the relative last offset of the batch that contains it."""
 
 TransactionIndexEntry = Struct(
     "version" / Int16sb,
@@ -36,7 +36,7 @@ TransactionIndexEntry = Struct(
     "last_offset" / Int64sb,
     "last_stable_offset" / Int64sb,
 )
-"""`.txnindex`: an aborted transaction (version 0)."""
+"""A `.txnindex` entry (version 0), which describes an aborted transaction."""
 
 OffsetIndex = GreedyRange(OffsetIndexEntry)
 TimeIndex = GreedyRange(TimeIndexEntry)
@@ -59,7 +59,7 @@ ProducerSnapshot = Struct(
     "count" / Int32sb,
     "producers" / Array(this.count, SnapshotEntry),
 )
-"""`.snapshot`, version 1; the CRC-32C is that of everything after it."""
+"""A `.snapshot` file (version 1). The CRC-32C covers all bytes after the `crc` field."""
 
 Attributes = BitStruct(
     Padding(9),
@@ -86,5 +86,8 @@ BatchHeader = Struct(
     "record_count" / Int32sb,
     "last_offset" / Computed(this.base_offset + this.last_offset_delta),
 )
-"""`.log`: the 61 bytes before a batch's records. `length` counts from `partition_leader_epoch` on; the CRC-32C covers
-everything from `attributes` on. With a delete horizon, `base_timestamp` holds it (KIP-534)."""
+"""The 61-byte header of a record batch in a `.log` file.
+
+`length` counts the bytes from `partition_leader_epoch` on, and the CRC-32C covers the bytes from `attributes` on. If
+the batch has a delete horizon, it is stored in `base_timestamp` (KIP-534).
+"""

@@ -1,7 +1,7 @@
-"""The settings of all logs: the broker's options with each topic's overrides over them.
+"""Builds each log's configuration from the broker's configuration and the topic's overrides.
 
-Owns the step from options to `LogConfig`. Topics mostly have no overrides, or the same ones: equal settings are one
-object, worked out once (a thousand topics made at once would otherwise spend a fifth of their time here).
+Most topics have no overrides or the same ones, so equal configurations are computed once and shared. This saves a fifth
+of the time needed to create a thousand topics.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from blumfeld.config.sources import Config
 
 KEPT = 256
-"""How many different sets of overrides are remembered."""
+"""The maximum number of cached log configurations."""
 BROKER_WIDE = (
     "producer.id.expiration.ms",
     "blumfeld.max.decompressed.bytes",
@@ -25,18 +25,21 @@ BROKER_WIDE = (
 
 
 class LogConfigs:
-    """What every log obeys. Replaced whole when the broker's own options change; settings that are as before are the
-    objects that they were (`before`), so that a log has nothing to do."""
+    """A cache of log configurations for one broker configuration.
+
+    A new instance is created when the broker's configuration changes. It reuses the unchanged objects of `before`, so
+    that their logs need no update.
+    """
 
     def __init__(self, config: Config, before: LogConfigs | None = None) -> None:
         self._config = config
         self._known: dict[tuple[tuple[str, str], ...], LogConfig] = {}
         self._before = {} if before is None else before._known
         self.default = self.of({})
-        """Of a topic without overrides."""
+        """The configuration of a topic without overrides."""
 
     def of(self, overrides: Mapping[str, str] | None) -> LogConfig:
-        """The settings of a topic with these (complete) overrides."""
+        """Return the log configuration for a topic's complete set of overrides."""
         key = tuple(sorted(overrides.items())) if overrides else ()
         found = self._known.get(key)
         if found is None:

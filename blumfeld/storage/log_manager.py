@@ -1,14 +1,13 @@
-"""The log directories of one broker, and the logs in them.
+"""Manages a broker's log directories and the logs in them.
 
-Owns `log.dirs` and the mapping from partition to log; when they are opened, flushed, written down, trimmed and
-closed. Knows nothing of leaders and topics' metadata: overrides and ids are told. Belongs to one thread (the event
-loop) but for `open` and `close`, which block and may run in another while nothing else does; what waits for the
-device in between goes to its executor.
+The log manager opens, creates, flushes, checkpoints, cleans and closes logs. Topic IDs and configs are passed in by the
+caller. It runs on the event loop and hands blocking work to an executor. The exceptions are `open` and `close`, which
+block and may run in another thread while the manager is otherwise unused.
 
-Invariants
-- A partition has one log, in one directory; `futures` has others that are to take its place.
-- A directory that met a disk error is offline until restart: its logs are no longer found, the others go on.
-- A log whose flushed data are damaged is not opened and not made anew: `create` says why.
+Invariants:
+- A partition has one current log, in one directory. `futures` holds the logs that will replace current ones.
+- After a disk error a directory is offline until restart. Its logs are no longer returned; other directories continue.
+- A log with damaged flushed data is neither opened nor recreated; `create` raises the error.
 - Retention and compaction skip a log found at startup until `create` has given it its topic's configuration.
 """
 
@@ -58,19 +57,19 @@ if TYPE_CHECKING:
 _logger = logging.getLogger("blumfeld.storage.manager")
 
 Checkpoints: TypeAlias = Iterable[tuple[str, dict[TopicPartition, int]]]
-"""Names of files, and what is to be in them."""
+"""Pairs of a checkpoint file name and the offsets to write to it."""
 
 _THREADS = 4
 _INDEX_BYTES = 64 << 20
-_RESERVED_IDS = 100  # directory ids below it mean "unassigned", "lost" … (KIP-858)
+_RESERVED_IDS = 100  # Lower directory IDs have special meanings, such as unassigned or lost (KIP-858).
 _MOST_PREFERRED = 10_000
 _VERIFIED_BYTES = 32 << 20
-"""About how much `verify` reads of all logs together, which bounds the time it adds to a start."""
+"""The approximate number of bytes that `verify` reads from all logs together, which bounds its startup time."""
 EVERY_DIRECTORY = "*"
 
 
 class LogManager:
-    """All logs of one broker."""
+    """The logs and log directories of one broker."""
 
     def __init__(
         self,
@@ -82,7 +81,7 @@ class LogManager:
         executor: Executor | None = None,
         threads: Threads | None = None,
     ) -> None:
-        """`executor` runs flushes and deletions (default: a few threads of its own, from `threads`)."""
+        """Initialize the manager. `executor` runs flushes and deletions; the default is a pool from `threads`."""
         self._config = config
         self._disk = disk
         self._clock = clock
@@ -98,24 +97,26 @@ class LogManager:
         self._found_bytes = 0
         self._futures: FutureLogs | None = None
         self._counts: dict[int, int] | None = None
-        """Logs by `id` of their directory, once that was asked for; None where logs may move or have gone since."""
+        """The cached number of logs per directory, keyed by `id(directory)`, or None if it must be recomputed."""
         self._preferred: dict[TopicPartition, DataDirectory] = {}
-        """Where logs are to be made that do not exist yet."""
+        """The requested directory of each log that does not exist yet."""
         self._log_configs = LogConfigs(config)
         self._retention_queue: list[Log] = []
         self._cleaner = LogCleaner(config, clock, self._executor.submit)
         self.wake: Callable[[Callable[[], None]], object] | None = None
-        """How a thread hands a call to the logs' owner (`loop.call_soon_threadsafe`): compaction goes on as soon as
-        one of its steps is done, not with the next turn."""
+        """Schedules a call on the event loop from any thread (`loop.call_soon_threadsafe`).
+
+        It lets compaction, retention and checkpointing continue without waiting for the next `poll`.
+        """
         self._removals: dict[Log, None] = {}
-        """Logs with segments below their start."""
+        """The logs that have segments below their log start offset."""
         self.directories: list[DataDirectory] = []
         self._is_open = False
-        """Whether all logs are: else what is known here is not what the directories hold, and is not written there."""
+        """Whether all logs have been opened. If not, the state is incomplete and must not be checkpointed."""
         self.clean_shutdown_broker_epoch = -1
-        """What the last clean shutdown left, −1 after an unclean one: BrokerRegistration's PreviousBrokerEpoch."""
+        """The broker epoch stored by the last clean shutdown, or -1. It is sent as PreviousBrokerEpoch."""
         self.on_directory_failure: Callable[[bytes], None] | None = None
-        """Called with the id of a directory that went offline; from any thread."""
+        """Called, from any thread, with the ID of a directory that has gone offline."""
         self._schedule = Schedule(
             clock,
             [
@@ -127,12 +128,12 @@ class LogManager:
             ],
         )
 
-    # Opening.
+    # Startup
     def open(self, cluster_id: str, node_id: int) -> None:
-        """Lock and identify all directories, then open all logs, in threads; blocking.
+        """Lock and identify all log directories, then open their logs. This blocks.
 
-        Raises `StorageError` (with a text that says what to do) for a directory in use, of another cluster or node, or
-        unusable while it is the only one.
+        Raises:
+            StorageError: A directory is in use or belongs to another cluster or node, or no directory is usable.
         """
         paths = self._config.log_dirs
         for path in paths:
@@ -169,7 +170,7 @@ class LogManager:
         self._is_open = True
 
     def _step_back(self) -> None:
-        """The start is refused before any log was opened: what was closed cleanly still is."""
+        """Restore the clean shutdown markers and release the directories when startup fails before loading logs."""
         for directory in self._online():
             if directory.clean_epoch is not None:
                 with suppress(OSError):
@@ -225,14 +226,14 @@ class LogManager:
         else:
             self._logs[key] = log
 
-    # Finding, making, deleting.
+    # Looking up, creating and deleting logs
     def get(self, topic: str, partition: int) -> Log | None:
-        """The log of a partition, None where there is none (or its directory is offline)."""
+        """Return the log of a partition, or None if there is none or its directory is offline."""
         log = self._logs.get((topic, partition))
         return log if log is not None and log.home.error is None else None
 
     def logs(self) -> Iterator[Log]:
-        """All logs that are online."""
+        """Return an iterator over all current logs in online directories."""
         return iter([log for log in self._logs.values() if log.home.error is None])
 
     def create(
@@ -245,12 +246,14 @@ class LogManager:
         directory_id: bytes | None = None,
         holds_data: bool = False,
     ) -> Log:
-        """The partition's log, made if missing, in `directory_id` or in the directory that has the fewest logs.
+        """Return a partition's log, creating it in `directory_id` or else in the directory with the fewest logs.
 
-        `holds_data`: the replica is known to have its data, so an empty log is not to take the place of one that lies
-        in a directory which is offline, or not among log.dirs any more.
-        Raises `StorageError` where no directory is online, the log's data are damaged or out of reach, or the log
-        there is of another topic id; and OSError.
+        If `holds_data` is true, the replica is known to have records. An empty log is then not created in place of one
+        in a directory that is offline or no longer in log.dirs.
+
+        Raises:
+            StorageError: No directory is online, or the log is damaged, is unavailable or has another topic ID.
+            OSError: The disk failed.
         """
         key = (topic, partition)
         config = self._log_configs.of(overrides)
@@ -281,7 +284,7 @@ class LogManager:
 
     # Logs that have lost records.
     def damage_of(self, topic: str, partition: int) -> CorruptLog | None:
-        """Return the reason why the log of a partition is not open, or None if it is not damaged."""
+        """Return the error that prevented opening a partition's log, or None if the log is not damaged."""
         for directory in self.directories:
             if (topic, partition) in directory.damaged:
                 return directory.damaged[topic, partition]
@@ -352,7 +355,7 @@ class LogManager:
             self._logs[key], self._counts = log, None
 
     def mark_recreated(self, log: Log, leader_epoch: int) -> None:
-        """Write an empty log and its leader epoch to disk, so that it outranks the lost log if that returns."""
+        """Write an empty log and its leader epoch to disk, so that it takes precedence if the lost log reappears."""
         log.assign_epoch(leader_epoch, log.log_end_offset)
         try:
             new_logs.make(log)
@@ -372,7 +375,7 @@ class LogManager:
     def _make(self, key: TopicPartition, topic_id: bytes, config: LogConfig, home: DataDirectory) -> Log:
         path = f"{home.path}/{key[0]}-{key[1]}"
         try:
-            if config.preallocate or home.checkpointed_end(key):  # after a crash, old lines would make it look lost
+            if config.preallocate or home.checkpointed_end(key):  # Stale entries would make it look lost after a crash.
                 self._forget(key, home)
             if config.preallocate:
                 log = Log.open(path, config, self._disk, self._clock, topic_id=topic_id, home=home)
@@ -387,7 +390,7 @@ class LogManager:
         return log
 
     def _take_future(self, key: TopicPartition, holds_data: bool) -> Log | None:
-        """The log that was to take the place of one that is not here any more."""
+        """Promote and return the future log of a partition whose current log is missing, if there is one."""
         if self._futures is None or key not in self._futures:
             return None
         offline = ", ".join(directory.path for directory in self.directories if directory.offline)
@@ -396,8 +399,10 @@ class LogManager:
         return self._futures.take(*key)
 
     def _check_newest(self, log: Log, directory_id: bytes | None) -> None:
-        """Raise where the replica was about to move on when its new directory failed: it may have been there already,
-        and have got more records."""
+        """Raise an error if the replica was moving to a directory that is now offline or has a damaged log.
+
+        The move may have completed, in which case that directory has newer records than `log`.
+        """
         key = (log.topic, log.partition)
         for directory in self.directories:
             if directory.id != directory_id or directory is log.home:
@@ -446,11 +451,11 @@ class LogManager:
         return min(online, key=lambda directory: counts[id(directory)])
 
     def cordoned_directory_ids(self) -> list[bytes]:
-        """Ids of the directories that take no new logs."""
+        """Return the IDs of the online directories that are cordoned."""
         return [directory.id for directory in self._online() if self.is_cordoned(directory)]
 
     def is_cordoned(self, directory: DataDirectory) -> bool:
-        """Whether the directory takes no new logs (KIP-1066)."""
+        """Return whether a directory is cordoned, which means that it receives no new logs (KIP-1066)."""
         cordoned = self._config.list("cordoned.log.dirs")
         return directory.path in cordoned or EVERY_DIRECTORY in cordoned
 
@@ -477,7 +482,7 @@ class LogManager:
         return next(directory for directory in self.directories if directory.id == stored.directory_id)
 
     def delete(self, topic: str, partition: int) -> None:
-        """Take the log away at once; its files go after file.delete.delay.ms."""
+        """Remove a partition's logs now, and delete their files after file.delete.delay.ms."""
         for stored in self.stored_logs((topic, partition)):
             self.discard(stored)
 
@@ -511,7 +516,7 @@ class LogManager:
             self._futures.detach(log)
 
     def _throw_log_away(self, log: Log, reason_to_keep: str | None) -> None:
-        """Close a log that no table lists any more, and delete it or keep it as a stray."""
+        """Close a log that is no longer registered, and delete it or keep it as a stray."""
         self._unconfigured.discard(log)
         with log.files_lock:
             log.deleted = True
@@ -539,24 +544,24 @@ class LogManager:
             home.throw_away(target, self._clock.time_ms() + delay_ms)
 
     def update_topic_config(self, topic: str, overrides: Mapping[str, str]) -> None:
-        """Give all logs of a topic its (complete) overrides."""
+        """Apply a topic's complete set of config overrides to all its logs."""
         config = self._log_configs.of(overrides)
         for log in self._logs.values():
             if log.topic == topic:
                 log.update_config(config)
 
     def update_config(self, config: Config, overrides: Callable[[str], Mapping[str, str]]) -> None:
-        """The broker's own configuration has changed; `overrides(topic)` gives each topic's."""
+        """Apply a changed broker configuration to all logs. `overrides(topic)` returns a topic's own configs."""
         self._config = config
         self._log_configs = LogConfigs(config, self._log_configs)
         self._cleaner.update_config(config)
         for log in self._logs.values():
             log.update_config(self._log_configs.of(overrides(log.topic)))
 
-    # Moving.
+    # Moving logs between directories
     @property
     def futures(self) -> FutureLogs:
-        """Logs that are to take the places of others."""
+        """The registry of future logs, created on first use."""
         if self._futures is None:
             from blumfeld.storage.directories.future_logs import FutureLogs
 
@@ -565,21 +570,21 @@ class LogManager:
 
     @property
     def has_futures(self) -> bool:
-        """Whether there ever was one, or several logs of one partition."""
+        """Whether a future or duplicate log has existed since startup."""
         return self._futures is not None
 
     def _second_logs(self) -> Iterable[Log]:
         return () if self._futures is None else self._futures.all()
 
     def prefer(self, topic: str, partition: int, directory: DataDirectory) -> None:
-        """Make the log of that partition there, should it be made."""
+        """Set the directory in which a partition's log will be created, if it is created later."""
         self._preferred.pop((topic, partition), None)
         self._preferred[topic, partition] = directory
         if len(self._preferred) > _MOST_PREFERRED:
             del self._preferred[next(iter(self._preferred))]
 
     def make_future(self, log: Log, directory: DataDirectory) -> Log:
-        """An empty log that is to take the place of `log`, in another directory. Raises OSError."""
+        """Create an empty future log for `log` in another directory. Raises OSError."""
         key = (log.topic, log.partition)
         path = f"{directory.path}/{self.futures.name(*key, self._entropy.uuid().hex())}"
         try:
@@ -592,58 +597,58 @@ class LogManager:
         return made
 
     def is_compacting(self, log: Log) -> bool:
-        """Whether a round of compaction is going on; with a future log no other begins."""
+        """Return whether the log is being compacted. No new round starts while it has a future log."""
         return self._cleaner.cleans(log)
 
     def exchange(self, topic: str, partition: int) -> Log:
-        """Have the future log, which has all records, take the partition's place (see
-        `storage/directories/future_logs.py`)."""
+        """Replace a partition's log with its future log, which must have caught up, and return the new log."""
         log = self.futures.exchange(topic, partition)
         self._unconfigured.discard(log)
         log.home.high_watermarks_moved = True
-        self._cleaner.changed = True  # what is clean is to be noted in another directory
+        self._cleaner.changed = True  # The cleaner checkpoint moves to the new directory.
         return log
 
-    # Directories.
+    # Log directories
     def _online(self) -> list[DataDirectory]:
         return [directory for directory in self.directories if directory.error is None]
 
     def directory_ids(self) -> list[bytes]:
-        """Ids of the directories that are online, in the order of log.dirs."""
+        """Return the IDs of the online directories, in the order of log.dirs."""
         return [directory.id for directory in self._online()]
 
     @property
     def first_directory_id(self) -> bytes:
-        """Id of the first of log.dirs, online or not; empty where it could not say who it is."""
+        """The ID of the first directory in log.dirs, even if it is offline. It is empty if it could not be read."""
         return self.directories[0].id
 
     def directory_of(self, log: Log) -> bytes:
-        """The id of the directory a log is in."""
+        """Return the ID of the log directory that contains a log."""
         return log.home.id
 
     def offline_directory_ids(self) -> list[bytes]:
-        """Ids of the directories that met a disk error since the start (those that could still say who they are)."""
+        """Return the IDs of the offline directories, omitting those whose ID could not be read."""
         return [directory.id for directory in self.directories if directory.error is not None and directory.id]
 
     def _failed(self, directory: LogDirectory) -> None:
         if self.on_directory_failure is not None and directory.id:
             self.on_directory_failure(directory.id)
 
-    # Durability.
+    # Flushing
     def flushed(self, log: Log, offset: int) -> Future[int]:
-        """A future done when `log.recovery_point` ≥ `offset`; all that wait for a log share one fsync.
+        """Flush a log up to `offset` in a worker thread, and return a future for the recovery point.
 
-        Its exception is the OSError that took the directory offline.
+        Concurrent requests for one log share an fsync. The future fails with the OSError that took the directory
+        offline.
         """
         return self._commit.request(log, offset)
 
     def _rolled(self, log: Log, base_offset: int) -> None:
-        """A sealed segment is flushed soon, so that a crash need not scan it."""
+        """Flush a rolled segment in the background, so that recovery need not scan it."""
         self._executor.submit(_flush, log, base_offset)
 
-    # Turns.
+    # Periodic work
     def turn(self, now_ms: int) -> None:
-        """Do what is due: flushes, checkpoints, retention, deletion; never waits for the device itself."""
+        """Start the flushes, checkpoints, retention, compaction and deletions that are due, without blocking."""
         self._schedule.run(now_ms)
         self._retain()
         self._clean(now_ms)
@@ -666,7 +671,7 @@ class LogManager:
         return [log for log in (*self._logs.values(), *self._second_logs()) if log.home is directory]
 
     def _keys(self, directory: DataDirectory) -> list[TopicPartition]:
-        """Whose records may be in `directory`."""
+        """Return the partitions that have a log on disk in `directory`."""
         return [(log.topic, log.partition) for log in self._of(directory) if log.is_made]
 
     def _checkpoint_high_watermarks(self, now_ms: int) -> None:
@@ -682,7 +687,10 @@ class LogManager:
             self._write_down(directory, directory.checkpoint_recovery)
 
     def _write_down(self, directory: DataDirectory, look: Callable[[list[Log]], Checkpoints]) -> None:
-        """Look at some logs, then let others have the loop. What is cut off meanwhile outdates all that was seen."""
+        """Collect checkpoint offsets in batches, yielding to the event loop between them, and then write them.
+
+        A truncation during the collection invalidates the write.
+        """
         logs, as_of = self._of(directory), directory.next_version()
         seen: dict[str, dict[TopicPartition, int]] = {}
 
@@ -700,11 +708,12 @@ class LogManager:
 
     def _write(self, directory: DataDirectory, checkpoints: Checkpoints, as_of: int) -> None:
         for name, offsets in checkpoints:
-            if len(offsets) > budgets.CHECKPOINT_LOGS or directory.written[name] != offsets:  # the thread looks, too
+            # Large checkpoints are compared in the worker thread.
+            if len(offsets) > budgets.CHECKPOINT_LOGS or directory.written[name] != offsets:
                 self._executor.submit(_write_checkpoint, directory, name, offsets, as_of)
 
     def _clean(self, now_ms: int) -> None:
-        """Compaction: a step of the round that is going on, or the next log's."""
+        """Advance the log cleaner, and write its checkpoints if they have changed."""
         cleaner = self._cleaner
         if not cleaner.wants_turn(now_ms):
             return
@@ -719,13 +728,13 @@ class LogManager:
                 self._write(directory, [(checkpoint.CLEANER_OFFSETS, offsets)], directory.next_version())
 
     def _step_done(self) -> None:
-        """In a thread: a step of a compaction is done."""
+        """Schedule the next compaction step on the event loop. Called in the worker thread."""
         wake = self.wake
         if wake is not None:
             wake(self._go_on_cleaning)
 
     def _go_on_cleaning(self) -> None:
-        if self.wake is not None:  # else the end has come, perhaps in another thread
+        if self.wake is not None:  # Otherwise the manager is closing, possibly in another thread.
             self._clean(self._clock.time_ms())
 
     def _begin_retention(self, now_ms: int) -> None:
@@ -736,14 +745,14 @@ class LogManager:
         return (log for log in self.logs() if log not in self._unconfigured)
 
     def _retain(self) -> None:
-        """Apply retention to some logs, and delete some of the files that it took away; the rest soon."""
+        """Run retention and segment deletion for one time slice, and schedule another slice if work remains."""
         now_ms, ends = self._clock.time_ms(), self._clock.monotonic() + budgets.DEFAULT_SLICE_S
         has_more = self._apply_retention(now_ms, ends) or self._remove(ends)
         if has_more and self.wake is not None:
             self.wake(lambda: None if self.wake is None else self._retain())
 
     def _apply_retention(self, now_ms: int, ends: float) -> bool:
-        """Whether there are more logs to look at."""
+        """Apply retention to queued logs until the deadline. Return whether more logs are queued."""
         if not self._retention_queue:
             return False
         while self._retention_queue and self._clock.monotonic() <= ends:
@@ -760,8 +769,7 @@ class LogManager:
         return bool(self._retention_queue)
 
     def _remove(self, ends: float) -> bool:
-        """Delete the files of what retention took away, once the logs' new starts are on the disk. Whether some went,
-        and there are more."""
+        """Delete the segments below checkpointed log start offsets. Return whether some were deleted and more remain."""
         gone = 0
         for log in list(self._removals):
             if self._clock.monotonic() > ends:
@@ -783,15 +791,15 @@ class LogManager:
             if log.producers.by_id or log.producers.verifications:
                 log.expire_producers(now_ms)
 
-    # The end.
+    # Shutdown
     def close(self, broker_epoch: int = -1) -> None:
-        """Close all logs, write checkpoints and the clean-shutdown file; blocking."""
+        """Close all logs, then write the checkpoints and the clean shutdown marker. This blocks."""
         self.wake = None
         self._cleaner.close()
         if self._own_executor:
             self._executor.shutdown(wait=True)
         if self._futures is not None:
-            with suppress(OSError):  # its directory is offline then
+            with suppress(OSError):  # The error has taken that log directory offline.
                 self._futures.finish()
         for directory in self._online() if self._is_open else ():
             logs = self._of(directory)
@@ -813,7 +821,7 @@ class LogManager:
                 done.result()
 
     def release(self) -> None:
-        """Give all handles and locks back and write nothing more, as if killed."""
+        """Close all files and release all locks without writing anything, as if the process had been killed."""
         self._is_open = False
         self._cleaner.close()
         for log in (*self._logs.values(), *self._second_logs()):
@@ -832,12 +840,12 @@ def _fix_for(path: str, error: OSError) -> str:
 
 
 def _flush(log: Log, up_to: int) -> None:
-    with suppress(OSError):  # its directory is offline then
+    with suppress(OSError):  # The error has taken the log directory offline.
         log.flush(up_to)
 
 
 def _memory_bound(config: Config, disk: Disk) -> MemoryBound | None:
-    """In memory, a bound on what is there; on a disk, the disk is the bound."""
+    """Return the memory limit for an in-memory disk, or None for a real disk or if the limit is disabled."""
     max_bytes = config.int("blumfeld.memory.max.bytes")
     if max_bytes < 0 or not getattr(disk, "volatile", False):
         return None

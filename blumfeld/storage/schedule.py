@@ -1,8 +1,4 @@
-"""What is due: a few turns at their intervals, driven by whoever has a timer.
-
-Owns when each turn runs next. Knows no clock but the one given at the start, so that the first run of each comes one
-interval later.
-"""
+"""Runs periodic tasks at fixed intervals when the caller polls, starting one interval after creation."""
 
 from __future__ import annotations
 
@@ -14,18 +10,18 @@ if TYPE_CHECKING:
 
 
 class Schedule:
-    """Turns and when they are due (wall clock, ms)."""
+    """A list of periodic tasks with their next due times, in wall-clock milliseconds."""
 
     __slots__ = ("_next_ms", "_turns")
 
     def __init__(self, clock: Clock, turns: Sequence[tuple[int, Callable[[int], None]]]) -> None:
-        """`turns`: (interval in ms, what to call with the time)."""
+        """Schedule the tasks, given as pairs of an interval in milliseconds and a function that takes the time."""
         now_ms = clock.time_ms()
         self._turns = turns
         self._next_ms = [now_ms + interval_ms for interval_ms, _ in turns]
 
     def run(self, now_ms: int) -> None:
-        """Call what is due. A clock that was set back starts the intervals anew."""
+        """Run the tasks that are due. If the clock was set back, the affected tasks run now and are rescheduled."""
         for index, (interval_ms, turn) in enumerate(self._turns):
             if now_ms >= self._next_ms[index] or now_ms < self._next_ms[index] - interval_ms:
                 self._next_ms[index] = now_ms + interval_ms

@@ -1,19 +1,17 @@
-"""Second logs of partitions: copies in other log directories that are to take the places of the first (KIP-113).
+"""Manages future logs: copies of a partition in another log directory that will replace its current log (KIP-113).
 
-Owns these logs (Apache Kafka's *future* logs, in directories `topic-N.<unique>-future`), how one is filled, and the
-exchange. Which replicas move, and when, is decided in `cluster/replica/log_dir_mover.py`.
+A future log is stored in a directory named `topic-N.<unique>-future`. The swap has three steps, so that a crash at any
+point leaves a complete log:
+1. `prepare` (in a thread) flushes the future log and renames its directory to `topic-N`.
+2. `FutureLogs.swap` makes the future log current once it has all records. This happens only in memory; the old log
+   becomes the former log.
+3. `FutureLogs.drop_former` deletes the former log once the new one is durable.
 
-An exchange, so that a crash at any moment leaves a log that has everything:
-1. `prepare`, in a thread: the future log is flushed, then its directory gets the partition's own name;
-2. `exchange`: once it has all records, it takes over the current log's state and place, in memory alone. What is
-   appended from here on goes there; the old log is the *former* one;
-3. when the new one is durable, `drop_former`: the old one's files go.
-
-Invariants
-- From 1 to 3 two directories have the partition's name, and the log that is further is the partition's: before 2 the
-  old one has all that the other has, afterwards the other way round. So it is `choose`n at the next start.
-- What was flushed stays so: up to the exchange it is in the former log, which goes only when the new one was flushed.
-- While there is a future log, nothing is compacted: it might get a value, and not the tombstone that followed.
+Invariants:
+- Between steps 1 and 3, two directories have the partition's name. The longer log contains all records of the other, so
+  `FutureLogs.choose` picks it at the next startup.
+- Flushed records stay durable, because the former log is deleted only after the new one has been flushed.
+- A partition is not compacted while it has a future log, which could otherwise copy a value but miss its tombstone.
 """
 
 from __future__ import annotations
@@ -37,12 +35,12 @@ if TYPE_CHECKING:
 _logger = logging.getLogger("blumfeld.storage.future_logs")
 
 
-# Filling.
+# Copying
 def agree(future: Log, current: Log) -> None:
-    """Cut from `future` what `current` does not have, or not any more (KIP-101). May raise OSError.
+    """Truncate `future` to the records that it shares with `current` (KIP-101). May raise OSError.
 
-    After a crash `current` may begin earlier than it did, as the start is written down now and then: what is missing
-    before the first record can't be added.
+    After a crash, `current` can start at a lower offset than before, because the log start offset is checkpointed only
+    periodically. Records cannot be prepended, so `future` is then emptied and copied again.
     """
     while current.log_start_offset >= future.segments[0].base_offset < future.log_end_offset:
         epoch, end = current.end_offset_for_epoch(min(future.latest_epoch, current.latest_epoch))
@@ -57,8 +55,12 @@ def agree(future: Log, current: Log) -> None:
 
 
 def add(future: Log, current: Log, records: Records) -> None:
-    """Append what was read from `current`, from the future log's end on, or from the current one's start if that is
-    further. Raises `StorageError` where it does not fit, and OSError."""
+    """Append records read from `current` to `future`, skipping ahead if `current` now starts at a later offset.
+
+    Raises:
+        StorageError: The future log rejected the records.
+        OSError: The disk failed.
+    """
     start = current.log_start_offset
     if future.log_end_offset < start:
         future.truncate_and_start_at(RecordBatch(records).base_offset if len(records) else start)
@@ -69,9 +71,14 @@ def add(future: Log, current: Log, records: Records) -> None:
     future.update_high_watermark(current.high_watermark)
 
 
-# The exchange.
+# Swapping
 def prepare(future: Log) -> None:
-    """Step 1, in a thread. Raises `StorageError` where something else has the name already, and OSError."""
+    """Flush a future log and rename its directory to `topic-N` (step 1). Call this in a worker thread.
+
+    Raises:
+        StorageError: The target directory already exists.
+        OSError: The disk failed.
+    """
     future.flush()
     home = future.home
     target = f"{home.path}/{future.topic}-{future.partition}"
@@ -80,7 +87,7 @@ def prepare(future: Log) -> None:
             return
         if home.disk.exists(target):
             raise StorageError(f"{target} is in the way")
-        with home.lock:  # whoever opens a file by its path holds it too
+        with home.lock:  # Files are opened by path under this lock.
             home.disk.rename(future.directory, target)
             _renamed(future, target)
     home.disk.sync_directory(home.path)
@@ -96,27 +103,27 @@ def _renamed(log: Log, directory: str) -> None:
 
 
 def _take_over(future: Log, current: Log) -> None:
-    """The state of `current`, which knows more than can be seen in its records."""
+    """Transfer the in-memory state of `current`, which cannot all be derived from its records, to `future`."""
     assert future.log_end_offset == current.log_end_offset, "a future log takes over when it has everything"
     snapshot_offset = future.producers.snapshot_offset
     future.producers, current.producers = current.producers, future.producers
     future.producers.snapshot_offset = snapshot_offset
     future.epochs, future.epochs_written = LeaderEpochs(current.epochs.entries), -1
     future.epochs_changed()
-    future.names_changed = True  # so that the next flush writes the epochs
+    future.names_changed = True  # Make the next flush write the leader epochs.
     future.log_start_offset = current.log_start_offset
     future.high_watermark = current.high_watermark
     future.update_config(current.config)
 
 
 def _name(log: Log, topic_id: bytes) -> None:
-    """Say whose it is where a crash took that file: a log without a topic id becomes a stray."""
+    """Set the topic ID of a log whose partition.metadata was lost in a crash, so it does not become a stray."""
     if log.topic_id is None:
         log.topic_id, log.names_changed = topic_id, True
 
 
 def _newest_epoch(log: Log) -> int:
-    """Return the last leader epoch of a log. An empty log that an unclean election created has that election's."""
+    """Return a log's last leader epoch. For an empty log, use the epoch file, which an unclean election writes."""
     return log.latest_epoch if log.size else log.found_epoch
 
 
@@ -129,11 +136,11 @@ def _contains(log: Log, other: Log) -> bool:
 
 
 class FutureLogs:
-    """Second logs, by partition.
+    """The logs that exist in addition to a partition's current log: future, former and duplicate logs.
 
     Args:
-        current: the logs that partitions have.
-        throw_away: takes a log's files away; with a reason, it keeps them as a stray log instead.
+        current: The log manager's table of current logs, which this class updates.
+        dispose: Deletes a log or, if a reason is given, keeps it as a stray log.
     """
 
     def __init__(self, current: dict[TopicPartition, Log], throw_away: Callable[[Log, str | None], None]) -> None:
@@ -142,7 +149,7 @@ class FutureLogs:
         self._futures: dict[TopicPartition, Log] = {}
         self._former: dict[TopicPartition, Log] = {}
         self._rivals: dict[TopicPartition, list[Log]] = {}
-        """Found at the start under the name of a partition that another log has, too."""
+        """Additional logs found at startup under the same `topic-N` name as a current log."""
 
     def __iter__(self) -> Iterator[Log]:
         return iter(list(self._futures.values()))
@@ -151,23 +158,23 @@ class FutureLogs:
         return key in self._futures
 
     def get(self, topic: str, partition: int) -> Log | None:
-        """The log that is to take the partition's place."""
+        """Return the future log of a partition, or None."""
         return self._futures.get((topic, partition))
 
     def all(self) -> Iterable[Log]:
-        """Every second log, whatever it is."""
+        """Return all future, former and duplicate logs."""
         if not (self._futures or self._former or self._rivals):
             return ()
         rivals = [log for logs in self._rivals.values() for log in logs]
         return [*self._futures.values(), *self._former.values(), *rivals]
 
     def of(self, key: TopicPartition) -> list[Log]:
-        """Return the second logs of one partition."""
+        """Return the future, former and duplicate logs of one partition."""
         logs = [table[key] for table in (self._futures, self._former) if key in table]
         return [*logs, *self._rivals.get(key, ())]
 
     def detach(self, log: Log) -> None:
-        """Stop tracking a log. If the partition has no current log then, another log with its name becomes that."""
+        """Stop tracking a log. If the partition then has no current log, a duplicate becomes the current one."""
         key = (log.topic, log.partition)
         for table in (self._futures, self._former):
             if table.get(key) is log:
@@ -180,12 +187,12 @@ class FutureLogs:
 
     @staticmethod
     def name(topic: str, partition: int, unique: str) -> str:
-        """The name of a future log's directory."""
+        """Return the directory name of a future log."""
         return f"{topic}-{partition}.{unique}{FUTURE}"
 
-    # At the start.
+    # Startup
     def found(self, log: Log) -> None:
-        """Take in a log whose partition has one already, or that is called a future one."""
+        """Register a log found at startup that is a future log or duplicates a current log."""
         key = (log.topic, log.partition)
         if not log.directory.endswith(FUTURE):
             self._rivals.setdefault(key, []).append(log)
@@ -195,11 +202,11 @@ class FutureLogs:
             self._futures[key] = log
 
     def choose(self, topic: str, partition: int, topic_id: bytes, directory_id: bytes) -> None:
-        """Settle which log is the partition's, where several are called so.
+        """Choose a partition's current log if several log directories contain one. May raise OSError.
 
-        Of this topic it is the one that is furthest. The others go, but for one that was to take its place; a log with
-        records that the chosen one lacks becomes a stray. What was flushed may be flushed in one of those alone, so
-        that is done again before. May raise OSError.
+        The log of this topic with the highest leader epoch and end offset wins. It is flushed first, because its
+        records may be durable only in another copy. A copy with records that the winner lacks becomes a stray. Of the
+        remaining copies, the one in `directory_id` becomes the future log and the others are deleted.
         """
         key = (topic, partition)
         future = self._futures.get(key)
@@ -228,19 +235,19 @@ class FutureLogs:
             else:
                 self._throw_away(log, None)
 
-    # While it runs.
+    # Normal operation
     def add(self, log: Log) -> None:
-        """A future log was made."""
+        """Register a newly created future log."""
         self._futures[log.topic, log.partition] = log
 
     def drop(self, topic: str, partition: int) -> None:
-        """Give a future log up, if there is one."""
+        """Delete the future log of a partition, if there is one."""
         log = self._futures.pop((topic, partition), None)
         if log is not None:
             self._throw_away(log, None)
 
     def exchange(self, topic: str, partition: int) -> Log:
-        """Step 2: the future log, which is the partition's from now on."""
+        """Make the future log the partition's current log and return it (step 2)."""
         key = (topic, partition)
         future, current = self._futures.pop(key), self._current[key]
         _take_over(future, current)
@@ -249,21 +256,21 @@ class FutureLogs:
         return future
 
     def truncate(self, topic: str, partition: int, offset: int) -> None:
-        """Before the partition's log is cut: no other one may be further then."""
+        """Truncate a partition's future and former logs, so that neither is longer than the current log."""
         for others in (self._futures, self._former):
             log = others.get((topic, partition))
             if log is not None and log.home.error is None and log.log_end_offset > offset:
-                with suppress(OSError):  # its directory is offline then
+                with suppress(OSError):  # The error has taken that log directory offline.
                     log.truncate_to(offset)
 
     def drop_former(self, topic: str, partition: int) -> None:
-        """Step 3."""
+        """Delete the log that a swap has replaced (step 3)."""
         log = self._former.pop((topic, partition), None)
         if log is not None:
             self._throw_away(log, None)
 
     def take(self, topic: str, partition: int) -> Log | None:
-        """The future log of a partition that has no other, under the partition's name. Raises as `prepare`."""
+        """Promote the future log of a partition that has no current log. Raises the same errors as `prepare`."""
         future = self._futures.get((topic, partition))
         if future is not None:
             prepare(future)
@@ -272,7 +279,7 @@ class FutureLogs:
         return future
 
     def finish(self) -> None:
-        """Before a clean stop: exchanges that took place leave one log behind. Blocking; may raise OSError."""
+        """Complete the pending swaps before a clean shutdown. This blocks and may raise OSError."""
         for key in list(self._former):
             self._current[key].flush()
             self.drop_former(*key)

@@ -1,10 +1,11 @@
-"""Opening all logs of one directory at the start.
+"""Opens all logs of a log directory at startup, recovering them after an unclean shutdown.
 
-Owns what the names in a log directory mean, and the threads in which an unclean directory is recovered. Logs that are
-short and in memory are opened one after the other: threads would take turns at that, and lose time by it.
+Small logs in the page cache are recovered sequentially, because threads would only compete for the GIL. A thread pool
+takes over once recovery turns out to be slow or to wait for the disk.
 
-Invariant: a directory whose name is no partition's is left alone, but for `-delete` ones, which go. Future logs
-(`future_logs.py`) are opened like others; one that is damaged becomes a stray and is copied again.
+Invariants:
+- A directory that is not named like a partition is ignored, except that `-delete` directories are deleted.
+- A damaged future log becomes a stray log and is copied again.
 """
 
 from __future__ import annotations
@@ -31,27 +32,27 @@ METADATA_TOPIC = "__cluster_metadata"
 _DELETED = "-delete"
 _LONGEST_NAME = 255
 _SHORT_S = 0.005
-"""Logs that take more each, on average, are long, be the machine ever so busy."""
+"""The average recovery time per log above which a thread pool is used."""
 _WAITS = 0.5
-"""As often the device may have to be waited for, on average, where logs are in memory."""
+"""The average number of disk waits per log above which a thread pool is used."""
 _HEAD_START = 20
-"""So many logs more may be waited for and take long."""
+"""The number of extra logs included in both averages, so that a few slow logs at the start are tolerated."""
 _SHARES = 16
-"""Of each thread: logs differ in length, and it is to be said now and then how far the recovery is."""
+"""The number of batches per thread. Several batches even out differences in log size and allow progress reports."""
 _AT_ONCE = 50
-"""Logs that are recovered before that is reported: to be woken for each one takes as long as to open a short one."""
+"""The maximum number of logs in a batch. Batching helps because a wakeup costs as much as opening a small log."""
 
 
 def deleted_name(topic: str, partition: int, unique: str) -> str:
-    """What a partition's directory is renamed to before it goes: `topic-N.<unique>-delete`, at most 255 characters."""
+    """Return the `topic-N.<unique>-delete` name of a deleted log's directory, shortened to 255 characters."""
     suffix = f"-{partition}.{unique}{_DELETED}"
     return topic[: _LONGEST_NAME - len(suffix)] + suffix
 
 
 def load_directory(directory: DataDirectory, config: LogConfig, threads: Threads, count: int) -> list[Log]:
-    """Open every log in `directory`, with up to `count` threads.
+    """Open every log in `directory`, using up to `count` threads.
 
-    A disk error takes it offline, damaged logs are noted in `damaged`.
+    A disk error takes the directory offline. Damaged logs are recorded in `directory.damaged`.
     """
     try:
         names = _partitions(directory)
@@ -81,7 +82,7 @@ def _partitions(directory: DataDirectory) -> list[str]:
 
 
 def _leave_alone_or_delete(directory: DataDirectory, name: str, now_ms: int) -> None:
-    """It is called like no partition."""
+    """Handle an entry that is not named like a partition: delete a `-delete` directory and warn about others."""
     path = f"{directory.path}/{name}"
     if not directory.disk.is_directory(path):
         return
@@ -103,7 +104,7 @@ def _stray(directory: DataDirectory, name: str) -> strays.StrayLog | None:
 
 
 def note_missing_logs(directories: list[DataDirectory], logs: list[Log]) -> None:
-    """Mark as damaged each partition that a checkpoint lists with records, but that has no directory any more."""
+    """Mark as damaged each partition that has records according to a checkpoint but has no directory."""
     present = {(log.topic, log.partition) for log in logs if not log.directory.endswith(FUTURE)}
     present.update(key for directory in directories for key in directory.damaged)
     for directory in directories:
@@ -173,7 +174,7 @@ def _load_here(directory: DataDirectory, names: list[str], config: LogConfig) ->
         try:
             logs.append(_open(directory, name, config))
         except NotADirectoryError:
-            continue  # a file that is called like a partition
+            continue  # A regular file that is named like a partition.
         except CorruptLog as error:
             _logger.error("%s", error)
             directory.damaged[parse_name(name)] = error
@@ -202,7 +203,7 @@ def _recover(directory: DataDirectory, names: list[str], config: LogConfig, thre
 def _recover_shares(
     directory: DataDirectory, names: list[str], config: LogConfig, threads: Threads, count: int
 ) -> Iterator[tuple[int, list[Log]]]:
-    """How many were recovered, and the logs: one by one while they are short and in memory, then in threads."""
+    """Recover the logs, first sequentially and then in threads. Yield each batch's size and its opened logs."""
     clock = directory.clock
     done, began, waits = 0, clock.monotonic(), threads.waits()
     while (
@@ -214,7 +215,7 @@ def _recover_shares(
         done += 1
     names = names[done:]
     if names:
-        count = min(count, directory.open_files.capacity)  # each has one file open, which no other may close
+        count = min(count, directory.open_files.capacity)  # Each thread holds one file that must not be evicted.
         at_once = min(max(len(names) // (count * _SHARES), 1), _AT_ONCE)
         with threads.pool(count, "recovery") as pool:
             shares = [names[first : first + at_once] for first in range(0, len(names), at_once)]

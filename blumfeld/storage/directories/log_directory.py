@@ -1,11 +1,10 @@
-"""One directory of `log.dirs`, as the logs in it see it: shared limits, trash, and whether it still works.
+"""Holds the state that the logs of one log directory share: resource limits, pending deletions and disk errors.
 
-Owns the bounded sets of open data files and loaded indexes, the files that wait to be deleted, and the first disk
-error. Knows no checkpoints and no partitions (`storage/log_manager.py` does); a log on its own gets a private one.
+A log that is opened without a log manager gets a private `LogDirectory`.
 
-Invariants
-- Once `error` is set it stays: the directory is offline until it is opened anew.
-- A file in the trash has been renamed already; it goes when due, or at the next start.
+Invariants:
+- Once `error` is set, the directory stays offline until it is opened again.
+- A file that is scheduled for deletion has already been renamed. It is deleted when due, or at the next startup.
 """
 
 from __future__ import annotations
@@ -40,7 +39,7 @@ def full_disk_advice(path: str) -> str:
 
 
 class LogDirectory:
-    """What the logs of one directory share."""
+    """The resources and failure state shared by the logs of one log directory."""
 
     def __init__(
         self,
@@ -52,7 +51,7 @@ class LogDirectory:
         max_index_bytes: int = 64 << 20,
         jitter: Callable[[int], int] | None = None,
     ) -> None:
-        """`jitter(bound)` draws from 0 … bound−1, for segment.jitter.ms (default: none)."""
+        """Initialize the directory. `jitter(bound)` returns a random integer below `bound`, for segment.jitter.ms."""
         self.path = path
         self.disk = disk
         self.disk_is_memory: bool = getattr(disk, "volatile", False)
@@ -66,31 +65,30 @@ class LogDirectory:
         self.jitter = jitter
         self.error: OSError | None = None
         self.memory: MemoryBound | None = None
-        """What may be kept where the directory is no more than memory."""
+        """The memory limit, if the directory is on an in-memory disk."""
         self.appending = False
-        """Whether the logs' owner is writing right now: a thread that gets the interpreter meanwhile shall let go."""
+        """Whether an append is in progress on the event loop. Background threads then yield the GIL."""
         self.high_watermarks_moved = True
-        """Whether one of the logs may have another high watermark than was written down last."""
+        """Whether any high watermark may have changed since the last checkpoint."""
         self.dirty: dict[Log, int] = {}
-        """Logs with unflushed data that are to be flushed after flush.ms, and since when (ms)."""
+        """The unflushed logs that have flush.ms set, each with the time in milliseconds when it became dirty."""
         self.on_failure: Callable[[LogDirectory], None] | None = None
         self.on_roll: Callable[[Log, int], None] | None = None
-        """Called with a log and the base of its new segment: everything below wants to be flushed soon."""
+        """Called with a log and its new segment's base offset, so that the earlier segments can be flushed."""
         self.before_truncation: Callable[[Log, int], None] | None = None
-        """Called with a log and an offset before data at or above it go: a persisted recovery point or log start
-        offset above it must be lowered first."""
+        """Called with a log and an offset before truncation, so that checkpoints above the offset can be lowered."""
         self.before_making: Callable[[Log], None] | None = None
-        """Called with a new log before it gets its directory: no checkpoint may speak of another one of that name."""
+        """Called with a new log before its directory is created, so that stale checkpoint entries can be removed."""
         self._trash: list[tuple[int, int, str]] = []
         self._trashed = 0
 
     @property
     def offline(self) -> bool:
-        """Whether a disk error has taken the directory out of service."""
+        """Whether a disk error has taken the directory offline."""
         return self.error is not None
 
     def fail(self, error: OSError, doing: str) -> None:
-        """Take the directory offline. Called from any thread; the first error is the one that is kept."""
+        """Take the directory offline, keeping only the first error. This can be called from any thread."""
         with self.lock:
             if self.error is not None:
                 return
@@ -107,12 +105,14 @@ class LogDirectory:
             self.on_failure(self)
 
     def durable_start(self, log: Log) -> int:
-        """Up to where the start of `log` would be found again after a crash: here nobody writes it down."""
+        """Return the log start offset that would survive a crash. This base class has no checkpoint to consult."""
         return log.log_start_offset
 
     def throw_away(self, path: str, due_ms: int) -> None:
-        """Delete the file or directory at `path` once `due_ms` has come; at the next turn where it is memory: readers
-        keep what they have there, and the room is wanted."""
+        """Schedule a file or directory for deletion at `due_ms`.
+
+        An in-memory disk ignores the delay, because readers keep their data anyway and the memory is needed.
+        """
         if self.disk_is_memory:
             due_ms = 0
         with self.lock:
@@ -120,19 +120,19 @@ class LogDirectory:
             heapq.heappush(self._trash, (due_ms, self._trashed, path))
 
     def moved(self, old: str, new: str) -> None:
-        """A log's directory has another name now; called with `lock` held."""
+        """Update the scheduled deletions after a log's directory was renamed. The caller must hold `lock`."""
         inside = f"{old}/"
         self._trash = [
             (due_ms, number, new + path.removeprefix(old) if path.startswith(inside) else path)
             for due_ms, number, path in self._trash
-        ]  # still a heap: numbers decide before paths do
+        ]  # The heap order is unchanged, because unique numbers precede the paths.
 
     def next_due_ms(self) -> int | None:
-        """When the first of what waits to be deleted is due; None if nothing waits."""
+        """Return the time of the next scheduled deletion, or None."""
         return self._trash[0][0] if self._trash else None
 
     def empty_trash(self, now_ms: int) -> int:
-        """Delete what is due; how many went. Waits for the device: call it in a thread."""
+        """Delete the files that are due and return their number. This blocks, so call it in a worker thread."""
         count = 0
         while True:
             with self.lock:

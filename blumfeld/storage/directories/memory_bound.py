@@ -1,11 +1,10 @@
-"""How much a broker without a data directory may keep: `blumfeld.memory.max.bytes`.
+"""Enforces `blumfeld.memory.max.bytes` for a broker that keeps its logs in memory.
 
-Owns the bound and the one line in the log that says what to do when it is reached. An append is refused before
-anything of it is written, so that nothing has to be undone: the log directory stays online, and once topics are
-deleted or records have expired there is room again.
+An append that would exceed the limit is rejected before anything is written. The log directory stays online, and
+appends succeed again once topics are deleted or records expire.
 
-What a broker writes to go on working is let in beyond the bound: committed offsets an eighth more, so that consumers
-can still catch up, and the metadata log without bound (deleting a topic is a metadata record too).
+Coordinators may exceed the limit by one eighth, so that consumers can still commit offsets. The metadata log is not
+limited, because deleting a topic requires a metadata record.
 """
 
 from __future__ import annotations
@@ -17,13 +16,13 @@ from typing import Final
 _logger = logging.getLogger("blumfeld.storage.memory_bound")
 
 _RESERVE: Final = 8
-"""The part of the bound that coordinators may use on top."""
+"""Coordinators may exceed the limit by `max_bytes` divided by this number."""
 _ROOM_AGAIN: Final = 0.9
-"""Below this part of the bound the broker no longer counts as full; the next time is said again."""
+"""The fraction of the limit below which usage must fall before the warning is logged again."""
 
 
 class MemoryBound:
-    """`used_bytes()` may grow to `max_bytes`."""
+    """A limit of `max_bytes` on the memory usage that `used_bytes()` reports."""
 
     def __init__(self, max_bytes: int, used_bytes: Callable[[], int]) -> None:
         self.max_bytes = max_bytes
@@ -31,7 +30,7 @@ class MemoryBound:
         self._told = False
 
     def refuses(self, size: int, *, reserve: bool = False) -> bool:
-        """Whether `size` more bytes are too many. `reserve`: for a coordinator's records."""
+        """Return whether an append of `size` bytes exceeds the limit. `reserve` grants the coordinators' allowance."""
         used = self._used_bytes()
         if used + size <= self.max_bytes:
             if self._told and used < self.max_bytes * _ROOM_AGAIN:
@@ -44,7 +43,7 @@ class MemoryBound:
 
     @property
     def why(self) -> str:
-        """What is said to the log and to producers."""
+        """The error message for the broker log and for producers."""
         return (
             f"this broker keeps everything in memory and has reached blumfeld.memory.max.bytes={self.max_bytes}: "
             "appends are refused until topics are deleted or records expire. Start it with --data DIR to keep data on "

@@ -66,7 +66,7 @@ def list_strays(disk: Disk, log_dir: str) -> list[StrayLog]:
 
 
 def describe(disk: Disk, log_dir: str, name: str) -> StrayLog | None:
-    """Return the stray log called `name`, or None if that entry is something else. Raises OSError."""
+    """Return the stray log called `name`, or None if that entry is not a stray log. Raises OSError."""
     path = f"{log_dir}/{name}"
     topic, _, partition = name.rpartition(".")[0].rpartition("-")
     if not (name.endswith(STRAY) and topic and partition.isdecimal() and disk.is_directory(path)):
@@ -90,7 +90,7 @@ def rename_to_stray(home: LogDirectory, path: str, topic: str, partition: int, r
 
 
 def _unused_name(home: LogDirectory, topic: str, partition: int) -> str:
-    """Build the unique part from the time, so that the strays of a partition sort by age."""
+    """Return an unused stray log name. It is based on the time, so that a partition's strays sort by age."""
     number = home.clock.time_ms() << 64
     while home.disk.exists(f"{home.path}/{stray_name(topic, partition, f'{number:032x}')}"):
         number += 1
@@ -98,7 +98,7 @@ def _unused_name(home: LogDirectory, topic: str, partition: int) -> str:
 
 
 class SavedTail:
-    """A new stray log that receives the records cut off the end of `log`. All methods raise OSError."""
+    """A new stray log that receives the records truncated from the end of `log`. All methods raise OSError."""
 
     def __init__(self, log: Log) -> None:
         home = log.home

@@ -1,7 +1,8 @@
-"""Appends in full: every check, several batches, recompression, transactions, and what undoes a failed write.
+"""Implements the general append path: validation, recompression, transactions and rollback of failed writes.
 
-Owns the order of an append: check everything, roll, write once, and only then change what the log says of itself.
-Works on a `Log`, whose fast path for the common case must never accept what this refuses."""
+An append validates all batches, rolls the segment if needed, writes once, and only then updates the log's state. The
+fast path in `Log.append_as_leader` must never accept a batch that this module rejects.
+"""
 
 from __future__ import annotations
 
@@ -45,7 +46,7 @@ _logger = logging.getLogger("blumfeld.storage.appending")
 
 
 class _Staged:
-    """What an append will change once its bytes are written."""
+    """The state changes that an append will apply once its bytes are written."""
 
     __slots__ = ("completed", "noted", "producers")
 
@@ -64,7 +65,7 @@ def append_as_leader(
     verification: Verification | None,
     transaction_version: int,
 ) -> AppendResult:
-    """`Log.append_as_leader` for whatever is not the common case."""
+    """Implement `Log.append_as_leader` for all cases that its fast path does not handle."""
     if log.home.error is not None:
         return storage_error(log)
     try:
@@ -105,7 +106,7 @@ def append_as_leader(
 
 
 def _find_duplicate(log: Log, batches: list[RecordBatch]) -> AppendResult | None:
-    """The answer where one of the batches was written before: then nothing is appended (KIP-98)."""
+    """Return the original result if one of the batches is a duplicate, and None otherwise (KIP-98)."""
     for batch in batches:
         if batch.producer_id < 0:
             continue
@@ -123,10 +124,14 @@ def _find_duplicate(log: Log, batches: list[RecordBatch]) -> AppendResult | None
 
 
 def _written_before(log: Log, batch: RecordBatch) -> WrittenBatch | None:
-    """The same batch among its producer's last five; after a restart they may have to be recalled from the log.
+    """Return the batch among the producer's last five that `batch` duplicates, or None.
 
-    Raises Refused where it was of a transaction that has ended: librdkafka gives the sequences of records that it did
-    not know to be written to others, after it aborted. Those would be confirmed, and be nowhere.
+    After a restart, those batches may first have to be recovered from the log.
+
+    Raises:
+        AppendRejected: The earlier batch belongs to a finished transaction. After an abort, librdkafka reuses the
+            sequences of unacknowledged records for new records, which would be acknowledged as duplicates but never
+            stored.
     """
     producer = log.producers.by_id.get(batch.producer_id)
     if producer is None or producer.epoch != batch.producer_epoch:
@@ -145,7 +150,7 @@ def _written_before(log: Log, batch: RecordBatch) -> WrittenBatch | None:
 def _prepare(
     log: Log, batches: list[RecordBatch], records: Buffer, leader_epoch: int, now_ms: int
 ) -> tuple[bytearray | memoryview, list[RecordBatch]]:
-    """What goes into the log, as bytes and as batches: recompressed where needed, with offsets, epoch and times."""
+    """Return the bytes and batches to write, recompressed if needed and with offsets, epoch and timestamps set."""
     config = log.config
     codecs = [log_validator.target_codec(config, batch) for batch in batches]
     view = memoryview(records)
@@ -184,7 +189,7 @@ def _stage(
     verification: Verification | None,
     transaction_version: int,
 ) -> _Staged:
-    """Check the batches against their producers' states; `Refused` if one does not fit."""
+    """Validate the batches against copies of their producers' state. Raise `AppendRejected` if one is invalid."""
     staged = _Staged()
     states = log.producers
     for batch in batches:
@@ -216,7 +221,7 @@ def _stage(
 def _check_verified(log: Log, batch: RecordBatch, verification: Verification | None) -> None:
     states, producer_id, epoch = log.producers, batch.producer_id, batch.producer_epoch
     if states.has_ongoing_transaction(producer_id, epoch) or states.is_fenced(producer_id, epoch):
-        return  # an old epoch is refused for what it is
+        return  # A fenced epoch is rejected later, with its own error code.
     expected = states.verifications.get(producer_id)
     if verification is None or verification is not expected:
         raise Refused(
@@ -226,7 +231,7 @@ def _check_verified(log: Log, batch: RecordBatch, verification: Verification | N
 
 
 def _write(log: Log, data: Buffer, batches: list[RecordBatch], staged: _Staged, now_ms: int) -> AppendResult:
-    """Write checked batches in one go and let the log know; `batches` are views of `data`."""
+    """Write validated batches with one call and update the log's state. `batches` are views of `data`."""
     first, last = batches[0].base_offset, batches[-1].last_offset
     segment = log.segments[-1]
     before = segment.size
@@ -251,8 +256,8 @@ def _write(log: Log, data: Buffer, batches: list[RecordBatch], staged: _Staged, 
         if staged.producers:
             _let_producers_know(log, segment, batches, staged)
     except OSError as error:
-        # The batches stay (they may be read already), but the transaction index lacks an abort: out of service, and
-        # opening the log again builds the index from the markers.
+        # The batches stay, because they may already have been read, but the transaction index lacks an abort. Take the
+        # directory offline; recovery rebuilds the index from the markers.
         log.home.fail(error, f"writing the transaction index of {log.topic_partition}")
         return storage_error(log)
     must_flush = last + 1 - log.recovery_point >= log.config.flush_messages
@@ -278,7 +283,7 @@ def _let_producers_know(log: Log, segment: Segment, batches: list[RecordBatch], 
 
 
 def append_as_follower(log: Log, records: Buffer, now_ms: int) -> AppendResult:
-    """`Log.append_as_follower`."""
+    """Implement `Log.append_as_follower`."""
     if log.home.error is not None:
         return storage_error(log)
     try:
@@ -292,7 +297,7 @@ def append_as_follower(log: Log, records: Buffer, now_ms: int) -> AppendResult:
     if size <= log.config.segment_bytes or len(batches) == 1:
         return _write(log, memoryview(records)[:size], batches, staged, now_ms)
     result = AppendResult()
-    for batch in batches:  # more than a segment takes: one by one, so that it rolls in between
+    for batch in batches:  # Too large for one segment: write each batch separately to allow rolling.
         result = _write(log, batch.view, [batch], _stage_fetched(log, [batch]), now_ms)
         if result.error is not ErrorCode.NONE:
             return result
@@ -301,7 +306,7 @@ def append_as_follower(log: Log, records: Buffer, now_ms: int) -> AppendResult:
 
 
 def _split_fetched(log: Log, records: Buffer) -> tuple[list[RecordBatch], int]:
-    """The whole batches that were fetched and their size, checked for CRC and ascending offsets."""
+    """Return the complete fetched batches and their total size, after checking their CRCs and offsets."""
     batches: list[RecordBatch] = []
     position, expected = 0, log.log_end_offset
     while position < len(records):
@@ -322,7 +327,7 @@ def _split_fetched(log: Log, records: Buffer) -> tuple[list[RecordBatch], int]:
 
 
 def _stage_fetched(log: Log, batches: list[RecordBatch]) -> _Staged:
-    """What the leader accepted is not checked again, only noted."""
+    """Stage the producer state changes of fetched batches, without repeating the leader's validation."""
     staged = _Staged()
     for batch in batches:
         staged.noted.append((batch.length, batch.last_offset, max_timestamps.of_batch(batch, log.config)))
@@ -339,10 +344,10 @@ def _stage_fetched(log: Log, batches: list[RecordBatch]) -> _Staged:
 
 
 def roll(log: Log, base_offset: int) -> Segment:
-    """Start a new active segment for batches from `base_offset` on, leaving a producer snapshot there (KIP-98).
+    """Start a new active segment for batches from `base_offset` on, and write a producer snapshot (KIP-98).
 
-    It begins where the last batch ends, also where offsets are missing after it (a compacted leader's; Kafka begins at
-    the next batch): so recovery can tell a segment that has lost its end from one that has not.
+    The new segment begins at the log end offset even if compaction on the leader left a gap before the next batch,
+    whereas Kafka begins it at that batch. This lets recovery detect a segment that has lost its tail.
     """
     previous = log.segments[-1]
     if base_offset - log.log_end_offset <= MAX_RELATIVE_OFFSET:
@@ -352,11 +357,11 @@ def roll(log: Log, base_offset: int) -> Segment:
         return previous
     new_logs.make(log)
     previous.seal()
-    if log.cut:  # what was cut off must not come back below a segment that takes the place of its rest
+    if log.cut:  # A crash must not bring back truncated batches that overlap the new segment.
         with previous.data.pinned() as file:
             file.sync()
         log.cut = False
-    if log.names_changed:  # a flush is overdue: a later segment must not survive a crash that takes an earlier one
+    if log.names_changed:  # A crash must not keep the new segment but lose an earlier one.
         log.home.disk.sync_directory(log.directory)
     segment = Segment(log.home, log.directory, base_offset, log.config)
     segment.create()
@@ -370,7 +375,7 @@ def roll(log: Log, base_offset: int) -> Segment:
 
 
 def undo(log: Log, segment: Segment, size: int, error: OSError) -> AppendResult:
-    """Cut a failed append off again, take the directory offline, and answer KAFKA_STORAGE_ERROR."""
+    """Take the directory offline, truncate the failed write, and return KAFKA_STORAGE_ERROR."""
     log.home.fail(error, f"appending to {log.topic_partition}")
     segment.size = min(segment.size, size)
     try:
@@ -382,7 +387,7 @@ def undo(log: Log, segment: Segment, size: int, error: OSError) -> AppendResult:
 
 
 def no_room(log: Log, bound: MemoryBound) -> AppendResult:
-    """The answer where memory holds no more; the same error as a full disk's."""
+    """Return the result of an append that exceeds the memory limit. It has the same error code as a full disk."""
     return AppendResult(
         ErrorCode.KAFKA_STORAGE_ERROR,
         log_start_offset=log.log_start_offset,
@@ -391,7 +396,7 @@ def no_room(log: Log, bound: MemoryBound) -> AppendResult:
 
 
 def storage_error(log: Log) -> AppendResult:
-    """The answer of a log that is offline."""
+    """Return the result of an append to an offline log."""
     error = log.home.error or OSError(errno.EIO, "the log is offline")
     return AppendResult(
         ErrorCode.KAFKA_STORAGE_ERROR,

@@ -1,16 +1,15 @@
-"""Durability: flushing a log, closing it, and one fsync for all that wait.
+"""Flushes and closes logs, and lets concurrent flush requests share one fsync.
 
-Owns what has to be synced, and in which order, before the recovery point may move: data files, indexes of sealed
-segments, producer snapshots, the leader-epoch file and `partition.metadata`, then the names in the directory, then
-the directory's own name. `flush` may run in any thread; one at a time per log.
+A flush writes the leader epoch file and `partition.metadata` if they have changed, and syncs the data files, the
+indexes of sealed segments, the producer snapshots, the log's directory and finally its parent. It can run in any
+thread, but only one runs per log at a time.
 
-Invariants
-- The recovery point moves only after all of that succeeded, and never back up after a truncation lowered it.
-- `sealed_to` is the base of a segment; the ones before it are durable with their indexes. A segment can be flushed
-  while it is active, so the recovery point may be beyond `sealed_to`; recovery must scan from `sealed_to` on then,
-  which is why a checkpoint gets `Log.checkpoint_point` instead of the recovery point.
-- A waiter of `GroupCommit` is answered after a flush that began after it had asked; one that gives up (`cancel`)
-  changes nothing for the others.
+Invariants:
+- The recovery point advances only after all of these steps have succeeded, and not if the log was truncated meanwhile.
+- All segments before the base offset `sealed_to` are durable together with their indexes. Flushing the active segment
+  can move the recovery point beyond it, but recovery must still scan from `sealed_to`. Checkpoints therefore store
+  `Log.checkpoint_point`.
+- A `GroupCommit` request is completed by a flush that started after the request. Cancelling it does not affect others.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ if TYPE_CHECKING:
 
 
 def flush(log: Log, up_to: int | None = None) -> int:
-    """`Log.flush`."""
+    """Implement `Log.flush`."""
     with log.flush_lock:
         if not log.is_made:
             return log.recovery_point
@@ -54,12 +53,12 @@ def flush(log: Log, up_to: int | None = None) -> int:
 
 
 def _unsynced(log: Log, end: int) -> bool:
-    """Whether a segment that begins below `end` was sealed since it was last synced: its indexes then want to be."""
+    """Return whether a segment below `end` was sealed after its last sync, so that its indexes need syncing."""
     return log.segments[-1].base_offset > log.sealed_to < end
 
 
 def _sync(log: Log, end: int) -> int:
-    """Sync what lies below `end`; returns up to where all segments are sealed and durable with their indexes."""
+    """Sync all data below `end`, and return the new value for `log.sealed_to`."""
     disk = log.home.disk
     segments = list(log.segments)
     sealed_to = log.sealed_to
@@ -84,7 +83,7 @@ def _sync(log: Log, end: int) -> int:
 
 
 def _sync_segment(log: Log, segment: Segment, following: int | None) -> None:
-    """A sealed segment with its indexes and the snapshot at its end; of the active one the data."""
+    """Sync a segment's data and, if it is sealed, also its indexes and the producer snapshot at its end."""
     try:
         if following is None:
             with segment.data.pinned() as file:
@@ -93,7 +92,7 @@ def _sync_segment(log: Log, segment: Segment, following: int | None) -> None:
         segment.sync()
     except FileNotFoundError:
         if segment in log.segments and not log.deleted:
-            raise  # else retention or a truncation took it away meanwhile
+            raise  # Otherwise retention or a truncation has removed the segment.
     if following in log.snapshots.offsets:
         _sync_snapshot(log, following)
 
@@ -103,7 +102,7 @@ def _sync_snapshot(log: Log, offset: int) -> None:
         file = log.home.disk.open(log.snapshots.path(offset))
     except FileNotFoundError:
         if offset in log.snapshots.offsets and not log.deleted:
-            raise  # else what follows it was cut off or merged meanwhile
+            raise  # Otherwise a truncation or compaction has removed the snapshot.
         return
     try:
         file.sync()
@@ -112,12 +111,12 @@ def _sync_snapshot(log: Log, offset: int) -> None:
 
 
 def _write_small_files(log: Log) -> None:
-    """The leader-epoch file and `partition.metadata`, where they are behind; the caller syncs the directory."""
+    """Write the leader epoch file and `partition.metadata` if they are outdated. The caller syncs the directory."""
     changes, entries = log.epochs.changes, log.epochs.entries
     is_topic_id_behind = log.topic_id is not None and not log.topic_id_written
     if log.epochs_written == changes and not is_topic_id_behind:
         return
-    with log.files_lock:  # or they might go to a partition that was made anew by that name
+    with log.files_lock:  # Avoid writing into a new partition directory with the same name.
         if log.deleted:
             return
         if log.epochs_written != changes:
@@ -143,7 +142,7 @@ def _replace_file(log: Log, name: str, data: bytes) -> None:
 
 
 def close(log: Log) -> None:
-    """`Log.close`."""
+    """Implement `Log.close`."""
     if log.home.error is not None or not log.is_made:
         abandon(log)
         return
@@ -155,7 +154,7 @@ def close(log: Log) -> None:
                 log.unsealed = False
             if log.log_end_offset > 0 and log.snapshots.write(log.producers, sync=True):
                 log.names_changed = True
-        if log.log_end_offset > 0:  # a log that never had a record has nothing to lose
+        if log.log_end_offset > 0:  # A log that never had a record needs no flush.
             flush(log)
         log.home.dirty.pop(log, None)
         log.unflushed = False
@@ -167,7 +166,7 @@ def close(log: Log) -> None:
 
 
 def abandon(log: Log) -> None:
-    """`Log.abandon`."""
+    """Implement `Log.abandon`."""
     for segment in log.segments:
         segment.data.close()
         segment.data.make_way = None
@@ -178,7 +177,7 @@ def abandon(log: Log) -> None:
 
 
 class GroupCommit:
-    """Flushes in threads, such that all who wait for one log share an fsync."""
+    """Flushes logs in worker threads, so that concurrent requests for one log share an fsync."""
 
     def __init__(self, executor: Executor) -> None:
         self._executor = executor
@@ -186,7 +185,7 @@ class GroupCommit:
         self._waiting: dict[Log, list[tuple[int, Future[int]]]] = {}
 
     def request(self, log: Log, offset: int) -> Future[int]:
-        """A future of the recovery point, done when it is ≥ `offset`, or of the OSError that prevents it."""
+        """Return a future for the recovery point once the log is flushed up to `offset`. It can fail with OSError."""
         future: Future[int] = Future()
         if log.recovery_point >= offset:
             future.set_result(log.recovery_point)
@@ -209,12 +208,12 @@ class GroupCommit:
             recovery_point = -1
             try:
                 recovery_point = log.flush()
-            except BaseException as failure:  # noqa: BLE001  (whoever waits is told, whatever it is)
+            except BaseException as failure:  # noqa: BLE001  Every error is passed to the waiting futures.
                 error = failure
             for _, future in asked:
                 if error is not None:
                     future.set_exception(error)
-                else:  # what was cut off since it was asked for is as settled as it will ever be
+                else:  # This also covers offsets that were truncated after the request.
                     future.set_result(recovery_point)
             with self._lock:
                 if not self._waiting[log]:

@@ -1,9 +1,9 @@
-"""The history of leader epochs of a log: which epoch began at which offset (KIP-101, KIP-279).
+"""Tracks the start offset of each leader epoch in a log (KIP-101, KIP-279).
 
-Owns the entries and the text of `leader-epoch-checkpoint`. Pure; the log writes the file (before its recovery point
-moves past an entry, and at close), for entries beyond the recovery point are found again in the batches themselves.
+This module also encodes `leader-epoch-checkpoint`, but does no I/O. The log writes that file when it is flushed or
+closed; entries beyond the recovery point are rebuilt from the batches.
 
-Invariants: epochs ascend strictly, start offsets ascend strictly.
+Invariant: both epochs and start offsets are strictly increasing.
 """
 
 from __future__ import annotations
@@ -16,28 +16,28 @@ _VERSION = "0"
 
 
 class MalformedCheckpoint(ValueError):
-    """A checkpoint file that is not one."""
+    """A checkpoint file cannot be parsed."""
 
 
 class LeaderEpochs:
-    """Entries (epoch, start offset), oldest first."""
+    """The (epoch, start offset) entries of a log, oldest first (Kafka's `LeaderEpochFileCache`)."""
 
     __slots__ = ("changes", "entries")
 
     def __init__(self, entries: list[tuple[int, int]] | None = None) -> None:
         self.entries: list[tuple[int, int]] = []
         self.changes = 0
-        """Counts changes, so that a writer knows whether the file is behind."""
+        """A counter of modifications, used to detect that the checkpoint file is outdated."""
         for epoch, start_offset in entries or ():
             self.assign(epoch, start_offset)
 
     @property
     def latest(self) -> int:
-        """The newest epoch, −1 if none."""
+        """The latest leader epoch, or -1 if there is none."""
         return self.entries[-1][0] if self.entries else -1
 
     def assign(self, epoch: int, start_offset: int) -> bool:
-        """Note that `epoch` begins at `start_offset`; conflicting newer entries go. Whether anything changed."""
+        """Record the start offset of an epoch, removing conflicting entries. Return whether the cache changed."""
         entries = self.entries
         if entries and entries[-1][0] == epoch and start_offset >= entries[-1][1]:
             return False
@@ -47,9 +47,10 @@ class LeaderEpochs:
         return True
 
     def end_offset_for(self, epoch: int, log_end_offset: int) -> tuple[int, int]:
-        """(epoch, end offset) of the largest known epoch ≤ `epoch`, as OffsetForLeaderEpoch answers; (−1, −1) unknown.
+        """Return the largest known epoch up to `epoch` and its end offset, as OffsetForLeaderEpoch does.
 
-        Of an epoch older than all known ones: itself, with the start of the oldest.
+        For an epoch older than all entries, return that epoch and the first entry's start offset. For a negative epoch
+        or one newer than all entries, return (-1, -1).
         """
         entries = self.entries
         if epoch < 0 or not entries or epoch > entries[-1][0]:
@@ -61,19 +62,19 @@ class LeaderEpochs:
         return (entries[following - 1][0] if following else epoch), end_offset
 
     def epoch_at(self, offset: int) -> int:
-        """The epoch in which the record at `offset` was written, −1 if unknown."""
+        """Return the leader epoch of the record at `offset`, or -1 if it is unknown."""
         position = bisect_right(self.entries, offset, key=_start_of)
         return self.entries[position - 1][0] if position else -1
 
     def truncate_from_end(self, end_offset: int) -> None:
-        """Drop the epochs that begin at or after `end_offset`."""
+        """Remove the epochs that start at or after `end_offset`."""
         kept = [entry for entry in self.entries if entry[1] < end_offset]
         if len(kept) < len(self.entries):
             self.entries = kept
             self.changes += 1
 
     def truncate_from_start(self, start_offset: int) -> None:
-        """Drop what ends at or before `start_offset`; the epoch there now begins at it."""
+        """Remove the epochs that end at or before `start_offset`, and move the first epoch's start up to it."""
         position = bisect_right(self.entries, start_offset, key=_start_of)
         if position and self.entries[position - 1][1] < start_offset:
             self.entries = [(self.entries[position - 1][0], start_offset), *self.entries[position:]]
@@ -83,20 +84,20 @@ class LeaderEpochs:
             self.changes += 1
 
     def clear(self) -> None:
-        """Forget everything."""
+        """Remove all entries."""
         if self.entries:
             self.entries = []
             self.changes += 1
 
 
 def encode(entries: list[tuple[int, int]]) -> bytes:
-    """The checkpoint file's text."""
+    """Encode the entries as a leader epoch checkpoint file."""
     lines = [_VERSION, str(len(entries)), *(f"{epoch} {start}" for epoch, start in entries), ""]
     return "\n".join(lines).encode("ascii")
 
 
 def decode(data: bytes) -> list[tuple[int, int]]:
-    """The entries of a checkpoint file; an empty one has none. Raises `MalformedCheckpoint`."""
+    """Decode a leader epoch checkpoint file, which may be empty. Raise `MalformedCheckpoint` if it is invalid."""
     lines = data.split(b"\n")
     if not data.strip():
         return []

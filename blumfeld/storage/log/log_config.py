@@ -1,9 +1,7 @@
-"""The settings of one log, parsed: what the hot path reads without looking anything up.
+"""Defines the parsed configuration of one log, which hot paths read as plain attributes.
 
-Owns the list of a topic's options that storage obeys and their defaults; names and meanings are Kafka's topic options
-with `.` and `-` as `_`. Knows nothing of where values come from (`config/` does).
-
-Invariant: immutable; a changed topic gets a new one (`Log.update_config`).
+The fields are named after Kafka's topic configs, with `_` instead of `.`. A `LogConfig` is immutable: a config change
+replaces it through `Log.update_config`.
 """
 
 from __future__ import annotations
@@ -19,7 +17,7 @@ FOREVER = 2**63 - 1
 
 @dataclass(frozen=True, slots=True)
 class LogConfig:
-    """One log's settings. Times in milliseconds, sizes in bytes; −1 is "no limit" where Kafka says so."""
+    """The configuration of one log. As in Kafka, -1 disables a retention limit."""
 
     cleanup_policy: tuple[str, ...] = ("delete",)
     compression_gzip_level: int = -1
@@ -51,27 +49,27 @@ class LogConfig:
 
     @property
     def compact(self) -> bool:
-        """Whether the log is compacted: every record then needs a key."""
+        """Whether the log is compacted, which requires every record to have a key."""
         return "compact" in self.cleanup_policy
 
     @property
     def delete(self) -> bool:
-        """Whether old segments go by time and size."""
+        """Whether old segments are deleted by time and size."""
         return "delete" in self.cleanup_policy
 
     @property
     def roll_ms(self) -> int:
-        """How long a segment takes records: not longer than one of them may wait for compaction (KIP-354)."""
+        """The maximum age of the active segment. For a compacted log, max.compaction.lag.ms also limits it (KIP-354)."""
         lag = self.max_compaction_lag_ms
         return lag if self.compact and 0 < lag < self.segment_ms else self.segment_ms
 
     @property
     def log_append_time(self) -> bool:
-        """Whether the log stamps batches with the time of their arrival."""
+        """Whether the broker sets the timestamp of each batch to its append time."""
         return self.message_timestamp_type == "LogAppendTime"
 
     def compression_level(self, codec: int) -> int | None:
-        """The level at which the broker compresses with this codec; None where it has none."""
+        """Return the configured compression level for a codec, or None if the codec has no levels."""
         return {
             Codec.GZIP: self.compression_gzip_level,
             Codec.LZ4: self.compression_lz4_level,
@@ -80,7 +78,7 @@ class LogConfig:
 
     @classmethod
     def from_topic(cls, values: Mapping[str, Any]) -> LogConfig:
-        """From parsed values by Kafka's topic option names; options that are not storage's are passed over."""
+        """Build a log config from parsed values keyed by topic config name, ignoring unrelated names."""
         given: dict[str, Any] = {}
         for name in _NAMES:
             option = _OPTIONS.get(name, name.replace("_", "."))

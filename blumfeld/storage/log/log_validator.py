@@ -1,12 +1,11 @@
-"""May these batches enter the log? What a leader asks of bytes from outside, before offsets are given.
+"""Validates and recompresses record batches before a leader appends them (Kafka's `LogValidator`).
 
-Owns the rules of Kafka's LogValidator that concern one append by itself, and recompression. Knows nothing of what the
-log contains: sequences are `storage/producer_state/state_manager.py`'s. Works on headers; records are opened for
-compacted topics (keys), for a `compression.type` that is not the batch's own, and to say which record of a refused
-batch was at fault. Kafka also looks inside every compressed batch (counts, timestamps, attributes of the records); we
-trust the header's count and times there, unless its max timestamp is unset (`max_timestamps.py`).
+These checks do not depend on the log's contents; the producer state checks sequences. Most of them use only batch
+headers. Records are decoded only to check keys for compacted topics, to change the compression type, and to identify
+the invalid records of a rejected batch. Unlike Kafka, which inspects every compressed batch, this module trusts the
+header's record count and timestamps unless the max timestamp is unset (`max_timestamps.py`).
 
-Invariant: nothing is changed here; a refusal leaves buffer and log as they were.
+Invariant: validation modifies neither the buffer nor the log.
 """
 
 from __future__ import annotations
@@ -38,7 +37,7 @@ if TYPE_CHECKING:
 
 Origin: TypeAlias = Literal["client", "coordinator", "raft"]
 _MAX_RECORD_ERRORS = 1000
-"""So many records of a refused batch are named in the answer."""
+"""The maximum number of invalid records that a response lists for one batch."""
 _MAX_CODEC = 4
 _ALL_BUT_TRANSACTIONAL = ~TRANSACTIONAL_FLAG
 _MAGIC_AT = 16
@@ -47,7 +46,7 @@ _unpack_header = HEADER.unpack_from
 
 
 class Refused(Exception):
-    """Why an append is refused."""
+    """An append failed validation. The exception carries the error code and any per-record errors."""
 
     def __init__(self, error: ErrorCode, message: str, record_errors: tuple[tuple[int, str], ...] = ()) -> None:
         super().__init__(message)
@@ -57,8 +56,10 @@ class Refused(Exception):
 
 
 def plain_header(view: memoryview, config: LogConfig, now_ms: int) -> HeaderFields | None:
-    """The header of `view` if it is one whole batch of a client that passes every check by its header alone; None for
-    whatever has to be looked at more closely, or refused. For logs that open no records and keep the producer's times.
+    """Return the header of `view` if it is a single client batch whose header and CRC pass all checks.
+
+    Return None if the batch needs full validation. Use this only for logs that need not decode records and that keep
+    the producer's timestamps.
     """
     size = len(view)
     if size < HEADER_SIZE:
@@ -84,7 +85,7 @@ def plain_header(view: memoryview, config: LogConfig, now_ms: int) -> HeaderFiel
 
 
 def split(records: Buffer) -> list[RecordBatch]:
-    """The batches that `records` consist of. Raises `Refused` for anything else."""
+    """Split a buffer into batches. Raise `AppendRejected` unless it consists of one or more complete batches."""
     if not len(records):
         raise Refused(ErrorCode.INVALID_RECORD, "the records hold no batch at all")
     batches = []
@@ -104,7 +105,7 @@ def split(records: Buffer) -> list[RecordBatch]:
 
 
 def check(batches: list[RecordBatch], config: LogConfig, *, origin: Origin, leader_epoch: int, now_ms: int) -> None:
-    """Raise `Refused` with what Kafka answers, in its order of checks."""
+    """Validate the batches in the same order as Kafka, and raise `AppendRejected` for the first error."""
     for batch in batches:
         _check_bytes(batch, config, origin, leader_epoch)
     for batch in batches:
@@ -148,7 +149,7 @@ def _check_client(batch: RecordBatch) -> None:
 
 
 def _check_records(batch: RecordBatch, config: LogConfig, origin: Origin, now_ms: int) -> None:
-    """Keys of compacted topics, times of all."""
+    """Check a batch's timestamps and, for a compacted topic, that every record has a key."""
     if config.log_append_time:
         if batch.attributes & APPEND_TIME_FLAG:
             errors = ((0, "the producer must not set the timestamp type to LogAppendTime"),)
@@ -197,7 +198,7 @@ def _open_and_check(batch: RecordBatch, config: LogConfig, *, keyed: bool, now_m
 def derive_max_timestamp(batch: RecordBatch, config: LogConfig, now_ms: int) -> int:
     """Return the largest timestamp of the records, for a header that lacks it.
 
-    Raises `Refused` if the records cannot be decoded, or if that timestamp is too far in the future.
+    Raises `AppendRejected` if the records cannot be decoded, or if that timestamp is too far in the future.
     """
     try:
         largest = from_records(batch, config)
@@ -209,14 +210,14 @@ def derive_max_timestamp(batch: RecordBatch, config: LogConfig, now_ms: int) -> 
 
 
 def target_codec(config: LogConfig, batch: RecordBatch) -> int:
-    """How the batch is to be compressed in the log."""
+    """Return the compression codec with which a batch must be stored."""
     if config.compression_type == "producer" or batch.attributes & CONTROL_FLAG:
         return batch.codec
     return Codec.NONE if config.compression_type == "uncompressed" else Codec[config.compression_type.upper()]
 
 
 def recompress(batch: RecordBatch, codec: int, config: LogConfig) -> bytes:
-    """The batch with another codec. Raises `Refused` where it cannot be opened or has become too large."""
+    """Recompress a batch with another codec. Raise `AppendRejected` if it is corrupt or becomes too large."""
     from blumfeld.protocol.records import repack
 
     try:

@@ -1,10 +1,9 @@
-"""The max timestamp of a batch whose header does not state it.
+"""Determines the max timestamp of batches whose header does not contain it.
 
-Some producers (sarama up to 1.45.0) leave the header's max timestamp at -1. A leader corrects the header on append
-(`log_validator.py`). Earlier releases stored such batches unchanged, and a leader of such a release still replicates
-them.
-They are never rewritten, because replicas must hold identical bytes. Instead, everything that indexes or searches by
-time takes the timestamp from the records.
+Some producers (sarama up to 1.45.0) leave the header's max timestamp at -1. A leader corrects the header on append.
+Earlier releases stored such batches unchanged, and a leader of such a release still replicates them. They are never
+rewritten, because replicas must hold identical bytes. Instead, time indexes and timestamp lookups use the records'
+timestamps.
 
 Invariant: once a log directory has `MARKER`, its time indexes include the timestamps of such batches.
 """
@@ -37,9 +36,9 @@ if TYPE_CHECKING:
 _logger = logging.getLogger("blumfeld.storage.max_timestamps")
 
 MARKER: Final = ".time-indexes-checked"
-"""An empty file in the root of a log directory. Apache Kafka and earlier releases ignore it."""
+"""The name of an empty marker file in a log directory. Apache Kafka and earlier releases ignore it."""
 MAX_OPENED_RECORDS: Final = 1 << 20
-"""The limit on the records of a batch that the broker decodes. More would delay all other requests for seconds."""
+"""The maximum number of records that the broker decodes from one batch, to avoid stalling other requests."""
 NO_TIMESTAMP: Final = -1
 
 

@@ -1,11 +1,10 @@
-"""New logs: nothing of them is on the disk before something is written.
+"""Creates a new log's directory lazily, when its first record is written.
 
-Owns when a log's directory comes into being: with its first data file, that is with the first record. Thousands of
-partitions are made at once, and many stay empty for long; a directory and files for each would be half of all the work,
-and be looked at again at every start. Metadata know of the partition: a start that finds no log of it makes a new one,
-and so does Apache Kafka's.
+Thousands of partitions can be created at once, and many stay empty. Creating their files would double that work and
+slow every startup. A missing directory is harmless: both Blumfeld and Apache Kafka create the log from the metadata.
 
-Invariant: whoever writes to the directory otherwise calls `make` before; who deletes or syncs it looks at `is_made`.
+Invariant: other code must call `create_on_disk` before writing to the directory, and check `Log.is_on_disk` before
+deleting or syncing it.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ if TYPE_CHECKING:
 
 
 def begin(log: Log) -> None:
-    """Have `log` begin at offset 0, in memory alone."""
+    """Initialize `log` as an empty log at offset 0, without touching the disk."""
     segment = Segment(log.home, log.directory, 0, log.config)
     segment.data.make_way = lambda: _make_directory(log)
     log.segments.append(segment)
@@ -29,15 +28,15 @@ def begin(log: Log) -> None:
 
 
 def make(log: Log) -> None:
-    """Have it on the disk. Raises OSError."""
+    """Create the log's directory and first segment file if they do not exist yet. Raises OSError."""
     if not log.is_made:
         log.active.data.use()
 
 
 def _make_directory(log: Log) -> None:
-    """With the topic's id: a record must not be found under the name of a topic that it is not of."""
+    """Create the log's directory with `partition.metadata`, so that records are never stored without a topic ID."""
     disk = log.home.disk
-    if disk.exists(log.directory):  # it was not there at the start
+    if disk.exists(log.directory):  # It did not exist at startup.
         raise FileExistsError(errno.EEXIST, "somebody else has made it", log.directory)
     if log.home.before_making is not None:
         log.home.before_making(log)

@@ -1,10 +1,10 @@
-"""Reads: slices of whole batches, aborted ranges.
+"""Reads ranges of record batches and aborted transactions from a log.
 
-Owns how an offset becomes a position and a read becomes one slice of a file: an index look-up (or the position where a
-reader stopped last), one read, and a walk over the few headers between an index entry and the cut. Never opens records.
+A read finds its start with an index lookup or a position cached from the previous read, then scans batch headers to
+find its end. Records are never decoded.
 
-Invariant: what is returned are whole batches, byte for byte those of the file, the first of which ends at or after the
-offset asked for, and none of which reaches `upper`.
+Invariant: a read returns complete batches exactly as stored. The first batch ends at or after the requested offset, and
+every batch ends below `upper`.
 """
 
 from __future__ import annotations
@@ -34,9 +34,9 @@ _logger = logging.getLogger("blumfeld.storage.reading")
 _MAX_HINTS = 16
 _SLACK_BYTES = 8192
 IN_FILE_FROM_BYTES = 64 << 10
-"""More than this stays in the file, where the reader allows it; of less, a copy is cheaper than the detour."""
+"""The size above which a read may return a file slice. Copying is cheaper for smaller reads."""
 _INDEX_BYTES_AT_ONCE = 10 << 20
-"""Indexes up to that size are loaded on the event loop, where they are in the page cache."""
+"""The size of the largest index that is loaded on the event loop, provided that it is in the page cache."""
 _base_and_length = Struct(">qi").unpack_from
 _int32 = Struct(">i").unpack_from
 _LAST_OFFSET_DELTA_AT = 23
@@ -46,7 +46,7 @@ _Read = Callable[[int, int], "Buffer | None"]
 def read(
     log: Log, offset: int, max_bytes: int, upper: int | None, at_least_one: bool, in_file: bool = False
 ) -> ReadResult:
-    """`Log.read`."""
+    """Implement `Log.read`."""
     end = log.log_end_offset
     if upper is None or upper > end:
         upper = end
@@ -92,9 +92,10 @@ def read(
 
 
 def _cold(log: Log, request: _Request) -> ReadResult:
-    """The read as work for a thread; nothing is held until it begins.
+    """Return a result whose `blocking_read` performs the read in a worker thread.
 
-    The reader is to ask again where the log was cut, or the segment has left it: its file's name may be another's now.
+    If the log is truncated or the segment is removed in the meantime, the read returns no records and the caller
+    retries, because the file name may then belong to another segment.
     """
     segment = request.segment
     request.copy = segment.offset_index.copy()
@@ -116,7 +117,7 @@ def _cold(log: Log, request: _Request) -> ReadResult:
         if is_overtaken():
             return again
         if result is None:
-            if request.following is not None:  # a gap: the next attempt looks in the next segment
+            if request.following is not None:  # Skip the gap: retry in the next segment.
                 request.hints[request.offset] = (request.following, 0)
             return again
         return result
@@ -135,13 +136,13 @@ def _damaged(request: _Request, error: BadBatch) -> ReadResult:
 
 
 def has_segment_between(log: Log, offset: int, end: int) -> bool:
-    """`Log.has_segment_between`."""
+    """Implement `Log.has_segment_between`."""
     segments = log.segments
     return segments[-1].base_offset > offset and segments[_index_of(segments, end - 1)].base_offset > offset
 
 
 def _index_of(segments: list[Segment], offset: int) -> int:
-    """Which segment holds `offset`; the first one where it is below all."""
+    """Return the index of the segment that contains `offset`, or 0 if the offset is below all segments."""
     return max(bisect_right(segments, offset, key=_base_offset) - 1, 0)
 
 
@@ -150,7 +151,7 @@ def _base_offset(segment: Segment) -> int:
 
 
 class _Request:
-    """One read in one segment, planned: it may be run again, in a thread, where the first attempt would have waited."""
+    """A read from one segment. It can be run again in a worker thread if the first attempt would block."""
 
     __slots__ = (
         "_read",
@@ -181,7 +182,7 @@ class _Request:
         at_least_one: bool,
         in_file: bool,
     ) -> None:
-        """`start`: where the batch with `offset` is, if known, else −1."""
+        """Plan the read. `start` is the file position of the batch that contains `offset`, or -1 if unknown."""
         segments = log.segments
         self.log = log
         self.generation = log.generation
@@ -197,18 +198,18 @@ class _Request:
         self.at_least_one = at_least_one
         self.in_file = in_file
         self.copy: OffsetIndex | None = None
-        """Of the segment's index, for a thread."""
+        """A copy of the segment's offset index, for use in a worker thread."""
         self._read: _Read
 
     def run(self, read: _Read) -> ReadResult | None:
-        """Read through `read`; None where the segment has nothing at or after the offset."""
+        """Perform the read using `read`. Return None if the segment has no batch at or after the offset."""
         if max(self.start, 0) >= self.file_end:
             return None
         self._read = read
         start, first, data = self._find()
         if first < 0:
             return None
-        # `data` holds some of the file, from `start` on, and the batch asked for is at `first` in it.
+        # `data` was read from file position `start`, and the requested batch is at index `first` in it.
         if len(data) - first < HEADER_SIZE:
             raise BadBatch(start + first, f"{len(data) - first} bytes are too few for a batch")
         base, length = _base_and_length(data, first)
@@ -224,7 +225,7 @@ class _Request:
         return self._result(start, data, position, end, next_offset)
 
     def _result(self, start: int, data: Buffer, position: int, end: int, next_offset: int) -> ReadResult:
-        """The bytes from `position` to `end` of the file, of which `data` holds some from `start` on."""
+        """Return the result for the file range from `position` to `end`, reusing `data` (read from `start`)."""
         hints = self.hints
         if len(hints) >= _MAX_HINTS:
             hints.clear()
@@ -244,11 +245,11 @@ class _Request:
         return ReadResult(data, next_offset)
 
     def _at_once(self, size: int, headers: int) -> int:
-        """How much of `size` bytes to read: only as many as headers need, where the records will stay in the file."""
+        """Return the number of bytes to read: only `headers` if the result will be a file slice, else `size`."""
         return min(size, headers) if self.in_file and size > IN_FILE_FROM_BYTES else size
 
     def _find(self) -> tuple[int, int, Buffer]:
-        """(position of the data read, where in it the batch with the offset is or −1, the data)."""
+        """Locate the requested batch. Return the file position read, the batch's index in the data or -1, and the data."""
         offset, file_end, read = self.offset, self.file_end, self._read
         wanted = min(self.max_bytes, file_end)
         start = self.start
@@ -277,19 +278,19 @@ class _Request:
             at += length + PREFIX_SIZE
 
     def _start(self) -> tuple[int, int]:
-        """`OffsetIndex.position_for` of the offset."""
+        """Look up the range of file positions in which the requested batch starts."""
         if self.file_end <= _SLACK_BYTES:
-            return 0, -1  # as much is read at once, and the index may have to be loaded
+            return 0, -1  # Reading a small file is cheaper than loading its index.
         if self.copy is None:
             return self.segment.start_position(self.offset, _INDEX_BYTES_AT_ONCE)
         try:
             return self.copy.position_for(self.offset)
-        except CorruptIndex as error:  # built again by the log's owner when it next needs it
+        except CorruptIndex as error:  # The event loop rebuilds the index on its next use.
             _logger.warning("%s: all of it is walked over: %s", self.segment.data.path, error)
             return 0, -1
 
     def _cut(self, start: int, data: Buffer, position: int) -> tuple[int, int]:
-        """(end of the whole batches within the limits, the offset after them); the one at `position` is within."""
+        """Return the end position and next offset of the batches within the limits. The first batch must fit."""
         limit = min(self.file_end, position + self.max_bytes)
         all_of_file = limit == self.file_end
         if all_of_file and self.end_offset <= self.upper:
@@ -297,7 +298,7 @@ class _Request:
         upper, copy = self.upper, self.copy
         index, at_once = (copy, None) if copy is not None else (self.segment.offset_index, _INDEX_BYTES_AT_ONCE)
         at, next_offset = position, -1
-        try:  # batches start where both entries say, and the last one wanted does not start before the lower of them
+        try:  # Start scanning at the lower of the index entries for the size limit and the offset limit.
             starts = [] if all_of_file else [index.boundary_before(limit - 1, at_once)]
             if self.end_offset > upper:
                 starts.append(index.position_for(upper, at_once)[0])
@@ -314,7 +315,7 @@ class _Request:
             last = base + _int32(data, place + _LAST_OFFSET_DELTA_AT)[0]
             following = at + length + PREFIX_SIZE
             if last >= upper or following > limit or length <= 0:
-                if next_offset < 0:  # it began at the cut: what follows there begins at the offset to go on with
+                if next_offset < 0:  # The scan began at the first excluded batch.
                     next_offset = base
                 break
             at, next_offset = following, last + 1
@@ -329,7 +330,7 @@ def _bytes(read: _Read, position: int, size: int) -> Buffer:
 
 
 def aborted_transactions(log: Log, start: int, end: int) -> list[AbortedTransaction]:
-    """`Log.aborted_transactions`."""
+    """Implement `Log.aborted_transactions`."""
     found: list[AbortedTransaction] = []
     for index in _transaction_indexes(log, start):
         if index.collect(start, end, found):
@@ -338,7 +339,7 @@ def aborted_transactions(log: Log, start: int, end: int) -> list[AbortedTransact
 
 
 def ask_for_aborted(log: Log, start: int, result: ReadResult) -> Callable[[], ReadResult] | None:
-    """`Log.ask_for_aborted`."""
+    """Implement `Log.preload_aborted`."""
     read = result.cold
     if read is None and (not len(result.records) or not _has_cold_index(log, start, result.next_offset)):
         return None
@@ -346,7 +347,7 @@ def ask_for_aborted(log: Log, start: int, result: ReadResult) -> Callable[[], Re
     def in_thread() -> ReadResult:
         found = result if read is None else read()
         if len(found.records):
-            with suppress(OSError):  # the log's owner comes across it, too, and knows what that means
+            with suppress(OSError):  # The event loop will hit the same error and handle it.
                 for index in _transaction_indexes(log, start):
                     index.warm()
                     if index.reaches(found.next_offset):
@@ -366,6 +367,6 @@ def _has_cold_index(log: Log, start: int, end: int) -> bool:
 
 
 def _transaction_indexes(log: Log, start: int) -> list[TransactionIndex]:
-    """Those that may know of transactions behind `start`, in their order."""
+    """Return the transaction indexes of the segments from offset `start` on, in order."""
     segments = log.segments
     return [segment.txn_index for segment in segments[_index_of(segments, start) :] if segment.txn_index.exists]

@@ -1,21 +1,21 @@
-"""Opening a log: what a clean stop left is trusted, everything else is checked.
+"""Opens a log from its directory, and recovers it after an unclean shutdown.
 
-Owns the order in which a directory becomes a `Log`:
-1. finish or roll back what was interrupted: `.deleted` and `.cleaned` files go, `.swap` files take their place;
-2. list the segments; after an unclean stop, scan those from the recovery point on, batch by batch: CRC, offsets,
-   indexes, transaction index, leader epochs, producers, all in one pass; cut at the first bad batch and drop the
-   segments after it;
-3. leader epochs and producers' state, replayed from the newest snapshot where it is behind.
+Opening has three steps:
+1. Finish or roll back interrupted operations: delete `.deleted` and `.cleaned` files, and move `.swap` files into
+   place.
+2. Load the segments. After an unclean shutdown, scan the batches from the recovery point on, checking CRCs and offsets
+   and rebuilding the indexes, leader epochs and producer state in one pass. Truncate the log at the first bad batch.
+3. Load the leader epochs, and replay the producer state from the newest snapshot.
 
-A segment that begins elsewhere than the scanned one before it ends is bad too: a power cut has taken the end of the
-earlier segment and left the later one. (Gaps of ours lie within segments, never between them.)
+A gap between two scanned segments also counts as damage: a power failure has lost the tail of the earlier segment.
+Blumfeld itself leaves offset gaps only inside segments.
 
-A bad batch below the recovery point is damage to data that had been flushed, not a torn write: Kafka cuts there too,
-and loses what follows; we refuse (`CorruptLog`), so that the partition goes offline and its other replicas, or a
-human, decide. Above the recovery point the log is cut, but intact batches behind the bad one are saved as a stray log:
-after a kill, they were acknowledged and the operating system has written them.
+A bad batch below the recovery point is damage to flushed data, not a torn write. Kafka truncates there and loses the
+rest; this module raises `CorruptLog`, so that the replica stays offline until another replica or an operator restores
+it. Above the recovery point the log is truncated, but intact batches after the bad one are saved as a stray log,
+because they may have been acknowledged.
 
-Invariant: opening twice gives the same log.
+Invariant: opening a log twice gives the same result.
 """
 
 from __future__ import annotations
@@ -69,7 +69,7 @@ REPORT_SECONDS = 5.0
 
 
 def open_log(log: Log, *, clean: bool, recovery_point: int, log_start_offset: int, high_watermark: int) -> None:
-    """Fill `log` from its directory, which is made if missing. Raises `CorruptLog` and OSError."""
+    """Load `log` from its directory, creating the directory if needed. Raises `CorruptLog` and OSError."""
     try:
         _open(log, clean, recovery_point, log_start_offset, high_watermark)
     except BaseException:
@@ -113,23 +113,26 @@ def _open(log: Log, clean: bool, recovery_point: int, log_start_offset: int, hig
     elif log.segments:
         _trust(log, expected_end)
     _start_and_end(log, clean, log_start_offset)
-    if stored_epochs is None and first and log.segments[0].size:  # else all of it has just been scanned
+    if stored_epochs is None and first and log.segments[0].size:  # Otherwise the scan has rebuilt them.
         _rebuild_epochs(log)
     log.epochs.truncate_from_end(log.log_end_offset)
     log.epochs.truncate_from_start(log.log_start_offset)
     log.epochs_written = log.epochs.changes if stored_epochs == log.epochs.entries else -1
     log.epochs_changed()
     _load_producers(log)
-    log.active.txn_index.warm()  # the next abort goes into it
+    log.active.txn_index.warm()  # Avoid a blocking read at the next abort.
     log.update_high_watermark(high_watermark)
     for segment in log.segments[:-1]:
         segment.release()
     log.active.let_go()
 
 
-# 1. What was interrupted.
+# 1. Interrupted operations
 def _finish_interrupted(log: Log, names: list[str]) -> list[str]:
-    """Delete, or complete, what a crash left half done (see `removal.py` for the protocol); the names there are now."""
+    """Finish or undo the deletions and swaps that a crash interrupted, and return the remaining file names.
+
+    `removal.py` describes the protocol.
+    """
     left_over = [name for name in names if name.endswith(_LEFT_OVER) and not name.endswith(_RAFT_SNAPSHOT_DELETED)]
     if not left_over:
         return names
@@ -154,7 +157,7 @@ def _finish_interrupted(log: Log, names: list[str]) -> list[str]:
 
 
 def _replaced_by(log: Log, swaps: list[str], names: list[str]) -> list[str]:
-    """The segment files whose base lies in what the swapped-in segments cover."""
+    """Return the names of the segment files whose base offset lies in the range that the `.swap` files cover."""
     lowest, end = _NEVER_BEGUN, -1
     for name in swaps:
         if name.endswith(LOG_SUFFIX + SWAP):
@@ -180,7 +183,7 @@ def _offsets_of(names: list[str], suffix: str) -> list[int]:
     return [int(name[:20]) for name in names if name.endswith(suffix) and len(name) == 20 + len(suffix)]
 
 
-# 2. Segments.
+# 2. Segments
 def _load_topic_id(log: Log, names: list[str]) -> None:
     path = f"{log.directory}/{PARTITION_METADATA}"
     stored = None
@@ -198,7 +201,7 @@ def _load_topic_id(log: Log, names: list[str]) -> None:
 
 
 def _load_segments(log: Log, names: list[str]) -> list[Segment]:
-    """The segments that there are; returns those that lack their offset index."""
+    """Load the log's segments, and return those that have no offset index."""
     disk = log.home.disk
     present = set(names)
     bases = _offsets_of(names, LOG_SUFFIX)
@@ -226,7 +229,7 @@ def _load_segments(log: Log, names: list[str]) -> list[Segment]:
 
 
 def _drop_below(log: Log, start_offset: int) -> None:
-    """Remove the segments wholly below the log's start: if a crash brought them back, nobody has flushed them."""
+    """Delete the segments below the log start offset. A crash can restore them, possibly with unflushed data."""
     while len(log.segments) > 1 and log.segments[1].base_offset <= start_offset:
         for path in log.segments.pop(0).paths():
             if log.home.disk.exists(path):
@@ -235,7 +238,7 @@ def _drop_below(log: Log, start_offset: int) -> None:
 
 
 def _trust(log: Log, expected_end: int) -> None:
-    """After a clean stop only the active segment is looked at: where it ends, which its index says almost exactly."""
+    """Find the log end offset after a clean shutdown, reading only the tail of the active segment."""
     try:
         log.log_end_offset = log.segments[-1].next_offset()
     except BadBatch as error:
@@ -251,7 +254,7 @@ def _trust(log: Log, expected_end: int) -> None:
 
 
 def _first_to_scan(log: Log, recovery_point: int) -> int:
-    """The segment that holds the recovery point; all after it are scanned too."""
+    """Return the index of the segment that contains the recovery point, where the recovery scan starts."""
     last = len(log.segments) - 1
     while last > 0 and log.segments[last].base_offset > recovery_point:
         last -= 1
@@ -259,11 +262,11 @@ def _first_to_scan(log: Log, recovery_point: int) -> int:
 
 
 def _recover(log: Log, first: int, recovery_point: int, log_start_offset: int, high_watermark: int) -> None:
-    """Scan the segments from number `first` on; the log ends at the first bad batch."""
-    flushed = recovery_point if recovery_point > log_start_offset else 0  # and not deleted by now
+    """Scan the segments from index `first` on, and truncate the log at the first bad batch."""
+    flushed = recovery_point if recovery_point > log_start_offset else 0  # Ignore deleted records.
     end_offset = log.segments[first].base_offset
     stored_starts = dict(log.epochs.entries)
-    log.epochs.truncate_from_end(end_offset)  # found again in the batches; what the file says of them may be outdated
+    log.epochs.truncate_from_end(end_offset)  # The file may be outdated; the scan finds these epochs again.
     _prepare_producers(log, first, log_start_offset)
     progress = _Progress(log, first)
     damage: BadBatch | None
@@ -276,7 +279,7 @@ def _recover(log: Log, first: int, recovery_point: int, log_start_offset: int, h
                 _cut_at_damage(log, index, damage, end_offset, flushed, high_watermark)
                 break
             if recovery_point <= end_offset < segment.base_offset <= end_offset + MAX_RELATIVE_OFFSET:
-                previous = log.segments[index - 1]  # it has lost its end: segments are made without gaps between them
+                previous = log.segments[index - 1]  # Its tail is lost, since segments have no gaps between them.
                 damage = BadBatch(
                     previous.size, f"it ends at {end_offset}, the next one begins at {segment.base_offset}"
                 )
@@ -297,13 +300,13 @@ def _recover(log: Log, first: int, recovery_point: int, log_start_offset: int, h
             intact_offset=log.active.base_offset,
         )
     log.log_end_offset = end_offset
-    log.unsealed = True  # index files were written anew, and not synced
-    log.names_changed = log.parent_changed = True  # the process may have ended before it synced them
-    log.cut = True  # nor what it may have cut off
+    log.unsealed = True  # The index files were rewritten but not synced.
+    log.names_changed = log.parent_changed = True  # The previous process may not have synced the directories.
+    log.cut = True  # The previous process may not have synced a truncation.
 
 
 class _Progress:
-    """Says now and then how far the recovery of one long log has come."""
+    """Periodically logs the recovery progress of a large log."""
 
     def __init__(self, log: Log, first: int) -> None:
         self._log = log
@@ -311,7 +314,7 @@ class _Progress:
         self._told = log.home.clock.monotonic()
 
     def reached(self, index: int, offset: int) -> None:
-        """Segment number `index` is next; everything below `offset` has been read."""
+        """Log the progress if it is due. The segments before `index` have been recovered, up to `offset`."""
         now = self._log.home.clock.monotonic()
         if now - self._told >= REPORT_SECONDS:
             self._told = now
@@ -326,7 +329,7 @@ class _Progress:
 
 
 def _prepare_producers(log: Log, first: int, log_start_offset: int) -> None:
-    """The producers' state at the base of the first segment to scan; later snapshots are not to be trusted."""
+    """Restore the producer state at the start of the first segment to scan, and delete all later snapshots."""
     base = log.segments[first].base_offset
     log.snapshots.remove_above(base)
     log.snapshots.load(log.producers, base, log_start_offset)
@@ -337,10 +340,10 @@ def _prepare_producers(log: Log, first: int, log_start_offset: int) -> None:
 def _recover_segment(
     log: Log, segment: Segment, expected: int, stored_starts: dict[int, int]
 ) -> tuple[BadBatch | None, int]:
-    """Check and note every batch: (the first bad one if any, the offset after the last good one).
+    """Validate and index a segment's batches. Return the first error, if any, and the end offset of the good ones.
 
-    `stored_starts`: where epochs began by the file. It is right where compaction has removed an epoch's first batches,
-    or all of them.
+    `stored_starts` has the epoch start offsets from the leader epoch file. They are used for epochs whose first batches
+    were removed by compaction.
     """
     segment.start_over()
     base_offset = segment.base_offset
@@ -431,7 +434,7 @@ def _cut_at_damage(log: Log, index: int, damage: BadBatch, end_offset: int, flus
         for path in gone.paths():
             if log.home.disk.exists(path):
                 log.home.disk.remove(path)
-        log.home.disk.sync_directory(log.directory)  # in this order, so that a crash leaves no hole
+        log.home.disk.sync_directory(log.directory)  # Delete from the end, so that a crash leaves no hole.
     del log.segments[kept:]
     if kept > index:
         segment.data.use().truncate(damage.position)
@@ -442,7 +445,7 @@ def _cut_at_damage(log: Log, index: int, damage: BadBatch, end_offset: int, flus
 
 
 def _save_tail(log: Log, index: int, position: int, end_offset: int, *, is_committed: bool) -> SavedTail | None:
-    """Save everything from `position` of segment number `index` on, unless it is only an incomplete last write."""
+    """Save the data from `position` in segment `index` on as a stray log, unless it is only a torn last write."""
     if not log.home.keeps_strays:
         return None
     segment, later = log.segments[index], [each for each in log.segments[index + 1 :] if each.size]
@@ -462,13 +465,13 @@ def _save_tail(log: Log, index: int, position: int, end_offset: int, *, is_commi
 
 
 def _has_only_zeros(segment: Segment, start: int) -> bool:
-    """Return whether the file is all zeros from `start` on, as after a power cut that kept its size but no data."""
+    """Return whether the file has only zeros from `start` on, as can happen after a power failure."""
     chunks = (bytes(segment.data.use().read_at(at, CHUNK_BYTES)) for at in range(start, segment.size, CHUNK_BYTES))
     return all(chunk.count(0) == len(chunk) for chunk in chunks)
 
 
 def _start_and_end(log: Log, clean: bool, log_start_offset: int) -> None:
-    """Settle start, end and recovery point; a log without segments, or wholly below its start, begins anew there."""
+    """Set the log's start offset, end offset and recovery point, creating an empty segment if there is none."""
     disk = log.home.disk
     if log.segments and log.log_end_offset < log_start_offset:
         _logger.warning(
@@ -493,16 +496,16 @@ def _start_and_end(log: Log, clean: bool, log_start_offset: int) -> None:
         log.names_changed = True
     log.log_start_offset = max(log_start_offset, log.segments[0].base_offset)
     if log.recovery_point > log.log_end_offset and log.home.before_truncation is not None:
-        log.home.before_truncation(log, log.log_end_offset)  # begun anew: no checkpoint may claim what was there
+        log.home.before_truncation(log, log.log_end_offset)  # The log was reset, so lower its checkpoints.
     log.recovery_point = log.log_end_offset if clean else min(log.recovery_point, log.log_end_offset)
     log.sealed_to = log.active.base_offset if clean else min(log.sealed_to, log.active.base_offset)
     if log.recovery_point < log.log_end_offset:
         log.mark_unflushed(log.home.clock.time_ms())
 
 
-# 3. Epochs and producers.
+# 3. Leader epochs and producer state
 def _load_epochs(log: Log, names: list[str]) -> list[tuple[int, int]] | None:
-    """The stored entries, None where there are none to be trusted."""
+    """Load the leader epoch file and return its entries, or None if it is missing or malformed."""
     if epoch_file.FILE_NAME not in names:
         return None
     path = f"{log.directory}/{epoch_file.FILE_NAME}"
@@ -516,7 +519,7 @@ def _load_epochs(log: Log, names: list[str]) -> list[tuple[int, int]] | None:
 
 
 def _rebuild_epochs(log: Log) -> None:
-    """From all batches' headers: only where the file is missing or malformed."""
+    """Rebuild the leader epoch cache from all batch headers."""
     rebuilt = LeaderEpochs()
     for segment in log.segments:
         try:
@@ -530,7 +533,7 @@ def _rebuild_epochs(log: Log) -> None:
 
 
 def _load_producers(log: Log) -> None:
-    """The state at the log's end; after a recovery it is there already."""
+    """Load the producer state at the log end offset, unless recovery has already built it."""
     if log.producers.end_offset != log.log_end_offset or log.producers.end_offset == 0:
         log.snapshots.remove_above(log.log_end_offset)
         log.snapshots.load(log.producers, log.log_end_offset, log.log_start_offset)
@@ -541,7 +544,7 @@ def _load_producers(log: Log) -> None:
 
 
 def _replay_to(log: Log, end: int) -> None:
-    """Bring the producers' state from its offset up to `end`, from batch headers and markers."""
+    """Advance the producer state to offset `end` by replaying batch headers and transaction markers."""
     states = log.producers
     position = 0
     for index, segment in enumerate(log.segments):
@@ -563,7 +566,7 @@ def _replay_to(log: Log, end: int) -> None:
 
 
 def rebuild_producers(log: Log, end: int) -> None:
-    """After a truncation: the state below `end`, from the newest snapshot that is still good."""
+    """Rebuild the producer state at offset `end` after a truncation, starting from the newest valid snapshot."""
     log.snapshots.remove_above(end)
     log.snapshots.load(log.producers, end, log.log_start_offset)
     _replay_to(log, end)

@@ -1,16 +1,16 @@
-"""Removal from the start of a log, and replacing segments by compacted ones.
+"""Deletes segments from the start of a log, and replaces segments with their compacted versions.
 
-Owns the two protocols by which segments leave a log for good.
-Deletion: the log's start moves first, then files are renamed to `.deleted`, oldest first, and go after
-file.delete.delay.ms. Replacement, so that a crash at any moment leaves either the old or the new segments:
-1. `prepare_replacement` (in a thread): the new files, written and sealed as `.cleaned`, are synced; nobody depends on
-   them yet, and the owner may still decide against them;
-2. `adopt_replacement` (the log's owner): readers see the new segments; no file is touched;
-3. `finish_replacement` (in a thread): the new files are renamed to `.swap`, highest base first, the directory synced
-   after each; from here on recovery finishes the work instead of undoing it. The old files become `.deleted`, the
-   directory is synced, then the new ones lose their suffix, the directory is synced again.
+A deletion first advances the log start offset, then renames the files to `.deleted`, oldest first. They are removed
+after file.delete.delay.ms.
 
-Invariant: retention decides nothing here; who calls says which segments, and never one at or above the high watermark.
+A replacement has three steps, so that a crash at any point leaves either the old or the new segments:
+1. `prepare_replacement` (in a thread) syncs the new `.cleaned` files. They can still be discarded.
+2. `adopt_replacement` (on the event loop) makes the new segments visible to readers, without touching files.
+3. `finish_replacement` (in a thread) renames the new files to `.swap`, highest base offset first; from then on,
+   recovery completes the replacement instead of undoing it. It then renames the old files to `.deleted` and removes the
+   `.swap` suffix. The directory is synced after each of these stages.
+
+Invariant: a segment with offsets at or above the high watermark is never deleted.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _logger = logging.getLogger("blumfeld.storage.removal")
 
 
 def advance_log_start_offset(log: Log, offset: int) -> ErrorCode:
-    """`Log.advance_log_start_offset`."""
+    """Implement `Log.advance_log_start_offset`."""
     if log.home.error is not None:
         return ErrorCode.KAFKA_STORAGE_ERROR
     if offset > log.high_watermark:
@@ -45,7 +45,7 @@ def advance_log_start_offset(log: Log, offset: int) -> ErrorCode:
 
 
 def delete_old_segments(log: Log, deletable: Callable[[Segment, Segment | None], bool], reason: str) -> int:
-    """`Log.delete_old_segments`."""
+    """Implement `Log.delete_old_segments`."""
     count = 0
     segments = log.segments
     while count < len(segments):
@@ -82,14 +82,14 @@ def delete_old_segments(log: Log, deletable: Callable[[Segment, Segment | None],
 
 
 def prepare_replacement(log: Log, new: list[Segment]) -> None:
-    """Step 1, in a thread. Raises OSError; the `.cleaned` files that remain go at the next start."""
+    """Sync the cleaned segments (step 1, in a thread). After an OSError, the next startup deletes them."""
     for segment in new:
         segment.sync()
     log.home.disk.sync_directory(log.directory)
 
 
 def adopt_replacement(log: Log, new: list[Segment], old: list[Segment]) -> None:
-    """Step 2, by the log's owner: `old`, which lie side by side and below the active segment, become `new`."""
+    """Replace the consecutive inactive segments `old` with `new` in memory (step 2, on the event loop)."""
     first = log.segments.index(old[0])
     assert log.segments[first : first + len(old)] == old, "the replaced segments lie side by side"
     assert old[-1] is not log.segments[-1], "the active segment is never replaced"
@@ -98,7 +98,7 @@ def adopt_replacement(log: Log, new: list[Segment], old: list[Segment]) -> None:
 
 
 def finish_replacement(log: Log, new: list[Segment], old: list[Segment]) -> None:
-    """Step 3, in a thread; a segment that was dropped from the log meanwhile is left alone."""
+    """Swap the files on disk (step 3, in a thread), skipping new segments that have since left the log."""
     disk = log.home.disk
     due_ms = log.home.clock.time_ms() + log.config.file_delete_delay_ms
     try:
@@ -126,7 +126,7 @@ def finish_replacement(log: Log, new: list[Segment], old: list[Segment]) -> None
         log.home.fail(error, f"replacing segments of {log.topic_partition}")
         raise
     finally:
-        for segment in old:  # nobody else knows them any more
+        for segment in old:  # They have left the log, so no other code will close them.
             _let_go(segment)
 
 

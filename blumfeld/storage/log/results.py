@@ -1,8 +1,6 @@
-"""What a log answers: plain slotted values, refusals included.
+"""Defines the results of appends, reads and timestamp lookups.
 
-Owns no behaviour. A refusal is an `ErrorCode` in the result (never an exception): the caller puts it in its response.
-
-Invariant: where `error` is not NONE, nothing of the request has become visible in the log.
+Failures are reported as an `ErrorCode` in the result, not as exceptions. A rejected append leaves the log unchanged.
 """
 
 from __future__ import annotations
@@ -17,12 +15,15 @@ _NONE = ErrorCode.NONE
 
 
 class AppendResult:
-    """The answer to an append.
+    """The result of an append.
 
-    `base_offset`, `last_offset`: of what was appended, or of the earlier batch where `duplicate`. `log_append_time`: ms
-    where the topic's timestamps are LogAppendTime, the batch's largest timestamp where `duplicate`, else −1.
-    `record_errors`: (index of the record in its batch, text) of refused records. `must_flush`: flush policy asks that
-    the caller waits until the log is flushed up to `last_offset + 1` before it acknowledges (see `flushing.py`).
+    Attributes:
+        base_offset: The first offset of the appended records, or of the original batch if `duplicate` is true.
+        last_offset: The last offset of the same records.
+        log_append_time: The append time if the topic uses LogAppendTime, the original batch's max timestamp for a
+            duplicate, and -1 otherwise.
+        record_errors: The batch index and error message of each invalid record.
+        must_flush: Whether the flush policy requires flushing up to `last_offset + 1` before acknowledging.
     """
 
     __slots__ = (
@@ -65,12 +66,14 @@ class AppendResult:
 
 
 class ReadResult:
-    """The answer to a read.
+    """The result of a read.
 
-    `records`: whole batches as they are in the file; the first one holds the offset asked for, or is the first after
-    it. `next_offset`: where the following read goes on (the offset asked for when nothing was there). `cold`: None,
-    or the work that would have waited for the device: call it in a thread, it returns the `ReadResult` (with `cold`
-    None)."""
+    Attributes:
+        records: Complete batches as stored, starting with the one that contains or follows the requested offset.
+        next_offset: The offset at which the next read continues.
+        blocking_read: Set if the read would have blocked on the disk. Call it in a worker thread to get the real
+            result.
+    """
 
     __slots__ = ("cold", "error", "next_offset", "records")
 
@@ -94,7 +97,7 @@ class ReadResult:
 
 
 class AbortedTransaction:
-    """A producer's aborted range, as Fetch reports it (first offset) and the transaction index keeps it."""
+    """The offset range of an aborted transaction, as stored in the transaction index."""
 
     __slots__ = ("first_offset", "last_offset", "last_stable_offset", "producer_id")
 
@@ -107,7 +110,7 @@ class AbortedTransaction:
     def __eq__(self, other: object) -> bool:
         return isinstance(other, AbortedTransaction) and self.as_tuple() == other.as_tuple()
 
-    __hash__ = None  # type: ignore[assignment]  # compared by value, never a key
+    __hash__ = None  # type: ignore[assignment]  # Compared by value and never used as a key.
 
     def as_tuple(self) -> tuple[int, int, int, int]:
         return (self.producer_id, self.first_offset, self.last_offset, self.last_stable_offset)
@@ -119,7 +122,7 @@ class AbortedTransaction:
 
 
 class TimestampOffset:
-    """What ListOffsets answers: a record's timestamp, its offset, and its leader epoch (−1 unknown)."""
+    """A ListOffsets result: a timestamp, an offset and a leader epoch (-1 if unknown)."""
 
     __slots__ = ("leader_epoch", "offset", "timestamp")
 
@@ -133,11 +136,13 @@ class TimestampOffset:
 
 
 class LookUpResult:
-    """The answer to a look-up by time.
+    """The result of a timestamp lookup.
 
-    `found`: None where there is no such record. OFFSET_NOT_AVAILABLE: the log was changed under the look-up, so ask
-    again. `cold`: None, or the work that would have stopped the event loop: call it in a thread, it returns the
-    `LookUpResult` (with `cold` None).
+    Attributes:
+        found: The matching record's timestamp and offset, or None if there is no match.
+        error: OFFSET_NOT_AVAILABLE means that the log changed during the lookup, which should be retried.
+        blocking_read: Set if the lookup would have blocked the event loop. Call it in a worker thread to get the real
+            result.
     """
 
     __slots__ = ("cold", "error", "found")

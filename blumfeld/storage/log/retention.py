@@ -1,11 +1,11 @@
-"""Retention: which segments of a log have to go, and when their files may.
+"""Applies size-based and time-based retention (`cleanup.policy=delete`) to a log.
 
-Owns the rules of Kafka's `cleanup.policy=delete` (too much in all, too old) and the order of a deletion: first the
-log's start moves, and readers see no more of what lies below; the files go once that start is on the disk too. A crash
-may undo some deletions of files and not others, and without the start nothing would say that the holes are meant.
+Retention first advances the log start offset, and deletes segment files only after that offset has been checkpointed. A
+crash can undo some file deletions and not others, and without the checkpoint the gaps would look like data loss.
 
-Invariants: segments go from the oldest on, and only below the high watermark; a compacted log that is not also `delete`
-loses only what lies below its start.
+Invariants:
+- Segments are deleted oldest first, and only below the high watermark.
+- A log without the `delete` policy loses only the segments below its log start offset.
 """
 
 from __future__ import annotations
@@ -21,26 +21,26 @@ if TYPE_CHECKING:
 
 
 def apply(log: Log, now_ms: int) -> int:
-    """Move the start of `log` as its configuration says, and delete what may go by now; how many segments went.
+    """Advance the log start offset as retention requires, and return the number of segments deleted.
 
-    Where segments stay `pending`, `remove` wants to be called when the start has been written down. May raise OSError.
+    If `has_pending_deletions` is true afterwards, call `remove` once the offset is checkpointed. May raise OSError.
     """
     if log.config.delete:
         start = max(_first_within_size(log), _first_young(log, now_ms))
         if start > log.log_start_offset:
             if start == log.log_end_offset:
-                log.roll()  # what comes next is not below the start
+                log.roll()  # New records must not go into a segment that will be deleted.
             log.advance_log_start_offset(start)
     return remove(log)
 
 
 def pending(log: Log) -> bool:
-    """Whether segments lie wholly below the log's start."""
+    """Return whether any segment lies entirely below the log start offset."""
     return len(log.segments) > 1 and log.segments[1].base_offset <= log.log_start_offset
 
 
 def remove(log: Log) -> int:
-    """Delete segments below the start that is on the disk, `AT_ONCE` at most; how many went. May raise OSError."""
+    """Delete a batch of segments below the checkpointed log start offset and return their number. May raise OSError."""
     if not pending(log):
         return 0
     start = min(log.log_start_offset, log.home.durable_start(log))
@@ -51,7 +51,7 @@ def remove(log: Log) -> int:
 
 
 def _first_within_size(log: Log) -> int:
-    """Where the log would begin, did it keep no more segments than retention.bytes ask for."""
+    """Return the log start offset that retention.bytes requires."""
     limit = log.config.retention_bytes
     excess = log.size - limit
     if limit < 0:
@@ -66,7 +66,7 @@ def _first_within_size(log: Log) -> int:
 
 
 def _first_young(log: Log, now_ms: int) -> int:
-    """Where the log would begin without the segments whose newest record is older than retention.ms."""
+    """Return the log start offset that retention.ms requires."""
     limit = log.config.retention_ms
     return 0 if limit < 0 else _first_kept(log, lambda segment: now_ms - segment.largest_timestamp > limit)
 

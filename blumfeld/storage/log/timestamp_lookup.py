@@ -1,19 +1,15 @@
-"""Look-ups by time: the first record that is not older, and the one with the largest timestamp.
+"""Finds the first record at or after a timestamp, or the record with the largest timestamp.
 
-Owns which segment, which batch and which record has the answer: the largest timestamps of the segments, one look into
-each index, a walk over the headers from there, and the records of one batch (none but `ListOffsets` opens records to
-read). Knows nothing of high watermarks and of who asks.
+A lookup selects a segment by its max timestamp, searches the time and offset indexes, scans batch headers, and decodes
+the matching batch. It runs on the event loop if the data is small, cached and uncompressed. Otherwise it is restarted
+in a worker thread.
 
-What is in memory and little is answered at once. Everything else (indexes or batches that are not in the page cache,
-compressed batches, long walks) is *cold*, as a read is: work for a thread, which begins again from the start.
-
-Invariants
-- On the event loop nothing waits for the device, no more than `_AT_ONCE_BYTES` of batches and `_AT_ONCE_INDEX_BYTES` of
-  indexes are read, and no more than `_AT_ONCE_RECORDS` are opened at a time, none of them compressed.
-- A thread sees the log as it was when it was asked: sealed segments do not change, the active one is remembered. It
-  changes nothing but largest timestamps that were not known, and no log that was truncated meanwhile.
-- What a truncation, a compaction, a deletion or the log's new start has overtaken is no answer:
-  OFFSET_NOT_AVAILABLE.
+Invariants:
+- On the event loop, a lookup never waits for the disk. It reads at most `_MAX_INLINE_BYTES` of batches and
+  `_MAX_INLINE_INDEX_BYTES` of indexes, and decodes only uncompressed batches of up to `_MAX_INLINE_RECORDS` records.
+- A worker thread sees the log as it was when the lookup began. Its only side effect is caching max timestamps, which it
+  skips if the log has been truncated.
+- A result that a truncation, compaction, deletion or new log start offset has invalidated becomes OFFSET_NOT_AVAILABLE.
 """
 
 from __future__ import annotations
@@ -54,29 +50,29 @@ _AT_ONCE_RECORDS = 1_000
 
 
 class _View(Protocol):
-    """The segments as somebody sees them: the event loop, or a thread."""
+    """Access to a log's segments, either from the event loop or from a worker thread."""
 
     def max_timestamp(self, segment: Segment) -> int:
-        """The largest timestamp of its records, −1 if there are none."""
+        """Return the largest record timestamp in a segment, or -1 if there is none."""
         ...
 
     def search(self, segment: Segment, timestamp: int) -> TimestampOffset | None:
-        """Its first record, at or after the log's start, that is not older than `timestamp`."""
+        """Return the segment's first record at or after both `timestamp` and the log start offset, or None."""
         ...
 
 
 def offset_for_timestamp(log: Log, timestamp: int) -> LookUpResult:
-    """`Log.offset_for_timestamp`."""
+    """Implement `Log.offset_for_timestamp`."""
     return _at_once(log, timestamp)
 
 
 def offset_of_max_timestamp(log: Log) -> LookUpResult:
-    """`Log.offset_of_max_timestamp`."""
+    """Implement `Log.offset_of_max_timestamp`."""
     return _at_once(log, None)
 
 
 def _at_once(log: Log, timestamp: int | None) -> LookUpResult:
-    """The answer, or the work for a thread. `timestamp` None: the largest one."""
+    """Run a lookup on the event loop, or defer it to a thread. A `timestamp` of None finds the largest one."""
     if log.home.error is not None:
         return LookUpResult(error=ErrorCode.KAFKA_STORAGE_ERROR)
     try:
@@ -114,8 +110,10 @@ def _search(
     earliest: int,
     admit: Callable[[HeaderFields], None],
 ) -> TimestampOffset | None:
-    """The first record at or after `earliest` that is not older, of the batches between two positions. `admit` may
-    refuse to have a batch opened, by raising."""
+    """Return the first record in a file range that is at or after both `timestamp` and the offset `earliest`.
+
+    `admit` is called before a batch is decoded, and can raise an exception to prevent it.
+    """
     from blumfeld.protocol.records import read_times
 
     for position, header, data in scan(file, start, end, chunk_bytes=_CHUNK_BYTES):
@@ -144,7 +142,7 @@ def _damaged(log: Log, error: BadBatch) -> LookUpResult:
 
 
 class _Loop:
-    """What is at hand; `WouldWait` for everything else."""
+    """The event loop's view of the segments. It raises `WouldBlock` for data that is not cached or is too large."""
 
     def __init__(self, log: Log) -> None:
         self._log = log
@@ -161,7 +159,7 @@ class _Loop:
         try:
             self._index_left -= index.load_at_once(self._index_left)
         except CorruptIndex:
-            raise WouldWait from None  # the thread can do without
+            raise WouldWait from None  # A worker thread can search without the index.
 
     def search(self, segment: Segment, timestamp: int) -> TimestampOffset | None:
         earliest = self._log.log_start_offset
@@ -173,7 +171,7 @@ class _Loop:
         return _search(self._log, self, start, segment.size, timestamp, earliest, _refuse_long_work)
 
     def read_at(self, position: int, size: int) -> Buffer:
-        """As a `Readable`: what is in memory, within the bound."""
+        """Read from the page cache within the lookup's byte budget, or raise `WouldBlock`."""
         data = self._file.read_cached(position, size) if size <= self._left else None
         if data is None:
             raise WouldWait
@@ -187,11 +185,11 @@ def _refuse_long_work(header: HeaderFields) -> None:
 
 
 def _take_any(header: HeaderFields) -> None:
-    """A thread has the time."""
+    """Allow any batch to be decoded, as a worker thread can."""
 
 
 class _Snapshot:
-    """A segment as it was."""
+    """A copy of a segment's size, max timestamp and indexes at one point in time."""
 
     __slots__ = ("max_timestamp", "offset_index", "size", "time_index")
 
@@ -203,7 +201,7 @@ class _Snapshot:
 
 
 class _Thread:
-    """The whole look-up as work for a thread; made on the event loop."""
+    """A lookup that is created on the event loop and runs in a worker thread."""
 
     def __init__(self, log: Log, timestamp: int | None) -> None:
         self._log = log
@@ -214,7 +212,7 @@ class _Thread:
         self._generation = log.generation
 
     def run(self) -> LookUpResult:
-        """The answer; for the thread."""
+        """Run the lookup and return its result."""
         log = self._log
         try:
             found = _find(self._segments, self, self._timestamp)
@@ -228,7 +226,7 @@ class _Thread:
         return LookUpResult(found)
 
     def _is_overtaken(self) -> bool:
-        """Whether what was read may be a mixture: the file of a segment that has left the log may be another's."""
+        """Return whether the log was truncated, was deleted or lost a segment, which invalidates the data read."""
         log = self._log
         return log.generation != self._generation or log.deleted or not set(self._segments) <= set(log.segments)
 
@@ -240,7 +238,7 @@ class _Thread:
         if snapshot.max_timestamp is not None:
             return snapshot.max_timestamp
         try:
-            timestamp, offset = snapshot.time_index.last_below(self._end)  # what was appended since may be there too
+            timestamp, offset = snapshot.time_index.last_below(self._end)  # Ignore later appends.
         except CorruptIndex:
             timestamp, offset = -1, segment.base_offset
             with segment.data.pinned() as file:
@@ -255,8 +253,8 @@ class _Thread:
         return timestamp
 
     def _tell(self, segment: Segment, timestamp: int, offset: int) -> None:
-        """The next one need not look for it."""
-        with self._log.home.lock:  # no truncation begins meanwhile
+        """Cache a segment's max timestamp for later lookups."""
+        with self._log.home.lock:  # Prevents a truncation from starting.
             is_wanted = segment.known_max_timestamp is None and not segment.time_index.held
             if is_wanted and self._log.generation == self._generation:
                 segment.set_max_timestamp(timestamp, offset)

@@ -1,11 +1,10 @@
-"""Truncation: what a follower does with records its new leader does not have.
+"""Truncates the end of a log, for example when a follower has diverged from its leader.
 
-Owns the order of steps in which the end of a log is dropped. A crash in the middle leaves a log that is longer than
-it should be, never one with a hole: later segments go first, and checkpoints that lie beyond the new end are lowered
-before anything else.
+Checkpoints beyond the new end are lowered first, and later segments are deleted before earlier ones. A crash during
+truncation can therefore leave a log that is too long, but never one with a hole.
 
-Invariant: afterwards the log ends where its last batch ends, at or below the offset asked for (Kafka's ends at the
-offset asked for, even within a gap or a batch).
+Invariant: the log then ends at the end of its last batch, at or below the requested offset. Kafka's log ends exactly at
+the requested offset, even inside a gap or a batch.
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ _logger = logging.getLogger("blumfeld.storage.truncation")
 
 
 def truncate_and_save(log: Log, offset: int) -> str:
-    """`Log.truncate_and_save`. Whole segments are moved; only a segment that is cut in two is copied."""
+    """Implement `Log.truncate_and_save`. Whole segments are moved; only a partly truncated one is copied."""
     keeps_nothing = offset <= log.segments[0].base_offset
     try:
         saved = SavedTail(log)
@@ -48,7 +47,7 @@ def truncate_and_save(log: Log, offset: int) -> str:
 
 
 def truncate_to(log: Log, offset: int, saved: SavedTail | None = None) -> bool:
-    """`Log.truncate_to`. `saved` receives the segments that are removed whole."""
+    """Implement `Log.truncate_to`. Segments that are removed entirely are moved to `saved`, if it is given."""
     assert offset >= 0, f"{log.topic_partition} cannot be cut at {offset}"
     if offset >= log.log_end_offset:
         # An epoch that began at the end without a record may conflict with the new leader's (KIP-101).
@@ -64,7 +63,7 @@ def truncate_to(log: Log, offset: int, saved: SavedTail | None = None) -> bool:
             _begin(log, _end_before(log, offset))
             while log.segments[-1].base_offset > offset:
                 drop_segment(log, len(log.segments) - 1, saved)
-                log.home.disk.sync_directory(log.directory)  # the next cut must not survive a crash without this one
+                log.home.disk.sync_directory(log.directory)  # Make each deletion durable before the next one.
             log.log_end_offset = log.segments[-1].truncate_to(offset)
             log.cut = True
             _settle(log)
@@ -76,7 +75,7 @@ def truncate_to(log: Log, offset: int, saved: SavedTail | None = None) -> bool:
 
 
 def truncate_and_start_at(log: Log, offset: int, saved: SavedTail | None = None) -> None:
-    """`Log.truncate_and_start_at`."""
+    """Implement `Log.truncate_and_start_at`."""
     _logger.info("%s: emptied, to start at %d", log.topic_partition, offset)
     try:
         new_logs.make(log)
@@ -94,7 +93,7 @@ def truncate_and_start_at(log: Log, offset: int, saved: SavedTail | None = None)
                 segment.create()
                 log.segments.append(segment)
             log.snapshots.remove_above(-1)
-            log.home.disk.sync_directory(log.directory)  # or nothing would say where the log starts
+            log.home.disk.sync_directory(log.directory)  # The segment's name is the only record of the start offset.
             log.log_start_offset = log.log_end_offset = offset
             log.epochs.clear()
             log.producers.clear(offset)
@@ -106,13 +105,13 @@ def truncate_and_start_at(log: Log, offset: int, saved: SavedTail | None = None)
 
 
 def _end_before(log: Log, offset: int) -> int:
-    """Where the log will end: after the last batch that lies wholly below `offset`, be there a gap behind it or not."""
+    """Return the log end offset that results from truncating to `offset`."""
     holder = next(segment for segment in reversed(log.segments) if segment.base_offset <= offset)
     return holder.end_below(offset)
 
 
 def _begin(log: Log, offset: int) -> None:
-    """Void what threads are doing, lower what says that something at or beyond `offset` is there."""
+    """Invalidate the operations running in threads, and lower the recovery point and checkpoints to `offset`."""
     with log.home.lock:
         log.generation += 1
         log.recovery_point = min(log.recovery_point, offset)
@@ -124,7 +123,7 @@ def _begin(log: Log, offset: int) -> None:
 def _settle(log: Log) -> None:
     end = log.log_end_offset
     with log.home.lock:
-        log.generation += 1  # once more: what began meanwhile saw the old end
+        log.generation += 1  # Also invalidate operations that started during the truncation.
         log.recovery_point = min(log.recovery_point, end)
         log.sealed_to = min(log.sealed_to, log.active.base_offset)
     log.log_start_offset = min(log.log_start_offset, end)
@@ -138,7 +137,7 @@ def _settle(log: Log) -> None:
 
 
 def drop_segment(log: Log, index: int, saved: SavedTail | None = None) -> None:
-    """Take a segment out of the log; its files are renamed now and go later."""
+    """Remove a segment from the log, rename its files and schedule their deletion."""
     segment = log.segments.pop(index)
     segment.data.close()
     segment.offset_index.release()

@@ -1,20 +1,16 @@
-"""One partition's log: ordered segments, and what is known of them.
+"""Implements the log of one partition: its segments, offsets, leader epochs and producer state.
 
-Owns the files of one directory `topic-N` and the offsets that say what they mean. Knows nothing of leaders, replicas
-and networks: who may append, and which high watermark holds, is told from outside. A log belongs to one thread (the
-event loop once it is open); other threads may call `flush()`, a `cold` read, and what says so, nothing else.
+The caller decides who may append and where the high watermark is. An open log belongs to the event loop; other threads
+may only call `flush`, run a result's `blocking_read`, and use methods that are documented as thread-safe.
 
-Invariants
-- log_start_offset ≤ last_stable_offset ≤ high_watermark ≤ log_end_offset; recovery_point ≤ log_end_offset.
-- Offsets of batches ascend within and across segments; `segments` is never empty, its last one takes the appends.
-- An append is visible wholly or not at all: one that failed is cut back from the file.
-- Nothing below `recovery_point` is lost by a crash: data, their indexes, the names of their files and the epochs they
-  began were synced before it moved.
-- After a disk error nothing is written any more, and every call answers KAFKA_STORAGE_ERROR.
+Invariants:
+- log_start_offset <= last_stable_offset <= high_watermark <= log_end_offset, and recovery_point <= log_end_offset.
+- Batch offsets increase within and across segments. `segments` is never empty, and appends go to its last element.
+- An append is atomic: a failed write is truncated from the file.
+- A crash loses nothing below `recovery_point`.
+- After a disk error nothing more is written, and appends and reads return KAFKA_STORAGE_ERROR.
 
-Where to look: `new_logs.py` (what is not on the disk yet), `appending.py` (all appends but the common one, which is
-below), `reading.py` (reads), `timestamp_lookup.py` (by time), `recovery.py` (opening), `flushing.py`, `truncation.py`
-(from the end), `removal.py` (from the start, and replacing).
+Except for the append fast path, the operations are implemented in the other modules of this package.
 """
 
 from __future__ import annotations
@@ -74,12 +70,11 @@ _pack_epoch = Struct(">i").pack_into
 _EPOCH_AT = 12
 _NONE = ErrorCode.NONE
 FUTURE = "-future"
-"""How the directory of a log is called that is to take the place of another (see
-`storage/directories/future_logs.py`)."""
+"""The directory name suffix of a future log, which will replace a log in another log directory."""
 
 
 class Log:
-    """A partition's log. Open one with `Log.open`, or through the `LogManager`."""
+    """The log of one partition (Kafka's `UnifiedLog`). Open it with `Log.open` or through `LogManager`."""
 
     __slots__ = (
         "__weakref__",
@@ -120,7 +115,7 @@ class Log:
     )
 
     def __init__(self, home: LogDirectory, directory: str, config: LogConfig, topic_id: bytes | None) -> None:
-        """An unopened log; use `Log.open` or `recovery.open_log`."""
+        """Initialize a log that has no segments yet. Callers should use `Log.open`."""
         self.home = home
         self.directory = directory
         self.topic, self.partition = parse_name(directory.rpartition("/")[2])
@@ -132,7 +127,7 @@ class Log:
         self.high_watermark = 0
         self.recovery_point = 0
         self.sealed_to = 0
-        """A segment's base: all before it is sealed and durable, indexes included."""
+        """The base offset below which all segments are sealed and durable, including their indexes."""
         self.epochs = LeaderEpochs()
         self.epochs_written = 0
         self._latest_epoch = -1
@@ -143,21 +138,24 @@ class Log:
         self.producers = ProducerStates()
         self.snapshots = Snapshots(home.disk, directory, [])
         self.hints: dict[int, tuple[Segment, int]] = {}
-        """Where readers go on: next offset → its segment and position. What changes segments puts a new one in its
-        place: a read that began before, in a thread, still notes in the old one what is no longer true."""
+        """A cache that maps the next offset of recent reads to a segment and file position.
+
+        Changing the segments replaces the dict instead of clearing it, so that a read that is still running in a thread
+        adds its stale entry to the old one.
+        """
         self.generation = 0
-        """Changes with truncations: what a thread began before or during one is void."""
+        """A counter that truncations increase. Threads compare it to detect that their results are stale."""
         self.unflushed = False
         self.cut = False
-        """Whether the active segment was cut and not synced since: what was cut off may come back."""
+        """Whether the active segment was truncated since its last sync, so that a crash could undo the truncation."""
         self.unsealed = False
-        """Whether the active segment may have what a clean close has to write."""
+        """Whether the active segment may have changes that must be sealed when the log is closed."""
         self.names_changed = False
-        """Whether names in the directory changed since it was last synced."""
+        """Whether files were created, renamed or deleted since the log's directory was last synced."""
         self.parent_changed = False
         self.deleted = False
         self.is_made = True
-        """Whether it has a directory; one that never had anything has none (see `new_logs.py`)."""
+        """Whether the log's directory exists. It is created with the first record (`new_logs.py`)."""
         self.flush_lock = threading.Lock()
         self.files_lock = threading.Lock()
         self._obey(config)
@@ -177,11 +175,15 @@ class Log:
         topic_id: bytes | None = None,
         home: LogDirectory | None = None,
     ) -> Log:
-        """Open the log in `directory` (made if missing); blocking, so in a thread where it may be long.
+        """Open the log in `directory`, creating it if needed. This blocks, so open large logs in a thread.
 
-        `clean`: it was closed by `close()`, so nothing needs recovery. Otherwise segments from `recovery_point` on are
-        checked batch by batch and cut at the first bad one. `home`: the log directory it shares (default: its own).
-        Raises `CorruptLog` where data below `recovery_point`, flushed once, are damaged, and OSError.
+        If `clean` is true, the log was closed cleanly and needs no recovery. Otherwise the batches from
+        `recovery_point` on are validated, and the log is truncated at the first bad one. `log_dir` is the shared log
+        directory; by default the log gets a private one.
+
+        Raises:
+            CorruptLog: Data below `recovery_point` is damaged.
+            OSError: The disk failed.
         """
         if home is None:
             home = LogDirectory(directory.rpartition("/")[0] or ".", disk, clock)
@@ -197,7 +199,7 @@ class Log:
 
     @classmethod
     def begin(cls, directory: str, config: LogConfig, topic_id: bytes, home: LogDirectory) -> Log:
-        """A new log, of which nothing is on the disk before something is written."""
+        """Return a new, empty log. Its directory is not created until the first write."""
         log = cls(home, directory, config, topic_id)
         new_logs.begin(log)
         return log
@@ -205,20 +207,20 @@ class Log:
     def __repr__(self) -> str:
         return f"Log({self.directory}, {self.log_start_offset}…{self.log_end_offset})"
 
-    # What it is.
+    # Properties and configuration
     @property
     def topic_partition(self) -> str:
-        """`topic-N`, for messages."""
+        """The partition's name in the form `topic-N`."""
         return f"{self.topic}-{self.partition}"
 
     @property
     def active(self) -> Segment:
-        """The segment that takes the appends."""
+        """The segment that receives appends."""
         return self.segments[-1]
 
     @property
     def last_stable_offset(self) -> int:
-        """First offset of the oldest transaction that is open, or decided above the high watermark; else the latter."""
+        """The first offset of the oldest open or unreplicated transaction, or the high watermark if that is lower."""
         unstable = self.producers.first_unstable_offset
         if unstable < 0:
             return self.high_watermark
@@ -226,8 +228,11 @@ class Log:
 
     @property
     def checkpoint_point(self) -> int:
-        """What a checkpoint may call flushed: the recovery point, or a little less, so that the next recovery scans the
-        first segment whose indexes are not known to be durable."""
+        """The recovery point to store in the checkpoint file.
+
+        It can be lower than `recovery_point`, so that recovery scans the first segment whose indexes may not be
+        durable.
+        """
         point = self.recovery_point
         sealed_to = self.sealed_to
         if point <= sealed_to:
@@ -237,24 +242,24 @@ class Log:
 
     @property
     def latest_epoch(self) -> int:
-        """The newest leader epoch known to the log, −1 if none."""
+        """The latest leader epoch in the log, or -1 if there is none."""
         return self._latest_epoch
 
     @property
     def size(self) -> int:
-        """Bytes in all segments."""
+        """The total size of all segments in bytes."""
         size = 0
-        for segment in self.segments:  # most logs have one, and fetches ask thousands of them
+        for segment in self.segments:  # Faster than sum() for one segment, and fetches call this often.
             size += segment.size
         return size
 
     @property
     def offline(self) -> bool:
-        """Whether a disk error has taken the log out of service: every call then answers KAFKA_STORAGE_ERROR."""
+        """Whether a disk error has taken the log's directory offline."""
         return self.home.error is not None
 
     def update_config(self, config: LogConfig) -> None:
-        """Obey `config` from now on."""
+        """Apply a new configuration to the log and its segments."""
         if config is not self.config:
             self._obey(config)
 
@@ -270,7 +275,7 @@ class Log:
         for segment in self.segments:
             segment.config = config
 
-    # Appending.
+    # Appends
     def append_as_leader(
         self,
         records: Buffer,
@@ -281,15 +286,17 @@ class Log:
         verification: Verification | None = None,
         transaction_version: int = 0,
     ) -> AppendResult:
-        """Validate `records` (one or more batches), give them the next offsets and `leader_epoch`, write them.
+        """Validate one or more batches, assign offsets and `leader_epoch` to them, and write them.
 
-        A writable buffer is patched in place. `origin`: sequences are checked for "client" only; "raft" batches keep
-        the offsets and epochs they carry. `verification`: what `producers.start_verification` gave (KIP-890).
-        `transaction_version`: of the markers among the batches (2: each raises the producer's epoch).
+        A single batch that needs only an offset and an epoch takes the fast path in this method. All other cases,
+        including every rejection, go through `appending.append_as_leader`, which repeats all checks.
 
-        The common case, one plain batch that needs nothing but offset and epoch (also one that goes on in an open
-        transaction, or begins one that is verified), is decided and written right here;
-        everything else, refusals included, goes through `appending.append_as_leader`, which checks all of it again.
+        Args:
+            records: The batches. A writable buffer is modified in place.
+            origin: Sequences are checked only for "client". Batches from "raft" keep their offsets and epochs.
+            verification: The guard that `producers.start_verification` returned (KIP-890).
+            transaction_version: The version of any transaction markers. From version 2, markers bump the producer
+                epoch.
         """
         if origin == "client" and self._plain and self.home.error is None:
             view = records if type(records) is memoryview else memoryview(records)
@@ -336,8 +343,11 @@ class Log:
         *,
         reserve: bool = False,
     ) -> AppendResult:
-        """Write one batch that was found to be plain; `producer`: the idempotent one it continues, if any. `reserve`:
-        see `MemoryBound.refuses`."""
+        """Write one batch that has passed the fast path's checks.
+
+        `producer` is the state of its idempotent producer, if any. `reserve` grants the coordinators' extra memory
+        allowance.
+        """
         size = len(view)
         bound = self.home.memory
         if bound is not None and bound.refuses(size, reserve=reserve):
@@ -379,36 +389,35 @@ class Log:
         return AppendResult(_NONE, base, last, -1, self.log_start_offset, None, False, must_flush)
 
     def expect_records(self) -> None:
-        """Records are to come soon, perhaps for the first time in long. The system must have the page to which they are
-        written in memory; if it is not there, to be asked for it is reason enough to fetch it."""
+        """Prefetch the last page of the active segment, so that the next append does not wait for the disk."""
         if self.is_made and self.active.size and self.home.error is None:
-            with suppress(OSError):  # who appends will be told
+            with suppress(OSError):  # The next append reports the error.
                 self.active.data.use().is_cached(self.active.size - 1, 1)
 
     def append_as_follower(self, records: Buffer) -> AppendResult:
-        """Write batches fetched from the leader as they are; a cut last batch is left out.
+        """Append batches fetched from the leader unchanged, ignoring an incomplete last batch.
 
-        OFFSET_OUT_OF_RANGE where they do not start at or after the log's end.
+        The result is OFFSET_OUT_OF_RANGE if they start below the log end offset.
         """
         return appending.append_as_follower(self, records, self.home.clock.time_ms())
 
     def assign_epoch(self, leader_epoch: int, start_offset: int) -> None:
-        """Note that `leader_epoch` starts at `start_offset` (on becoming leader: at the log's end)."""
+        """Record that `leader_epoch` starts at `start_offset`."""
         self.epochs.assign(leader_epoch, start_offset)
         self._latest_epoch = self.epochs.latest
 
     def epochs_changed(self) -> None:
-        """Whoever changes `epochs` otherwise says so."""
+        """Refresh the cached latest epoch. Call this after modifying `epochs` directly."""
         self._latest_epoch = self.epochs.latest
 
     def mark_unflushed(self, now_ms: int) -> None:
-        """There is something to flush from now on."""
+        """Record that the log has unflushed changes as of `now_ms`."""
         self.unflushed = True
         self.unsealed = True
         if self.config.flush_ms != FOREVER:
             self.home.dirty[self] = now_ms
 
-    # Reading.
+    # Reads
     def read(
         self,
         offset: int,
@@ -418,52 +427,56 @@ class Log:
         at_least_one: bool = True,
         in_file: bool = False,
     ) -> ReadResult:
-        """Whole batches from the one that holds `offset`, at most `max_bytes`, none that reaches `upper` or beyond.
+        """Read up to `max_bytes` of complete batches, starting with the one that contains `offset`.
 
-        `at_least_one`: the first batch comes even where it is larger. OFFSET_OUT_OF_RANGE below the start or above the
-        end; an empty result at the end (or at `upper`). `in_file`: more than a few batches, if they are committed, may
-        stay where they are; the result's `records` are a `FileSlice` then.
+        The result is empty at the log end offset or at `upper`, and OFFSET_OUT_OF_RANGE if `offset` is outside the log.
+
+        Args:
+            upper: An exclusive limit on the offsets returned.
+            at_least_one: Whether to return the first batch even if it exceeds `max_bytes`.
+            in_file: Whether a large range of committed batches may be returned as a `FileSlice` instead of bytes.
         """
         return reading.read(self, offset, max_bytes, upper, at_least_one, in_file)
 
     def has_segment_between(self, offset: int, end: int) -> bool:
-        """Whether the last record below `end` lies in a later segment than the one at `offset`."""
+        """Return whether the last offset below `end` lies in a later segment than `offset` does."""
         return reading.has_segment_between(self, offset, end)
 
     def aborted_transactions(self, start: int, end: int) -> list[AbortedTransaction]:
-        """Aborted transactions that overlap the offsets from `start` up to `end` (exclusive)."""
+        """Return the aborted transactions that overlap the offsets from `start` up to `end` (exclusive)."""
         return reading.aborted_transactions(self, start, end)
 
     def ask_for_aborted(self, start: int, result: ReadResult) -> Callable[[], ReadResult] | None:
-        """What a read from `start` has to do in a thread before `aborted_transactions` of its range comes from memory.
+        """Return a function that finishes a read in a thread and loads the transaction indexes for its range.
 
-        It takes the place of the result's `cold`; None where nothing has to be done.
+        It replaces the result's `blocking_read`, and ensures that `aborted_transactions` will not block. Return None if
+        no blocking work is needed.
         """
         return reading.ask_for_aborted(self, start, result)
 
     def offset_for_timestamp(self, timestamp: int) -> LookUpResult:
-        """The first record whose timestamp is at least `timestamp` (≥ 0)."""
+        """Find the first record whose timestamp is at least `timestamp`, which must not be negative."""
         return timestamp_lookup.offset_for_timestamp(self, timestamp)
 
     def offset_of_max_timestamp(self) -> LookUpResult:
-        """The record with the largest timestamp; none in an empty log."""
+        """Find the record with the largest timestamp."""
         return timestamp_lookup.offset_of_max_timestamp(self)
 
     def earliest(self) -> TimestampOffset:
-        """The log's start, with its leader epoch (no timestamp)."""
+        """Return the log start offset with its leader epoch."""
         return TimestampOffset(-1, self.log_start_offset, self.epochs.epoch_at(self.log_start_offset))
 
     def latest(self) -> TimestampOffset:
-        """The log's end, with the newest leader epoch (no timestamp)."""
+        """Return the log end offset with the latest leader epoch."""
         return TimestampOffset(-1, self.log_end_offset, self._latest_epoch)
 
     def end_offset_for_epoch(self, leader_epoch: int) -> tuple[int, int]:
-        """(epoch, end offset): the largest known epoch ≤ `leader_epoch` and where it ends; (−1, −1) if unknown."""
+        """Return the largest known epoch up to `leader_epoch` and its end offset, or (-1, -1) if unknown."""
         return self.epochs.end_offset_for(leader_epoch, self.log_end_offset)
 
-    # Watermarks.
+    # Offsets
     def update_high_watermark(self, offset: int) -> bool:
-        """Set it, within [log_start_offset, log_end_offset]; whether it changed."""
+        """Set the high watermark, clamped to the log's offset range. Return whether it changed."""
         if offset > self.log_end_offset:
             offset = self.log_end_offset
         if offset < self.log_start_offset:
@@ -477,20 +490,23 @@ class Log:
         return True
 
     def advance_log_start_offset(self, offset: int) -> ErrorCode:
-        """Raise the start; OFFSET_OUT_OF_RANGE above the high watermark. Files go with the next retention turn."""
+        """Raise the log start offset, or return OFFSET_OUT_OF_RANGE if `offset` is above the high watermark.
+
+        The next retention check deletes the segments below it.
+        """
         return removal.advance_log_start_offset(self, offset)
 
     def expire_producers(self, now_ms: int) -> int:
-        """Forget producers that have been silent for producer.id.expiration.ms; how many."""
+        """Remove the producers that have been idle for producer.id.expiration.ms, and return their number."""
         return self.producers.expire(now_ms, self.config.producer_id_expiration_ms)
 
-    # Segments.
+    # Segments
     def roll(self) -> Segment:
-        """Start a new active segment at the log's end. May raise OSError."""
+        """Start a new active segment at the log end offset. May raise OSError."""
         return appending.roll(self, self.log_end_offset)
 
     def truncate_to(self, offset: int) -> bool:
-        """Drop every batch that holds or follows `offset`; whether anything changed. May raise OSError."""
+        """Remove every batch that contains or follows `offset`, and return whether any was. May raise OSError."""
         return truncation.truncate_to(self, offset)
 
     def truncate_and_save(self, offset: int) -> str:
@@ -498,44 +514,44 @@ class Log:
         return truncation.truncate_and_save(self, offset)
 
     def truncate_and_start_at(self, offset: int) -> None:
-        """Drop everything; the log then starts and ends at `offset`. May raise OSError."""
+        """Remove all records and restart the log at `offset`. May raise OSError."""
         truncation.truncate_and_start_at(self, offset)
 
     def delete_old_segments(self, deletable: Callable[[Segment, Segment | None], bool], reason: str) -> int:
-        """Delete segments from the oldest while `deletable(segment, next)` and all is below the high watermark.
+        """Delete the oldest segments while they are below the high watermark and `deletable(segment, next)` is true.
 
-        Returns how many went; their files go after file.delete.delay.ms. May raise OSError.
+        Return their number. The files are removed after file.delete.delay.ms. May raise OSError.
         """
         return removal.delete_old_segments(self, deletable, reason)
 
     def replace_segments(self, new: list[Segment], old: list[Segment]) -> None:
-        """Put rewritten (`.cleaned`, sealed) segments in the place of `old` ones, atomically with respect to crashes.
+        """Replace the `old` segments with sealed `.cleaned` segments, atomically with respect to crashes.
 
-        All in one call; `removal.py` has the three steps by which a compaction keeps the syncs off the event loop.
+        This blocks. Compaction calls the three steps in `removal.py` separately, to keep syncs off the event loop.
         """
         removal.prepare_replacement(self, new)
         removal.adopt_replacement(self, new, old)
         removal.finish_replacement(self, new, old)
 
-    # Durability.
+    # Durability
     def flush(self, up_to: int | None = None) -> int:
-        """Make everything below `up_to` (default: the end) durable and return the recovery point; from any thread.
+        """Make the records below `up_to` (by default all) durable, and return the recovery point.
 
-        Waits for the device. Raises OSError, the directory being offline then.
+        This blocks and is thread-safe. On a disk error it takes the log directory offline and raises OSError.
         """
         return flushing.flush(self, up_to)
 
     def close(self) -> None:
-        """Write what a clean start needs (snapshot, cut indexes, epochs), sync, and give all handles back."""
+        """Seal the active segment, write a producer snapshot, flush the log and close its files."""
         flushing.close(self)
 
     def abandon(self) -> None:
-        """Give all handles back and write nothing: what is left of a log whose directory is offline."""
+        """Close the log's files without writing anything, as is needed when its directory is offline."""
         flushing.abandon(self)
 
 
 def parse_name(name: str) -> tuple[str, int]:
-    """Topic and partition of a directory name `topic-N`, or `topic-N.<unique>-future`; ValueError if it is none."""
+    """Parse `topic-N` or `topic-N.<unique>-future` into a topic and partition. Raise ValueError otherwise."""
     own = name.rpartition(".")[0] if name.endswith(FUTURE) else name
     topic, dash, partition = own.rpartition("-")
     if not dash or not topic or not partition.isdigit():

@@ -34,7 +34,7 @@ _ATTRIBUTES_AT: Final = 21
 _MAGIC_AT: Final = 16
 _SMALLEST_READ_BYTES: Final = 4096
 _BOUNDARY_COST_BYTES: Final = 16 << 10
-"""Finding the end of a segment counts as reading this many bytes."""
+"""The read budget charged for finding the end of one segment."""
 
 
 def check_start(log: Log) -> None:

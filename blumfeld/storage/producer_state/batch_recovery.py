@@ -1,11 +1,11 @@
-"""A producer's last batches, found again in the log after a restart.
+"""Recovers a producer's recent batches from the log after a restart, so that retries are recognized as duplicates.
 
-A snapshot keeps each producer's last batch alone. After a restart, the retry of one of the four before it would be
-neither the next one nor known, and OUT_OF_ORDER_SEQUENCE_NUMBER is the end of an idempotent producer, although all it
-sent is there. (Apache Kafka answers so; it is seldom seen there, because another replica leads while one restarts.)
-The batches themselves say what was written, so they are looked up, once for each producer and only when one asks.
+A producer snapshot stores only each producer's last batch. A retry of one of the four batches before it would get
+OUT_OF_ORDER_SEQUENCE_NUMBER, which is fatal for an idempotent producer although its records were written. Apache Kafka
+returns that error, but rarely, because another replica usually leads during a restart. The lookup runs at most once per
+producer, and only when it sends an unexpected sequence.
 
-Invariant: what is recalled lies before what was known, in the same epoch, and never more than `BATCHES_KEPT` in all.
+Invariant: recovered batches precede the known ones and have the same producer epoch. At most `BATCHES_KEPT` are kept.
 """
 
 from __future__ import annotations
@@ -37,11 +37,11 @@ if TYPE_CHECKING:
 _log = logging.getLogger("blumfeld.storage.recalling")
 
 REACH_BYTES = 4 << 20
-"""How far back is looked: requests in flight when a broker stops are among the last things in its log."""
+"""The number of bytes searched backwards. Requests that were in flight at shutdown are near the end of the log."""
 
 
 def recall(log: Log, producer: Producer) -> None:
-    """Put the batches before the oldest known one in front of it, as far as they are found. Raises Refused."""
+    """Prepend a producer's earlier batches from the log to its state. Raise `AppendRejected` on a disk error."""
     producer.recalled = True
     known = producer.batches
     if not known or known[0].last_sequence < 0:

@@ -1,9 +1,11 @@
-"""Producer snapshots: `<offset>.snapshot`, the state of all producers below an offset (version 1 of Kafka's format).
+"""Reads and writes producer snapshots, which store the state of all producers below an offset.
 
-Owns the format (int16 version, uint32 CRC-32C of the rest, int32 count, 46 bytes a producer) and which snapshot files a
-log's directory has. Knows nothing of segments.
+The files are named `<offset>.snapshot` and use version 1 of Kafka's format: an int16 version, a uint32 CRC-32C of the
+rest, an int32 count and 46 bytes per producer.
 
-Invariants: a snapshot whose CRC does not fit does not exist; at most one per offset.
+Invariants:
+- A snapshot with a wrong CRC is treated as missing.
+- There is at most one snapshot per offset.
 """
 
 from __future__ import annotations
@@ -30,11 +32,11 @@ _ENTRIES_AT = 6
 
 
 class CorruptSnapshot(ValueError):
-    """Not a producer snapshot, or a damaged one."""
+    """A producer snapshot file is damaged or has an unsupported format."""
 
 
 def encode(producers: list[Producer]) -> bytes:
-    """The file's bytes."""
+    """Encode the producers' state as a snapshot file."""
     body = b"".join([_ENTRY.pack(*producer.as_tuple()) for producer in producers])
     data = bytearray(_HEADER.pack(VERSION, 0, len(producers)) + body)
     data[2:6] = crc32c(memoryview(data)[_ENTRIES_AT:]).to_bytes(4, "big")
@@ -42,7 +44,7 @@ def encode(producers: list[Producer]) -> bytes:
 
 
 def decode(data: bytes) -> list[Producer]:
-    """The producers of a snapshot. Raises `CorruptSnapshot`."""
+    """Decode a snapshot file. Raise `CorruptSnapshot` if it is invalid."""
     if len(data) < _HEADER.size:
         raise CorruptSnapshot(f"{len(data)} bytes are too few")
     version, crc, count = _HEADER.unpack_from(data)
@@ -77,7 +79,7 @@ def _producer(
 
 
 class Snapshots:
-    """The snapshot files of one log. The log's owner writes them; a thread may `remove` one meanwhile."""
+    """The producer snapshot files of one log. The event loop writes them, and a thread may `remove` one."""
 
     __slots__ = ("_disk", "_lock", "directory", "offsets")
 
@@ -88,11 +90,11 @@ class Snapshots:
         self.offsets = sorted(offsets)
 
     def path(self, offset: int) -> str:
-        """Where the snapshot at `offset` is."""
+        """Return the path of the snapshot at `offset`."""
         return f"{self.directory}/{offset:020}{SUFFIX}"
 
     def write(self, states: ProducerStates, *, sync: bool = False) -> bool:
-        """Write the state at its end, unless there is a snapshot as new; whether a file was written."""
+        """Write a snapshot of the state unless an equally recent one exists. Return whether a file was written."""
         offset = states.end_offset
         if offset <= states.snapshot_offset:
             return False
@@ -103,7 +105,7 @@ class Snapshots:
         return True
 
     def load(self, states: ProducerStates, limit: int, lowest: int) -> None:
-        """Restore the newest intact snapshot at or below `limit`; without one the state is empty at `lowest`."""
+        """Restore the newest valid snapshot at or below `limit`, or else reset the state to empty at `lowest`."""
         for offset in [offset for offset in reversed(self.offsets) if offset <= limit]:
             try:
                 producers = decode(self._disk.read_file(self.path(offset)))
@@ -117,26 +119,26 @@ class Snapshots:
         states.clear(lowest)
 
     def remove(self, offset: int) -> None:
-        """Delete one snapshot; a missing file is fine."""
+        """Delete the snapshot at `offset`, if it exists."""
         with self._lock:
             self.offsets = [other for other in self.offsets if other != offset]
         with suppress(FileNotFoundError):
             self._disk.remove(self.path(offset))
 
     def remove_above(self, offset: int) -> bool:
-        """Delete the snapshots above `offset`; whether there were any."""
+        """Delete the snapshots above `offset`, and return whether there were any."""
         gone = [other for other in self.offsets if other > offset]
         for other in gone:
             self.remove(other)
         return bool(gone)
 
     def remove_below(self, offset: int) -> None:
-        """Delete the snapshots below `offset`: the batches between them and the log's first segment are gone."""
+        """Delete the snapshots below `offset`, from which the log can no longer be replayed."""
         for other in [other for other in self.offsets if other < offset]:
             self.remove(other)
 
     def remove_stray(self, base_offsets: set[int], end_offset: int) -> None:
-        """Keep those at segments' bases and the newest one; one above the log's end goes too."""
+        """Delete the snapshots above `end_offset`, and all others except the newest and those at a segment base."""
         newest = max((offset for offset in self.offsets if offset <= end_offset), default=-1)
         for offset in self.offsets:
             if offset > end_offset or (offset not in base_offsets and offset != newest):

@@ -1,14 +1,13 @@
-"""What a log knows of the producers that write to it: epochs, sequences, transactions.
+"""Tracks the producers that write to a log: their epochs, sequences and transactions (KIP-98, KIP-890).
 
-Owns, for each producer id, its epoch, its last five batches and the first offset of its open transaction (KIP-98), the
-transactions that are open or decided above the high watermark, and pending verifications (KIP-890). Knows nothing of
-files (`snapshots.py` keeps the state at an offset) and never opens data records.
+For each producer ID, the state holds the epoch, the last five batches and the first offset of any open transaction. It
+also holds the unreplicated transactions and the pending verifications. Data records are never decoded.
 
-Invariants
-- The state is that of the log below `end_offset`, and of nothing else: `apply` follows the write, `check` changes
-  nothing.
-- A producer with an open transaction is never expired.
-- `ongoing` is in the order of first offsets.
+Invariants:
+- The state reflects exactly the log below `end_offset`. Batches are validated on staged copies, which are adopted only
+  after the write.
+- A producer with an open transaction never expires.
+- `ongoing` is ordered by first offset.
 """
 
 from __future__ import annotations
@@ -28,14 +27,14 @@ MAX_SEQUENCE = 0x7FFFFFFF
 MAX_EPOCH = 0x7FFF
 _marker_value = Struct(">hi")
 _usual_marker = Struct(">61x5s2xhB2xiB").unpack_from
-"""Lengths, the key's type, the value's length and coordinator epoch, number of headers."""
+"""Unpacks a standard marker's leading lengths, control type, value length, coordinator epoch and header count."""
 USUAL_MARKER_SIZE = 78
 
 Refusal = tuple[ErrorCode, str]
 
 
 class WrittenBatch:
-    """One of a producer's last batches."""
+    """The sequences, offsets and timestamp of one of a producer's recent batches."""
 
     __slots__ = ("first_sequence", "last_offset", "last_sequence", "offset_delta", "timestamp")
 
@@ -54,9 +53,10 @@ class WrittenBatch:
 
 
 class Producer:
-    """One producer id's state. `last_sequence` and `last_offset` are −1 while it has no data batch in its epoch.
+    """The state of one producer ID in one log (Kafka's `ProducerStateEntry`).
 
-    `recalled`: whether `batches` are all there are; not so after a snapshot was restored (see `batch_recovery.py`).
+    `last_sequence` and `last_offset` are -1 until the producer writes a data batch in its current epoch.
+    `has_all_batches` is false after a snapshot is loaded, until `batch_recovery.py` has completed `batches`.
     """
 
     __slots__ = (
@@ -91,7 +91,7 @@ class Producer:
         return self.batches[-1].offset_delta if self.batches else 0
 
     def copy(self) -> Producer:
-        """An independent copy, for trying a batch out."""
+        """Return an independent copy on which an append can be validated."""
         other = Producer(self.producer_id)
         other.epoch = self.epoch
         other.coordinator_epoch = self.coordinator_epoch
@@ -102,7 +102,7 @@ class Producer:
         return other
 
     def continues(self, epoch: int, sequence: int, transactional: bool) -> bool:
-        """Whether a batch with that sequence is simply the next one: no new epoch or wrap, no transaction begins."""
+        """Return whether a batch is next in sequence and needs no epoch change, wraparound or new transaction."""
         batches = self.batches
         return (
             epoch == self.epoch
@@ -113,7 +113,7 @@ class Producer:
         )
 
     def duplicate_of(self, epoch: int, first_sequence: int, last_sequence: int) -> WrittenBatch | None:
-        """The remembered batch that has exactly this range of sequences."""
+        """Return the recent batch with exactly this epoch and sequence range, or None."""
         if epoch == self.epoch:
             for batch in self.batches:
                 if batch.first_sequence == first_sequence and batch.last_sequence == last_sequence:
@@ -121,7 +121,7 @@ class Producer:
         return None
 
     def add(self, epoch: int, last_sequence: int, last_offset: int, offset_delta: int, timestamp: int) -> None:
-        """Note a batch that was written."""
+        """Record a written batch."""
         if epoch != self.epoch:
             self.batches.clear()
             self.epoch = epoch
@@ -135,7 +135,7 @@ class Producer:
     __hash__ = None  # type: ignore[assignment]  # mutable, compared by value
 
     def as_tuple(self) -> tuple[int, int, int, int, int, int, int, int]:
-        """The fields of a snapshot's entry, in its order."""
+        """Return the fields of the producer's snapshot entry, in file order."""
         return (
             self.producer_id,
             self.epoch,
@@ -155,7 +155,7 @@ class Producer:
 
 
 class CompletedTransaction:
-    """A transaction whose marker is about to be, or was, written at `last_offset`."""
+    """A transaction that is ended by the marker at `last_offset`."""
 
     __slots__ = ("aborted", "first_offset", "last_offset", "producer_id")
 
@@ -167,9 +167,10 @@ class CompletedTransaction:
 
 
 class Verification:
-    """A transaction's first write that waits for the coordinator's word; the object itself is the guard (KIP-890).
+    """The guard for a transaction's first write, which must be verified with the coordinator (KIP-890).
 
-    `bumped`: the epoch rises with each transaction of this producer (transaction version 2).
+    Guards are compared by identity. `bumped` is true if the producer's epoch increases with each transaction
+    (transaction version 2).
     """
 
     __slots__ = ("bumped", "epoch", "lowest_sequence", "since_ms")
@@ -182,24 +183,24 @@ class Verification:
 
 
 class ProducerStates:
-    """All producers of one log."""
+    """The state of all producers of one log (Kafka's `ProducerStateManager`)."""
 
     __slots__ = ("by_id", "end_offset", "ongoing", "snapshot_offset", "unreplicated", "verifications")
 
     def __init__(self, end_offset: int = 0) -> None:
         self.by_id: dict[int, Producer] = {}
         self.ongoing: dict[int, int] = {}
-        """First offset → producer id of open transactions."""
+        """Maps the first offset of each open transaction to its producer ID."""
         self.unreplicated: list[tuple[int, int]] = []
-        """(first offset, marker's offset) of decided transactions whose marker is not below the high watermark yet."""
+        """The first offset and marker offset of each completed transaction whose marker is not committed yet."""
         self.verifications: dict[int, Verification] = {}
         self.end_offset = end_offset
         self.snapshot_offset = -1
-        """Where the newest snapshot file is, −1 if none is known."""
+        """The offset of the newest snapshot file, or -1 if there is none."""
 
     @property
     def first_unstable_offset(self) -> int:
-        """The first offset that a reader of committed records may not pass; −1 if there is none."""
+        """The first offset of the oldest open or unreplicated transaction, or -1 if there is none."""
         first = next(iter(self.ongoing)) if self.ongoing else -1
         if self.unreplicated:
             earliest = min(self.unreplicated)[0]
@@ -208,11 +209,11 @@ class ProducerStates:
         return first
 
     def high_watermark_moved(self, high_watermark: int) -> None:
-        """Forget decided transactions whose markers are now below the high watermark (or the log's start)."""
+        """Drop the completed transactions whose markers are now below the high watermark."""
         self.unreplicated = [entry for entry in self.unreplicated if entry[1] >= high_watermark]
 
     def expire(self, now_ms: int, after_ms: int) -> int:
-        """Forget producers that have written nothing for `after_ms`; how many."""
+        """Remove the producers that have been idle for `after_ms`, and return their number."""
         for producer in self.by_id.values():
             if producer.last_timestamp < 0:  # its batch header had no max timestamp: count from now
                 producer.last_timestamp = now_ms
@@ -229,7 +230,7 @@ class ProducerStates:
         return len(gone)
 
     def clear(self, end_offset: int) -> None:
-        """Forget everything; the state is that of an empty log ending at `end_offset`."""
+        """Reset the state to that of an empty log that ends at `end_offset`."""
         self.by_id.clear()
         self.ongoing.clear()
         self.unreplicated.clear()
@@ -237,7 +238,7 @@ class ProducerStates:
         self.snapshot_offset = -1
 
     def restore(self, producers: list[Producer], end_offset: int) -> None:
-        """Take over a snapshot's entries."""
+        """Replace the state with the producers from a snapshot."""
         self.clear(end_offset)
         for producer in producers:
             producer.recalled = False
@@ -247,21 +248,21 @@ class ProducerStates:
 
     # Verification of transactional writes (KIP-890).
     def has_ongoing_transaction(self, producer_id: int, epoch: int) -> bool:
-        """Whether it has a transaction of this epoch open here, so that the coordinator knows of this partition."""
+        """Return whether the producer has an open transaction in this log with the given epoch."""
         producer = self.by_id.get(producer_id)
         return producer is not None and producer.txn_first_offset >= 0 and producer.epoch == epoch
 
     def is_fenced(self, producer_id: int, epoch: int) -> bool:
-        """Whether a later epoch of the producer has been seen."""
+        """Return whether the producer has already written with a higher epoch."""
         producer = self.by_id.get(producer_id)
         return producer is not None and epoch < producer.epoch
 
     def start_verification(
         self, producer_id: int, epoch: int, sequence: int, now_ms: int, *, bumped: bool = False
     ) -> Verification | None:
-        """The guard to append with once the coordinator has confirmed; None where no confirmation is needed.
+        """Return the guard to pass to the append once the coordinator has verified the transaction.
 
-        `bumped`: see `Verification`.
+        Return None if the transaction is already open in this log. `bumped` is described in `Verification`.
         """
         if self.has_ongoing_transaction(producer_id, epoch):
             return None
@@ -273,7 +274,7 @@ class ProducerStates:
         return verification
 
     def who_begins(self, producer_id: int, epoch: int, sequence: int, verification: Verification) -> Producer | None:
-        """Its producer, if a batch is simply the next one and the first of a verified transaction; no new epoch."""
+        """Return the producer if the batch is next in sequence and starts a verified transaction in the same epoch."""
         producer = self.by_id.get(producer_id)
         if (
             producer is not None
@@ -288,15 +289,15 @@ class ProducerStates:
         return None
 
     def begin(self, producer: Producer, first_offset: int) -> None:
-        """The first batch of a verified transaction was written at the log's end."""
+        """Record that the first batch of a verified transaction was written at `first_offset`."""
         producer.txn_first_offset = first_offset
         self.ongoing[first_offset] = producer.producer_id
         del self.verifications[producer.producer_id]
 
     def end_verification(self, batch: RecordBatch) -> None:
-        """A transactional batch was written: its producer's guard is used up, or its transaction has ended.
+        """Clear a producer's verification guard after a transactional batch or marker was written.
 
-        A marker that raised the epoch says nothing of the transaction that has begun in that epoch meanwhile.
+        A marker that bumps the epoch does not clear the guard of a transaction that has started in the new epoch.
         """
         verification = self.verifications.get(batch.producer_id)
         if verification is None:
@@ -305,9 +306,9 @@ class ProducerStates:
             return
         del self.verifications[batch.producer_id]
 
-    # Appending: check every batch on a staged copy, write, then adopt the copies.
+    # Appends validate batches on staged copies, write them, and then adopt the copies.
     def stage(self, producer_id: int, staged: dict[int, Producer]) -> Producer:
-        """A copy of the producer's state for this append (the same one for its later batches)."""
+        """Return the copy of a producer's state in `staged`, creating it for the producer's first batch."""
         copy = staged.get(producer_id)
         if copy is None:
             known = self.by_id.get(producer_id)
@@ -315,10 +316,11 @@ class ProducerStates:
         return copy
 
     def adopt(self, staged: dict[int, Producer], completed: Sequence[CompletedTransaction] = ()) -> None:
-        """The staged batches were written: their states are now the log's.
+        """Make the staged states current, after their batches have been written.
 
-        `completed`: transactions that they end, which are open until `complete`. A follower takes many batches at once:
-        what began in them may have ended there, too, and they may begin in another order than producers were met in.
+        `completed` lists the transactions that these batches end; they stay open until `complete` is called. A follower
+        appends many batches at once, so a transaction can both start and end in them, and starts must be sorted by
+        offset.
         """
         begun = [(transaction.first_offset, transaction.producer_id) for transaction in completed]
         for producer_id, producer in staged.items():
@@ -329,7 +331,7 @@ class ProducerStates:
             self.ongoing.setdefault(first_offset, producer_id)
 
     def last_stable_offset_after(self, completed: CompletedTransaction) -> int:
-        """The last stable offset once `completed`'s marker counts: what the transaction index records."""
+        """Return the last stable offset after a transaction completes, as stored in the transaction index."""
         end = completed.last_offset + 1
         for first_offset in self.ongoing:
             if first_offset != completed.first_offset:
@@ -337,7 +339,7 @@ class ProducerStates:
         return end
 
     def complete(self, completed: CompletedTransaction) -> None:
-        """The marker was written; the transaction stays unstable until it is below the high watermark."""
+        """Mark a transaction as completed. It stays unstable until its marker is below the high watermark."""
         self.ongoing.pop(completed.first_offset, None)
         self.unreplicated.append((completed.first_offset, completed.last_offset))
 
@@ -351,10 +353,10 @@ def stage_data(
     fenced: bool = True,
     verification: Verification | None = None,
 ) -> Refusal | None:
-    """Apply a data batch to a staged producer, or say why it may not be written.
+    """Apply a data batch to a staged producer, or return the error code and message that reject it.
 
-    `sequences`: whether they are checked (a client's batches); `fenced`: whether older epochs are refused (not so for
-    what a leader has already accepted).
+    `sequences` enables the sequence checks, for client batches. `fenced` enables the epoch and transaction checks,
+    which are skipped for batches that a leader has already accepted.
     """
     epoch = batch.producer_epoch
     if fenced and epoch < producer.epoch:
@@ -386,7 +388,7 @@ def _check_sequence(producer: Producer, batch: RecordBatch, verification: Verifi
     elif verification is not None and sequence > verification.lowest_sequence:
         last = f"{verification.lowest_sequence} was the first of the transaction"
     elif epoch != producer.epoch:
-        if sequence == 0 or producer.epoch < 0:  # a producer that the log has no state of may start anywhere
+        if sequence == 0 or producer.epoch < 0:  # An unknown producer may start at any sequence.
             return None
         last = f"epoch {epoch} is new (after {producer.epoch}) and starts at 0"
     else:
@@ -402,10 +404,11 @@ def _check_sequence(producer: Producer, batch: RecordBatch, verification: Verifi
 def stage_marker(
     producer: Producer, batch: RecordBatch, offset: int, *, fenced: bool = True, bumped: bool = False
 ) -> CompletedTransaction | Refusal | None:
-    """Apply a transaction marker to a staged producer: the transaction it ends, or why it may not be written.
+    """Apply a transaction marker to a staged producer. Return the completed transaction or an error.
 
-    None where it ends nothing: the transaction had no data here, or compaction has emptied the batch. `bumped`: the
-    coordinator raises the epoch with each marker (transaction version 2), so the same one is an old marker come late.
+    Return None if the transaction has no data in this log or compaction has emptied the batch. `bumped` is true if
+    every marker increases the epoch (transaction version 2), so that a marker with the current epoch is a late
+    duplicate.
     """
     marker = read_marker(batch)
     if marker is None:
@@ -435,7 +438,7 @@ def stage_marker(
 
 
 def read_marker(batch: RecordBatch) -> tuple[bool, int, int] | None:
-    """(aborted, coordinator epoch, timestamp) of a transaction marker; None of an emptied or other control batch."""
+    """Return (aborted, coordinator epoch, timestamp) for a transaction marker, or None for other control batches."""
     is_odd = batch.attributes & (CODEC_MASK | APPEND_TIME_FLAG)
     if batch.length == USUAL_MARKER_SIZE and batch.record_count == 1 and not is_odd:
         lengths, kind, value_length, coordinator_epoch, headers = _usual_marker(batch.buffer, batch.position)
@@ -451,9 +454,9 @@ def read_marker(batch: RecordBatch) -> tuple[bool, int, int] | None:
 
 
 def replay(states: ProducerStates, batch: RecordBatch) -> tuple[CompletedTransaction, int] | None:
-    """Bring the state forward over a batch that is in the log: no checks.
+    """Apply a batch that is already in the log to the producer state, without validation.
 
-    Returns a transaction that the batch ends, and the last stable offset that the transaction index notes for it.
+    If the batch ends a transaction, return that transaction and the last stable offset for the transaction index.
     """
     result = None
     if batch.producer_id >= 0:

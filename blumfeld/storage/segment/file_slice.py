@@ -1,13 +1,12 @@
-"""A slice of a segment's file: records that a read has found, left where they are until somebody sends them.
+"""Represents a range of batches in a segment file, so that they can be sent without being copied.
 
-Owns which bytes were meant. Holds no file open and no memory, so it may wait for a slow reader as long as it likes.
+A slice holds no open file and no buffer, so it can wait for a slow client indefinitely.
 
-Invariant: what it gives are the bytes that the read had found, or `SliceLost`. Where the log was cut meanwhile, or the
-segment has left it, they are not looked for: its name and its positions may be others' now.
+Invariant: a slice yields the bytes that the read found, or raises `SliceLost` if the log was truncated or the segment
+was removed.
 
-Only committed records are sent this way. What the system has taken for a socket are the pages of the file, which show
-what is written over them later; and only what is not committed is ever cut off and written over, but for an unclean
-election.
+Only committed records are sent this way. The kernel queues references to the file's pages, so a later overwrite would
+change the data in flight; committed records are overwritten only after an unclean election.
 """
 
 from __future__ import annotations
@@ -23,15 +22,15 @@ if TYPE_CHECKING:
 
 
 class FileSlice:
-    """`size` bytes of whole batches from `position` on. `len()` says how many.
+    """A range of complete batches in a segment file (similar to Kafka's `FileRecords` slices).
 
-    Methods take a position within the slice, and are for the log's owner, but for `load`.
+    The methods take positions relative to the slice. All except `load` must be called on the event loop.
     """
 
     __slots__ = ("_generation", "_hints", "_log", "_position", "_segment", "_size")
 
     def __init__(self, log: Log, segment: Segment, generation: int, position: int, size: int) -> None:
-        """`generation`: the log's, before the read began."""
+        """Create the slice. `generation` is the log's generation from before the read."""
         self._log = log
         self._segment = segment
         self._generation = generation
@@ -43,24 +42,24 @@ class FileSlice:
         return self._size
 
     def is_cached(self, at: int, size: int) -> bool:
-        """Whether that part of it can be sent or read without waiting for the device."""
+        """Return whether a part of the slice is in the page cache."""
         return self._file().is_cached(self._position + at, size)
 
     def send_to(self, socket: int, at: int, size: int) -> int:
-        """`File.send_to` of a part of it."""
+        """Send a part of the slice to a socket, and return the number of bytes sent."""
         sent = self._file().send_to(socket, self._position + at, size)
         if not sent:
             raise SliceLost(f"{self._segment.data.path} is shorter than it was")
         return sent
 
     def read(self, at: int, size: int) -> Buffer | None:
-        """A part of it; None where that would have to wait for the device."""
+        """Read a part of the slice, or return None if that would block on the disk."""
         return self._file().read_cached(self._position + at, size)
 
     def load(self, at: int, size: int) -> Buffer:
-        """Read a part of it, waiting for the device, so that it is cached afterwards; for a thread.
+        """Read a part of the slice from disk, which also caches it. Call this in a worker thread.
 
-        What is returned counts only if `check` agrees after that.
+        The data is valid only if `check` succeeds afterwards.
         """
         try:
             with self._segment.data.pinned() as file:
@@ -75,9 +74,9 @@ class FileSlice:
         return data
 
     def check(self) -> None:
-        """Raise `SliceLost` where it is no longer what the read had found."""
+        """Raise `SliceLost` if the slice's bytes may have changed since the read."""
         log, data = self._log, self._segment.data
-        if log.hints is not self._hints:  # they are others whenever segments have changed
+        if log.hints is not self._hints:  # The dict is replaced whenever the segments change.
             if log.generation != self._generation or self._segment not in log.segments:
                 raise SliceLost(f"{data.path} was cut, or is no longer part of its log")
             self._hints = log.hints

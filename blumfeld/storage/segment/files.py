@@ -1,10 +1,11 @@
-"""Open data files, no more than a bound: an idle partition costs no file handle.
+"""Limits the number of open segment files, so that idle partitions need no file descriptors.
 
-Owns which segments have their file open. The owner of the logs (the event loop) takes a file with `use`, threads with
-`pinned`.
+The event loop gets a file with `DataFile.use`, and worker threads use `DataFile.pinned`.
 
-Invariants: a pinned file is not closed before its last pin goes; threads never evict, so what `use` returned stays open
-until the owner calls `use` again; there are no more open files than the bound, but for pinned ones.
+Invariants:
+- A pinned file is not closed until its last pin is released.
+- Worker threads never evict files, so a file returned by `use` stays open until the event loop opens another one.
+- Only pinned files can make the number of open files exceed the limit.
 """
 
 from __future__ import annotations
@@ -21,13 +22,13 @@ if TYPE_CHECKING:
 
 
 NONE_LEFT = (errno.EMFILE, errno.ENFILE)
-"""What systems say when a process, or all of them, have too many files open."""
+"""The error numbers for too many open files in the process or in the system."""
 
 
 class DataFile:
-    """A segment's `.log` file, open while it is in use.
+    """A segment's `.log` file, which is opened on demand.
 
-    The hot path reads `file` itself and sets `recent` (its second chance when others need the handle).
+    Hot paths access `file` directly and set `recent`, which protects the file from the next eviction.
     """
 
     __slots__ = ("_open_files", "closing", "file", "make_way", "path", "pins", "recent")
@@ -40,10 +41,10 @@ class DataFile:
         self.recent = False
         self.closing = False
         self.make_way: Callable[[], None] | None = None
-        """Makes the directory, where that is missing too: with the file, when its owner uses it first."""
+        """Creates the log's directory on first use, if neither it nor the file exists yet."""
 
     def use(self, *, create: bool = False) -> File:
-        """The open file (made if missing, where asked for); the owner's thread only."""
+        """Return the open file, creating it if `create` is true. Call this only on the event loop."""
         self.recent = True
         if self.file is not None:
             return self.file
@@ -54,7 +55,7 @@ class DataFile:
 
     @contextmanager
     def pinned(self) -> Iterator[File]:
-        """The open file, kept open meanwhile, or a handle of one's own; for threads."""
+        """Yield the shared file pinned, or a temporary handle if it is not open. This is thread-safe."""
         file, own = self._open_files.borrow(self)
         try:
             yield file
@@ -65,20 +66,20 @@ class DataFile:
                 self._open_files.unpin(self)
 
     def pin(self) -> File:
-        """The open file, kept open until `unpin`: for work that is handed to a thread."""
+        """Return the open file, and keep it open until `unpin` is called."""
         return self._open_files.pin(self)
 
     def unpin(self) -> None:
-        """Undo one `pin`; from any thread."""
+        """Release one pin. This is thread-safe."""
         self._open_files.unpin(self)
 
     def close(self) -> None:
-        """Give the handle back, now or when its last pin goes."""
+        """Close the file now, or when its last pin is released."""
         self._open_files.close(self)
 
 
 class OpenFiles:
-    """The bound on open files; the next one to go is chosen by second chance."""
+    """A bounded cache of open segment files with second-chance eviction."""
 
     def __init__(self, disk: Disk, capacity: int, lock: threading.Lock) -> None:
         self._disk = disk
@@ -90,7 +91,7 @@ class OpenFiles:
         return len(self._queue)
 
     def open(self, data_file: DataFile, *, create: bool = False) -> File:
-        """Open `data_file`, closing others where there are too many."""
+        """Open a data file, evicting others if the limit is reached."""
         with self._lock:
             if data_file.file is not None:
                 return data_file.file
@@ -98,7 +99,7 @@ class OpenFiles:
             return self._with_room(lambda: self._open(data_file, create))
 
     def open_other(self, path: str) -> File:
-        """Make and open a file that is closed soon."""
+        """Create and open a short-lived file that does not count toward the limit."""
         with self._lock:
             return self._with_room(lambda: self._disk.open(path, create=True))
 
@@ -108,7 +109,7 @@ class OpenFiles:
         except OSError as error:
             if error.errno not in NONE_LEFT:
                 raise
-            self._evict(len(self._queue) // 2 + 1)  # others of the process have taken theirs
+            self._evict(len(self._queue) // 2 + 1)  # Other parts of the process hold the descriptors.
             return open_one()
 
     def _open(self, data_file: DataFile, create: bool) -> File:
@@ -133,14 +134,14 @@ class OpenFiles:
                 file.close()
 
     def pin(self, data_file: DataFile) -> File:
-        """The open file, kept open until `unpin`; evicts nothing, so any thread may ask."""
+        """Open and pin a file. This never evicts other files, so it is thread-safe."""
         with self._lock:
             file = data_file.file if data_file.file is not None else self._open(data_file, create=False)
             data_file.pins += 1
             return file
 
     def borrow(self, data_file: DataFile) -> tuple[File, bool]:
-        """As `pin` where the file is open; else a handle that counts for nothing, for the caller to close (True)."""
+        """Return (file, False) with the file pinned if it is open, or else (new handle, True) for the caller to close."""
         with self._lock:
             if data_file.file is None:
                 return self._disk.open(data_file.path), True
@@ -148,14 +149,14 @@ class OpenFiles:
             return data_file.file, False
 
     def unpin(self, data_file: DataFile) -> None:
-        """Undo one `pin`, closing the file where `close` was asked for meanwhile."""
+        """Release one pin, and close the file if it was the last one and `close` has been called."""
         with self._lock:
             data_file.pins -= 1
             if data_file.closing and not data_file.pins:
                 self._close(data_file)
 
     def close(self, data_file: DataFile) -> None:
-        """Close `data_file`, or let its last `unpin` do so."""
+        """Close a data file now, or when its last pin is released."""
         with self._lock:
             if data_file.file is None:
                 return

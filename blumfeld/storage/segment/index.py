@@ -1,16 +1,17 @@
-"""The sparse offset index and the time index of a segment, in Kafka's formats.
+"""Implements a segment's sparse offset index and time index, in Kafka's file formats.
 
-Owns `.index` (8 bytes an entry: int32 last offset of a batch relative to the segment's base, int32 the batch's
-position) and `.timeindex` (12 bytes: int64 largest timestamp so far, int32 relative last offset of its batch). Knows
-nothing of batches. An index is never mapped (a file cut under a map kills the process) and its file is never kept
-open: entries are searched as bytes, read in one go when first asked for and forgotten again within a bound; new ones
-are written in groups, for after a crash the segments that were still being written are scanned anyway.
+An `.index` entry has 8 bytes: a batch's relative last offset and its file position, both int32. A `.timeindex` entry
+has 12 bytes: the largest timestamp so far (int64) and the relative last offset of its batch (int32).
 
-Invariants
-- Offsets ascend strictly in both, positions in the one, timestamps in the other.
-- While a segment is active its index files are preallocated to segment.index.bytes (rounded down to whole entries) with
-  zeros; `seal()` cuts them to their entries.
-- What is in the file is a prefix of the entries; the rest is in `_tail`.
+Index files are neither kept open nor memory-mapped, because truncating a mapped file can crash the process. They are
+read whole on first use and kept in a bounded cache. New entries are written in groups, since recovery rebuilds the
+indexes of unflushed segments anyway.
+
+Invariants:
+- Offsets, positions and timestamps are strictly increasing.
+- The index files of an active segment are preallocated with zeros to segment.index.bytes, rounded down to whole
+  entries. `seal` trims them.
+- The file contains a prefix of the entries, and `_tail` contains the rest.
 """
 
 from __future__ import annotations
@@ -35,11 +36,11 @@ MAX_RELATIVE_OFFSET = 2**31 - 1
 
 
 class CorruptIndex(Exception):
-    """The file is missing or cannot be the index of this segment."""
+    """An index file is missing or invalid."""
 
 
 class LoadedIndexes:
-    """The bound on bytes of index files held in memory; the next to go is chosen by second chance."""
+    """A size-bounded cache of loaded index files with second-chance eviction."""
 
     def __init__(self, disk: Disk, max_bytes: int, lock: threading.Lock) -> None:
         self.disk = disk
@@ -49,7 +50,7 @@ class LoadedIndexes:
         self._queue: deque[Index] = deque()
 
     def open(self, index: Index, *, create: bool) -> File:
-        """Open an index file; by the lock, not while a thread is renaming it."""
+        """Open an index file while holding the lock, so that no thread is renaming it."""
         with self.lock:
             return self.disk.open(index.path, create=create)
 
@@ -58,7 +59,7 @@ class LoadedIndexes:
         return self._bytes
 
     def admit(self, index: Index, size: int) -> None:
-        """Count `size` bytes in for an index that has just been loaded, dropping others where needed."""
+        """Add a newly loaded index of `size` bytes to the cache, evicting others if needed."""
         with self.lock:
             self._queue.append(index)
             self._bytes += size
@@ -73,12 +74,12 @@ class LoadedIndexes:
                     self._bytes -= candidate.forget()
 
     def grown(self, size: int) -> None:
-        """A loaded index has grown (or shrunk) by `size` bytes."""
+        """Account for a change of `size` bytes, which may be negative, in a loaded index."""
         with self.lock:
             self._bytes += size
 
     def discard(self, index: Index) -> None:
-        """Drop what is loaded of `index`; its owner's thread only, which loads it, too."""
+        """Remove an index from the cache. Call this only in the thread that loads the index."""
         if not index.loaded:
             return
         with self.lock:
@@ -88,7 +89,7 @@ class LoadedIndexes:
 
 
 class Index:
-    """What both indexes share: entries of one size, the file, what is loaded and what is not yet written."""
+    """The base class of both indexes: a file of fixed-size entries, its cached contents and its unwritten tail."""
 
     __slots__ = (
         "_body",
@@ -105,7 +106,7 @@ class Index:
     entry_size: int
 
     def __init__(self, loaded: LoadedIndexes, path: str, base_offset: int, max_bytes: int, *, new: bool) -> None:
-        """`new`: there is no file, or it does not matter; else its entries are looked at when first needed."""
+        """Initialize the index. If `new` is true, it starts empty; otherwise its file is read on first use."""
         self._loaded = loaded
         self._original: Self | None = None
         self.path = path
@@ -114,42 +115,45 @@ class Index:
         self.recent = False
         self._body: bytearray | None = None
         self._size = 0 if new else -1
-        """Bytes of entries in the file; −1 while that has not been looked at."""
+        """The size of the entries in the file, in bytes, or -1 if the file has not been read yet."""
         self._tail = bytearray()
         self._held = False
-        """Whether nothing goes to the file before `replace`."""
+        """Whether the index is being rebuilt, in which case nothing is written until `finish_rebuild`."""
 
     @property
     def entries(self) -> int:
-        """How many entries there are."""
+        """The number of entries in the index."""
         return (self._known_size() + len(self._tail)) // self.entry_size
 
     @property
     def full(self) -> bool:
-        """Whether the segment has to be rolled because no entry fits any more."""
+        """Whether the index has no room for another entry, so that the segment must be rolled."""
         return self._known_size() + len(self._tail) >= self.max_bytes
 
     @property
     def held(self) -> bool:
-        """Whether it is just being built again."""
+        """Whether the index is being rebuilt."""
         return self._held
 
     @property
     def loaded(self) -> bool:
-        """Whether the file's entries are in memory."""
+        """Whether the entries in the file are cached in memory."""
         return self._body is not None
 
     def copy(self) -> Self:
-        """What there is now, for a thread to search: it loads for itself, counts for nothing, and is never changed."""
+        """Return a read-only copy for a worker thread. The copy loads the file itself, outside the cache."""
         copy = type(self)(self._loaded, self.path, self.base_offset, self.max_bytes, new=False)
         copy._original = self
         copy._size, copy._tail = self._size, bytearray(self._tail)
-        copy._held = self._held  # last: what was taken before it is whole
+        copy._held = self._held  # Copy this last, to detect a rebuild that started during the copy.
         return copy
 
     def load_at_once(self, max_bytes: int) -> int:
-        """Have the entries in memory; how many bytes that took. `WouldWait` where the device would have to be waited
-        for, or where they are more than `max_bytes`."""
+        """Load the index without blocking, and return the number of bytes read.
+
+        Raises:
+            WouldBlock: The file is not in the page cache or is larger than `max_bytes`.
+        """
         if self._body is not None:
             return 0
 
@@ -167,12 +171,12 @@ class Index:
         return self._size
 
     def forget(self) -> int:
-        """Drop the loaded bytes (`LoadedIndexes` asks); how many they were."""
+        """Drop the cached entries and return their size in bytes."""
         body, self._body = self._body, None
         return 0 if body is None else len(body)
 
     def _content(self, at_once: int | None = None) -> bytearray:
-        """The file's entries; `at_once` as `load_at_once` where they have to be loaded."""
+        """Return the entries in the file. If `nonblocking_bytes` is set, load them with `load_nonblocking`."""
         if self._held and self._original is not None:
             raise CorruptIndex(f"{self.path} is just being built again")
         self.recent = True
@@ -193,7 +197,7 @@ class Index:
         return body
 
     def _read(self, read: Callable[[File, int], Buffer]) -> bytearray:
-        """The entries in the file: what was written, or, of a file not seen before, all but preallocated zeros."""
+        """Read the entries from the file. If their size is not known yet, strip the preallocated zeros."""
         try:
             file = self._loaded.open(self if self._original is None else self._original, create=False)
         except FileNotFoundError as error:
@@ -206,7 +210,7 @@ class Index:
         if self._size < 0:
             if body.endswith(bytes(self.entry_size)):
                 body = body.rstrip(b"\0")
-                body.extend(bytes(-len(body) % self.entry_size))  # an entry may end in zeros itself
+                body.extend(bytes(-len(body) % self.entry_size))  # The last entry may itself end in zeros.
             if len(body) % self.entry_size or len(body) > size:
                 raise CorruptIndex(f"{self.path} has {size} bytes, no multiple of {self.entry_size}")
         elif len(body) < self._size:
@@ -214,11 +218,11 @@ class Index:
         return body
 
     def _check(self, body: bytearray) -> None:
-        """Raise `CorruptIndex` where the ends of the file do not look like this segment's."""
+        """Raise `CorruptIndex` if the first and last entries are invalid or out of order."""
         raise AssertionError("each index knows its own")
 
     def write(self) -> None:
-        """Put all entries into the file (preallocated when it is made)."""
+        """Write the buffered entries to the file, creating and preallocating it if necessary."""
         if not self._tail or self._held:
             return
         size = self._known_size()
@@ -238,7 +242,7 @@ class Index:
         self._tail = bytearray()
 
     def replace(self) -> None:
-        """Put all entries since `hold` into a durable file in the place of what is there."""
+        """Atomically replace the file with the entries that were added since `start_rebuild`."""
         with self._loaded.lock:
             self._loaded.disk.write_file_atomically(self.path, self._tail)
         self._size = len(self._tail)
@@ -246,7 +250,7 @@ class Index:
         self._held = False
 
     def seal(self, *, sync: bool = False) -> None:
-        """Write everything and cut the file to its entries; makes an empty one where there are none."""
+        """Write all entries and trim the file to their size, creating an empty file if there are none."""
         self.write()
         file = self._loaded.open(self, create=True)
         try:
@@ -257,7 +261,7 @@ class Index:
             file.close()
 
     def sync(self) -> None:
-        """Make what is in the file durable; from any thread. A file that is not there is built again when needed."""
+        """Sync the index file, if it exists; a missing one is rebuilt on use. This is thread-safe."""
         try:
             file = self._loaded.open(self, create=False)
         except FileNotFoundError:
@@ -268,7 +272,7 @@ class Index:
             file.close()
 
     def reset(self) -> None:
-        """Forget all entries, in the file too once something is written."""
+        """Remove all entries. The file is truncated at the next write."""
         self._forget_all()
         self._held = False
 
@@ -278,16 +282,16 @@ class Index:
         self._size = 0
 
     def hold(self) -> None:
-        """Forget all entries, and leave the file as it is until `replace`."""
-        self._held = True  # first: a copy that is made meanwhile is none to go by
+        """Remove all entries from memory, and leave the file unchanged until `finish_rebuild`."""
+        self._held = True  # Set this first, so that a concurrent copy is marked as invalid.
         self._forget_all()
 
     def release(self) -> None:
-        """Hold nothing in memory that is in the file."""
+        """Drop the cached contents of the file. Unwritten entries are kept."""
         self._loaded.discard(self)
 
     def _cut(self, size: int) -> None:
-        """Keep the first `size` bytes of entries."""
+        """Truncate the index to its first `size` bytes of entries."""
         written = self._known_size()
         if size >= written:
             del self._tail[size - written :]
@@ -295,7 +299,7 @@ class Index:
         self._tail = bytearray()
         file = self._loaded.open(self, create=True)
         try:
-            file.truncate(size)  # zeros must follow the entries, not old entries
+            file.truncate(size)  # Old entries must not reappear after the new ones.
         finally:
             file.close()
         body = self._body
@@ -306,21 +310,22 @@ class Index:
 
 
 class OffsetIndex(Index):
-    """Last offset of a batch → where the batch starts."""
+    """An index from a batch's last offset to its position in the segment file."""
 
     __slots__ = ()
     entry_size = 8
 
     def append(self, last_offset: int, position: int) -> None:
-        """Add an entry; both ascend."""
+        """Add an entry. The offset and the position must be higher than those of the previous entry."""
         self._tail += _OFFSET_ENTRY.pack(last_offset - self.base_offset, position)
         if len(self._tail) >= _TAIL_BYTES:
             self.write()
 
     def position_for(self, offset: int, at_once: int | None = None) -> tuple[int, int]:
-        """(start, end): the batch that holds `offset`, or follows it, starts at or after `start` and not after `end`.
+        """Return the lowest and highest file position at which the batch containing or following `offset` can start.
 
-        `end` is −1 where no later entry bounds it. `at_once`: as for `load_at_once`, if the entries have to be loaded.
+        The highest position is -1 if no later entry bounds it. If `nonblocking_bytes` is set, the index is loaded with
+        `load_nonblocking`.
         """
         relative = offset - self.base_offset
         tail = self._tail
@@ -339,7 +344,7 @@ class OffsetIndex(Index):
         return (_unpack_int32(body, (entry << 3) + 4)[0] if entry >= 0 else 0), end
 
     def boundary_before(self, position: int, at_once: int | None = None) -> int:
-        """The last indexed start of a batch at or before `position`; 0 if there is none. `at_once` as above."""
+        """Return the last indexed batch position at or before `position`, or 0 if there is none."""
         tail = self._tail
         if tail and _unpack_int32(tail, 4)[0] <= position:
             entry = _floor_int32(tail, len(tail) >> 3, 4, position)
@@ -349,12 +354,12 @@ class OffsetIndex(Index):
         return int(_unpack_int32(body, (entry << 3) + 4)[0]) if entry >= 0 else 0
 
     def last_position(self) -> int:
-        """Where the batch of the last entry starts; 0 without entries."""
+        """Return the file position in the last entry, or 0 if the index is empty."""
         data = self._tail or self._content()
         return int(_unpack_int32(data, len(data) - 4)[0]) if data else 0
 
     def truncate(self, offset: int) -> None:
-        """Drop the entries of batches that reach `offset`."""
+        """Remove the entries at or above `offset`."""
         relative = offset - self.base_offset - 1
         body, tail = self._content(), self._tail
         kept = _floor_int32(body, len(body) >> 3, 0, relative) + 1
@@ -362,7 +367,7 @@ class OffsetIndex(Index):
         self._cut(kept << 3)
 
     def all(self) -> list[tuple[int, int]]:
-        """(last offset, position) of every entry, for tests and tools."""
+        """Return all entries as (last offset, position) pairs, for tests and tools."""
         data = self._content() + self._tail
         return [(self.base_offset + relative, position) for relative, position in _OFFSET_ENTRY.iter_unpack(data)]
 
@@ -375,7 +380,7 @@ class OffsetIndex(Index):
 
 
 class TimeIndex(Index):
-    """Largest timestamp so far → last offset of the batch that has it. One entry is kept in reserve for `seal`."""
+    """An index from the largest timestamp so far to the last offset of its batch. One entry is reserved for sealing."""
 
     __slots__ = ()
     entry_size = 12
@@ -385,14 +390,14 @@ class TimeIndex(Index):
         return self._known_size() + len(self._tail) >= self.max_bytes - 12
 
     def append(self, timestamp: int, offset: int) -> None:
-        """Add an entry unless `timestamp` is no larger than the last one."""
+        """Add an entry if `timestamp` is higher than that of the last entry."""
         if timestamp > self.last()[0]:
             self._tail += _TIME_ENTRY.pack(timestamp, offset - self.base_offset)
             if len(self._tail) >= _TAIL_BYTES:
                 self.write()
 
     def last(self) -> tuple[int, int]:
-        """(timestamp, offset) of the last entry; (−1, base offset) without entries."""
+        """Return the last entry as (timestamp, offset), or (-1, base offset) if the index is empty."""
         data = self._tail
         if not data:
             if self._size == 0:
@@ -404,7 +409,7 @@ class TimeIndex(Index):
         return timestamp, self.base_offset + relative
 
     def last_below(self, offset: int) -> tuple[int, int]:
-        """As `last`, but of the entries whose offset is smaller than `offset`."""
+        """Return the last entry below `offset` as (timestamp, offset), or (-1, base offset) if there is none."""
         data = self._content() + self._tail
         kept = self._kept_below(data, offset)
         if not kept:
@@ -413,7 +418,7 @@ class TimeIndex(Index):
         return timestamp, self.base_offset + relative
 
     def offset_before(self, timestamp: int) -> int:
-        """The offset of the last entry whose timestamp is smaller than `timestamp`; the base offset without one."""
+        """Return the offset of the last entry below `timestamp`, or the base offset if there is none."""
         tail = self._tail
         data = tail if tail and _unpack_int64(tail)[0] < timestamp else self._content()
         low, high = 0, len(data) // 12
@@ -426,7 +431,7 @@ class TimeIndex(Index):
         return self.base_offset + (int(_unpack_int32(data, low * 12 - 4)[0]) if low else 0)
 
     def truncate(self, offset: int) -> None:
-        """Drop the entries of batches that reach `offset`."""
+        """Remove the entries at or above `offset`."""
         self._cut(self._kept_below(self._content() + self._tail, offset))
 
     def _kept_below(self, data: bytearray, offset: int) -> int:
@@ -437,7 +442,7 @@ class TimeIndex(Index):
         return kept
 
     def all(self) -> list[tuple[int, int]]:
-        """(timestamp, offset) of every entry, for tests and tools."""
+        """Return all entries as (timestamp, offset) pairs, for tests and tools."""
         data = self._content() + self._tail
         return [(timestamp, self.base_offset + relative) for timestamp, relative in _TIME_ENTRY.iter_unpack(data)]
 
@@ -454,7 +459,7 @@ def _read_waiting(file: File, size: int) -> Buffer:
 
 
 def _floor_int32(data: bytearray, count: int, at: int, bound: int) -> int:
-    """The last of `count` 8-byte entries whose int32 at byte `at` is ≤ `bound`; −1 if none."""
+    """Return the index of the last 8-byte entry whose int32 at byte `at` is at most `bound`, or -1."""
     low, high = 0, count
     while low < high:
         middle = (low + high) >> 1

@@ -1,12 +1,11 @@
-"""A segment: one data file of whole batches, with its sparse indexes.
+"""Implements a log segment: one `.log` file of record batches with its offset, time and transaction indexes.
 
-Owns `<base>.log`, `.index`, `.timeindex`, `.txnindex`, what is appended to and read from them, and the largest
-timestamp. Knows nothing of other segments, high watermarks and validation.
-
-Invariants
-- `size` bytes of the file are whole batches with ascending offsets ≥ `base_offset`; readers never go beyond `size`.
-- An index entry is added after its batch, and only when more than index.interval.bytes passed since the last one.
-- Indexes may lack entries (they are sparse) but have none that is wrong; a missing or corrupt one is built again.
+Invariants:
+- The first `size` bytes of the file are complete batches with increasing offsets from `base_offset` on. Readers never
+  read beyond `size`.
+- An index entry is added after its batch is written, and only if more than index.interval.bytes were written since the
+  previous entry.
+- The indexes are sparse, but every entry is correct. A missing or corrupt index is rebuilt.
 """
 
 from __future__ import annotations
@@ -38,7 +37,7 @@ MAX_SEGMENT_BYTES = 2**31 - 1
 
 
 class Segment:
-    """One segment. `max_timestamp` is −1 without records; it is looked up in the time index when first asked for."""
+    """One segment of a log (Kafka's `LogSegment`)."""
 
     __slots__ = (
         "_created_ms",
@@ -70,7 +69,7 @@ class Segment:
         has_txn_index: bool = False,
         suffix: str = "",
     ) -> None:
-        """`new`: there are no files yet (`create` makes the data file); `suffix`: `.cleaned` or `.swap` ones."""
+        """Initialize the segment. `new` means that its files do not exist; `suffix` is appended to their names."""
         self.home = home
         self.base_offset = base_offset
         self.config = config
@@ -82,7 +81,7 @@ class Segment:
         self.time_index = TimeIndex(indexes, path + TIME_INDEX_SUFFIX + suffix, base_offset, index_bytes, new=new)
         self.txn_index = TransactionIndex(home.disk, path + TXN_INDEX_SUFFIX + suffix, exists=has_txn_index)
         self.full = False
-        """Whether an index has no room left, so that the segment has to be rolled."""
+        """Whether an index is full, so that the segment must be rolled."""
         jitter = min(config.segment_jitter_ms, config.roll_ms)
         self.roll_jitter_ms = home.jitter(jitter) if jitter > 0 and home.jitter is not None else 0
         self._created_ms = home.clock.time_ms()
@@ -95,7 +94,7 @@ class Segment:
         return f"Segment({self.data.path}, {self.size} bytes)"
 
     def create(self) -> None:
-        """Make the data file, empty."""
+        """Create an empty data file, preallocating it if that is configured."""
         file = self.data.use(create=True)
         try:
             file.truncate(0)
@@ -105,10 +104,10 @@ class Segment:
             self.data.close()
             raise
 
-    # Timestamps.
+    # Timestamps
     @property
     def max_timestamp(self) -> int:
-        """The largest timestamp of its records, −1 if there are none."""
+        """The largest record timestamp, or -1 if there is none. It is loaded from the time index on first use."""
         if self._max_timestamp is None:
             self._load_max_timestamp()
         assert self._max_timestamp is not None
@@ -116,12 +115,12 @@ class Segment:
 
     @property
     def known_max_timestamp(self) -> int | None:
-        """`max_timestamp`, or None where it would have to be looked up."""
+        """The value of `max_timestamp` if it is available without I/O, and None otherwise."""
         return None if self.time_index.held else self._max_timestamp
 
     @property
     def offset_of_max_timestamp(self) -> int:
-        """The last offset of the (first) batch that has it."""
+        """The last offset of the first batch that contains the largest timestamp."""
         if self._max_timestamp is None:
             self._load_max_timestamp()
         return self._offset_of_max_timestamp
@@ -135,27 +134,27 @@ class Segment:
         self.set_max_timestamp(timestamp, offset)
 
     def set_max_timestamp(self, timestamp: int, offset: int) -> None:
-        """Say what a scan has found."""
+        """Set the segment's max timestamp and the last offset of the batch that contains it."""
         self._offset_of_max_timestamp = offset
         self._max_timestamp = timestamp
 
     @property
     def largest_timestamp(self) -> int:
-        """What retention by time goes by: `max_timestamp`, or when the file was last written if no record has one."""
+        """The timestamp used for retention: `max_timestamp`, or the file's modification time if there is none."""
         timestamp = self.max_timestamp
         if timestamp >= 0:
             return timestamp
-        with self.home.lock:  # not while a thread is renaming it
+        with self.home.lock:  # Another thread may be renaming the file.
             return self.home.disk.modified_ms(self.data.path)
 
     @property
     def first_timestamp(self) -> int:
-        """The largest timestamp of its first batch, −1 if there is none. May wait for the device."""
+        """The max timestamp of the first batch, or -1 if there is none. Reading it may block on the disk."""
         return self._first_timestamp if self._first_timestamp is not None else self._load_first_timestamp()
 
-    # Appending.
+    # Appends
     def append(self, parts: Buffer | list[Buffer], size: int, last_offset: int, max_timestamp: int) -> int:
-        """Write one batch of `size` bytes; returns its position."""
+        """Append one batch of `size` bytes and return its file position."""
         data = self.data
         data.recent = True
         file = data.file
@@ -171,7 +170,10 @@ class Segment:
         return position
 
     def append_batches(self, batches: Buffer, noted: list[tuple[int, int, int]]) -> int:
-        """Write several batches in one go; `noted` holds (size, last offset, max timestamp) of each."""
+        """Append several batches with one write and return the position of the first.
+
+        `batch_infos` has the size, last offset and max timestamp of each batch.
+        """
         file = self.data.use()
         first = position = self.size
         if file.size == position:
@@ -185,7 +187,7 @@ class Segment:
         return first
 
     def note(self, position: int, size: int, last_offset: int, max_timestamp: int) -> None:
-        """Count a batch that is in the file in: largest timestamp and, now and then, index entries."""
+        """Update the max timestamp for a written batch, and add index entries if they are due."""
         if position == 0:
             self._first_timestamp = max_timestamp
         largest = self._max_timestamp
@@ -203,7 +205,7 @@ class Segment:
         self._since_index = since + size
 
     def should_roll(self, size: int, last_offset: int, max_timestamp: int, now_ms: int) -> bool:
-        """Whether batches of `size` bytes up to `last_offset` belong into a new segment."""
+        """Return whether an append of `size` bytes that ends at `last_offset` needs a new segment."""
         own = self.size
         config = self.config
         if own == 0:
@@ -227,9 +229,9 @@ class Segment:
         self._first_timestamp = first
         return first
 
-    # Finding.
+    # Lookups
     def start_position(self, offset: int, at_once: int | None = None) -> tuple[int, int]:
-        """`OffsetIndex.position_for`, building the indexes again where they are corrupt."""
+        """Return `OffsetIndex.position_for(offset)`, rebuilding the indexes first if they are corrupt."""
         try:
             return self.offset_index.position_for(offset, at_once)
         except CorruptIndex as error:
@@ -237,7 +239,7 @@ class Segment:
             return self.offset_index.position_for(offset)
 
     def find(self, offset: int) -> tuple[int, HeaderFields] | None:
-        """Position and header of the batch that holds `offset` or is the first after it; None at the end."""
+        """Return the position and header of the batch that contains or follows `offset`, or None."""
         start, _ = self.start_position(offset)
         for position, header, _ in scan(self.data.use(), start, self.size, chunk_bytes=16384):
             if header[BASE_OFFSET] + header[LAST_OFFSET_DELTA] >= offset:
@@ -245,8 +247,8 @@ class Segment:
         return None
 
     def end_below(self, offset: int) -> int:
-        """The offset after the last batch that lies wholly below `offset`; the base offset if none does."""
-        start, _ = self.start_position(offset - 1)  # of a batch that ends below `offset`, where one is indexed
+        """Return the end offset of the last batch that is entirely below `offset`, or the base offset if none is."""
+        start, _ = self.start_position(offset - 1)  # Start at a batch that ends below `offset`.
         end = self.base_offset
         for _, header, _ in scan(self.data.use(), start, self.size, chunk_bytes=16384):
             last = header[BASE_OFFSET] + header[LAST_OFFSET_DELTA]
@@ -256,11 +258,11 @@ class Segment:
         return end
 
     def batches(self, start: int = 0, end: int | None = None) -> Iterator[tuple[int, HeaderFields, memoryview]]:
-        """(position, header, whole batch) of the batches from position `start` on; `BadBatch` where damaged."""
+        """Yield (position, header, bytes) for the batches in a file range. Raise `BadBatch` on invalid data."""
         return scan(self.data.use(), start, self.size if end is None else end)
 
     def next_offset(self) -> int:
-        """The offset after its last batch; the base offset while empty. Reads from the last index entry on."""
+        """Return the offset after the segment's last batch, scanning from the last index entry."""
         if self.size == 0:
             return self.base_offset
         try:
@@ -275,9 +277,9 @@ class Segment:
             after = header[BASE_OFFSET] + header[LAST_OFFSET_DELTA] + 1
         return after
 
-    # Changing.
+    # Truncation, sealing and closing
     def truncate_to(self, offset: int) -> int:
-        """Cut the file before the batch that holds or follows `offset`; returns where the records now end."""
+        """Remove the batches that contain or follow `offset`, and return the segment's new end offset."""
         found = self.find(offset)
         try:
             self.time_index.truncate(offset)
@@ -299,7 +301,7 @@ class Segment:
         return self.next_offset()
 
     def _find_max_timestamp(self) -> None:
-        """What is the largest timestamp now: the time index knows up to its last entry, the rest is scanned."""
+        """Recompute the max timestamp from the last time index entry and the batches after it."""
         timestamp, offset = self.time_index.last()
         start = self.offset_index.position_for(offset)[0]
         for _, header, batch in scan(self.data.use(), start, self.size):
@@ -309,7 +311,7 @@ class Segment:
         self.set_max_timestamp(timestamp, offset)
 
     def rebuild_indexes(self, reason: object) -> None:
-        """Build the offset and time indexes from the data file."""
+        """Rebuild the offset and time indexes from the data file."""
         _logger.warning("the indexes of %s are built again: %s", self.data.path, reason)
         self.offset_index.hold()
         self.time_index.hold()
@@ -326,7 +328,7 @@ class Segment:
         self.time_index.replace()
 
     def start_over(self) -> None:
-        """Forget what indexes and timestamps say: a recovery scan is about to `note` every batch again."""
+        """Clear the indexes and timestamps before a recovery scan indexes every batch again."""
         self.offset_index.reset()
         self.time_index.reset()
         self.txn_index.reset()
@@ -336,25 +338,25 @@ class Segment:
         self.set_max_timestamp(-1, self.base_offset)
 
     def seal(self, *, sync: bool = False) -> None:
-        """Nothing more is appended for now: the final time entry, index files cut to their entries."""
+        """Finish writing to the segment: seal its indexes and trim any preallocated space."""
         self.seal_indexes(sync=sync)
         if sync:
             self.txn_index.sync()
         with self.data.pinned() as file:
             if file.size > self.size:  # preallocated
                 file.truncate(self.size)
-            if sync:  # a truncation is as good as undone until then
+            if sync:  # The truncation is not durable until the file is synced.
                 file.sync()
 
     def seal_indexes(self, *, sync: bool = False) -> None:
-        """The final time entry, and both files cut to their entries."""
+        """Add the final time index entry, and trim both index files to their entries."""
         if self.size:
             self.time_index.append(self.max_timestamp, self._offset_of_max_timestamp)
         self.offset_index.seal(sync=sync)
         self.time_index.seal(sync=sync)
 
     def sync(self) -> None:
-        """Make everything of a sealed segment durable; from any thread."""
+        """Sync the data file and all indexes of a sealed segment. This is thread-safe."""
         with self.data.pinned() as file:
             file.sync()
         self.offset_index.sync()
@@ -362,27 +364,27 @@ class Segment:
         self.txn_index.sync()
 
     def release(self) -> None:
-        """Hold no handle and no index in memory."""
+        """Write the buffered index entries, then close the data file and drop the cached indexes."""
         self.offset_index.write()
         self.time_index.write()
         self.let_go()
 
     def let_go(self) -> None:
-        """Hold no handle, and nothing in memory that is in a file."""
+        """Close the data file and drop the cached indexes, keeping unwritten index entries."""
         self.data.close()
         self.offset_index.release()
         self.time_index.release()
 
-    # Names.
+    # File names
     def paths(self) -> list[str]:
-        """Its files, the data file first; those that may be missing included."""
+        """Return the paths of the data file and the indexes, including those that do not exist."""
         return [self.data.path, self.offset_index.path, self.time_index.path, self.txn_index.path]
 
     def rename(self, old_suffix: str, new_suffix: str) -> list[str]:
-        """Give all its files another suffix, the data file first; the new paths. From any thread."""
+        """Change the suffix of the segment's files, data file first, and return the new paths. This is thread-safe."""
         disk = self.home.disk
         renamed = []
-        with self.home.lock:  # whoever opens a file by its path holds it too
+        with self.home.lock:  # Files are opened by path under this lock.
             for holder in (self.data, self.offset_index, self.time_index, self.txn_index):
                 target = holder.path.removesuffix(old_suffix) + new_suffix
                 try:

@@ -1,8 +1,8 @@
-"""Walking over the batches of a data file, header by header, in large reads.
+"""Iterates over the batches of a segment file, reading in large chunks.
 
-Owns how to find one batch after another and when to stop. Never opens records and, unless asked, hashes nothing.
+The scan neither decodes records nor checks CRCs.
 
-Invariant: what is yielded is a whole batch of magic 2 that lies below `end`.
+Invariant: every yielded batch is complete, has magic 2 and ends at or before `end`.
 """
 
 from __future__ import annotations
@@ -18,20 +18,23 @@ if TYPE_CHECKING:
 CHUNK_BYTES = 1 << 20
 
 HeaderFields = tuple[int, int, int, int, int, int, int, int, int, int, int, int, int]
-"""The 61 bytes in order: base offset, length, leader epoch, magic, CRC, attributes, last offset delta, base timestamp,
-max timestamp, producer id, producer epoch, base sequence, record count. `length` does not count the first 12 bytes."""
+"""The fields of a batch header, in file order.
+
+They are: base offset, length, leader epoch, magic, CRC, attributes, last offset delta, base timestamp, max timestamp,
+producer ID, producer epoch, base sequence and record count. The length excludes the first 12 bytes.
+"""
 
 
 class Readable(Protocol):
-    """What a walk needs of a file."""
+    """The part of the file interface that `scan` needs."""
 
     def read_at(self, position: int, size: int) -> Buffer:
-        """`File.read_at`."""
+        """Read up to `size` bytes at `position`."""
         ...
 
 
 class BadBatch(Exception):
-    """What is at `position` is no whole batch."""
+    """The data at a file position is not a valid, complete batch."""
 
     def __init__(self, position: int, reason: str) -> None:
         super().__init__(f"at byte {position}: {reason}")
@@ -42,9 +45,10 @@ class BadBatch(Exception):
 def scan(
     file: Readable, start: int, end: int, *, chunk_bytes: int = CHUNK_BYTES
 ) -> Iterator[tuple[int, HeaderFields, memoryview]]:
-    """(position, header, whole batch) of each batch from `start` up to `end`.
+    """Yield (position, header, bytes) for each batch between the file positions `start` and `end`.
 
-    Raises `BadBatch` where something that is no batch, or one that `end` cuts off, comes before `end`.
+    Raises:
+        BadBatch: The range contains an invalid or incomplete batch.
     """
     unpack = HEADER.unpack_from
     position = start

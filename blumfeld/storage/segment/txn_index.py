@@ -1,12 +1,11 @@
-"""The transaction index of a segment: which ranges of offsets were aborted by markers in it.
+"""Implements a segment's transaction index, which lists the transactions aborted by markers in the segment.
 
-Owns `.txnindex`: 34 bytes an entry (int16 version 0, int64 producer id, first offset, last offset, last stable offset
-when the marker was written), in the order of the markers. Knows nothing of batches.
+A `.txnindex` entry has 34 bytes: an int16 version (0), then the producer ID, first offset, last offset and last stable
+offset as int64. The file is read on first use and stays cached. `preload` lets a worker thread do that read.
 
-It is read from the disk when it is first needed, and then kept. `warm` does that in a thread, so that the event loop
-need not wait for the device.
-
-Invariants: there is no file before the first abort; last offsets ascend, and so do last stable offsets.
+Invariants:
+- The file does not exist before the first abort.
+- Entries are in marker order, so last offsets increase and last stable offsets never decrease.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ _last_stable_offset_at = Struct(">26xq").unpack_from
 
 
 class TransactionIndex:
-    """Aborted transactions whose markers are in one segment."""
+    """The aborted transactions whose markers are in one segment."""
 
     __slots__ = ("_content", "_disk", "_warmed", "exists", "path")
 
@@ -38,20 +37,20 @@ class TransactionIndex:
         self.exists = exists
         self._content: bytearray | None = None
         self._warmed: bytes | None = None
-        """What a thread has read, until the log's owner takes it over; void once there is `_content`."""
+        """The file contents preloaded by a worker thread. They are ignored once `_content` is set."""
 
     @property
     def is_cold(self) -> bool:
-        """Whether the next look would read the file."""
+        """Whether the next access would read the file from disk."""
         return self.exists and self._content is None and self._warmed is None
 
     def warm(self) -> None:
-        """Read the file ahead; from any thread. Raises OSError."""
+        """Read the file into memory ahead of its use. This is thread-safe and may raise OSError."""
         if self.is_cold:
             self._warmed = self._disk.read_file(self.path)
 
     def append(self, aborted: AbortedTransaction) -> None:
-        """Add a transaction; its marker is behind all others'."""
+        """Append an aborted transaction, whose marker must follow those of all existing entries."""
         entry = ENTRY.pack(0, *aborted.as_tuple())
         content = self._loaded()
         file = self._disk.open(self.path, create=True)
@@ -75,17 +74,17 @@ class TransactionIndex:
         return content
 
     def copy(self) -> bytes:
-        """All entries as they are now, for `overlapping`. From any thread: nothing is kept, nothing changes."""
+        """Return a copy of the encoded entries for `overlapping`. This is thread-safe and caches nothing."""
         content = self._content
         data = self._disk.read_file(self.path) if content is None and self.exists else bytes(content or b"")
         return data[: len(data) - len(data) % ENTRY.size]
 
     def all(self) -> list[AbortedTransaction]:
-        """Every entry."""
+        """Return all aborted transactions in the index."""
         return [AbortedTransaction(*fields[1:]) for fields in ENTRY.iter_unpack(self._loaded())] if self.exists else []
 
     def collect(self, start: int, end: int, found: list[AbortedTransaction]) -> bool:
-        """Add to `found` the transactions that overlap [start, end); True where no later one can."""
+        """Add the transactions that overlap [start, end) to `found`. Return True if no later index can have more."""
         if not self.exists:
             return False
         content = self._loaded()
@@ -100,13 +99,13 @@ class TransactionIndex:
         return False
 
     def reaches(self, end: int) -> bool:
-        """Whether no later index knows of transactions that began before `end`. From any thread, where it is warm."""
+        """Return whether later indexes cannot have transactions that start before `end`. Uses only cached data."""
         content = self._content or self._warmed or b""
         last = len(content) // ENTRY.size - 1
         return last >= 0 and _last_stable_offset_at(content, last * ENTRY.size)[0] >= end
 
     def truncate(self, offset: int) -> None:
-        """Drop the transactions whose markers are at or behind `offset`."""
+        """Remove the transactions whose markers are at or above `offset`."""
         if not self.exists:
             return
         content = self._loaded()
@@ -122,7 +121,7 @@ class TransactionIndex:
             del content[kept:]
 
     def reset(self) -> None:
-        """Forget everything, the file too."""
+        """Remove all entries and delete the file."""
         if self.exists:
             with suppress(FileNotFoundError):
                 self._disk.remove(self.path)
@@ -130,7 +129,7 @@ class TransactionIndex:
         self._content = self._warmed = None
 
     def sync(self) -> None:
-        """Make what was appended durable; the directory's entry is synced by the log."""
+        """Sync the index file. The log syncs its directory entry."""
         if self.exists:
             file = self._disk.open(self.path)
             try:
@@ -140,7 +139,7 @@ class TransactionIndex:
 
 
 def overlapping(copies: Iterable[bytes], start: int, end: int) -> list[AbortedTransaction]:
-    """The transactions that overlap [start, end), from copies of the indexes of successive segments."""
+    """Return the transactions that overlap [start, end), given copies of consecutive segments' indexes."""
     return [
         AbortedTransaction(producer_id, first_offset, last_offset, last_stable_offset)
         for copy in copies
