@@ -210,14 +210,17 @@ class LogManager:
         ids = [directory.id for directory in self._online()]
         if len(set(ids)) < len(ids):
             self._step_back()
-            raise StorageError("two of log.dirs have the same directory.id in meta.properties: one is a copy")
+            raise StorageError(
+                "two entries of log.dirs have the same directory.id in meta.properties. One is probably a copy "
+                "of the other; remove it from log.dirs"
+            )
         self._check_online()
 
     def _check_online(self) -> None:
         if not self._online():
             self.release()
             causes = [f"{d.path}: {d.error}. {_fix_for(d.path, d.error)}" for d in self.directories if d.error]
-            raise StorageError(f"none of log.dirs can be used: {'. '.join(causes)}")
+            raise StorageError(f"no directory in log.dirs can be used: {'. '.join(causes)}")
 
     def _adopt(self, log: Log) -> None:
         key = (log.topic, log.partition)
@@ -270,8 +273,8 @@ class LogManager:
             raise StorageError(f"{log.topic_partition} is in log directory {log.home.path}, which is offline")
         if log.topic_id is not None and log.topic_id != topic_id:
             raise StorageError(
-                f"{log.directory} belongs to topic id {uuid_to_text(log.topic_id)}, not {uuid_to_text(topic_id)}: an "
-                "earlier topic of that name"
+                f"{log.directory} belongs to an earlier topic with the same name: its topic id is "
+                f"{uuid_to_text(log.topic_id)}, not {uuid_to_text(topic_id)}"
             )
         if log.topic_id is None:
             log.topic_id = topic_id
@@ -360,7 +363,7 @@ class LogManager:
         try:
             new_logs.make(log)
         except OSError as error:
-            log.home.fail(error, f"making {log.topic_partition}")
+            log.home.fail(error, f"creating {log.topic_partition}")
             raise
         self._executor.submit(_flush, log, log.log_end_offset)
 
@@ -382,7 +385,7 @@ class LogManager:
             else:
                 log = Log.begin(path, config, topic_id, home)
         except OSError as error:
-            home.fail(error, f"making {key[0]}-{key[1]}")
+            home.fail(error, f"creating {key[0]}-{key[1]}")
             raise
         self._logs[key] = log
         if self._counts is not None:
@@ -395,7 +398,10 @@ class LogManager:
             return None
         offline = ", ".join(directory.path for directory in self.directories if directory.offline)
         if offline and holds_data:
-            raise StorageError(f"{key[0]}-{key[1]} was being moved from {offline}, which is offline: repair it")
+            raise StorageError(
+                f"{key[0]}-{key[1]} was being moved from log directory {offline}, which is offline. Repair the "
+                "directory and restart the broker"
+            )
         return self._futures.take(*key)
 
     def _check_newest(self, log: Log, directory_id: bytes | None) -> None:
@@ -411,8 +417,9 @@ class LogManager:
                 raise directory.damaged[key]
             if directory.offline:
                 raise StorageError(
-                    f"{log.topic_partition} was moved to log directory {directory.path}, which is offline: repair it, "
-                    f"or take it out of log.dirs if what is in {log.home.path} is good enough"
+                    f"{log.topic_partition} was moved to log directory {directory.path}, which is offline. "
+                    "Repair the directory, or remove it from log.dirs to use the possibly outdated copy in "
+                    f"{log.home.path}"
                 )
 
     def _choose(self, key: TopicPartition, directory_id: bytes | None, holds_data: bool) -> DataDirectory:
@@ -428,12 +435,15 @@ class LogManager:
         name = f"{key[0]}-{key[1]}"
         if len(online) < len(self.directories) and (assigned or holds_data):
             offline = ", ".join(directory.path for directory in self.directories if directory.offline)
-            raise StorageError(f"{name} is only to be found in {offline}, which is offline: repair it, and start anew")
+            raise StorageError(
+                f"{name} can only be in log directory {offline}, which is offline. Repair the directory and "
+                "restart the broker"
+            )
         if assigned and holds_data:
             assert directory_id is not None
             raise StorageError(
-                f"{name} is in log directory {uuid_to_text(directory_id)}, which is not among log.dirs: name that "
-                "directory again, and start the broker anew"
+                f"{name} is in log directory {uuid_to_text(directory_id)}, which is not in log.dirs. Add "
+                "that directory to log.dirs and restart the broker"
             )
         preferred = self._preferred.pop(key, None)
         if len(online) == 1:
@@ -591,7 +601,7 @@ class LogManager:
             self._forget(key, directory)
             made = Log.open(path, log.config, self._disk, self._clock, topic_id=log.topic_id, home=directory)
         except OSError as error:
-            directory.fail(error, f"making {path}")
+            directory.fail(error, f"creating {path}")
             raise
         self.futures.add(made)
         return made
@@ -836,7 +846,11 @@ class LogManager:
 
 
 def _fix_for(path: str, error: OSError) -> str:
-    return full_disk_advice(path) if error.errno in DISK_FULL else "Repair it, or name another one in log.dirs"
+    return (
+        full_disk_advice(path)
+        if error.errno in DISK_FULL
+        else "Repair the directory, or set log.dirs to a different one"
+    )
 
 
 def _flush(log: Log, up_to: int) -> None:

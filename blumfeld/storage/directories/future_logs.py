@@ -67,7 +67,7 @@ def add(future: Log, current: Log, records: Records) -> None:
     if len(records):
         result = future.append_as_follower(records)
         if result.error is not ErrorCode.NONE:
-            raise StorageError(f"{future.directory} cannot take {current.topic_partition}: {result.message}")
+            raise StorageError(f"cannot copy {current.topic_partition} to {future.directory}: {result.message}")
     future.update_high_watermark(current.high_watermark)
 
 
@@ -86,7 +86,7 @@ def prepare(future: Log) -> None:
         if future.deleted or future.directory == target:
             return
         if home.disk.exists(target):
-            raise StorageError(f"{target} is in the way")
+            raise StorageError(f"cannot rename the future log because {target} already exists")
         with home.lock:  # Files are opened by path under this lock.
             home.disk.rename(future.directory, target)
             _renamed(future, target)
@@ -104,7 +104,7 @@ def _renamed(log: Log, directory: str) -> None:
 
 def _take_over(future: Log, current: Log) -> None:
     """Transfer the in-memory state of `current`, which cannot all be derived from its records, to `future`."""
-    assert future.log_end_offset == current.log_end_offset, "a future log takes over when it has everything"
+    assert future.log_end_offset == current.log_end_offset, "the future log must have caught up before the swap"
     snapshot_offset = future.producers.snapshot_offset
     future.producers, current.producers = current.producers, future.producers
     future.producers.snapshot_offset = snapshot_offset
@@ -224,7 +224,7 @@ class FutureLogs:
             best = max(ours, key=lambda log: (_newest_epoch(log), log.log_end_offset, log.home.id == directory_id))
             self._current[key] = best
             found.remove(best)
-            _logger.info("%s has the records of %s-%d", best.directory, topic, partition)
+            _logger.info("Using %s as the log of %s-%d", best.directory, topic, partition)
             best.flush()
         for log in found:
             if best is None or log not in ours or not _contains(best, log):
@@ -252,7 +252,7 @@ class FutureLogs:
         future, current = self._futures.pop(key), self._current[key]
         _take_over(future, current)
         self._current[key], self._former[key] = future, current
-        _logger.info("%s takes the place of %s", future.directory, current.directory)
+        _logger.info("Future log %s has replaced %s", future.directory, current.directory)
         return future
 
     def truncate(self, topic: str, partition: int, offset: int) -> None:

@@ -91,9 +91,9 @@ def _leave_alone_or_delete(directory: DataDirectory, name: str, now_ms: int) -> 
         with suppress(ValueError):
             directory.deleted_at_start.add(parse_name(name.rpartition(".")[0]))
     elif (stray := _stray(directory, name)) is not None:
-        _logger.warning("%s is left alone: it is a stray log of %d bytes. %s", path, stray.size_bytes, strays.ADVICE)
+        _logger.warning("Ignoring stray log %s (%d bytes). %s", path, stray.size_bytes, strays.ADVICE)
     else:
-        _logger.warning("%s is left alone: it is no partition's directory", path)
+        _logger.warning("Ignoring %s because it is not a partition directory", path)
 
 
 def _stray(directory: DataDirectory, name: str) -> strays.StrayLog | None:
@@ -163,7 +163,7 @@ def _open(directory: DataDirectory, name: str, config: LogConfig) -> Log:
     except CorruptLog as error:
         if not name.endswith(FUTURE):
             raise
-        _logger.warning("copied from the beginning again: %s", error)
+        _logger.warning("Restarting the copy of a damaged future log: %s", error)
         strays.rename_to_stray(directory, path, *key, "it is a damaged copy from an unfinished move")
         return Log.open(path, config, directory.disk, directory.clock, home=directory)
 
@@ -185,7 +185,7 @@ def _recover(directory: DataDirectory, names: list[str], config: LogConfig, thre
     logs: list[Log] = []
     if not names:
         return logs
-    _logger.info("%s was not closed cleanly: recovering %d logs", directory.path, len(names))
+    _logger.info("%s was not closed cleanly; recovering %d logs", directory.path, len(names))
     clock = directory.clock
     begun = reported = clock.monotonic()
     recovered = 0

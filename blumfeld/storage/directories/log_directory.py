@@ -94,8 +94,8 @@ class LogDirectory:
                 return
             self.error = error
         _logger.error(
-            "log directory %s is offline: %s while %s. Its partitions answer KAFKA_STORAGE_ERROR until the disk is "
-            "repaired and the broker restarted.%s",
+            "Log directory %s is offline: %s while %s. Its partitions return KAFKA_STORAGE_ERROR until the "
+            "disk is repaired and the broker is restarted.%s",
             self.path,
             error,
             doing,

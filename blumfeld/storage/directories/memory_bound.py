@@ -45,7 +45,7 @@ class MemoryBound:
     def why(self) -> str:
         """The error message for the broker log and for producers."""
         return (
-            f"this broker keeps everything in memory and has reached blumfeld.memory.max.bytes={self.max_bytes}: "
-            "appends are refused until topics are deleted or records expire. Start it with --data DIR to keep data on "
-            "disk, or raise the bound"
+            "This broker keeps all data in memory and has reached "
+            f"blumfeld.memory.max.bytes={self.max_bytes}. Appends are rejected until topics are deleted or "
+            "records expire. Start the broker with --data DIR to keep data on disk, or raise the limit"
         )

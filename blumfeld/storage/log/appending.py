@@ -78,7 +78,8 @@ def append_as_leader(
             if batches[0].base_offset < log.log_end_offset:
                 raise Refused(
                     ErrorCode.OFFSET_OUT_OF_RANGE,
-                    f"the batch begins at {batches[0].base_offset}, the log ends at {log.log_end_offset}",
+                    f"the batch's base offset {batches[0].base_offset} is below the log end offset "
+                    f"{log.log_end_offset}",
                 )
             data: Buffer = records
         else:
@@ -89,7 +90,7 @@ def append_as_leader(
         if len(data) > log.config.segment_bytes:
             raise Refused(
                 ErrorCode.RECORD_LIST_TOO_LARGE,
-                f"{len(data)} bytes do not fit into a segment of {log.config.segment_bytes}",
+                f"the append of {len(data)} bytes exceeds segment.bytes={log.config.segment_bytes}",
             )
         staged = _stage(log, batches, origin, verification, transaction_version)
     except Refused as refused:
@@ -226,7 +227,7 @@ def _check_verified(log: Log, batch: RecordBatch, verification: Verification | N
     if verification is None or verification is not expected:
         raise Refused(
             ErrorCode.INVALID_TXN_STATE,
-            f"the batch of producer {producer_id} belongs to no transaction that its coordinator has confirmed",
+            f"the transaction of producer {producer_id} has not been verified with its coordinator",
         )
 
 
@@ -315,11 +316,15 @@ def _split_fetched(log: Log, records: Buffer) -> tuple[list[RecordBatch], int]:
         except CorruptBatch as error:
             if is_torn(records, position):
                 break
-            raise Refused(ErrorCode.CORRUPT_MESSAGE, f"fetched at byte {position}: {error}") from None
+            raise Refused(
+                ErrorCode.CORRUPT_MESSAGE, f"invalid batch at byte {position} of the fetched records: {error}"
+            ) from None
         if not batch.is_valid_crc():
-            raise Refused(ErrorCode.CORRUPT_MESSAGE, f"the CRC of the fetched {batch} does not fit")
+            raise Refused(ErrorCode.CORRUPT_MESSAGE, f"the CRC of the fetched {batch} does not match")
         if batch.base_offset < expected or batch.last_offset_delta < 0:
-            raise Refused(ErrorCode.OFFSET_OUT_OF_RANGE, f"fetched {batch} where offset {expected} or more follows")
+            raise Refused(
+                ErrorCode.OFFSET_OUT_OF_RANGE, f"fetched {batch}, but expected an offset of at least {expected}"
+            )
         batches.append(batch)
         expected = batch.next_offset
         position += batch.length
@@ -382,7 +387,7 @@ def undo(log: Log, segment: Segment, size: int, error: OSError) -> AppendResult:
         if segment.data.file is not None:
             segment.data.file.truncate(size)
     except OSError as second:
-        _logger.error("%s: what was written last could not be cut off: %s", log.topic_partition, second)
+        _logger.error("Failed to roll back an incomplete write to %s: %s", log.topic_partition, second)
     return storage_error(log)
 
 

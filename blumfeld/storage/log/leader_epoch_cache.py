@@ -103,13 +103,15 @@ def decode(data: bytes) -> list[tuple[int, int]]:
         return []
     try:
         if lines[0].strip() != b"0":
-            raise MalformedCheckpoint(f"version {lines[0]!r} is not 0")
+            raise MalformedCheckpoint(f"unsupported version {lines[0]!r} (expected 0)")
         count = int(lines[1])
         entries = [(int(epoch), int(start)) for epoch, start in (line.split() for line in lines[2 : 2 + count])]
     except (IndexError, ValueError) as error:
-        raise MalformedCheckpoint(f"not a leader epoch checkpoint: {error}") from error
+        raise MalformedCheckpoint(f"invalid leader epoch checkpoint: {error}") from error
     if len(entries) != count or any(a >= b for a, b in pairwise(entries)):
-        raise MalformedCheckpoint(f"{len(entries)} entries where {count} are announced, or out of order")
+        raise MalformedCheckpoint(
+            f"expected {count} entries in ascending order, but found {len(entries)} or a different order"
+        )
     return entries
 
 

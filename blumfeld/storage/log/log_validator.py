@@ -87,7 +87,7 @@ def plain_header(view: memoryview, config: LogConfig, now_ms: int) -> HeaderFiel
 def split(records: Buffer) -> list[RecordBatch]:
     """Split a buffer into batches. Raise `AppendRejected` unless it consists of one or more complete batches."""
     if not len(records):
-        raise Refused(ErrorCode.INVALID_RECORD, "the records hold no batch at all")
+        raise Refused(ErrorCode.INVALID_RECORD, "the request contains no record batch")
     batches = []
     position = 0
     while position < len(records):
@@ -125,24 +125,26 @@ def _check_bytes(batch: RecordBatch, config: LogConfig, origin: Origin, leader_e
     if batch.length > config.max_message_bytes:
         raise Refused(
             ErrorCode.MESSAGE_TOO_LARGE,
-            f"the batch has {batch.length} bytes, max.message.bytes is {config.max_message_bytes}",
+            f"the batch has {batch.length} bytes, which exceeds max.message.bytes={config.max_message_bytes}",
         )
     if not batch.is_valid_crc():
-        raise Refused(ErrorCode.CORRUPT_MESSAGE, f"the batch's CRC does not fit (stored is {batch.crc})")
+        raise Refused(
+            ErrorCode.CORRUPT_MESSAGE, f"the batch's CRC does not match its contents (stored CRC: {batch.crc})"
+        )
 
 
 def _check_client(batch: RecordBatch) -> None:
     count = batch.record_count
     if batch.last_offset_delta < 0:
-        why = f"the offsets of the batch end {-batch.last_offset_delta} before they begin"
+        why = f"the batch's last offset is {-batch.last_offset_delta} below its base offset"
     elif count <= 0:
-        why = f"the batch claims to have {count} records"
+        why = f"the batch has an invalid record count of {count}"
     elif batch.last_offset_delta + 1 != count:
-        why = f"the offsets of the batch span {batch.last_offset_delta + 1} records, but it claims {count}"
+        why = f"the batch's offset range covers {batch.last_offset_delta + 1} records, but its record count is {count}"
     elif batch.is_control:
         why = "clients may not write control records"
     elif batch.producer_id >= 0 and batch.base_sequence < 0:
-        why = f"producer {batch.producer_id} sends sequence {batch.base_sequence}"
+        why = f"the batch of producer {batch.producer_id} has an invalid sequence number {batch.base_sequence}"
     else:
         return
     raise Refused(ErrorCode.INVALID_RECORD, why)
@@ -175,10 +177,10 @@ def _open_and_check(batch: RecordBatch, config: LogConfig, *, keyed: bool, now_m
     try:
         for index, record in enumerate(read_records(batch, config.max_decompressed_bytes, MAX_OPENED_RECORDS)):
             if keyed and record.key is None:
-                error = "a compacted topic takes no record without a key"
+                error = "a compacted topic cannot accept a record without a key"
             elif timed and record.timestamp != NO_TIMESTAMP and not earliest <= record.timestamp <= latest:
                 late = True
-                error = f"timestamp {record.timestamp} is outside [{earliest}, {latest}]"
+                error = f"timestamp {record.timestamp} is outside the allowed range [{earliest}, {latest}]"
             else:
                 continue
             if len(errors) < _MAX_RECORD_ERRORS:
@@ -192,7 +194,7 @@ def _open_and_check(batch: RecordBatch, config: LogConfig, *, keyed: bool, now_m
             tuple(errors),
         )
     if errors:
-        raise Refused(ErrorCode.INVALID_RECORD, "one or more records were refused: " + errors[0][1], tuple(errors))
+        raise Refused(ErrorCode.INVALID_RECORD, "one or more records were rejected: " + errors[0][1], tuple(errors))
 
 
 def derive_max_timestamp(batch: RecordBatch, config: LogConfig, now_ms: int) -> int:
@@ -227,6 +229,7 @@ def recompress(batch: RecordBatch, codec: int, config: LogConfig) -> bytes:
     if len(rebuilt) > config.max_message_bytes:
         raise Refused(
             ErrorCode.MESSAGE_TOO_LARGE,
-            f"compressed anew, the batch has {len(rebuilt)} bytes; max.message.bytes is {config.max_message_bytes}",
+            f"after recompression the batch has {len(rebuilt)} bytes, which exceeds "
+            f"max.message.bytes={config.max_message_bytes}",
         )
     return rebuilt

@@ -37,7 +37,7 @@ def _make_directory(log: Log) -> None:
     """Create the log's directory with `partition.metadata`, so that records are never stored without a topic ID."""
     disk = log.home.disk
     if disk.exists(log.directory):  # It did not exist at startup.
-        raise FileExistsError(errno.EEXIST, "somebody else has made it", log.directory)
+        raise FileExistsError(errno.EEXIST, "the partition directory was created by another process", log.directory)
     if log.home.before_making is not None:
         log.home.before_making(log)
     disk.make_directories(log.directory)

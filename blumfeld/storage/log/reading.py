@@ -211,14 +211,14 @@ class _Request:
             return None
         # `data` was read from file position `start`, and the requested batch is at index `first` in it.
         if len(data) - first < HEADER_SIZE:
-            raise BadBatch(start + first, f"{len(data) - first} bytes are too few for a batch")
+            raise BadBatch(start + first, f"incomplete batch header ({len(data) - first} bytes)")
         base, length = _base_and_length(data, first)
         last = base + _int32(data, first + _LAST_OFFSET_DELTA_AT)[0]
         position, size = start + first, length + PREFIX_SIZE
         if last >= self.upper or (size > self.max_bytes and not self.at_least_one):
             return ReadResult(next_offset=self.offset)
         if position + size > self.file_end:
-            raise BadBatch(position, f"a batch of {size} bytes, of which {self.file_end - position} are there")
+            raise BadBatch(position, f"incomplete batch: expected {size} bytes but found {self.file_end - position}")
         if size >= self.max_bytes:
             return self._result(start, data, position, position + size, last + 1)
         end, next_offset = self._cut(start, data, position)
@@ -241,7 +241,7 @@ class _Request:
             return ReadResult(cast("Buffer", found), next_offset)
         data = _bytes(self._read, position, size)
         if len(data) < size:
-            raise BadBatch(position, f"batches of {size} bytes, of which {len(data)} are there")
+            raise BadBatch(position, f"short read: expected {size} bytes but found {len(data)}")
         return ReadResult(data, next_offset)
 
     def _at_once(self, size: int, headers: int) -> int:
@@ -269,12 +269,12 @@ class _Request:
                 size = min(wanted + _SLACK_BYTES, file_end - start)
                 data = _bytes(read, start, self._at_once(size, _SLACK_BYTES))
                 if len(data) < HEADER_SIZE:
-                    raise BadBatch(start, f"{len(data)} bytes are too few for a batch")
+                    raise BadBatch(start, f"incomplete batch header ({len(data)} bytes)")
             base, length = _base_and_length(data, at)
             if base + _int32(data, at + _LAST_OFFSET_DELTA_AT)[0] >= offset:
                 return start, at, data
             if length <= 0:
-                raise BadBatch(start + at, f"a batch of length {length}")
+                raise BadBatch(start + at, f"invalid batch length {length}")
             at += length + PREFIX_SIZE
 
     def _start(self) -> tuple[int, int]:
@@ -286,7 +286,9 @@ class _Request:
         try:
             return self.copy.position_for(self.offset)
         except CorruptIndex as error:  # The event loop rebuilds the index on its next use.
-            _logger.warning("%s: all of it is walked over: %s", self.segment.data.path, error)
+            _logger.warning(
+                "Scanning %s from the start because its index is corrupt: %s", self.segment.data.path, error
+            )
             return 0, -1
 
     def _cut(self, start: int, data: Buffer, position: int) -> tuple[int, int]:
@@ -304,13 +306,15 @@ class _Request:
                 starts.append(index.position_for(upper, at_once)[0])
             at = max(position, min(starts))
         except CorruptIndex as error:
-            _logger.warning("%s: all of a read is walked over: %s", self.segment.data.path, error)
+            _logger.warning(
+                "Reading %s without its index because the index is corrupt: %s", self.segment.data.path, error
+            )
         while at < limit:
             place = at - start
             if place + HEADER_SIZE > len(data):
                 start, place, data = at, 0, _bytes(self._read, at, min(_SLACK_BYTES, self.file_end - at))
                 if len(data) < HEADER_SIZE:
-                    raise BadBatch(at, f"{len(data)} bytes are too few for a batch")
+                    raise BadBatch(at, f"incomplete batch header ({len(data)} bytes)")
             base, length = _base_and_length(data, place)
             last = base + _int32(data, place + _LAST_OFFSET_DELTA_AT)[0]
             following = at + length + PREFIX_SIZE

@@ -105,7 +105,7 @@ def _open(log: Log, clean: bool, recovery_point: int, log_start_offset: int, hig
     first = len(log.segments) if clean else _first_to_scan(log, recovery_point)
     for segment in log.segments[:first]:
         if segment in without_index:
-            segment.rebuild_indexes(f"there is no {INDEX_SUFFIX}")
+            segment.rebuild_indexes(f"the {INDEX_SUFFIX} file is missing")
             segment.data.close()
     if log.segments and not clean:
         log.sealed_to = log.segments[first].base_offset
@@ -147,7 +147,9 @@ def _finish_interrupted(log: Log, names: list[str]) -> list[str]:
     kept = [name for name in names if name not in gone]
     swaps = [name for name in swaps if name in kept]
     for name in _replaced_by(log, swaps, kept):
-        _logger.info("%s: %s has been compacted, its old file goes", log.topic_partition, name)
+        _logger.info(
+            "Completing an interrupted compaction of %s: deleting the replaced file %s", log.topic_partition, name
+        )
         disk.remove(f"{directory}/{name}")
     disk.sync_directory(directory)
     for name in sorted(swaps, key=lambda name: not name.endswith(LOG_SUFFIX + SWAP)):
@@ -191,9 +193,11 @@ def _load_topic_id(log: Log, names: list[str]) -> None:
         try:
             stored = decode_partition_metadata(log.home.disk.read_file(path))
         except MalformedCheckpoint as error:
-            _logger.warning("%s is written again: %s", path, error)
+            _logger.warning("Discarding malformed %s: %s", path, error)
     if stored is not None and log.topic_id is not None and stored != log.topic_id:
-        raise CorruptLog(f"{path} belongs to another topic of that name ({stored.hex()}, not {log.topic_id.hex()})")
+        raise CorruptLog(
+            f"{path} belongs to another topic with the same name (ID {stored.hex()}, expected {log.topic_id.hex()})"
+        )
     log.topic_id_written = stored is not None
     log.topic_id = stored if stored is not None else log.topic_id
     if log.topic_id is not None and stored is None:
@@ -207,7 +211,9 @@ def _load_segments(log: Log, names: list[str]) -> list[Segment]:
     bases = _offsets_of(names, LOG_SUFFIX)
     for name in names:
         if name.endswith(_BESIDE_DATA) and _offset_of(name) not in bases:
-            _logger.warning("%s: %s belongs to no data file and goes", log.topic_partition, name)
+            _logger.warning(
+                "%s: deleting the orphaned index file %s, which has no segment file", log.topic_partition, name
+            )
             disk.remove(f"{log.directory}/{name}")
     without_index = []
     for base in sorted(bases):
@@ -275,19 +281,20 @@ def _recover(log: Log, first: int, recovery_point: int, log_start_offset: int, h
         progress.reached(index, end_offset)
         if index > first:
             if segment.base_offset < end_offset:
-                damage = BadBatch(0, f"it begins below {end_offset}, where the one before it ends")
+                damage = BadBatch(0, f"the segment starts below offset {end_offset}, where the previous segment ends")
                 _cut_at_damage(log, index, damage, end_offset, flushed, high_watermark)
                 break
             if recovery_point <= end_offset < segment.base_offset <= end_offset + MAX_RELATIVE_OFFSET:
                 previous = log.segments[index - 1]  # Its tail is lost, since segments have no gaps between them.
                 damage = BadBatch(
-                    previous.size, f"it ends at {end_offset}, the next one begins at {segment.base_offset}"
+                    previous.size,
+                    f"the segment ends at offset {end_offset}, but the next one starts at {segment.base_offset}",
                 )
                 _cut_at_damage(log, index - 1, damage, end_offset, flushed, high_watermark)
                 break
             log.producers.end_offset = end_offset = segment.base_offset
             log.snapshots.write(log.producers)
-        _logger.debug("recovering %r", segment)
+        _logger.debug("Recovering %r", segment)
         damage, end_offset = _recover_segment(log, segment, end_offset, stored_starts)
         if segment is not log.active:
             segment.seal_indexes()
@@ -296,7 +303,7 @@ def _recover(log: Log, first: int, recovery_point: int, log_start_offset: int, h
             break
     if end_offset < flushed:
         raise CorruptLog(
-            f"{log.directory} ends at offset {end_offset}, but everything below {flushed} had been flushed",
+            f"{log.directory} ends at offset {end_offset}, but it had been flushed up to offset {flushed}",
             intact_offset=log.active.base_offset,
         )
     log.log_end_offset = end_offset
@@ -358,9 +365,11 @@ def _recover_segment(
             first, _, epoch, _, crc, _, delta, _, _, producer_id, _, _, _ = header
             last = first + delta
             if crc32c(data[_ATTRIBUTES_AT:]) != crc:
-                raise BadBatch(position, "the CRC does not fit")
+                raise BadBatch(position, "the CRC does not match")
             if first < expected or delta < 0 or last - base_offset > MAX_RELATIVE_OFFSET:
-                raise BadBatch(position, f"offsets {first} to {last} where {expected} or more follows")
+                raise BadBatch(
+                    position, f"invalid offset range {first} to {last} (expected offsets from {expected} on)"
+                )
             if first > expected and _next_base_offset(log, segment, file, position + len(data)) == expected + delta + 1:
                 raise BadBatch(position, f"the base offset is {first} instead of {expected}")  # not covered by the CRC
             segment.note(position, len(data), last, max_timestamps.of_scanned(header, data, log.config))
@@ -403,15 +412,15 @@ def _cut_at_damage(log: Log, index: int, damage: BadBatch, end_offset: int, flus
     segment = log.segments[index]
     if end_offset < flushed:
         raise CorruptLog(
-            f"{segment.data.path} is damaged {damage}. Offsets {end_offset} to {flushed - 1} had been flushed, "
-            "and only a backup or another replica can restore them",
+            f"{segment.data.path} is damaged {damage}. Offsets {end_offset} to {flushed - 1} had been "
+            "flushed, and only a backup or another replica can restore them",
             intact_offset=segment.base_offset,
         )
     lost = segment.size - damage.position + sum(later.size for later in log.segments[index + 1 :])
     saved = _save_tail(log, index, damage.position, end_offset, is_committed=end_offset < high_watermark)
     if saved is None:
         _logger.warning(
-            "%s: cut at offset %d, %d bytes that were never flushed go (%s, %s)",
+            "Truncated %s to offset %d, discarding %d bytes that were never flushed (%s, %s)",
             log.topic_partition,
             end_offset,
             lost,
@@ -475,7 +484,7 @@ def _start_and_end(log: Log, clean: bool, log_start_offset: int) -> None:
     disk = log.home.disk
     if log.segments and log.log_end_offset < log_start_offset:
         _logger.warning(
-            "%s ends at %d, below its start %d: all of it has been deleted",
+            "%s ends at offset %d, below its log start offset %d; deleting all its segments",
             log.topic_partition,
             log.log_end_offset,
             log_start_offset,
@@ -512,7 +521,7 @@ def _load_epochs(log: Log, names: list[str]) -> list[tuple[int, int]] | None:
     try:
         entries = epoch_file.decode(log.home.disk.read_file(path))
     except MalformedCheckpoint as error:
-        _logger.warning("%s is built again from the batches: %s", path, error)
+        _logger.warning("Rebuilding malformed %s from the log: %s", path, error)
         return None
     log.epochs = LeaderEpochs(entries)
     return entries

@@ -62,7 +62,7 @@ def delete_old_segments(log: Log, deletable: Callable[[Segment, Segment | None],
             log.roll()
         with log.files_lock:
             _logger.info(
-                "%s: %d segments go, up to offset %d: %s",
+                "%s: deleting %d segments below offset %d (%s)",
                 log.topic_partition,
                 count,
                 segments[count].base_offset,
@@ -91,8 +91,8 @@ def prepare_replacement(log: Log, new: list[Segment]) -> None:
 def adopt_replacement(log: Log, new: list[Segment], old: list[Segment]) -> None:
     """Replace the consecutive inactive segments `old` with `new` in memory (step 2, on the event loop)."""
     first = log.segments.index(old[0])
-    assert log.segments[first : first + len(old)] == old, "the replaced segments lie side by side"
-    assert old[-1] is not log.segments[-1], "the active segment is never replaced"
+    assert log.segments[first : first + len(old)] == old, "the replaced segments must be consecutive"
+    assert old[-1] is not log.segments[-1], "the active segment must not be replaced"
     log.segments[first : first + len(old)] = sorted(new, key=lambda segment: segment.base_offset)
     log.hints = {}
 

@@ -127,12 +127,12 @@ def _search(
                 if timestamp <= written <= FOREVER and offset >= earliest:
                     return TimestampOffset(written, offset, batch.leader_epoch)
         except ProtocolError as error:
-            _logger.error("%s: the batch at byte %d cannot be opened: %s", log.topic_partition, position, error)
+            _logger.error("%s: cannot decode the batch at byte %d: %s", log.topic_partition, position, error)
     return None
 
 
 def _failed(log: Log, error: OSError) -> LookUpResult:
-    log.home.fail(error, f"looking up a time in {log.topic_partition}")
+    log.home.fail(error, f"looking up a timestamp in {log.topic_partition}")
     return LookUpResult(error=ErrorCode.KAFKA_STORAGE_ERROR)
 
 
@@ -266,7 +266,9 @@ class _Thread:
             offset = max(snapshot.time_index.offset_before(timestamp), earliest)
             start, _ = snapshot.offset_index.position_for(offset)
         except CorruptIndex as error:
-            _logger.warning("%s: all of it is searched for a time: %s", segment.data.path, error)
+            _logger.warning(
+                "Scanning %s from the start for a timestamp because its index is corrupt: %s", segment.data.path, error
+            )
             start = 0
         with segment.data.pinned() as file:
             return _search(self._log, file, start, snapshot.size, timestamp, earliest, _take_any)

@@ -48,7 +48,7 @@ def truncate_and_save(log: Log, offset: int) -> str:
 
 def truncate_to(log: Log, offset: int, saved: SavedTail | None = None) -> bool:
     """Implement `Log.truncate_to`. Segments that are removed entirely are moved to `saved`, if it is given."""
-    assert offset >= 0, f"{log.topic_partition} cannot be cut at {offset}"
+    assert offset >= 0, f"cannot truncate {log.topic_partition} to the negative offset {offset}"
     if offset >= log.log_end_offset:
         # An epoch that began at the end without a record may conflict with the new leader's (KIP-101).
         log.epochs.truncate_from_end(log.log_end_offset)
@@ -57,7 +57,7 @@ def truncate_to(log: Log, offset: int, saved: SavedTail | None = None) -> bool:
     if offset < log.segments[0].base_offset:
         truncate_and_start_at(log, offset)
         return True
-    _logger.info("%s: cut from %d to %d", log.topic_partition, log.log_end_offset, offset)
+    _logger.info("Truncating %s from offset %d to %d", log.topic_partition, log.log_end_offset, offset)
     try:
         with log.files_lock:
             _begin(log, _end_before(log, offset))
@@ -76,7 +76,7 @@ def truncate_to(log: Log, offset: int, saved: SavedTail | None = None) -> bool:
 
 def truncate_and_start_at(log: Log, offset: int, saved: SavedTail | None = None) -> None:
     """Implement `Log.truncate_and_start_at`."""
-    _logger.info("%s: emptied, to start at %d", log.topic_partition, offset)
+    _logger.info("Truncating %s fully and restarting it at offset %d", log.topic_partition, offset)
     try:
         new_logs.make(log)
         with log.files_lock:

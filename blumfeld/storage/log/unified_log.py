@@ -555,5 +555,5 @@ def parse_name(name: str) -> tuple[str, int]:
     own = name.rpartition(".")[0] if name.endswith(FUTURE) else name
     topic, dash, partition = own.rpartition("-")
     if not dash or not topic or not partition.isdigit():
-        raise ValueError(f"{name!r} is not the name of a partition's directory (topic-N)")
+        raise ValueError(f"{name!r} is not a valid partition directory name (expected topic-N)")
     return topic, int(partition)

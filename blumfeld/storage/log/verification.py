@@ -62,7 +62,9 @@ def check_continuity(log: Log, from_offset: int, max_bytes: int) -> None:
         finally:
             segment.let_go()
         if end > following.base_offset:
-            raise _damaged(segment, BadBatch(segment.size, f"it ends at offset {end}, inside the next segment"))
+            raise _damaged(
+                segment, BadBatch(segment.size, f"the segment ends at offset {end}, inside the next segment")
+            )
         if end < following.base_offset <= end + MAX_RELATIVE_OFFSET:
             raise CorruptLog(
                 f"{log.directory} has no segment for offsets {end} to {following.base_offset - 1}",
@@ -79,7 +81,8 @@ def check_last_batch(log: Log, leader_epoch: int, *, is_compacted: bool) -> None
     segment = log.active
     if log.found_epoch != log.latest_epoch > leader_epoch:
         raise CorruptLog(
-            f"{log.directory} has a batch of leader epoch {log.latest_epoch}, but the partition is in {leader_epoch}",
+            f"{log.directory} has a batch of leader epoch {log.latest_epoch}, but the partition's leader "
+            f"epoch is {leader_epoch}",
             intact_offset=segment.base_offset,
         )
     if is_compacted or not segment.size:

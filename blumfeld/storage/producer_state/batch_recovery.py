@@ -64,7 +64,10 @@ def recall(log: Log, producer: Producer) -> None:
         raise Refused(ErrorCode.KAFKA_STORAGE_ERROR, f"log directory {log.home.path} is offline ({error})") from error
     except (BadBatch, CorruptIndex) as error:
         _log.warning(
-            "%s: batches of producer %d are not recalled: %s", log.topic_partition, producer.producer_id, error
+            "%s: failed to recover the recent batches of producer %d: %s",
+            log.topic_partition,
+            producer.producer_id,
+            error,
         )
     missing = BATCHES_KEPT - len(known)
     known.extendleft(reversed(found[-missing:] if missing > 0 else []))

@@ -46,14 +46,14 @@ def encode(producers: list[Producer]) -> bytes:
 def decode(data: bytes) -> list[Producer]:
     """Decode a snapshot file. Raise `CorruptSnapshot` if it is invalid."""
     if len(data) < _HEADER.size:
-        raise CorruptSnapshot(f"{len(data)} bytes are too few")
+        raise CorruptSnapshot(f"the file is too short ({len(data)} bytes)")
     version, crc, count = _HEADER.unpack_from(data)
     if version != VERSION:
-        raise CorruptSnapshot(f"version {version} is not {VERSION}")
+        raise CorruptSnapshot(f"unsupported version {version} (expected {VERSION})")
     if crc32c(memoryview(data)[_ENTRIES_AT:]) != crc:
-        raise CorruptSnapshot("the CRC does not fit")
+        raise CorruptSnapshot("the CRC does not match")
     if len(data) != _HEADER.size + count * _ENTRY.size:
-        raise CorruptSnapshot(f"{len(data)} bytes do not hold {count} producers")
+        raise CorruptSnapshot(f"the file size of {len(data)} bytes does not match its count of {count} producers")
     return [_producer(*fields) for fields in _ENTRY.iter_unpack(memoryview(data)[_HEADER.size :])]
 
 
@@ -110,7 +110,7 @@ class Snapshots:
             try:
                 producers = decode(self._disk.read_file(self.path(offset)))
             except (CorruptSnapshot, FileNotFoundError) as error:
-                _logger.warning("%s is passed over: %s", self.path(offset), error)
+                _logger.warning("Discarding unreadable producer snapshot %s: %s", self.path(offset), error)
                 self.remove(offset)
                 continue
             states.restore(producers, offset)

@@ -361,7 +361,7 @@ def stage_data(
     epoch = batch.producer_epoch
     if fenced and epoch < producer.epoch:
         return ErrorCode.INVALID_PRODUCER_EPOCH, (
-            f"producer {batch.producer_id} writes with epoch {epoch}, but epoch {producer.epoch} has been seen"
+            f"producer {batch.producer_id} sent epoch {epoch}, which is lower than its current epoch {producer.epoch}"
         )
     if sequences:
         refusal = _check_sequence(producer, batch, verification)
@@ -384,20 +384,20 @@ def stage_data(
 def _check_sequence(producer: Producer, batch: RecordBatch, verification: Verification | None) -> Refusal | None:
     sequence, epoch = batch.base_sequence, batch.producer_epoch
     if verification is not None and verification.bumped and sequence > 0 and not producer.batches:
-        last = "its transaction has written nothing here yet and starts at 0"
+        last = "its first batch in this partition and epoch must have sequence 0"
     elif verification is not None and sequence > verification.lowest_sequence:
-        last = f"{verification.lowest_sequence} was the first of the transaction"
+        last = f"the transaction's first batch has sequence {verification.lowest_sequence}"
     elif epoch != producer.epoch:
         if sequence == 0 or producer.epoch < 0:  # An unknown producer may start at any sequence.
             return None
-        last = f"epoch {epoch} is new (after {producer.epoch}) and starts at 0"
+        last = f"the new epoch {epoch} (after {producer.epoch}) must start at sequence 0"
     else:
         last_sequence = producer.last_sequence
         if sequence == last_sequence + 1 or (sequence == 0 and last_sequence == MAX_SEQUENCE):
             return None
-        last = f"the last one was {last_sequence}"
+        last = f"its last sequence was {last_sequence}"
     return ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, (
-        f"producer {batch.producer_id} (epoch {epoch}) sends sequence {sequence}, but {last}"
+        f"producer {batch.producer_id} (epoch {epoch}) sent sequence {sequence}, but {last}"
     )
 
 
@@ -417,13 +417,13 @@ def stage_marker(
     late = bumped and batch.producer_epoch == producer.epoch < MAX_EPOCH and producer.txn_first_offset >= 0
     if fenced and (batch.producer_epoch < producer.epoch or late):
         return ErrorCode.INVALID_PRODUCER_EPOCH, (
-            f"a marker for producer {batch.producer_id} has epoch {batch.producer_epoch}, "
-            f"but epoch {producer.epoch} has been seen"
+            f"the marker for producer {batch.producer_id} has the stale epoch {batch.producer_epoch}; the "
+            f"producer's current epoch is {producer.epoch}"
         )
     if fenced and coordinator_epoch < producer.coordinator_epoch:
         return ErrorCode.TRANSACTION_COORDINATOR_FENCED, (
-            f"a marker for producer {batch.producer_id} comes from coordinator epoch {coordinator_epoch}, "
-            f"but {producer.coordinator_epoch} has been seen"
+            f"the marker for producer {batch.producer_id} has the stale coordinator epoch "
+            f"{coordinator_epoch}; the current one is {producer.coordinator_epoch}"
         )
     completed = None
     if producer.txn_first_offset >= 0:

@@ -49,7 +49,7 @@ class FileSlice:
         """Send a part of the slice to a socket, and return the number of bytes sent."""
         sent = self._file().send_to(socket, self._position + at, size)
         if not sent:
-            raise SliceLost(f"{self._segment.data.path} is shorter than it was")
+            raise SliceLost(f"{self._segment.data.path} was truncated while it was being read")
         return sent
 
     def read(self, at: int, size: int) -> Buffer | None:
@@ -65,12 +65,12 @@ class FileSlice:
             with self._segment.data.pinned() as file:
                 data = file.read_at(self._position + at, size)
         except FileNotFoundError as error:
-            raise SliceLost(f"{self._segment.data.path} is gone") from error
+            raise SliceLost(f"{self._segment.data.path} was deleted while it was being read") from error
         except OSError as error:
             self._log.home.fail(error, f"reading {self._log.topic_partition}")
             raise SliceLost(f"{self._segment.data.path} cannot be read") from error
         if len(data) < size:
-            raise SliceLost(f"{self._segment.data.path} is shorter than it was")
+            raise SliceLost(f"{self._segment.data.path} was truncated while it was being read")
         return data
 
     def check(self) -> None:
@@ -78,7 +78,7 @@ class FileSlice:
         log, data = self._log, self._segment.data
         if log.hints is not self._hints:  # The dict is replaced whenever the segments change.
             if log.generation != self._generation or self._segment not in log.segments:
-                raise SliceLost(f"{data.path} was cut, or is no longer part of its log")
+                raise SliceLost(f"{data.path} was truncated or is no longer part of its log")
             self._hints = log.hints
         if log.deleted or log.home.error is not None:
             raise SliceLost(f"{log.topic_partition} is no longer served")

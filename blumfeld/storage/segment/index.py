@@ -178,7 +178,7 @@ class Index:
     def _content(self, at_once: int | None = None) -> bytearray:
         """Return the entries in the file. If `nonblocking_bytes` is set, load them with `load_nonblocking`."""
         if self._held and self._original is not None:
-            raise CorruptIndex(f"{self.path} is just being built again")
+            raise CorruptIndex(f"{self.path} is being rebuilt")
         self.recent = True
         if self._body is None and at_once is not None and self._size:
             self.load_at_once(at_once)
@@ -212,14 +212,16 @@ class Index:
                 body = body.rstrip(b"\0")
                 body.extend(bytes(-len(body) % self.entry_size))  # The last entry may itself end in zeros.
             if len(body) % self.entry_size or len(body) > size:
-                raise CorruptIndex(f"{self.path} has {size} bytes, no multiple of {self.entry_size}")
+                raise CorruptIndex(
+                    f"{self.path} has {size} bytes, which is not a multiple of the entry size {self.entry_size}"
+                )
         elif len(body) < self._size:
-            raise CorruptIndex(f"{self.path} has {size} bytes, {self._size} were written")
+            raise CorruptIndex(f"{self.path} has {size} bytes, but {self._size} were written")
         return body
 
     def _check(self, body: bytearray) -> None:
         """Raise `CorruptIndex` if the first and last entries are invalid or out of order."""
-        raise AssertionError("each index knows its own")
+        raise AssertionError("subclasses must implement _check")
 
     def write(self) -> None:
         """Write the buffered entries to the file, creating and preallocating it if necessary."""
@@ -376,7 +378,7 @@ class OffsetIndex(Index):
             return
         first, last = _OFFSET_ENTRY.unpack_from(body), _OFFSET_ENTRY.unpack_from(body, len(body) - 8)
         if first[0] < 0 or first[1] < 0 or (len(body) > 8 and (last[0] <= first[0] or last[1] <= first[1])):
-            raise CorruptIndex(f"{self.path} goes from {first} to {last}")
+            raise CorruptIndex(f"{self.path} has invalid entries: the first is {first} and the last is {last}")
 
 
 class TimeIndex(Index):
@@ -451,7 +453,7 @@ class TimeIndex(Index):
             return
         first, last = _TIME_ENTRY.unpack_from(body), _TIME_ENTRY.unpack_from(body, len(body) - 12)
         if first[1] < 0 or last[1] < 0 or (len(body) > 12 and (last[0] <= first[0] or last[1] < first[1])):
-            raise CorruptIndex(f"{self.path} goes from {first} to {last}")
+            raise CorruptIndex(f"{self.path} has invalid entries: the first is {first} and the last is {last}")
 
 
 def _read_waiting(file: File, size: int) -> Buffer:

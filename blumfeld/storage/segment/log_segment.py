@@ -268,7 +268,9 @@ class Segment:
         try:
             start = self.offset_index.last_position()
             if start >= self.size:
-                raise CorruptIndex(f"{self.offset_index.path} points to byte {start} of {self.size}")
+                raise CorruptIndex(
+                    f"{self.offset_index.path} points to byte {start}, but the segment has {self.size} bytes"
+                )
         except CorruptIndex as error:
             self.rebuild_indexes(error)
             start = self.offset_index.last_position()
@@ -312,7 +314,7 @@ class Segment:
 
     def rebuild_indexes(self, reason: object) -> None:
         """Rebuild the offset and time indexes from the data file."""
-        _logger.warning("the indexes of %s are built again: %s", self.data.path, reason)
+        _logger.warning("Rebuilding the indexes of %s: %s", self.data.path, reason)
         self.offset_index.hold()
         self.time_index.hold()
         self.set_max_timestamp(-1, self.base_offset)

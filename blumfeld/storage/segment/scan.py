@@ -69,12 +69,12 @@ def scan(
             position += at
             continue
         if available < HEADER_SIZE:
-            raise BadBatch(position, f"{available} bytes are too few for a batch")
+            raise BadBatch(position, f"incomplete batch header ({available} bytes)")
         size = unpack(chunk, 0)[BATCH_LENGTH] + PREFIX_SIZE
         if position + size > end or available < min(chunk_bytes, end - position):
-            raise BadBatch(position, f"a batch of {size} bytes is cut off by the end of the file at {end}")
+            raise BadBatch(position, f"a batch of {size} bytes extends past the end of the file at byte {end}")
         whole = memoryview(file.read_at(position, size))
         if len(whole) < size:
-            raise BadBatch(position, f"a batch of {size} bytes, of which {len(whole)} are there")
+            raise BadBatch(position, f"incomplete batch: expected {size} bytes but found {len(whole)}")
         yield position, unpack(whole, 0), whole
         position += size
