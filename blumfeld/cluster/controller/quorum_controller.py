@@ -1,21 +1,18 @@
-"""The controller of one node: runs deciders while its node leads the quorum, and waits while another does.
+"""Runs the controller of one node, which is active while the node leads the metadata quorum.
 
-Owns the speculative image (committed metadata plus all that was appended since), the broker sessions, the answers
-that wait for the high watermark, and the one timer of the periodic turns. Must never know what a decision means.
+A request goes through these steps: a decider returns records and a response; the Raft replica appends the records; the
+records are replayed immediately onto the speculative image (committed metadata plus uncommitted records), so that the
+next decision sees them; the response is sent once they are committed. Read-only requests also wait, because they may
+have read uncommitted records.
 
-A request's way: decider(turn) → records appended by the raft replica → replayed at once onto the speculative image,
-so that the next decision sees them → committed → answer released. What only reads waits too, for whatever it may have
-read.
-
-Invariants
-- Deciders run one after the other, each on the image after the one before; there is no await in between. What a long
-  one was found to decide in a thread (`precompute.py`) counts only while the image is still the one that it was given.
-- An answer is released only when all records that were appended before it are committed, and the loader has published
-  them.
-- On losing leadership everything speculative is dropped: waiting askers get NOT_CONTROLLER, the next term starts from
+Invariants:
+- Deciders run one at a time, each on the image left by the previous one, with no await in between. A decision computed
+  in a worker thread is used only if the image has not changed.
+- A response is sent only after all records appended before it have been committed and published by the loader.
+- Losing leadership discards all speculative state. Pending requests get NOT_CONTROLLER, and the next term starts from
   committed metadata.
-- A decider that fails changes nothing (it is pure); records that cannot be replayed stop the node.
-- What asks for more than one batch may hold is refused: it must not cost the cluster its controller.
+- A decider that raises changes no metadata. Records that cannot be replayed stop the node.
+- A request whose records do not fit in one batch is rejected; it must not make the controller resign.
 """
 
 from __future__ import annotations
@@ -67,11 +64,11 @@ _log = logging.getLogger("blumfeld.cluster.controller.shell")
 _OWN_CONTEXT: Final = ControllerContext(0)
 _MAY_BE_LONG: Final = frozenset((ApiKey.CREATE_TOPICS, ApiKey.CREATE_PARTITIONS))
 _ATTEMPTS: Final = 3
-"""To work a long decision out while nothing else changes; then the loop is held for it."""
+"""The number of attempts to compute a decision in a thread before it is computed on the event loop instead."""
 
 
 class Quorum(Protocol):
-    """What the controller needs of the raft replica: `cluster.raft.driver.RaftDriver`."""
+    """The part of `RaftDriver` that the controller uses."""
 
     def append(self, records: Sequence[bytes], epoch: int) -> int: ...
 
@@ -97,7 +94,7 @@ class Quorum(Protocol):
 
 
 class _Waiting(NamedTuple):
-    """An answer that waits until `offset` is committed."""
+    """A response that is held until `offset` is committed."""
 
     offset: int
     future: asyncio.Future[Any]
@@ -106,7 +103,7 @@ class _Waiting(NamedTuple):
 
 
 class _Term(NamedTuple):
-    """One time of being active."""
+    """The state that the controller keeps while it is active in one epoch."""
 
     epoch: int
     sessions: BrokerSessions
@@ -115,15 +112,15 @@ class _Term(NamedTuple):
 
 
 class QuorumController:
-    """The controller of one node; a raft listener, to be registered after the loader.
+    """The controller of one node. Register it as a Raft listener after the metadata loader.
 
     Args:
-        env: clock, entropy and, for probing brokers, the network.
-        settings: this controller's configuration.
-        quorum: the raft replica of this node.
-        loader: committed metadata.
-        registration: what this controller announces itself with when it takes over (KIP-919); None: it does not.
-        on_fault: called when the node must stop.
+        env: Provides the clock, randomness, and the network for probing brokers.
+        settings: The controller's configuration.
+        quorum: The node's Raft replica.
+        loader: The source of committed metadata.
+        registration: The registration that the controller writes for itself when it becomes active (KIP-919), if any.
+        on_fault: Called with an error message when the node must stop.
     """
 
     def __init__(
@@ -147,7 +144,7 @@ class QuorumController:
         self._last_appended = -1
         self._appending = False
         self._waiting: deque[_Waiting] = deque()
-        self._mutation_quotas: MutationQuotas | None = None  # while clients have quotas
+        self._mutation_quotas: MutationQuotas | None = None  # Created once any client has a quota.
         self._long: set[asyncio.Task[Any]] = set()
         self._timer: asyncio.TimerHandle | None = None
         self._armed_for = 0.0
@@ -155,20 +152,23 @@ class QuorumController:
             env, self._brokers, disconnected=self._broker_disconnected, unreachable=self.broker_unreachable
         )
 
-    # What others ask.
+    # Public interface
 
     @property
     def is_active(self) -> bool:
-        """Whether this node leads the quorum and its state is complete."""
+        """Whether this node leads the quorum and has loaded all committed metadata."""
         return self._term is not None
 
     @property
     def image(self) -> MetadataImage:
-        """Metadata as the active controller sees it, appended but not yet committed records included."""
+        """The controller's metadata, including records that are appended but not yet committed."""
         return self._image
 
     def handle(self, request: Request, context: ControllerContext) -> Awaitable[Any]:
-        """Answer a controller request once its records are committed. Refusals, NOT_CONTROLLER too, are error codes."""
+        """Handle a controller request. The result is available once the request's records are committed.
+
+        Failures, including NOT_CONTROLLER, are returned as error codes in the response.
+        """
         term = self._term
         key = ApiKey(type(request).KEY)
         decide = decider(key)
@@ -185,7 +185,7 @@ class QuorumController:
             task = asyncio.get_running_loop().create_task(self._handle_long(term, request, context, decide))
             self._long.add(task)
             task.add_done_callback(self._long.discard)
-            return asyncio.shield(task)  # who asked may go: what it told us to do is done
+            return asyncio.shield(task)  # Finish the operation even if the caller is cancelled.
         return self._decide(term, turn, permits, request, decide)
 
     def _is_long(self, key: ApiKey, request: Request) -> bool:
@@ -202,21 +202,21 @@ class QuorumController:
     ) -> Awaitable[Any]:
         try:
             decision = decide(turn if permits is None else turn._replace(permits=permits), request)
-        except Exception:  # noqa: BLE001  a pure function failed: nothing has changed
+        except Exception:  # noqa: BLE001  A decider has no effect on metadata, so it is safe to continue.
             return _done(_failed(request))
         if permits is not None:
             decision.response.throttle_time_ms = permits.throttle_ms
         return self._answer(term, request, decision)
 
     async def _handle_long(self, term: _Term, request: Request, context: ControllerContext, decide: Decider) -> Any:
-        """As `_decide`, but worked out in a thread, if nothing else changes meanwhile."""
+        """Compute a decision in a worker thread, retrying if the metadata changes in the meantime."""
         from blumfeld.cluster.controller.precompute import work_out
 
         for _ in range(_ATTEMPTS):
             turn = self._turn(term, context)
             try:
                 ahead = await run_in_thread(work_out, decide, turn, request)
-            except Exception:  # noqa: BLE001  as above
+            except Exception:  # noqa: BLE001  A decider has no effect on metadata, so it is safe to continue.
                 return _failed(request)
             if self._term is not term:
                 return refusal(request, ErrorCode.NOT_CONTROLLER)
@@ -225,7 +225,7 @@ class QuorumController:
         return await self._decide(term, self._turn(term, context), None, request, decide)
 
     def _permits(self, key: ApiKey, turn: Turn) -> Permits | None:
-        """What the quota for changes of topics leaves who asks."""
+        """Return the mutation quota that applies to the request, or None."""
         if self._mutation_quotas is None:
             from blumfeld.cluster.controller.mutation_quotas import MutationQuotas
 
@@ -233,7 +233,7 @@ class QuorumController:
         return self._mutation_quotas.permits(key, turn.context, turn.image.security.quotas, turn.now)
 
     def broker_unreachable(self, broker_id: int) -> None:
-        """There is positive evidence that the broker's process is gone: its session has 100 ms left."""
+        """Fence a broker that refuses connections, unless it sends a heartbeat within 100 ms."""
         if self._term is not None and self._term.sessions.shorten(broker_id, self._now()):
             _log.warning("broker %d refuses connections: fenced unless it is heard of", broker_id)
             self._arm()
@@ -243,26 +243,26 @@ class QuorumController:
             self._term.sessions.out_of_touch(broker_id)
 
     def connection_lost(self, connection_id: int) -> None:
-        """A connection to the controller listener has ended; if heartbeats came by it, look after their broker."""
+        """Handle a closed controller connection. If it carried a broker's heartbeats, probe that broker."""
         if self._term is not None:
             self._watch.lost(connection_id)
 
     def write(self, decide: PeriodicDecider) -> int | None:
-        """Have what a test decides appended; the offset of the last record there is, None where this is not active."""
+        """Run a decider and append its records (for tests). Return the last appended offset, or None if inactive."""
         if self._term is None or not self._run(self._term, decide, self._now()):
             return None
         return self._last_appended
 
     async def stop(self) -> None:
-        """Answer those who wait with NOT_CONTROLLER and end all activity."""
+        """Fail pending requests with NOT_CONTROLLER and stop all background tasks."""
         self._resign()
         await self._watch.stop()
         await asyncio.gather(*self._long, return_exceptions=True)
 
-    # What the quorum tells.
+    # Raft listener callbacks
 
     def on_commit(self, batches: Sequence[CommittedBatch]) -> None:
-        """Release what waited for these records; they may have said who the controllers are."""
+        """Send the responses whose records are now committed, and apply any change of the voter set."""
         del batches
         term, settings = self._term, self._with_quorum()
         if term is not None and settings is not self._settings:
@@ -273,17 +273,17 @@ class QuorumController:
             self._release()
 
     def on_load_snapshot(self, snapshot: Snapshot) -> None:
-        """Nothing: the loader has it, and a leader is never given one."""
+        """Ignore the snapshot: the metadata loader handles it, and a leader never receives one."""
         del snapshot
 
     def on_leader_change(self, leader: LeaderAndEpoch) -> None:
-        """Take over or give up."""
+        """Become active if this node is the new quorum leader, and resign otherwise."""
         if leader.is_leader(self._settings.node_id):
             self._take_over(leader.epoch)
         else:
             self._resign()
 
-    # One term.
+    # Activation and request processing
 
     def _take_over(self, epoch: int) -> None:
         self._resign()
@@ -317,7 +317,7 @@ class QuorumController:
         self._arm()
 
     def _with_quorum(self) -> ControllerSettings:
-        """The settings, with who the controllers are now."""
+        """Return the settings, updated with the quorum's current voters and kraft.version."""
         settings, quorum = self._settings, self._quorum
         if (settings.voter_ids, settings.kraft_version) == (quorum.voters.ids, quorum.kraft_version):
             return settings
@@ -378,7 +378,11 @@ class QuorumController:
         return future
 
     def _append(self, term: _Term, records: list[Record], *, atomic: bool, ahead: Ahead | None = None) -> bool:
-        """Append and replay; False when this node leads no more. BatchTooLargeError: nothing was."""
+        """Append records and replay them onto the image. Return False if the controller had to resign.
+
+        Raises:
+            BatchTooLargeError: The atomic records do not fit in one batch. Nothing was appended.
+        """
         version = self._image.features.metadata_version
         step = len(records) if atomic else MAX_RECORDS_PER_OPERATION
         last = -1
@@ -390,7 +394,7 @@ class QuorumController:
                 else:
                     batch = [encode_record(record, version) for record in records[start : start + step]]
                 last = self._quorum.append(batch, term.epoch)
-        except Exception as error:  # leadership lost, or a log that refuses: this term is over
+        except Exception as error:  # Leadership was lost or the log failed, which ends this term.
             if atomic and isinstance(error, BatchTooLargeError):
                 raise
             _log.warning("the controller cannot append, and resigns: %s", error)
@@ -403,11 +407,11 @@ class QuorumController:
             if ahead is not None:
                 delta = ahead.delta
             else:
-                # What an abort undoes has never been in this image.
+                # The records of an aborted transaction were never applied to this image.
                 replayed = (record for record in records if not isinstance(record, AbortTransactionRecord))
                 delta = MetadataDelta(self._image).replay_all(replayed)
             self._image = delta.apply(last, term.epoch)
-            if delta.features is None:  # whether this node may go on with other features, the loader says
+            if delta.features is None:  # The loader must validate feature changes itself.
                 self._loader.foresee(delta, self._image)
         except Exception as error:
             self._on_fault(f"records of the controller cannot be replayed: {error}")
@@ -419,19 +423,19 @@ class QuorumController:
         return True
 
     def _release(self) -> None:
-        """Let go of answers whose records are committed."""
+        """Complete the pending responses whose records are committed."""
         committed = self._quorum.high_watermark
         while self._waiting and self._waiting[0].offset < committed:
             entry = self._waiting.popleft()
             if not entry.future.done():
                 entry.future.set_result(entry.response)
         if self._loader.image.offset >= self._last_appended and not self._loader.in_transaction:
-            self._image = self._loader.image  # equal, and shared with the broker of this process
+            self._image = self._loader.image  # The images are equal; share one with the local broker.
 
-    # Turns that nobody asks for.
+    # Periodic tasks
 
     def _arm(self) -> None:
-        """Have `_on_timer` called at the next deadline. A timer that is too early stays: it looks again."""
+        """Schedule `_on_timer` for the next deadline. An earlier timer is kept, since it reschedules itself."""
         term = self._term
         deadline = None if term is None else term.periodic.next_deadline(self._image)
         if deadline is None:
@@ -457,17 +461,17 @@ class QuorumController:
         self._arm()
 
     def _run(self, term: _Term, decide: PeriodicDecider, now: float) -> bool:
-        """Run one periodic decider; False when this term is over."""
+        """Run one periodic decider. Return False if the controller had to resign."""
         try:
             decision = decide(self._turn(term, _OWN_CONTEXT))
-        except Exception:  # noqa: BLE001  nothing has changed, and the other turns go on
+        except Exception:  # noqa: BLE001  No metadata has changed, and the other tasks must still run.
             _log.exception("the controller cannot decide %r", decide)
             return True
         if decision.records and not self._append(term, decision.records, atomic=decision.atomic):
             return False
         if decision.response:
             done = self._now()
-            term.periodic.again(decide, done + (done - now))  # others have as much of the loop
+            term.periodic.again(decide, done + (done - now))  # Leave half of the event loop time for other work.
         return True
 
     def _brokers(self) -> MetadataImage:

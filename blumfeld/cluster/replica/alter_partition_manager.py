@@ -1,14 +1,14 @@
-"""From ISR proposals to AlterPartition requests and back.
+"""Sends the ISR changes proposed by partition leaders to the controller as AlterPartition requests.
 
-Owns the proposals that wait for the controller. `IsrQueue` is pure: proposals in, requests and settled partitions out.
-`IsrChanges` runs it over a controller channel.
+`AlterPartitionQueue` builds requests and applies responses without doing I/O. `AlterPartitionManager` drives it over
+the controller channel.
 
-Invariants
-- One AlterPartition request is in flight at a time, with what was proposed until it left: `AT_ONCE` at most, since
-  nobody has the controller meanwhile, nor this broker when the answer comes.
-- A proposal that metadata has settled meanwhile is neither sent nor are its answers heeded.
-- A proposal leaves the queue only with an answer that is not retriable; while the controller can't be asked, it waits.
-- No task runs while nothing is proposed.
+Invariants:
+- At most one request is in flight. It has at most `budgets.ALTER_PARTITION_CHANGES` proposals, because processing it
+  blocks the event loops of the controller and of this broker.
+- A proposal that a metadata update has superseded is not sent, and a response to it is ignored.
+- A proposal is retried until it gets a non-retriable response, even while the controller is unavailable.
+- No task runs while there are no proposals.
 """
 
 from __future__ import annotations
@@ -39,21 +39,21 @@ _Asked = AlterPartitionRequest.Topic.Partition
 
 
 class IsrQueue:
-    """Proposals that are to be sent, and those in flight."""
+    """The ISR proposals that are waiting to be sent or are in flight."""
 
     def __init__(self, membership: Membership) -> None:
         self._membership = membership
         self._waiting: dict[Partition, IsrProposal] = {}
         self._in_flight: dict[tuple[bytes, int], IsrProposal] = {}
         self.has_retries = False
-        """Whether something is to be sent that was refused for now: not at once."""
+        """Whether the queue contains a retried proposal, in which case the sender must back off first."""
 
     def submit(self, proposal: IsrProposal) -> None:
-        """Send it with the next request."""
+        """Queue a proposal for the next request."""
         self._waiting[proposal.partition] = proposal
 
     def next_request(self) -> AlterPartitionRequest | None:
-        """What waits, as one request; None when nothing does or a request is in flight."""
+        """Build a request from the queued proposals. Return None if there are none or a request is in flight."""
         if self._in_flight:
             return None
         topics: dict[bytes, list[_Asked]] = {}
@@ -74,12 +74,12 @@ class IsrQueue:
         )
 
     def failed(self, error: ErrorCode) -> list[Partition]:
-        """The whole request in flight was refused or lost."""
+        """Apply an error to every proposal in flight, and return the partitions whose proposals were rolled back."""
         in_flight, self._in_flight = self._in_flight, {}
         return [p.partition for p in in_flight.values() if self._refused(p, error)]
 
     def answered(self, response: AlterPartitionResponse, now: float) -> list[Partition]:
-        """The controller's answer; returns the partitions that changed, to be settled."""
+        """Apply the controller's response, and return the partitions whose state changed."""
         if response.error_code != ErrorCode.NONE:
             return self.failed(ErrorCode(response.error_code))
         in_flight, self._in_flight = self._in_flight, {}
@@ -104,7 +104,7 @@ class IsrQueue:
         return is_rolled_back
 
     def _refused(self, proposal: IsrProposal, error: ErrorCode) -> bool:
-        """Whether the partition changed: the proposal was rolled back."""
+        """Apply an error to one proposal, queueing it again if retriable. Return whether it was rolled back."""
         outcome = proposal.partition.leadership.refused(proposal, error)
         if outcome is Answered.RETRY:
             self._waiting[proposal.partition] = proposal
@@ -113,7 +113,7 @@ class IsrQueue:
 
 
 def _asked(proposal: IsrProposal, members: dict[tuple[int, int], _Asked.BrokerState]) -> _Asked:
-    """`members`: those that were named before; most partitions have the same."""
+    """Convert a proposal to a request entry. `members` caches the broker states, which most partitions share."""
     for member in proposal.isr:
         if member not in members:
             members[member] = _Asked.BrokerState(broker_id=member[0], broker_epoch=member[1])
@@ -127,13 +127,13 @@ def _asked(proposal: IsrProposal, members: dict[tuple[int, int], _Asked.BrokerSt
 
 
 class IsrChanges:
-    """Sends what is proposed to the active controller, for as long as it takes.
+    """Sends ISR proposals to the active controller and retries them until they are resolved.
 
     Args:
-        channel: the way to the controller.
-        membership: who we are.
-        clock: for the high watermark's lag rule.
-        settle: called with each partition that an answer changed.
+        channel: The channel to the active controller.
+        membership: This broker's ID and epoch.
+        clock: The clock used to measure follower lag.
+        notify_waiters: Called with each partition whose state a response changed.
     """
 
     def __init__(
@@ -151,13 +151,13 @@ class IsrChanges:
         self._stopped = False
 
     def submit(self, proposal: IsrProposal) -> None:
-        """Have the controller decide on `proposal`."""
+        """Queue a proposal, and start the sender task if it is not running."""
         self._queue.submit(proposal)
         if self._sender is None and not self._stopped:
             self._sender = asyncio.get_running_loop().create_task(self._send())
 
     async def stop(self) -> None:
-        """Send nothing any more."""
+        """Cancel the sender task. Proposals submitted afterwards are not sent."""
         self._stopped = True
         if self._sender is not None:
             self._sender.cancel()
@@ -174,7 +174,7 @@ class IsrChanges:
                 except ControllerUnavailable as error:
                     _log.info("ISR changes wait for a controller: %s", error)
                     changed = self._queue.failed(ErrorCode.REQUEST_TIMED_OUT)
-                except Exception:  # noqa: BLE001  a defect of ours must not leave ISRs as they are for ever
+                except Exception:  # noqa: BLE001  A bug must not stop ISR changes permanently.
                     _log.exception("an ISR change failed")
                     changed = self._queue.failed(ErrorCode.UNKNOWN_SERVER_ERROR)
                 else:

@@ -1,14 +1,13 @@
-"""The follower's half of an incremental fetch session (KIP-227).
+"""Builds a follower's requests for an incremental fetch session (KIP-227).
 
-Owns what the leader has been told about each partition, and what it must be told next. Builds requests; knows nothing
-of answers but whether the session goes on.
+The session tracks the position that was last sent to the leader for each partition.
 
-Invariants
-- What is fetched is in `_told`: with None while the leader's session does not hold it.
-- The cost of a request follows the number of partitions that changed since the last one, not of those in the session.
-- `number` rises with each request; a request built earlier never tells more than one built later.
-- Of thousands of new partitions a request names `ADDED_AT_ONCE`, and the next one follows at once: each holds up the
-  event loops on both sides for some milliseconds. (A leader that gives no session is told everything each time.)
+Invariants:
+- Every fetched partition is a key of `_sent`. Its value is None until the partition has been sent in this session.
+- The cost of building a request is proportional to the number of changed partitions, not to the session's size.
+- `request_number` increases with each request, so a higher number means newer positions.
+- A request adds at most `budgets.FOLLOWER_NEW_PARTITIONS` partitions, to avoid blocking the event loops of both
+  brokers. The next request follows immediately. If the leader grants no session, every request lists all partitions.
 """
 
 from __future__ import annotations
@@ -27,27 +26,27 @@ NO_SESSION: Final = 0
 FIRST_EPOCH: Final = 0
 LAST_EPOCH: Final = 0x7FFFFFFF
 NOWHERE: Final = -1
-"""An offset that no log ends at."""
+"""A placeholder that differs from every real offset, which forces a partition to be sent again."""
 
 _Asked = FetchRequest.Topic.Partition
 
 
 class Told(NamedTuple):
-    """What the leader knows of one partition."""
+    """The fetch position of one partition, as last sent to the leader."""
 
     offset: int
     last_fetched_epoch: int
     leader_epoch: int
     log_start_offset: int
     number: int
-    """Of the request that told it. Answers to requests before it are to what was told earlier."""
+    """The number of the request that carried this position. Responses to earlier requests refer to older positions."""
 
 
 class FetchSession:
-    """One session with one leader.
+    """The follower's state of a fetch session with one leader.
 
     Args:
-        max_bytes: replica.fetch.max.bytes, per partition.
+        max_bytes: The per-partition fetch size (replica.fetch.max.bytes).
     """
 
     def __init__(self, max_bytes: int) -> None:
@@ -59,54 +58,54 @@ class FetchSession:
         self._forgotten: dict[Partition, None] = {}
         self._must_say_all = False
         self.names_newcomers = False
-        """Whether the last request has partitions that the leader did not know: it is answered at once."""
+        """Whether the last request added partitions to the session. A Blumfeld leader responds to it immediately."""
         self.number = 0
-        """Of the request built last."""
+        """The sequence number of the most recently built request."""
 
     def __len__(self) -> int:
         return len(self._told)
 
     @property
     def has_additions(self) -> bool:
-        """Whether there are partitions, or positions, that the leader does not know yet."""
+        """Whether any partition was added or has changed its position since the last request."""
         return bool(self._changed)
 
     @property
     def is_established(self) -> bool:
-        """Whether the next request goes on with a session whose id is known."""
+        """Whether the next request continues a session with a known ID."""
         return self._id != NO_SESSION and self._epoch != FIRST_EPOCH
 
     def add(self, partition: Partition) -> None:
-        """Fetch it, from wherever its log ends when the request is built. Also: it moved."""
+        """Add a partition to the session or mark it as changed. Its position is read when the next request is built."""
         self._told.setdefault(partition)
         self._changed[partition] = None
 
     def remove(self, partition: Partition) -> None:
-        """Fetch it no more."""
+        """Remove a partition from the session."""
         self._changed.pop(partition, None)
         if self._told.pop(partition, None) is not None:
             self._forgotten[partition] = None
 
     def repeat(self, partition: Partition) -> None:
-        """Name it in the next request even if it did not move: what the leader told was not heeded."""
+        """Include a partition in the next request even if its position is unchanged, after a response was discarded."""
         told = self._told.get(partition)
-        if told is not None:  # the leader still has it, and is to forget it where it is removed before that request
+        if told is not None:  # Keep the entry, so that `remove` still knows that the leader has this partition.
             self._told[partition] = told._replace(offset=NOWHERE)
         self.add(partition)
 
     def told(self, partition: Partition) -> Told | None:
-        """What the leader was last told about it."""
+        """Return the position that was last sent to the leader for a partition, or None."""
         return self._told.get(partition)
 
     def reset(self) -> None:
-        """The session is lost, or the connection: begin another, closing the old one if the leader still has it."""
+        """Start a new session with the next request, which also closes the old session on the leader."""
         self._epoch = FIRST_EPOCH
         self._told = dict.fromkeys(self._told)
         self._forgotten.clear()
         self._changed = dict.fromkeys(self._told)
 
     def answered(self, session_id: int) -> None:
-        """The leader answered without an error at the top; 0: it gives us no session, so each request is whole."""
+        """Store the session ID from a successful response. An ID of 0 means that every request must be a full fetch."""
         self._must_say_all = session_id == NO_SESSION
         if self._must_say_all:
             self._id = NO_SESSION
@@ -117,7 +116,7 @@ class FetchSession:
     def build(
         self, *, replica_id: int, broker_epoch: int, max_wait_ms: int, min_bytes: int, max_bytes: int
     ) -> FetchRequest:
-        """The next request: all partitions when a session begins, otherwise what changed."""
+        """Build the next request: a full fetch at the start of a session, and otherwise only the changed partitions."""
         self.number += 1
         epoch = self._epoch
         topics: dict[bytes, list[_Asked]] = {}
@@ -133,7 +132,7 @@ class FetchSession:
                     self._changed[partition] = None
                     continue
             told = _position(partition, self.number)
-            if known is None or known[:-1] != told[:-1]:  # but for the number
+            if known is None or known[:-1] != told[:-1]:  # Ignore the request number.
                 self._told[partition] = told
                 topics.setdefault(partition.topic_id, []).append(self._asked(partition, told))
         forgotten = self._to_be_forgotten(topics) if self._forgotten else {}
@@ -141,7 +140,7 @@ class FetchSession:
         self._epoch = 1 if epoch == LAST_EPOCH else epoch + 1
         session_id = self._id
         if epoch == FIRST_EPOCH:
-            self._id = NO_SESSION  # the answer says which it is; that one ends now
+            self._id = NO_SESSION  # This request closes the old session; the response has the new ID.
         return FetchRequest(
             replica_state=FetchRequest.ReplicaState(replica_id=replica_id, replica_epoch=broker_epoch),
             max_wait_ms=0 if self._changed else max_wait_ms,
@@ -154,8 +153,10 @@ class FetchSession:
         )
 
     def _to_be_forgotten(self, topics: Mapping[bytes, Sequence[_Asked]]) -> dict[bytes, list[int]]:
-        """What the leader shall drop. It forgets after it adds: not so a replica that went and came back, unless that
-        went again."""
+        """Return the partitions that the leader should remove from the session, by topic ID.
+
+        The leader applies removals after additions, so a partition that this request adds again is left out.
+        """
         named = {(topic_id, asked.partition) for topic_id, partitions in topics.items() for asked in partitions}
         forgotten: dict[bytes, list[int]] = {}
         for partition in self._forgotten:

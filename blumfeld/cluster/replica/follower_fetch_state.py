@@ -1,26 +1,18 @@
 """Builds the fetch requests to one leader and applies their responses. `replica_fetcher.py` does the network I/O.
 
-Owns the fetch session with one leader broker and the partitions that are fetched from it, some of them delayed after an
-error.
+A partition is normally being fetched. After an error it is delayed for a backoff period. After OFFSET_OUT_OF_RANGE it
+waits for a ListOffsets lookup, and after FENCED_LEADER_EPOCH it waits for new metadata.
 
-Must never know connections or tasks. Partitions are changed by answers alone, synchronously.
-
-Invariants
-- An answer changes a partition only while it is fetched from this leader in the leader epoch that was asked in, and
-  only when its log ends exactly where the leader was told it ends: late and repeated answers do nothing.
-- Divergence (KIP-595): the log is cut to what both have, and asked again from there. A log is dropped as a whole only
-  when the leader's begins above our end; when the leader's ends below ours, ours is cut (unclean election).
-- A partition in trouble is delayed by itself; the others go on.
-- Where the flush policy asks for it, nothing is fetched on before what was written is on the device: the leader takes
-  the next fetch for a promise.
-- Partitions that do not move cost nothing: neither in requests nor in answers nor here. While none of them moves, the
-  leader may wait longer each time before it says so (`FetchOptions.idle_wait_ms`).
-
-A partition in here:
-
-    (absent) ──follow──> fetched ──error──> delayed ──time──> fetched
-                            │└──OFFSET_OUT_OF_RANGE──> lost ──ListOffsets──> fetched
-                            └──fenced──> parked, until metadata says `follow` again
+Invariants:
+- A response changes a partition only if the partition still follows this leader in the same leader epoch, and its fetch
+  position is the one that was sent. Late and duplicate responses have no effect.
+- A diverging log is truncated to the last offset that it shares with the leader (KIP-595). It is discarded entirely
+  only if the leader's log starts above its end.
+- An error delays only the affected partition.
+- If the flush policy requires it, a partition is flushed before it is fetched again, because the leader treats the next
+  fetch as an acknowledgement.
+- Idle partitions appear in neither requests nor responses. While all partitions are idle, the fetch wait time doubles
+  up to `FetchOptions.idle_wait_ms`.
 """
 
 from __future__ import annotations
@@ -46,7 +38,10 @@ if TYPE_CHECKING:
 _log = logging.getLogger("blumfeld.cluster.replication")
 
 FIRST_DELAY_S: Final = 0.02
-"""After an error; doubles up to replica.fetch.backoff.ms. Most errors mean that the leader is a moment behind us."""
+"""The first backoff after an error, which doubles up to replica.fetch.backoff.ms.
+
+It is short because most errors mean that the leader has not applied the latest metadata yet.
+"""
 
 SESSION_ERRORS: Final = frozenset(
     {
@@ -59,8 +54,7 @@ SESSION_ERRORS: Final = frozenset(
 
 
 class FetchOptions:
-    """How followers fetch: the replica.fetch.* properties. `idle_wait_ms`: how long the leader may wait at most while
-    there is nothing to tell; `max_wait_ms` where it is less."""
+    """The replica.fetch.* settings. `idle_wait_ms` is the longest fetch wait time while all partitions are idle."""
 
     __slots__ = ("backoff_s", "idle_wait_ms", "max_bytes", "max_wait_ms", "min_bytes", "response_max_bytes", "throttle")
 
@@ -81,11 +75,11 @@ class FetchOptions:
         self.response_max_bytes = response_max_bytes
         self.backoff_s = backoff_s
         self.throttle: ReplicationThrottle | None = None
-        """May change at any time."""
+        """The follower replication throttle, which can be replaced at any time."""
 
 
 class _State:
-    """One partition that is fetched."""
+    """The fetch state of one partition."""
 
     __slots__ = (
         "backoff",
@@ -102,7 +96,7 @@ class _State:
         self.partition = partition
         self.leader_epoch = partition.leader_epoch
         self.since = since
-        """Answers to requests up to this number are not for it."""
+        """Responses to requests with this number or a lower one are ignored for the partition."""
         self.backoff: Backoff | None = None
         """The retry backoff while fetches of this partition fail."""
         self.is_throttled = False
@@ -111,16 +105,16 @@ class _State:
         self.truncated_to = -1
         """The offset at which the log last diverged from this leader's."""
         self.ready_at: float | None = None
-        """When it is fetched again; None: it is fetched."""
+        """The time at which fetching resumes, or None if the partition is not delayed."""
 
 
 class Replication:
-    """The partitions that this broker fetches from one leader.
+    """The fetch state of all partitions that this broker replicates from one leader.
 
     Args:
-        node_id: this broker.
-        options: see `FetchOptions`.
-        flush: called with a partition and the offset up to which it must be flushed; `flushed` is to be called then.
+        node_id: This broker's ID.
+        options: The fetch settings.
+        flush: Starts flushing a partition up to an offset. The caller must call `on_flushed` when the flush completes.
     """
 
     def __init__(
@@ -140,44 +134,43 @@ class Replication:
     def __len__(self) -> int:
         return len(self._states)
 
-    # --- what is fetched ---------------------------------------------------------------------------------------
+    # Adding and removing partitions
 
     def follow(self, partition: Partition) -> None:
-        """Fetch it from now on, in its present leader epoch."""
+        """Start fetching a partition in its current leader epoch."""
         state = self._states[partition] = _State(partition, self._session.number)
         self._by_key[partition.topic_id, partition.index] = state
         self._lost.pop(partition, None)
         self._session.add(partition)
 
     def unfollow(self, partition: Partition) -> None:
-        """Fetch it no more."""
+        """Stop fetching a partition."""
         if self._states.pop(partition, None) is not None:
             del self._by_key[partition.topic_id, partition.index]
             self._lost.pop(partition, None)
             self._session.remove(partition)
 
     def partitions(self) -> list[Partition]:
-        """All that are followed, delayed ones included."""
+        """Return all followed partitions, including delayed ones."""
         return list(self._states)
 
     @property
     def may_overtake(self) -> bool:
-        """Whether the leader should hear at once what a request in flight does not say.
+        """Whether there are changes to send without waiting for the response to the request in flight.
 
-        A second request of the same session, on another connection, makes it answer the first (see
-        `replica_fetcher.py`).
+        A second request in the same session, sent on another connection, makes the leader complete the first one.
         """
         return self._session.is_established and self._session.has_additions
 
     @property
     def is_answered_soon(self) -> bool:
-        """Whether the leader does not keep the last request waiting. (Apache Kafka's does.)"""
+        """Whether a Blumfeld leader responds to the last request immediately. An Apache Kafka leader may still wait."""
         return self._session.names_newcomers
 
-    # --- asking ------------------------------------------------------------------------------------------------
+    # Requests
 
     def next_request(self, broker_epoch: int, now: float) -> FetchRequest | None:
-        """The next request, None when there is nothing to fetch now (see `next_ready`)."""
+        """Build the next fetch request, or return None if no partition is ready to be fetched."""
         self._wake(now)
         if not len(self._session):
             return None
@@ -194,11 +187,11 @@ class Replication:
 
     @property
     def request_number(self) -> int:
-        """Of the request built last: `answered` and `failed` want it back."""
+        """The sequence number of the most recently built request, to be passed to `handle_response`."""
         return self._session.number
 
     def next_ready(self) -> float | None:
-        """When the next delayed partition is due."""
+        """Return the time at which the next delayed partition becomes ready, or None."""
         return self._delayed[0][0] if self._delayed else None
 
     def _wake(self, now: float) -> None:
@@ -212,15 +205,18 @@ class Replication:
                 state.ready_at = None
                 self._session.add(partition)
 
-    # --- answers -----------------------------------------------------------------------------------------------
+    # Responses
 
     def failed(self) -> None:
-        """The connection is gone: whatever was asked on it, ask anew."""
+        """Reset the fetch session after the connection was lost."""
         self._session.reset()
 
     def answered(self, number: int, response: FetchResponse, now: float) -> Iterator[Partition]:
-        """Take one answer in, to its end; each partition whose log moved is to be settled. Anything may happen between
-        two of them, but that something else of this session is taken in."""
+        """Apply a fetch response, yielding each partition whose log offsets changed.
+
+        The caller must exhaust the generator. Other work may run between yields, but not another response of this
+        session.
+        """
         if response.error_code != ErrorCode.NONE:
             if number == self._session.number:
                 self._session.reset()
@@ -242,8 +238,7 @@ class Replication:
     def _current(
         self, number: int, response: FetchResponse
     ) -> Iterator[tuple[_State, Told | None, FetchResponse.Topic.Partition]]:
-        """What of the answer still concerns anybody: not what was overtaken, and answers an earlier position. With what
-        the leader was told last."""
+        """Yield the state, last sent position and response data of each partition whose result is not stale."""
         for topic in response.responses:
             for data in topic.partitions:
                 state = self._by_key.get((topic.topic_id, data.partition_index))
@@ -261,7 +256,7 @@ class Replication:
                     yield state, told, data
 
     def _take(self, state: _State, told: Told | None, data: FetchResponse.Topic.Partition, now: float) -> bool:
-        """One partition's part; True when its log moved."""
+        """Apply the fetch result of one partition. Return whether its log offsets changed."""
         partition = state.partition
         if data.error_code != ErrorCode.NONE:
             if data.error_code == ErrorCode.CORRUPT_MESSAGE:
@@ -269,7 +264,7 @@ class Replication:
             self._heed(partition, ErrorCode(data.error_code), now)
             return False
         if told is None or told.offset != partition.fetch_position[0]:
-            self._session.repeat(partition)  # the answer to an older question
+            self._session.repeat(partition)  # The response is for an older fetch offset.
             return False
         diverging = data.diverging_epoch
         if diverging.end_offset >= 0:
@@ -308,7 +303,7 @@ class Replication:
     def _hold_back(
         self, throttle: ReplicationThrottle, partition: Partition, data: FetchResponse.Topic.Partition, now: float
     ) -> None:
-        """Leave a throttled partition alone for as long as its throttle says, unless it has all that is committed."""
+        """Charge fetched bytes to the throttle, and delay the partition if it is behind the leader's high watermark."""
         if not throttle.covers(partition):
             return
         throttle.record(len(data.records or b""), now)
@@ -325,21 +320,21 @@ class Replication:
         return state.is_throttled
 
     def flushed(self, partition: Partition) -> None:
-        """A `flush` is done: the one that is waited for, or one of an earlier epoch, which came late."""
+        """Resume fetching a partition once it is fully flushed. A late flush from an earlier epoch is ignored."""
         state, log = self._states.get(partition), partition.log
         if state is not None and state.ready_at == float("inf") and log.recovery_point >= log.log_end_offset:
             state.ready_at = None
             self._session.add(partition)
 
     def _diverged(self, partition: Partition, epoch: int, end_offset: int, now: float) -> bool:
-        """The leader's history of `epoch` ends at `end_offset`: keep what both have."""
+        """Truncate a diverging log, given that `epoch` ends at `end_offset` on the leader. Return whether it succeeded."""
         ours = partition.log.end_offset_for_epoch(epoch)
         keep = min(end_offset, partition.log_end_offset)
         if ours[0] >= 0:
             keep = min(keep, ours[1])
         state = self._states[partition]
         if keep == state.truncated_to < partition.log_end_offset:
-            # Everything from there on came from this leader, so copying it again would repeat this without end.
+            # The diverging records came from this leader, so truncating and fetching again would loop forever.
             self._report_corrupt(state, f"a batch at or after offset {keep} has a wrong leader epoch")
             self._delay(partition, now)
             return False
@@ -348,7 +343,7 @@ class Replication:
         return self._begin_again(partition, partition.truncate_to(keep), now)
 
     def _begin_again(self, partition: Partition, mended: bool, now: float) -> bool:
-        """The log was cut: nothing that was asked before may be appended."""
+        """Resume fetching after a truncation, ignoring the responses to all earlier requests."""
         self._states[partition].since = self._session.number
         if mended:
             self._session.add(partition)
@@ -361,12 +356,12 @@ class Replication:
             self._session.remove(partition)
             self._lost[partition] = partition.leader_epoch
         elif error is ErrorCode.FENCED_LEADER_EPOCH:
-            self._session.remove(partition)  # a newer epoch is on its way to us in the metadata
+            self._session.remove(partition)  # Wait for the metadata with the newer leader epoch.
         else:
             self._delay(partition, now)
 
     def _delay(self, partition: Partition, now: float) -> None:
-        """Leave it alone for a while: longer each time, up to replica.fetch.backoff.ms."""
+        """Delay a partition with exponential backoff, up to replica.fetch.backoff.ms."""
         state = self._states[partition]
         state.backoff = state.backoff or Backoff(FIRST_DELAY_S, self._options.backoff_s)
         self._leave_alone(partition, now + state.backoff.next_delay_s())
@@ -377,14 +372,14 @@ class Replication:
         self._sequence += 1
         heapq.heappush(self._delayed, (until, self._sequence, partition))
 
-    # --- partitions out of the leader's range ------------------------------------------------------------------
+    # Out-of-range offsets
 
     def lost(self) -> list[Partition]:
-        """Partitions whose offset the leader does not have: look up where its log lies, then call `located`."""
+        """Return the partitions that got OFFSET_OUT_OF_RANGE. The caller must look up the leader's offsets for them."""
         return list(self._lost)
 
     def located(self, partition: Partition, leader_start: int, leader_end: int, now: float) -> bool:
-        """The leader's log is [start, end): mend ours; True when it moved."""
+        """Truncate an out-of-range log to fit the leader's start and end offsets. Return whether the log changed."""
         if not self._still_lost(partition):
             return False
         end = partition.log_end_offset
@@ -398,11 +393,11 @@ class Replication:
             return self._begin_again(partition, partition.start_over_at(leader_start), now)
         if partition.log.latest_epoch > partition.leader_epoch:  # a corrupt leader epoch, which the CRC does not cover
             return self._diverged(partition, partition.leader_epoch, leader_end, now)
-        self._delay(partition, now)  # it was not the range: our epochs are unknown there, say
+        self._delay(partition, now)  # The offset is in range; perhaps the leader does not know our epoch.
         return False
 
     def not_located(self, partition: Partition, now: float) -> None:
-        """The leader did not say: ask again later."""
+        """Delay an out-of-range partition because the offset lookup failed."""
         if self._still_lost(partition):
             self._delay(partition, now)
 

@@ -1,12 +1,11 @@
-"""All replicas of one broker that are on their way to another of its log directories.
+"""Runs the moves of replicas between a broker's log directories, with one task per move.
 
-Owns the tasks that take their steps (`log_dir_move.py`), one for each; they copy one after the other, so that each is
-soon done. Imported when the first replica moves.
+Moves copy one at a time, so that each finishes as early as possible.
 
-Invariants
-- A replica has at most one move. One to another directory than asked for before replaces it; one that can't be taken
-  back any more is finished first.
-- What a thread does for a move is done before `stop` returns: the logs are closed next.
+Invariants:
+- A replica has at most one move. A request for another destination replaces the move, or waits for it if its logs have
+  already been swapped.
+- `stop` waits for all work in threads, because the logs are closed next.
 """
 
 from __future__ import annotations
@@ -33,11 +32,11 @@ _log = logging.getLogger("blumfeld.cluster.moves")
 
 RATE: Final = "replica.alter.log.dirs.io.max.bytes.per.second"
 LONGEST_SLEEP_S: Final = 1.0
-"""A throttle may be lifted, and a move cancelled, before its time is up."""
+"""The longest sleep between steps, so that a cancellation or a changed throttle takes effect soon."""
 
 
 class CopyingRate(Throttle):
-    """`replica.alter.log.dirs.io.max.bytes.per.second`, as it is now."""
+    """A throttle that applies the current value of `replica.alter.log.dirs.io.max.bytes.per.second`."""
 
     def __init__(self, replicas: ReplicaManager) -> None:
         self._replicas = replicas
@@ -53,7 +52,7 @@ class CopyingRate(Throttle):
 
 
 class _Carried:
-    """A move, and what wakes its task; watches the partition for new records."""
+    """A running move and the event that wakes its task. It watches the partition for appends."""
 
     __slots__ = ("following", "move", "woken")
 
@@ -61,27 +60,27 @@ class _Carried:
         self.move = move
         self.woken = asyncio.Event()
         self.following: DataDirectory | None = None
-        """Where it is to go after that."""
+        """The destination of another move to start after this one, if any."""
 
     def on_append(self, partition: Partition) -> None:
-        """There is more to copy."""
+        """Wake the move's task to copy the new records."""
         self.woken.set()
 
     def on_commit(self, partition: Partition) -> None:
-        """That does not matter here."""
+        """Do nothing, because a move does not depend on the high watermark."""
 
     def on_leadership(self, partition: Partition) -> None:
-        """Nor does that: leaders move as followers do."""
+        """Do nothing, because leaders and followers move in the same way."""
 
 
 class Moves:
-    """What moves on one broker.
+    """The moves between log directories that are running on one broker.
 
     Args:
-        replicas: the broker's.
-        clock: monotonic seconds.
-        note_directory: tells the controller where a replica lies (`DirectoryAssignments.note`).
-        moved: called with each partition that is in its new directory.
+        replicas: The broker's replica manager.
+        clock: The source of monotonic time.
+        report_directory: Reports a replica's directory to the controller.
+        on_moved: Called with each partition whose move has completed.
     """
 
     def __init__(
@@ -106,7 +105,7 @@ class Moves:
         return len(self._carried)
 
     def begin(self, partition: Partition, directory: DataDirectory) -> None:
-        """Move a replica there; to where it is already: end its move. Raises OSError."""
+        """Move a replica to `directory`, or cancel its move if it is already there. Raises OSError on disk errors."""
         carried = self._carried.get(partition)
         if carried is not None:
             if carried.move.future.home is directory:
@@ -121,32 +120,32 @@ class Moves:
             self._carry(partition, self._replicas.logs.make_future(partition.log, directory))
 
     def resume(self, partition: Partition) -> None:
-        """Go on where the broker stopped."""
+        """Resume a partition's move that a broker shutdown interrupted, if there is one."""
         log = partition.log
         future = self._replicas.logs.futures.get(log.topic, log.partition)
         if future is not None and partition not in self._carried:
             self._carry(partition, future)
 
     def wake(self, partition: Partition) -> None:
-        """Metadata say something new of the partition."""
+        """Wake a partition's move because the partition's metadata has changed."""
         carried = self._carried.get(partition)
         if carried is not None:
             carried.woken.set()
 
     def directory_failed(self) -> None:
-        """Moves from or to it end."""
+        """Wake all moves, so that those from or to a failed directory end."""
         for carried in self._carried.values():
             carried.woken.set()
 
     def forget(self, partition: Partition) -> None:
-        """The replica is gone, and its logs are about to go."""
+        """Abandon the move of a replica whose logs are about to be removed."""
         carried = self._carried.get(partition)
         if carried is not None:
             carried.move.stage, carried.following = Stage.OVER, None
             self._forget(carried)
 
     async def stop(self) -> None:
-        """Take no further step."""
+        """Cancel all move tasks and wait for their work in threads."""
         self._stopped = True
         for task in self._tasks:
             task.cancel()
@@ -174,7 +173,7 @@ class Moves:
         task.add_done_callback(self._tasks.pop)
 
     def _forget(self, carried: _Carried) -> None:
-        """Its task ends by itself, with the step that it is taking."""
+        """Unregister a move. Its task exits after the current step."""
         partition = carried.move.partition
         self._replicas.unwatch(partition, carried)
         if self._carried.get(partition) is carried:
@@ -193,7 +192,7 @@ class Moves:
         except (OSError, StorageError) as error:
             _log.warning("%r ends: %s", move, error)
             move.cancel()
-        except Exception:  # noqa: BLE001  a defect of ours must not leave it half moved
+        except Exception:  # noqa: BLE001  A bug must not leave the replica half moved.
             _log.exception("%r ends", move)
             move.cancel()
         is_there = move.partition.log is move.future
@@ -204,7 +203,7 @@ class Moves:
                 self.begin(move.partition, carried.following)
 
     async def _take_step(self, carried: _Carried) -> bool:
-        """Whether the next step may follow at once."""
+        """Run one step of a move. Return False if the next step must wait for a change."""
         carried.woken.clear()
         following = carried.move.step()
         if following is None:

@@ -1,18 +1,14 @@
-"""Replica fetchers: one for each leader that this broker follows, over real Fetch requests.
+"""Runs the replica fetchers, one for each leader that this broker follows.
 
-Owns the connections to leaders and when to ask; `follower_fetch_state.py` decides what is asked and what the answers
-do.
+This module manages connections and timing. `follower_fetch_state.py` builds the requests and applies the responses.
 
-Must never know partitions' insides.
-
-Invariants
-- One incremental session per leader; one request in flight, but for a moment in which a second one overtakes it: when
-  partitions are to be followed anew while a long poll waits, the session's next request goes out on a second connection
-  at once, and the leader answers the first (Apache Kafka's does so with an error, which is of no consequence).
-- Nothing is fetched before this broker is registered: without a broker epoch the leader could not tell incarnations
-  apart.
-- After a broken connection, the next attempt waits: 50 ms, doubling up to replica.fetch.backoff.ms.
-- A leader that nothing is fetched from has no connection, task or timer.
+Invariants:
+- There is one incremental fetch session per leader, normally with one request in flight. If partitions are added during
+  a long poll, the next request overtakes it on a second connection, which makes the leader complete the first. Apache
+  Kafka completes it with a harmless error.
+- Nothing is fetched before this broker is registered, because the leader needs its broker epoch.
+- After a connection failure, the fetcher backs off for 50 ms, doubling up to replica.fetch.backoff.ms.
+- A leader with no followed partitions has no connection, task or timer.
 """
 
 from __future__ import annotations
@@ -44,11 +40,11 @@ _log = logging.getLogger("blumfeld.cluster.fetcher")
 Flush = Callable[["Partition", int], "Future[int]"]
 
 FETCH_VERSION: Final = 17
-"""The version that metadata.version 25 prescribes between brokers (18 belongs to 27)."""
+"""The inter-broker Fetch version of metadata.version 25. Version 18 requires metadata.version 27."""
 LIST_OFFSETS_VERSION: Final = 9
 OVERTAKE_AFTER_S: Final = 0.005
 MAX_OVERTAKE_AFTER_S: Final = 0.1
-"""New partitions come little by little, and each time the leader looks at all of them that it has not told."""
+"""The longest delay before an overtaking request. Delaying batches new partitions, which saves the leader work."""
 FIRST_RECONNECT_S: Final = 0.05
 IDLE_WAIT_MS: Final = 4000
 LATEST: Final = -1
@@ -56,17 +52,17 @@ EARLIEST: Final = -2
 
 
 class ReplicaFetcher:
-    """Follows one leader.
+    """Fetches the partitions that this broker follows from one leader.
 
     Args:
-        env: clock and network.
-        leader_id: the leader's node id.
-        membership: who we are.
-        locate: host and port of a broker's inter-broker listener.
-        options: what and how much is fetched at once.
-        timeout_ms: replica.socket.timeout.ms.
-        settle: called with each partition whose log moved.
-        flush: makes a partition's log durable up to an offset (`LogManager.flushed`).
+        env: Provides the clock and the network.
+        leader_id: The leader's node ID.
+        membership: This broker's ID, epoch and inter-broker security settings.
+        locate: Returns the host and port of a broker's inter-broker listener.
+        options: The fetch settings.
+        timeout_ms: The value of replica.socket.timeout.ms.
+        notify_waiters: Called with each partition whose log offsets changed.
+        flush: Flushes a partition's log up to an offset.
     """
 
     def __init__(
@@ -93,7 +89,7 @@ class ReplicaFetcher:
         self._locating: asyncio.Task[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._due = 0.0
-        """What the timer is set to."""
+        """The monotonic time at which the timer fires."""
         self._overtake_after_s = OVERTAKE_AFTER_S
         self._resting_until = 0.0
         self._reconnect_backoff = Backoff(FIRST_RECONNECT_S, options.backoff_s)
@@ -104,7 +100,7 @@ class ReplicaFetcher:
         return len(self._replication)
 
     def follow(self, partition: Partition) -> None:
-        """Fetch `partition` from now on."""
+        """Start fetching a partition."""
         self._replication.follow(partition)
         if not self._in_flight:
             self._ask_at(self._resting_until)
@@ -112,23 +108,23 @@ class ReplicaFetcher:
             self._ask_at(self._env.clock.monotonic() + self._overtake_after_s)
 
     def all_told(self) -> None:
-        """No more partitions are to be followed for now: the leader need not wait long to hear of the last ones."""
+        """Send the recently added partitions soon, because no more are expected for now."""
         soon = self._env.clock.monotonic() + OVERTAKE_AFTER_S
         is_late = self._timer is not None and self._due > soon and not self._replication.is_answered_soon
         if is_late and self._replication.may_overtake:
             self._ask_at(soon)
 
     def unfollow(self, partition: Partition) -> None:
-        """Fetch `partition` no more."""
+        """Stop fetching a partition."""
         self._replication.unfollow(partition)
 
     def begin_anew(self) -> None:
-        """This broker has another broker epoch: the leader must hear it for every partition."""
+        """Reconnect and start a new fetch session, so that the leader gets this broker's epoch for every partition."""
         self._abandon()
         self.resume()
 
     def resume(self) -> None:
-        """What kept it from asking may be over: this broker is registered, or the leader has another address."""
+        """Skip any backoff and fetch now, reconnecting if the leader's address has changed."""
         address = self._locate(self._leader_id)
         if any((link.host, link.port) != address for link in self._links):
             self._abandon()
@@ -138,7 +134,7 @@ class ReplicaFetcher:
             self._ask_at(0.0)
 
     async def stop(self) -> None:
-        """Give up everything in flight and close the connections."""
+        """Cancel the requests in flight and close the connections."""
         self._stopped = True
         await self._pace.stop()
         self._membership.unreachable.discard(self._leader_id)
@@ -153,12 +149,12 @@ class ReplicaFetcher:
         for link in self._links:
             link.close()
 
-    # --- asking ------------------------------------------------------------------------------------------------
+    # Requests
 
     def _ask_at(self, instant: float) -> None:
-        """Ask at `instant` of the monotonic clock, or in the next turn of the loop when that is past."""
+        """Schedule a fetch at the given monotonic time, or in the next event loop iteration if that time has passed."""
         if self._timer is not None and self._due == instant:
-            return  # thousands of partitions are followed one after the other
+            return  # Avoid resetting the timer for each of thousands of new partitions.
         self._cancel_timer()
         self._due = instant
         delay = max(instant - self._env.clock.monotonic(), 0.0)
@@ -175,7 +171,7 @@ class ReplicaFetcher:
             self._ask()
 
     def _ask(self) -> None:
-        """Send the next request, or come back when there is something to ask."""
+        """Send the next fetch request, or schedule another attempt if none can be sent yet."""
         now = self._env.clock.monotonic()
         if self._stopped or self._membership.broker_epoch < 0:
             return
@@ -202,7 +198,7 @@ class ReplicaFetcher:
         task.add_done_callback(lambda done: self._answered(link, number, done))
 
     def _free_link(self) -> Link | None:
-        """A connection to the leader that is not busy; None where its address is unknown, or both are."""
+        """Return an idle connection to the leader, or None if its address is unknown or both connections are busy."""
         for link in self._links:
             if link not in self._in_flight:
                 return link
@@ -215,7 +211,7 @@ class ReplicaFetcher:
         return link
 
     def _abandon(self) -> None:
-        """Give up both connections and whatever is in flight on them; the session begins anew."""
+        """Close both connections, cancel their requests and reset the fetch session."""
         for task in self._in_flight.values():
             task.cancel()
         self._in_flight.clear()
@@ -224,7 +220,7 @@ class ReplicaFetcher:
         self._links.clear()
         self._replication.failed()
 
-    # --- answers -----------------------------------------------------------------------------------------------
+    # Responses
 
     def _answered(self, link: Link, number: int, done: asyncio.Task[Any]) -> None:
         if done.cancelled() or self._stopped:
@@ -237,20 +233,20 @@ class ReplicaFetcher:
             del self._in_flight[link]
 
     def _taking(self, link: Link, number: int, done: asyncio.Task[Any]) -> Iterator[None]:
-        """Take an answer in, step by step: hundreds of partitions may have got their first records."""
+        """Process a completed fetch, yielding between partitions so that a large response does not block the loop."""
         now = self._env.clock.monotonic()
         try:
             yield from self._take(link, number, done.result(), now)
         except (LinkError, ProtocolError) as error:
             self._rest(error, now)
-        except Exception as error:  # noqa: BLE001  a defect of ours must not end replication from this leader
+        except Exception as error:  # noqa: BLE001  A bug must not stop replication from this leader.
             _log.exception("cannot take what broker %d sent", self._leader_id)
             self._rest(error, now)
         self._is_free(link, done)
         if not self._in_flight:
             self._cancel_timer()
             self._ask()
-        elif self._timer is None and self._replication.may_overtake:  # both connections were busy when it was due
+        elif self._timer is None and self._replication.may_overtake:  # Both connections were busy when the timer fired.
             self._ask_at(now + self._overtake_after_s)
 
     def _take(self, link: Link, number: int, response: FetchResponse, now: float) -> Iterator[None]:
@@ -263,11 +259,11 @@ class ReplicaFetcher:
             self._locating = asyncio.get_running_loop().create_task(self._locate_lost(link))
 
     def _make_durable(self, partition: Partition, offset: int) -> None:
-        """The flush policy wants the records on the device before they are promised."""
+        """Flush a partition up to `offset`, as its flush policy requires, and resume fetching it afterwards."""
         loop = asyncio.get_running_loop()
 
         def done(flush: Future[int]) -> None:
-            if flush.exception() is None:  # else the directory is offline, and nothing is promised any more
+            if flush.exception() is None:  # After a failed flush, the records must not be acknowledged.
                 loop.call_soon_threadsafe(self._made_durable, partition)
 
         self._flush(partition, offset).add_done_callback(done)
@@ -280,7 +276,7 @@ class ReplicaFetcher:
             self._ask_at(self._env.clock.monotonic() + OVERTAKE_AFTER_S)
 
     def _rest(self, error: Exception, now: float) -> None:
-        """The connection failed: begin again in a while."""
+        """Close the connections after an error and back off before reconnecting."""
         self._abandon()
         self._membership.unreachable.add(self._leader_id)
         delay_s = self._reconnect_backoff.next_delay_s()
@@ -288,7 +284,7 @@ class ReplicaFetcher:
         _log.debug("fetching from broker %d rests for %g s: %s", self._leader_id, delay_s, error)
 
     async def _locate_lost(self, link: Link) -> None:
-        """Ask where the leader's logs begin and end, for partitions whose offset it does not have."""
+        """Look up the leader's log start and end offsets for out-of-range partitions, and truncate their logs."""
         try:
             lost = self._replication.lost()
             ends = await self._list_offsets(link, lost, LATEST)
@@ -337,15 +333,15 @@ class ReplicaFetcher:
 
 
 class Fetchers:
-    """All replica fetchers of this broker, by leader; `replicas.Followed` for the replica manager.
+    """The replica fetchers of this broker, one per leader.
 
     Args:
-        env: clock and network.
-        config: the replica.fetch.* properties.
-        membership: who we are, and where the others listen.
-        listener: the name of the inter-broker listener.
-        settle: called with each partition whose log moved (`ReplicaManager.settle`).
-        flush: makes a partition's log durable up to an offset (`LogManager.flushed`).
+        env: Provides the clock and the network.
+        config: The broker's configuration, for the replica.fetch.* properties.
+        membership: This broker's identity and the other brokers' endpoints.
+        listener: The name of the inter-broker listener.
+        notify_waiters: Called with each partition whose log offsets changed.
+        flush: Flushes a partition's log up to an offset.
     """
 
     def __init__(
@@ -375,18 +371,18 @@ class Fetchers:
         self._leaders: dict[Partition, int] = {}
         self._stopping: dict[asyncio.Task[None], None] = {}
         self._unfenced_in = -1
-        """The broker epoch in which this broker was taken for alive last."""
+        """The broker epoch in which this broker was last unfenced."""
         self._stopped = False
 
     def throttle(self, throttle: ReplicationThrottle | None) -> None:
-        """Fetch what is far behind no faster than that."""
+        """Set or remove the follower replication throttle."""
         self._options.throttle = throttle
 
     def follow(self, partition: Partition) -> None:
-        """Fetch it from its leader from now on; anew where it was fetched already. Nothing after `stop`."""
+        """Start or restart fetching a partition from its leader. This has no effect after `stop`."""
         self.unfollow(partition)
         if self._stopped:
-            return  # metadata goes on while a broker takes its leave, but its logs are about to be closed
+            return  # Metadata still arrives during shutdown, but the logs are about to be closed.
         leader = partition.leader_id
         fetcher = self._fetchers.get(leader)
         if fetcher is None:
@@ -404,16 +400,17 @@ class Fetchers:
         fetcher.follow(partition)
 
     def unfollow(self, partition: Partition) -> None:
-        """Fetch it no more; fine where it was not."""
+        """Stop fetching a partition, if it is being fetched."""
         leader = self._leaders.pop(partition, None)
         if leader is not None:
             self._fetchers[leader].unfollow(partition)
 
     def brokers_changed(self, broker_ids: Iterable[int]) -> None:
-        """These brokers registered, went, or moved: what rested may be worth another try.
+        """Resume the fetchers of the leaders whose registration has changed.
 
-        Where this broker is among them, it is back from having been away: its connections may be dead, and the system
-        would try them again only after as long as it was away. Produce requests with acks=all wait for it meanwhile.
+        If this broker itself was unfenced again in the same epoch, all fetchers reconnect. After a network outage, TCP
+        retransmission backoff could otherwise stall the old connections, and acks=all produces, for as long as the
+        outage lasted.
         """
         changed = set(broker_ids)
         own = self._membership.cluster.brokers.get(self._membership.node_id)
@@ -427,7 +424,7 @@ class Fetchers:
                 fetcher.resume()
 
     def drop_idle(self) -> None:
-        """Close fetchers that have nothing to fetch, and have the others ask soon; after each run of metadata."""
+        """Close the fetchers that have no partitions, and make the others fetch soon. Called after each metadata delta."""
         for fetcher in self._fetchers.values():
             fetcher.all_told()
         for leader in [leader for leader, fetcher in self._fetchers.items() if not len(fetcher)]:
@@ -436,12 +433,12 @@ class Fetchers:
             task.add_done_callback(self._stopping.pop)
 
     def registered(self) -> None:
-        """This broker has a broker epoch to fetch with, or another one than before."""
+        """Restart all fetch sessions, because this broker has a new broker epoch."""
         for fetcher in self._fetchers.values():
             fetcher.begin_anew()
 
     async def stop(self) -> None:
-        """Fetch nothing any more, whatever the metadata says."""
+        """Stop all fetchers permanently."""
         self._stopped = True
         fetchers, self._fetchers = self._fetchers, {}
         self._leaders.clear()
@@ -454,7 +451,7 @@ class Fetchers:
 
 
 def _idle_wait_ms(config: Config) -> int:
-    """How long leaders may keep silent that have nothing to tell; never so long that they would miss us."""
+    """Return the fetch wait time for idle partitions. The default stays well below replica.lag.time.max.ms."""
     if config.is_given("replica.fetch.wait.max.ms"):
         return config.int("replica.fetch.wait.max.ms")
     return min(IDLE_WAIT_MS, config.int("replica.lag.time.max.ms") // 5)

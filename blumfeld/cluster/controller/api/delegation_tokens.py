@@ -1,9 +1,10 @@
-"""CreateDelegationToken (38), RenewDelegationToken (39), ExpireDelegationToken (40), and the sweep (KIP-48, KIP-373).
+"""Creates, renews and expires delegation tokens (API keys 38 to 40; KIP-48, KIP-373).
 
-Owns the lives of tokens. Records and answers to others than the creator hold no HMAC: it is computed from the id.
+Metadata records do not contain a token's HMAC, which is computed from the token ID.
 
-Invariants: a token is renewed and ended by its owner and its renewers alone, never by who logged in with one; it is
-never valid beyond its greatest age.
+Invariants:
+- Only a token's owner and renewers can renew or expire it, and not on a connection that was authenticated with a token.
+- A token is never valid beyond its maximum lifetime.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ if TYPE_CHECKING:
 _log = logging.getLogger("blumfeld.cluster.controller.delegation_tokens")
 
 NAMES_REQUESTER: Final = 3
-"""The first version of an answer that tells a token's requester from its owner."""
+"""The first CreateDelegationToken version whose response includes the token's requester."""
 NO_TIME: Final = -1
 _LAST_TIME_MS: Final = 2**63 - 1
 
@@ -46,7 +47,7 @@ _LAST_TIME_MS: Final = 2**63 - 1
 def create_delegation_token(
     turn: Turn, request: CreateDelegationTokenRequest
 ) -> Decision[CreateDelegationTokenResponse]:
-    """A token for who asks, or for the owner that they name."""
+    """Create a delegation token for the owner named in the request, or else for the requester."""
     requester = turn.context.principal
     owner = requester
     if request.owner_principal_name:
@@ -95,7 +96,7 @@ def create_delegation_token(
 
 
 def renew_delegation_token(turn: Turn, request: RenewDelegationTokenRequest) -> Decision[RenewDelegationTokenResponse]:
-    """Valid for another while, up to the token's greatest age."""
+    """Extend a delegation token's expiry time, up to its maximum lifetime."""
     token = _token(turn, request.hmac)
     if isinstance(token, DelegationTokenRecord) and _has_expired(token, turn.time_ms):
         token = ErrorCode.DELEGATION_TOKEN_EXPIRED
@@ -114,7 +115,7 @@ def renew_delegation_token(turn: Turn, request: RenewDelegationTokenRequest) -> 
 def expire_delegation_token(
     turn: Turn, request: ExpireDelegationTokenRequest
 ) -> Decision[ExpireDelegationTokenResponse]:
-    """Ended after a period, or at once where it is negative."""
+    """Expire a delegation token after the requested period, or immediately if the period is negative."""
     token = _token(turn, request.hmac)
     if isinstance(token, DelegationTokenRecord) and not _may_change(token, turn.context.principal):
         token = ErrorCode.DELEGATION_TOKEN_OWNER_MISMATCH
@@ -133,7 +134,7 @@ def expire_delegation_token(
 
 
 def sweep_expired_tokens(turn: Turn) -> Decision[bool]:
-    """Expired tokens go; whether there are more."""
+    """Remove a batch of expired delegation tokens. The result is True if more expired tokens remain."""
     expired = [token for token in turn.image.security.tokens.values() if _has_expired(token, turn.time_ms)]
     records: list[Record] = []
     for token in expired[: budgets.EXPIRED_TOKENS]:
@@ -143,14 +144,14 @@ def sweep_expired_tokens(turn: Turn) -> Decision[bool]:
 
 
 def _why_not(context: ControllerContext, tokens: DelegationTokens | None) -> ErrorCode:
-    """Whether somebody may ask for tokens at all: who is known, and did not log in with one."""
+    """Return an error if tokens are disabled, or if the client is anonymous or authenticated with a token."""
     if context.principal.by_token or context.principal == ANONYMOUS:
         return ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED
     return ErrorCode.DELEGATION_TOKEN_AUTH_DISABLED if tokens is None else ErrorCode.NONE
 
 
 def _no_time(error: ErrorCode) -> int:
-    """What a refusal has for a time, as by Apache Kafka."""
+    """Return the timestamp that Apache Kafka puts in a response with the given error."""
     return NO_TIME if error == ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED else 0
 
 
