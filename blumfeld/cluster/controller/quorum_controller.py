@@ -173,7 +173,7 @@ class QuorumController:
         key = ApiKey(type(request).KEY)
         decide = decider(key)
         if decide is None:
-            assert SERVED[key].answers is Answers.RAFT, f"{type(request).__name__} is no request to the controller"
+            assert SERVED[key].answers is Answers.RAFT, f"{type(request).__name__} is not a controller request"
             return self._quorum.handle(request, context.api_version, context.listener)
         if term is None:
             return _done(refusal(request, ErrorCode.NOT_CONTROLLER))
@@ -235,7 +235,7 @@ class QuorumController:
     def broker_unreachable(self, broker_id: int) -> None:
         """Fence a broker that refuses connections, unless it sends a heartbeat within 100 ms."""
         if self._term is not None and self._term.sessions.shorten(broker_id, self._now()):
-            _log.warning("broker %d refuses connections: fenced unless it is heard of", broker_id)
+            _log.warning("Broker %d refuses connections and will be fenced unless it sends a heartbeat", broker_id)
             self._arm()
 
     def _broker_disconnected(self, broker_id: int) -> None:
@@ -296,7 +296,7 @@ class QuorumController:
         sessions = BrokerSessions(self._settings.session_timeout_s, own_id=self._settings.node_id)
         sessions.start(self._image.cluster, now)
         self._term = _Term(epoch, sessions, Periodic(self._settings, sessions, now), EventLog(self._image))
-        _log.info("controller %d is active in epoch %d", self._settings.node_id, epoch)
+        _log.info("Controller %d is active in epoch %d", self._settings.node_id, epoch)
         try:
             records = activation_records(
                 self._image,
@@ -332,7 +332,7 @@ class QuorumController:
 
     def _resign(self) -> None:
         if self._term is not None:
-            _log.info("controller %d is active no more", self._settings.node_id)
+            _log.info("Controller %d is no longer active", self._settings.node_id)
             self._term.events.close()
         self._term = None
         self._image = self._loader.image
@@ -368,7 +368,7 @@ class QuorumController:
             if decision.records and not self._append(term, decision.records, atomic=decision.atomic, ahead=ahead):
                 return _done(refusal(request, ErrorCode.NOT_CONTROLLER))
         except BatchTooLargeError as error:
-            _log.warning("%s is refused: %s", type(request).__name__, error)
+            _log.warning("Rejected %s: %s", type(request).__name__, error)
             return _done(refusal(request, ErrorCode.RECORD_LIST_TOO_LARGE, str(error)))
         self._arm()
         if self._last_appended < self._quorum.high_watermark:
@@ -397,7 +397,7 @@ class QuorumController:
         except Exception as error:  # Leadership was lost or the log failed, which ends this term.
             if atomic and isinstance(error, BatchTooLargeError):
                 raise
-            _log.warning("the controller cannot append, and resigns: %s", error)
+            _log.warning("The controller is resigning because it failed to append to the metadata log: %s", error)
             self._quorum.resign(term.epoch)
             self._resign()
             return False
@@ -414,7 +414,7 @@ class QuorumController:
             if delta.features is None:  # The loader must validate feature changes itself.
                 self._loader.foresee(delta, self._image)
         except Exception as error:
-            self._on_fault(f"records of the controller cannot be replayed: {error}")
+            self._on_fault(f"the controller failed to replay its own metadata records: {error}")
             raise
         self._last_appended = last
         term.events.record(delta, self._image)
@@ -465,7 +465,7 @@ class QuorumController:
         try:
             decision = decide(self._turn(term, _OWN_CONTEXT))
         except Exception:  # noqa: BLE001  No metadata has changed, and the other tasks must still run.
-            _log.exception("the controller cannot decide %r", decide)
+            _log.exception("Periodic controller task %r failed", decide)
             return True
         if decision.records and not self._append(term, decision.records, atomic=decision.atomic):
             return False
@@ -482,7 +482,7 @@ class QuorumController:
 
 
 def _failed(request: Request) -> Response:
-    _log.exception("the controller cannot decide %s", type(request).__name__)
+    _log.exception("The controller failed to process %s", type(request).__name__)
     return refusal(request, ErrorCode.UNKNOWN_SERVER_ERROR)
 
 

@@ -90,7 +90,7 @@ class IsrQueue:
                 if proposal is not None and self._heed(proposal, answer, now):
                     changed.append(proposal.partition)
         for proposal in in_flight.values():
-            _log.warning("the controller left %r out of its answer", proposal.partition)
+            _log.warning("The controller's AlterPartition response has no result for %r", proposal.partition)
             self._refused(proposal, ErrorCode.UNKNOWN_SERVER_ERROR)
         return changed
 
@@ -172,10 +172,10 @@ class IsrChanges:
                 try:
                     response = await self._channel.send(request, timeout_ms=REQUEST_TIMEOUT_MS)
                 except ControllerUnavailable as error:
-                    _log.info("ISR changes wait for a controller: %s", error)
+                    _log.info("ISR changes are delayed because the controller is unavailable: %s", error)
                     changed = self._queue.failed(ErrorCode.REQUEST_TIMED_OUT)
                 except Exception:  # noqa: BLE001  A bug must not stop ISR changes permanently.
-                    _log.exception("an ISR change failed")
+                    _log.exception("Failed to send an AlterPartition request")
                     changed = self._queue.failed(ErrorCode.UNKNOWN_SERVER_ERROR)
                 else:
                     changed = self._queue.answered(response, self._clock.monotonic())

@@ -221,7 +221,7 @@ class Replication:
             if number == self._session.number:
                 self._session.reset()
                 if ErrorCode(response.error_code) not in SESSION_ERRORS:
-                    _log.warning("a leader refuses to be fetched from: %s", ErrorCode(response.error_code).name)
+                    _log.warning("The leader rejected a fetch request with %s", ErrorCode(response.error_code).name)
                     for partition in list(self._states):
                         self._delay(partition, now)
             return
@@ -279,7 +279,7 @@ class Replication:
                 self._report_corrupt(state, f"{result.error.name}: {result.message}")
             else:
                 _log.error(
-                    "cannot append what the leader sent to %r: %s %s", partition, result.error.name, result.message
+                    "Failed to append the leader's records to %r: %s %s", partition, result.error.name, result.message
                 )
             self._delay(partition, now)
             return False
@@ -339,7 +339,13 @@ class Replication:
             self._delay(partition, now)
             return False
         state.truncated_to = keep
-        _log.info("truncating %r to %d: the leader's epoch %d ends at %d", partition, keep, epoch, end_offset)
+        _log.info(
+            "Truncating %r to offset %d because the leader's epoch %d ends at offset %d",
+            partition,
+            keep,
+            epoch,
+            end_offset,
+        )
         return self._begin_again(partition, partition.truncate_to(keep), now)
 
     def _begin_again(self, partition: Partition, mended: bool, now: float) -> bool:
@@ -385,11 +391,15 @@ class Replication:
         end = partition.log_end_offset
         if leader_end < end:
             _log.warning(
-                "truncating %r to %d, the leader's end: an unclean election lost the rest", partition, leader_end
+                "Truncating %r to the leader's log end offset %d; later records were lost in an unclean election",
+                partition,
+                leader_end,
             )
             return self._begin_again(partition, partition.truncate_to(leader_end), now)
         if leader_start > end:
-            _log.warning("dropping %r: the leader's log starts at %d", partition, leader_start)
+            _log.warning(
+                "Discarding the log of %r because the leader's log starts at offset %d", partition, leader_start
+            )
             return self._begin_again(partition, partition.start_over_at(leader_start), now)
         if partition.log.latest_epoch > partition.leader_epoch:  # a corrupt leader epoch, which the CRC does not cover
             return self._diverged(partition, partition.leader_epoch, leader_end, now)

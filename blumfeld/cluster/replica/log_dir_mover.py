@@ -165,7 +165,7 @@ class Moves:
             self._note_directory,
             self._throttle,
         )
-        _log.info("%r begins at offset %d", move, future.log_end_offset)
+        _log.info("Starting %r at offset %d", move, future.log_end_offset)
         carried = self._carried[partition] = _Carried(move)
         self._replicas.watch(partition, carried)
         task = asyncio.get_running_loop().create_task(self._take_steps(carried))
@@ -190,10 +190,10 @@ class Moves:
                 if not await self._take_step(carried) and not move.is_over:
                     await carried.woken.wait()
         except (OSError, StorageError) as error:
-            _log.warning("%r ends: %s", move, error)
+            _log.warning("Cancelling %r: %s", move, error)
             move.cancel()
         except Exception:  # noqa: BLE001  A bug must not leave the replica half moved.
-            _log.exception("%r ends", move)
+            _log.exception("Cancelling %r after an unexpected error", move)
             move.cancel()
         is_there = move.partition.log is move.future
         self._forget(carried)

@@ -240,7 +240,7 @@ class ReplicaFetcher:
         except (LinkError, ProtocolError) as error:
             self._rest(error, now)
         except Exception as error:  # noqa: BLE001  A bug must not stop replication from this leader.
-            _log.exception("cannot take what broker %d sent", self._leader_id)
+            _log.exception("Failed to process a fetch response from broker %d", self._leader_id)
             self._rest(error, now)
         self._is_free(link, done)
         if not self._in_flight:
@@ -281,7 +281,7 @@ class ReplicaFetcher:
         self._membership.unreachable.add(self._leader_id)
         delay_s = self._reconnect_backoff.next_delay_s()
         self._resting_until = now + delay_s
-        _log.debug("fetching from broker %d rests for %g s: %s", self._leader_id, delay_s, error)
+        _log.debug("Fetching from broker %d failed; retrying in %g s: %s", self._leader_id, delay_s, error)
 
     async def _locate_lost(self, link: Link) -> None:
         """Look up the leader's log start and end offsets for out-of-range partitions, and truncate their logs."""
@@ -290,7 +290,7 @@ class ReplicaFetcher:
             ends = await self._list_offsets(link, lost, LATEST)
             starts = await self._list_offsets(link, lost, EARLIEST)
         except (LinkError, ProtocolError) as error:
-            _log.debug("cannot look up offsets at broker %d: %s", self._leader_id, error)
+            _log.debug("Failed to list offsets on broker %d: %s", self._leader_id, error)
             ends = starts = {}
         finally:
             self._locating = None

@@ -138,7 +138,7 @@ def sweep_expired_tokens(turn: Turn) -> Decision[bool]:
     expired = [token for token in turn.image.security.tokens.values() if _has_expired(token, turn.time_ms)]
     records: list[Record] = []
     for token in expired[: budgets.EXPIRED_TOKENS]:
-        _log.info("delegation token %s of %s has expired", token.token_id, token.owner)
+        _log.info("Delegation token %s of %s has expired", token.token_id, token.owner)
         records.append(RemoveDelegationTokenRecord(token_id=token.token_id))
     return Decision(records, len(expired) > budgets.EXPIRED_TOKENS, atomic=False)
 
