@@ -779,7 +779,7 @@ class LogManager:
         return bool(self._retention_queue)
 
     def _remove(self, ends: float) -> bool:
-        """Delete the segments below checkpointed log start offsets. Return whether some were deleted and more remain."""
+        """Delete segments below checkpointed start offsets. Return whether some were deleted and more remain."""
         gone = 0
         for log in list(self._removals):
             if self._clock.monotonic() > ends:

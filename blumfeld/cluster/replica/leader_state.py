@@ -219,7 +219,7 @@ class Leadership:
             self._propose({*self.isr.committed, follower.broker_id})
 
     def _may_join(self, follower: Follower) -> bool:
-        """Return whether the follower's broker is active with the same epoch and its log directory is online (KIP-858)."""
+        """Return whether the follower's broker is active in the same epoch and its log directory is online."""
         membership = self.membership
         return membership.may_join_isr(follower.broker_id, follower.broker_epoch) and membership.has_online_directory(
             follower.broker_id, self.registration.directory(follower.broker_id)

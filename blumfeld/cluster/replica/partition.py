@@ -433,7 +433,7 @@ class Partition:
         return reading
 
     def _diverged(self, offset: int, last_fetched_epoch: int) -> Reading | None:
-        """Return a divergence or error result if the fetcher's log differs from this one, and None otherwise (KIP-595)."""
+        """Return a divergence or error result if the fetcher's log differs from this one, else None (KIP-595)."""
         log = self.log
         if last_fetched_epoch == log.latest_epoch and log.log_start_offset <= offset <= log.log_end_offset:
             return None  # The common case needs no epoch cache lookup.

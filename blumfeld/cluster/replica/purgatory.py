@@ -133,7 +133,7 @@ class Purgatory:
         self._rearm()
 
     def hurry(self, is_meant: Callable[[Attempt[Any]], bool], within_s: float = 1e9) -> None:
-        """Expire now every waiter whose callback satisfies `matches` and whose deadline is within `within_s` seconds."""
+        """Expire now every waiter whose callback satisfies `matches` and that is due within `within_s` seconds."""
         until = self._clock.monotonic() + within_s
         for deadline, _, waiter in list(self._deadlines):
             if waiter.attempt is _answered or deadline > until or not is_meant(waiter.attempt):

@@ -257,7 +257,7 @@ class ReplicaManager:
         return registration.directory(me)
 
     def _fetch_anew(self, partition: Partition) -> None:
-        """Restart fetching after a partition's log was swapped. The fetcher may be waiting for a flush of the old log."""
+        """Restart fetching after a log swap, because the fetcher may be waiting for a flush of the old log."""
         if partition.role is Role.FOLLOWER and partition.leader_id != NO_LEADER and partition.log.home.error is None:
             self._followed.follow(partition)
 

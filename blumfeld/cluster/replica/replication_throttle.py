@@ -66,7 +66,7 @@ class ReplicationThrottle:
 
 @lru_cache(maxsize=100)
 def _listed(replicas: str) -> frozenset[str]:
-    """Parse a list of throttled replicas. The result is cached, because the list is long and is checked per partition."""
+    """Parse a list of throttled replicas. The result is cached, because it is needed for every partition."""
     return frozenset(replicas.replace(" ", "").split(","))
 
 

@@ -26,7 +26,7 @@ TopicPartition = tuple[str, int]
 
 
 def encode_offsets(offsets: Mapping[TopicPartition, int]) -> bytes:
-    """Encode an offset checkpoint: the version (0), the entry count, and one `topic partition offset` line per entry."""
+    """Encode an offset checkpoint: the version (0), the entry count, and `topic partition offset` lines."""
     lines = [f"{topic} {partition} {offset}" for (topic, partition), offset in sorted(offsets.items())]
     return "\n".join(["0", str(len(lines)), *lines, ""]).encode("utf-8")
 

@@ -53,7 +53,7 @@ class DataDirectory(LogDirectory):
     """The logs that could not be opened. They keep their checkpoint entries and prevent a clean shutdown marker."""
 
     def take(self, cluster_id: str, node_id: int, entropy: Entropy) -> None:
-        """Lock the directory, verify its identity and read its checkpoints. Raise `StorageError` or OSError on failure."""
+        """Lock the directory, verify its identity and read its checkpoints. May raise `StorageError` or OSError."""
         self.written: dict[str, dict[TopicPartition, int]] = {}
         self.damaged = {}
         self.deleted_at_start: set[TopicPartition] = set()

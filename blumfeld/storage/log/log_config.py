@@ -59,7 +59,7 @@ class LogConfig:
 
     @property
     def roll_ms(self) -> int:
-        """The maximum age of the active segment. For a compacted log, max.compaction.lag.ms also limits it (KIP-354)."""
+        """The maximum age of the active segment. max.compaction.lag.ms lowers it for compacted logs (KIP-354)."""
         lag = self.max_compaction_lag_ms
         return lag if self.compact and 0 < lag < self.segment_ms else self.segment_ms
 

@@ -249,7 +249,7 @@ class _Request:
         return min(size, headers) if self.in_file and size > IN_FILE_FROM_BYTES else size
 
     def _find(self) -> tuple[int, int, Buffer]:
-        """Locate the requested batch. Return the file position read, the batch's index in the data or -1, and the data."""
+        """Find the requested batch. Return (file position of the data, batch position in the data or -1, data)."""
         offset, file_end, read = self.offset, self.file_end, self._read
         wanted = min(self.max_bytes, file_end)
         start = self.start

@@ -141,7 +141,7 @@ class OpenFiles:
             return file
 
     def borrow(self, data_file: DataFile) -> tuple[File, bool]:
-        """Return (file, False) with the file pinned if it is open, or else (new handle, True) for the caller to close."""
+        """Pin an open file and return (file, False), or return (new handle, True) for the caller to close."""
         with self._lock:
             if data_file.file is None:
                 return self._disk.open(data_file.path), True

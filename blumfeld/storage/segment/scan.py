@@ -60,7 +60,7 @@ def scan(
             header = unpack(chunk, at)
             size = header[BATCH_LENGTH] + PREFIX_SIZE
             if size < HEADER_SIZE or header[MAGIC_BYTE] != MAGIC:
-                raise BadBatch(position + at, f"no batch (length {size}, magic {header[MAGIC_BYTE]})")
+                raise BadBatch(position + at, f"invalid batch header (length {size}, magic {header[MAGIC_BYTE]})")
             if at + size > available:
                 break
             yield position + at, header, chunk[at : at + size]

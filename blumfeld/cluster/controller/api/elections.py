@@ -268,7 +268,7 @@ def updates_with(turn: Turn, broker_id: int, failed: Collection[bytes]) -> list[
 
 
 def elect_leaders(turn: Turn, request: ElectLeadersRequest) -> Decision[ElectLeadersResponse]:
-    """Run a preferred or unclean election for the listed partitions, or for all if the list is null (KIP-183, KIP-460)."""
+    """Run a preferred or unclean election for the listed partitions, or else for all (KIP-183, KIP-460)."""
     if request.election_type not in {PREFERRED, UNCLEAN}:
         message = f"Unknown election type {request.election_type}"
         return Decision([], cast("ElectLeadersResponse", refusal(request, ErrorCode.INVALID_REQUEST, message)))
