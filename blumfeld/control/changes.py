@@ -1,4 +1,4 @@
-"""The verb `changes`: who came to lead what, which replicas are in sync, who is gone, as the metadata tell it."""
+"""The `changes` endpoint: a history of leader elections, ISR changes and broker fencing from the metadata log."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ if TYPE_CHECKING:
     from blumfeld.control.node import Node
 
 MOST: Final = 1_000
-"""Changes that are kept, and that are looked at of those that come at once."""
+"""The maximum number of changes that are kept, and that are taken from one metadata delta."""
 
 
 class Changes:
-    """The last ones. A publisher of the metadata loader, from when somebody first asks."""
+    """A metadata publisher that records recent changes, starting with the first call to the endpoint."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
@@ -32,7 +32,7 @@ class Changes:
         self._has_begun = True
 
     def __call__(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        if not self._has_begun:  # what there is already
+        if not self._has_begun:  # skip the initial image
             return
         at_ms = self._node.member.env.clock.time_ms()
         for change in islice(self._changes(delta, image), MOST):
@@ -66,7 +66,7 @@ def _lives(broker: BrokerRegistration | None) -> bool:
 
 
 def listed(node: Node, *, topic: str | None = None, last: int = 100) -> list[dict[str, Any]]:
-    """Elections, replicas that fell behind or caught up, brokers that went or came, since this was asked first."""
+    """List leader elections, ISR changes and broker state changes since this endpoint was first called."""
     if last < 0:
         raise Refused(f"last is a number of changes, not {last}")
     known = reversed(node.part(Changes).known)

@@ -1,4 +1,4 @@
-"""The verb `clients`."""
+"""The `clients` endpoint, which describes a broker's client connections."""
 
 from __future__ import annotations
 
@@ -17,14 +17,18 @@ if TYPE_CHECKING:
     from blumfeld.control.node import Node
 
 MOST_SHOWN: Final = 500
-"""Connections; those that asked for something last."""
+"""The maximum number of connections in a response. The most recently active ones are included first."""
 
 
 def listed(node: Node, *, topic: str | None = None) -> Awaitable[list[dict[str, Any]]]:
-    """Who is connected, or was just now, and what they do since this was asked first; with a topic, about that one."""
+    """List open and recently closed client connections and their activity since request logging began.
+
+    With `topic`, list only the connections that produced to or fetched from that topic.
+    """
     log = node.part(Wire).log(RequestLog)
     known, peers = list(log.known.values()), [peer for listener in node.listeners for peer in listener.peers]
-    return node.member.computing.do(lambda: _described(known, peers, topic))  # there may be thousands
+    # on the worker thread, because there may be thousands
+    return node.member.computing.do(lambda: _described(known, peers, topic))
 
 
 def _described(known: list[tuple[Who, Deeds]], peers: list[Peer], topic: str | None) -> list[dict[str, Any]]:

@@ -1,8 +1,8 @@
-"""The verbs of `clock`: a test holds a node's clock and sets it forward.
+"""The `clock` endpoints, with which a test freezes and advances a node's clock.
 
-Records' times, sessions, locks, transactions, retention, quotas and waiting fetches follow. What nodes have among
-themselves, connections and writes that wait for replicas go by real time, and so do heartbeats: a member that still
-sends them has its session, however far the clock jumps.
+Record timestamps, group sessions, share group locks, transactions, retention, quotas and waiting fetches follow this
+clock. Inter-node protocols, connections, writes that wait for replicas, and heartbeats use real time. A group member
+that keeps sending heartbeats therefore keeps its session however far the clock jumps.
 """
 
 from __future__ import annotations
@@ -21,19 +21,19 @@ LONGEST_S = 100 * 365 * 86_400.0
 
 
 def shown(node: Node) -> dict[str, Any]:
-    """What time it is here, whether it stands still, and how far it is ahead."""
+    """Return the node's current time, whether its clock is frozen, and its offset from real time."""
     clock = _clock(node)
     return {"time_ms": clock.time_ms(), "frozen": clock.is_held, "ahead_ms": clock.ahead_ms}
 
 
 def freeze(node: Node, *, time_ms: int | None = None) -> dict[str, Any]:
-    """Hold the clock, at a time (ms since 1970) if one is given."""
+    """Freeze the clock, at `time_ms` (Unix milliseconds) if given."""
     _clock(node).hold(time_ms)
     return _moved(node)
 
 
 def advance(node: Node, *, seconds: float) -> dict[str, Any]:
-    """Set the clock forward: what is due by then happens."""
+    """Advance the clock and trigger the timeouts that expire as a result."""
     if not 0 <= seconds <= LONGEST_S:
         raise Refused(f"the clock goes forward by 0 to {LONGEST_S:.0f} seconds, not by {seconds!r}")
     _clock(node).advance(seconds)
@@ -43,7 +43,7 @@ def advance(node: Node, *, seconds: float) -> dict[str, Any]:
 
 
 def resume(node: Node) -> dict[str, Any]:
-    """Have the machine's time again."""
+    """Reset the clock to real time and let it run."""
     _clock(node).release()
     return _moved(node)
 

@@ -1,6 +1,6 @@
-"""What one connection did since the log of requests began: topics, groups, and what it was refused.
+"""A summary of one connection's activity since request logging began: its topics, groups and errors.
 
-Owns a few names and numbers of it, however long it lasts: what was written or read longest ago goes first.
+The summary has a bounded size. The least recently used names are evicted first.
 """
 
 from __future__ import annotations
@@ -21,42 +21,42 @@ MOST_REFUSALS: Final = 10
 _WRITING: Final = ApiKey.PRODUCE.name
 _READING: Final = frozenset({ApiKey.FETCH.name, ApiKey.SHARE_FETCH.name})
 _USUAL: Final = frozenset({"MEMBER_ID_REQUIRED", "REBALANCE_IN_PROGRESS"})
-"""Said to every member of a group now and then: nothing is wrong."""
+"""Error codes that are a normal part of the group protocol and are therefore not recorded."""
 
 
 @dataclass(slots=True)
 class Refusal:
-    """An error that it got from an API, once or again and again."""
+    """All occurrences of one error code that a connection received from one API."""
 
     first_ms: int
     last_ms: int = 0
     times: int = 0
     topics: dict[str, int] = field(default_factory=dict)
-    """What those requests were about, and when last."""
+    """The topics of the failed requests, each with the time of its last failure."""
 
 
 @dataclass(slots=True)
 class Deeds:
-    """Of one connection. Moments are ms since 1970."""
+    """The activity of one connection. Times are Unix milliseconds."""
 
     writes: dict[str, int] = field(default_factory=dict)
-    """Topics, and when last."""
+    """The topics produced to, each with the time of the last request. `reads` and `groups` have the same form."""
     reads: dict[str, int] = field(default_factory=dict)
     groups: dict[str, int] = field(default_factory=dict)
     transaction: str = ""
-    """Its transactional id, the last where it had several."""
+    """The transactional ID that the connection used most recently."""
     requests: int = 0
     last_api: str = ""
     last_ms: int = 0
     throttled_ms: int = 0
-    """For how long a quota last had it wait,"""
+    """The duration of the most recent quota throttle."""
     throttled_at_ms: int = 0
-    """and when that was."""
+    """The time of the most recent quota throttle."""
     refusals: dict[tuple[str, str], Refusal] = field(default_factory=dict)
-    """By API and error."""
+    """The errors received, by API name and error name."""
 
     def begin(self, line: Line, request: Any) -> None:
-        """It asks for something."""
+        """Record the arrival of a request."""
         self.requests += 1
         self.last_api, self.last_ms = line.api, line.at_ms
         if line.api == _WRITING:
@@ -69,7 +69,7 @@ class Deeds:
             _note(self.groups, (group,), line.at_ms, MOST_GROUPS)
 
     def end(self, line: Line, throttled_ms: int) -> None:
-        """It is answered."""
+        """Record the errors and throttle time of a response."""
         if throttled_ms:
             self.throttled_ms, self.throttled_at_ms = throttled_ms, line.at_ms
         for error in line.errors:
@@ -84,7 +84,9 @@ class Deeds:
                 del self.refusals[next(iter(self.refusals))]
 
     def described(self) -> dict[str, Any]:
-        """As JSON has it. A thread may ask: each part is copied in one go, whatever happens meanwhile."""
+        """Return the activity as JSON data. This is safe on another thread, because each collection is copied
+        atomically.
+        """
         return {
             "writes": dict(self.writes),
             "reads": dict(self.reads),

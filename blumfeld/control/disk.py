@@ -1,4 +1,4 @@
-"""The verbs `disk/full` and `disk/fail`: what a test does to a broker's log directories."""
+"""The `disk/full` and `disk/fail` endpoints, which inject faults into a broker's log directories."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ if TYPE_CHECKING:
     from blumfeld.control.node import Node
 
 _ANSWER_S: Final = 0.05
-"""Whoever asks is answered before the broker is gone."""
+"""The delay before the directories fail, which lets the response go out before the broker stops."""
 
 
 class _Full(MemoryBound):
-    """No room for producers; coordinators may go on."""
+    """A storage limit that rejects all producer writes but allows the coordinators' writes."""
 
     def __init__(self) -> None:
         super().__init__(0, lambda: 0)
@@ -33,7 +33,7 @@ class _Full(MemoryBound):
 
 
 class _Room:
-    """The room in a node's log directories: none while anybody wants it so."""
+    """Keeps a node's log directories full while at least one disk-full fault is active."""
 
     def __init__(self, node: Node) -> None:
         self._before = [(directory, directory.memory) for directory in node.logs.directories]
@@ -53,7 +53,7 @@ class _Room:
 
 
 def full(node: Node) -> Described:
-    """Refuse what producers send with KAFKA_STORAGE_ERROR, until there is room again."""
+    """Simulate a full disk: reject produce requests with KAFKA_STORAGE_ERROR until the fault is removed."""
     _check(node)
     room = node.part(_Room)
     room.fill()
@@ -61,7 +61,7 @@ def full(node: Node) -> Described:
 
 
 def fail(node: Node) -> list[str]:
-    """Take all log directories out of service, as a failed write does: the broker stops. Starting it mends that."""
+    """Simulate a write failure in all log directories, which stops the broker. A restart clears the fault."""
     _check(node)
     directories = node.logs.directories
 

@@ -1,9 +1,11 @@
-"""A fault over the wire: whose requests it meets, how often, and what becomes of them. Decides; does nothing.
+"""A request fault: the requests that it matches, how often it fires, and its effect.
 
-Invariants
-- Other nodes, the test's own helper and the console are met only where `client_id` names them: a test is about its
-  clients.
-- A request counts once, whatever it is about; `after`, `times` and `probability` count those that are meant.
+This module only decides whether a fault fires; `fault_injector.py` applies the effect.
+
+Invariants:
+- Requests from other nodes, `blumfeld.testing` and the console match only if `client_id` names them.
+- A request counts once, however many partitions it names. `after`, `times` and `probability` count only matching
+  requests.
 """
 
 from __future__ import annotations
@@ -23,34 +25,38 @@ REQUEST: Final = "request"
 REPLY: Final = "reply"
 
 Part = tuple[str, int | None]
-"""A topic, and one of its partitions; None: all that it has."""
+"""A topic and one of its partitions, or None for all of its partitions."""
 
 _OURS: Final = re.compile(r"blumfeld-(testing|console)|(broker|raft)-\d+(-[a-z-]+)?")
 
 
 def is_ours(client_id: str) -> bool:
-    """Whether that is another node, the helper of a test, or the console."""
+    """Return whether a client ID belongs to another node, `blumfeld.testing` or the console."""
     return _OURS.fullmatch(client_id) is not None
 
 
 @dataclass(slots=True, kw_only=True)
 class Fault:
-    """One fault. Of `error`, `drop` and `close` there is one at most; `delay_s` comes before, `throttle_s` behind."""
+    """A fault that is injected into matching client requests.
+
+    At most one of `error`, `drop` and `close` is set. `delay_s` applies before the request is handled, and `throttle_s`
+    applies to the response.
+    """
 
     id: str
     apis: frozenset[ApiKey] = frozenset()
-    """None: all."""
+    """The APIs that the fault applies to. An empty set means all APIs."""
     client_id: str | None = None
     topic: str | None = None
     partition: int | None = None
     error: ErrorCode | None = None
     applied: bool = False
-    """The error is told although what was asked for is done."""
+    """Whether the request is applied even though the response carries the error."""
     delay_s: float = 0.0
     drop: str | None = None
-    """What is lost, while the connection stays: REQUEST, or REPLY."""
+    """The message to drop while the connection stays open: `REQUEST` or `REPLY`."""
     close: str | None = None
-    """The same, and the connection closes."""
+    """The message to drop by closing the connection: `REQUEST` or `REPLY`."""
     throttle_s: float = 0.0
     after: int = 0
     times: int | None = None
@@ -59,12 +65,13 @@ class Fault:
     seen: int = 0
     done: int = 0
     over: Event = field(default_factory=Event)
-    """Set when it is taken back."""
+    """Set when the fault is removed."""
 
     def meets(self, key: ApiKey, client_id: str, about: Callable[[], Iterable[Part] | None]) -> bool:
-        """Whether it happens to this request, which counts.
+        """Return whether the fault fires for a request, and update the counters.
 
-        `about`: what the request is about, None: all topics; asked only where that matters.
+        `get_partitions` returns the request's partitions, or None for all topics. It is called only if the fault has a
+        topic filter.
         """
         if self.apis and key not in self.apis:
             return False
@@ -83,13 +90,13 @@ class Fault:
         return True
 
     def concerns(self, topic: str, partition: int | None) -> bool:
-        """Whether it is about that partition of a topic."""
+        """Return whether a topic partition matches the fault's topic and partition filters."""
         if self.topic is None:
             return True
         return topic == self.topic and (self.partition is None or partition is None or partition == self.partition)
 
     def described(self) -> dict[str, Any]:
-        """What was asked for, and how often it has happened."""
+        """Return the fault's settings and the number of times that it has fired, as JSON data."""
         asked = {
             "api": ",".join(sorted(key.name for key in self.apis)) or None,
             "client_id": self.client_id,

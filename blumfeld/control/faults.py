@@ -1,4 +1,4 @@
-"""The verbs `faults`, `faults/add` and `faults/remove`."""
+"""The `faults`, `faults/add` and `faults/remove` endpoints."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ LONGEST_S = 3600.0
 
 
 def listed(node: Node) -> list[dict[str, Any]]:
-    """The faults that clients meet here, and how often each has happened."""
+    """List this broker's active request faults and the number of times that each has fired."""
     return [fault.described() for fault in node.part(Wire).faults]
 
 
@@ -41,7 +41,7 @@ def add(
     probability: float = 1.0,
     seed: int | None = None,
 ) -> dict[str, Any]:
-    """Have clients' requests meet a fault from now on."""
+    """Inject a fault into matching client requests: an error, a delay, a drop, a disconnect or a throttle."""
     wire = node.part(Wire)
     for name, lost in ("drop", drop), ("close", close):
         if lost not in (None, REQUEST, REPLY):
@@ -89,8 +89,9 @@ def add(
     return fault.described()
 
 
-def remove(node: Node, *, id: str | None = None) -> list[dict[str, Any]]:  # noqa: A002  its name on the wire
-    """Take back a fault, or all where none is named; those that there were."""
+# the argument's name in the HTTP API
+def remove(node: Node, *, id: str | None = None) -> list[dict[str, Any]]:  # noqa: A002
+    """Remove the request fault with the given ID, or all request faults, and return the removed faults."""
     wire = node.part(Wire)
     taken = [wire.remove(each) for each in ([fault.id for fault in wire.faults] if id is None else [id])]
     return [fault.described() for fault in taken if fault is not None]

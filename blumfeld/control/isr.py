@@ -1,7 +1,7 @@
-"""The verb `isr/hold`: a partition whose in-sync replicas a test keeps few.
+"""The `isr/hold` endpoint, which keeps a partition's ISR shrunk for a test.
 
-Replicas that are to be out of sync fetch it no more, and its leader leaves them out at once. Ask each broker that has a
-replica, the leader last.
+The excluded replicas stop fetching the partition, and its leader removes them from the ISR immediately. Call the
+endpoint on every broker that has a replica, and on the leader last.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _LOOK_S = 0.01
 
 
 class Held:
-    """Stands before the fetchers of a broker: what is held is not followed."""
+    """A wrapper around a broker's replica fetchers that stops selected partitions from being fetched."""
 
     def __init__(self, node: Node) -> None:
         self._replicas = _replicas(node)
@@ -39,12 +39,12 @@ class Held:
         return self
 
     def hold(self, partition: Partition) -> None:
-        """Fetch it no more."""
+        """Stop fetching a partition."""
         self._held[partition.topic, partition.index] += 1
         self._fetchers.unfollow(partition)
 
     def release(self, topic: str, index: int) -> None:
-        """Fetch it again, where it is still to be followed."""
+        """Release one hold on a partition, and resume fetching if no hold remains and this broker still follows it."""
         self._held[topic, index] -= 1
         partition = self._replicas.find_by_name(topic, index)
         if self._held[topic, index] or partition is None or partition.is_leader or partition.leader_id < 0:
@@ -52,7 +52,7 @@ class Held:
         if partition.log.home.error is None:
             self._fetchers.follow(partition)
 
-    # --- of `cluster.replicas.Followed` --------------------------------------------------------------------------
+    # --- The replica fetcher interface ---
 
     def follow(self, partition: Partition) -> None:
         if not self._held[partition.topic, partition.index]:
@@ -69,7 +69,7 @@ class Held:
 
 
 async def hold(node: Node, *, topic: str, isr: list[Any], partition: int = 0) -> Described:
-    """Let only these brokers be in sync, as far as this one has a say."""
+    """Restrict a partition's ISR to the given brokers. Call this on every replica, and on the leader last."""
     replicas, own = _replicas(node), node.member.node_id
     found = replicas.find_by_name(topic, partition)
     if found is None:
@@ -91,7 +91,7 @@ async def hold(node: Node, *, topic: str, isr: list[Any], partition: int = 0) ->
 
 
 async def _leave_out(node: Node, partition: Partition, isr: set[int]) -> None:
-    """Where this broker leads, have the controller take all others out of the in-sync replicas."""
+    """If this broker leads the partition, shrink the ISR to `isr` and wait until the controller has committed it."""
     clock, leadership = node.member.env.clock, partition.leadership
     until = clock.monotonic() + PATIENCE_S
     while partition.is_leader and not leadership.isr.committed <= isr:

@@ -1,6 +1,6 @@
-"""The verbs `links/cut` and `links/delay`: of the connections that this node opens, brokers' and controllers'.
+"""The `links/cut` and `links/delay` endpoints, which inject faults into the connections that this node opens.
 
-What another node asks this one comes over connections of its own: ask it as well.
+Requests from another node arrive on connections that the other node opened, so call the endpoint there too.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 def cut(node: Node, *, to: int | None = None, lost: str | None = None) -> Described:
-    """Have requests to another node (or to all others), and their answers, wait until that is mended."""
+    """Cut the link to one node or to all nodes. Requests and responses are held until the fault is removed."""
     if lost not in (None, "requests", "answers"):
         raise Refused(f"lost is requests or answers, or both where it is not given, not {lost!r}")
     mend = node.part(Roads).put(Obstacle(_known(node, to), lost != "answers", lost != "requests"))
@@ -25,7 +25,7 @@ def cut(node: Node, *, to: int | None = None, lost: str | None = None) -> Descri
 
 
 def delay(node: Node, *, seconds: float, to: int | None = None) -> Described:
-    """Have each request of this node to another one (or all others) arrive later."""
+    """Delay every request from this node to one other node, or to all other nodes."""
     if not 0 < seconds <= LONGEST_S:
         raise Refused(f"seconds: more than 0, and {LONGEST_S:g} at most, not {seconds!r}")
     mend = node.part(Roads).put(Obstacle(_known(node, to), delay_s=seconds))

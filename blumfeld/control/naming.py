@@ -1,4 +1,4 @@
-"""APIs and errors by the names that people have for them: `END_TXN`, `EndTxn` and `end txn` are one."""
+"""Look up APIs and error codes by name, in any spelling such as `END_TXN`, `EndTxn` or `end txn`."""
 
 from __future__ import annotations
 
@@ -14,17 +14,17 @@ E = TypeVar("E", bound=IntEnum)
 
 
 def api_named(name: str) -> ApiKey:
-    """The API of that name, or number. Raises Refused, which names those that are like it."""
+    """Return the API with the given name or number. Raises `BadRequest` with suggestions if there is none."""
     return _named(ApiKey, name, "API")
 
 
 def apis_named(names: str) -> frozenset[ApiKey]:
-    """Several, with commas between; none where there is no name."""
+    """Parse a comma-separated list of API names. An empty string yields an empty set."""
     return frozenset(api_named(name) for name in names.split(",") if name.strip())
 
 
 def error_named(name: str) -> ErrorCode:
-    """The error of that name, or number; Java's `…Exception` is fine. Raises Refused."""
+    """Return the error code with the given name, number or Java exception name. Raises `BadRequest` if there is none."""
     found = _named(ErrorCode, name.strip().removesuffix("Exception") or name, "error")
     if found is ErrorCode.NONE:
         raise Refused("NONE is no error")

@@ -1,7 +1,7 @@
-"""What requests and answers are about: topics and partitions, found by the shape that all messages have.
+"""Find, split and merge the topics and partitions in any request or response.
 
-A topic stands in a list whose name says so, with its partitions in a list below. Pure; names behind topic ids are asked
-of whoever knows them.
+All Kafka messages keep topics in an array field whose name contains "topic", with the partitions in a nested array. The
+caller resolves topic IDs to names. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -16,17 +16,17 @@ from blumfeld.protocol.primitives import ZERO_UUID
 from blumfeld.protocol.schema import Request, Struct, StructMeta
 
 NameOf = Callable[[bytes], str | None]
-"""A topic's name by its id."""
+"""A function that returns the name for a topic ID, or None if the ID is unknown."""
 Chosen = Callable[[str, "int | None"], bool]
 
 _TOPIC: Final = ("name", "topic", "topic_name")
 _INDEX: Final = ("partition_index", "index", "partition", "partition_id")
 _OF_ALL: Final = frozenset({ApiKey.METADATA, ApiKey.OFFSET_FETCH})
-"""Where no list of topics is one of all."""
+"""The APIs in which a null topic list means all topics."""
 
 
 def asked(request: Request, name_of: NameOf) -> Iterator[Part] | None:
-    """The partitions that a request names; None where it is about all topics."""
+    """Return the partitions that a request names, or None if it covers all topics."""
     if request.KEY in _OF_ALL and getattr(request, "topics", ()) is None:
         return None
     return _asked(request, name_of)
@@ -50,7 +50,7 @@ def _asked(struct: Struct, name_of: NameOf) -> Iterator[Part]:
 
 
 def parted(request: Request, chosen: Chosen, name_of: NameOf) -> tuple[Request | None, Request | None]:
-    """The request about what was chosen, and the one about the rest; None where that would ask for nothing."""
+    """Split a request into one for the selected partitions and one for the rest. An empty half is None."""
     taken, left = copy(request), copy(request)
     is_any_taken = is_any_left = False
     for field, entries in _lists(request):
@@ -86,7 +86,7 @@ def _parted(entry: Any, chosen: Chosen, name_of: NameOf) -> tuple[list[Any], lis
 
 
 def joined(answer: Any, other: Any) -> Any:
-    """An answer with the topics of another one as well."""
+    """Merge the topics and partitions of `other` into `response` and return it."""
     for field, entries in _lists(other):
         there = getattr(answer, field)
         known = {_key(entry): entry for entry in there if isinstance(entry, Struct)}
@@ -101,7 +101,7 @@ def joined(answer: Any, other: Any) -> Any:
 
 
 def answered(answer: Struct, name_of: NameOf) -> Iterator[tuple[str, Any, list[Any]]]:
-    """Each topic of an answer: its name, its struct, and those of its partitions."""
+    """Yield the name, the struct and the partition structs of each topic in a response."""
     for _, entries in _lists(answer):
         for entry in entries:
             if not isinstance(entry, Struct):
@@ -121,7 +121,7 @@ def _lists(struct: Struct) -> Iterator[tuple[str, Any]]:
 
 
 def _partitions(entry: Any) -> tuple[str, list[Any]]:
-    """The list of a topic's partitions: its field and what is there; no field where topics have none."""
+    """Return the name and value of a topic struct's partition array. The name is empty if there is no such field."""
     for field in type(entry).fields if isinstance(type(entry), StructMeta) else ():
         if field.is_array and "partition" in field.name:
             return field.name, getattr(entry, field.name) or []
@@ -129,7 +129,7 @@ def _partitions(entry: Any) -> tuple[str, list[Any]]:
 
 
 def index_of(partition: Any) -> int:
-    """The number of a partition, by its struct."""
+    """Return the partition index of a partition struct or a plain index."""
     if isinstance(partition, int):
         return partition
     return next(int(getattr(partition, name)) for name in _INDEX if hasattr(partition, name))

@@ -1,4 +1,4 @@
-"""The verb `rebalances`."""
+"""The `rebalances` endpoint, which reports why a group rebalanced."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 def listed(node: Node, *, group: str) -> list[dict[str, Any]]:
-    """Why a group was rebalanced of late, as far as this broker coordinates it; the last time comes last."""
+    """List the causes of a group's recent rebalances on this coordinator, oldest first."""
     if not node.listeners:
         raise Refused(f"node {node.member.node_id} is a controller alone: it has no groups")
     return [cause._asdict() for cause in cast("Broker", node.member).groups.config.causes.of(group)]

@@ -1,10 +1,11 @@
-"""Answers with an error that a test asked for, each where that API's answers have it.
+"""Build the responses for injected errors, with the error code in the fields that each API uses.
 
-What is refused is not done, unless the fault says so. A request that is about other partitions, too, is handled for
-those, unless its answer has one error for all. What only reads is handled as a whole, and the answer changed: a fetch
-session and a list of all topics name no partitions.
+A failed request is not applied unless the fault says so. Partitions that the fault does not match are handled normally,
+unless the response has a single top-level error code. Read-only requests are handled in full and their responses
+edited, because fetch sessions and all-topics requests do not name their partitions.
 
-Refusals look as access control's and the controller's do, with another code: they know every version's shape.
+Error responses are built by the authorization and controller code, which knows the layout of every version, and then
+given the injected code.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ if TYPE_CHECKING:
 
 _READING: Final = frozenset({ApiKey.METADATA, ApiKey.FETCH, ApiKey.OFFSET_FETCH, ApiKey.DESCRIBE_TOPIC_PARTITIONS})
 _ALWAYS_CHANGED: Final = frozenset({ApiKey.METADATA, ApiKey.FETCH})
-"""These have no error for a request as a whole, in most versions or of most kinds."""
+"""The APIs whose responses are always edited, because most versions or errors have no top-level error code."""
 _OF_CONTROLLERS: Final = FREE | {ApiKey.ALTER_CONFIGS, ApiKey.INCREMENTAL_ALTER_CONFIGS}
 _OF_SESSIONS: Final = frozenset(
     {
@@ -51,20 +52,20 @@ _OF_ACCESS: Final = frozenset(
 
 
 def name_of(broker: Broker, topic_id: bytes) -> str | None:
-    """A topic's name."""
+    """Return the name of the topic with the given ID, or None if it is unknown."""
     found = broker.image.topics.get_by_id(topic_id)
     return None if found is None else found.name
 
 
 def about(broker: Broker, request: Request) -> Iterable[Part] | None:
-    """What a request is about, a fetch by what its session has; None: all topics."""
+    """Return a request's partitions, including those of its fetch session, or None if it covers all topics."""
     if request.KEY is ApiKey.FETCH:
         return ((topic, index) for topic, _, index in _fetched(broker, request))
     return asked(request, lambda topic_id: name_of(broker, topic_id))
 
 
 async def refused(fault: Fault, handler: Handler, broker: Broker, context: Context, request: Any) -> Answer | None:
-    """The answer to a request of which a fault refuses all, or those partitions that it names."""
+    """Return the response to a request that a fault fails, either entirely or for the matching partitions."""
     assert fault.error is not None
     key, code = request.KEY, fault.error
     if key is ApiKey.FETCH and code in _OF_SESSIONS:
@@ -92,7 +93,7 @@ async def refused(fault: Fault, handler: Handler, broker: Broker, context: Conte
 
 
 def refused_whole(broker: Broker, context: Context, request: Any, code: ErrorCode) -> Response:
-    """The answer to `request` that says `code` wherever it can."""
+    """Build a response that fails the whole request with `code`."""
     version = context.api_version
     if request.KEY in _OF_CONTROLLERS or _has_error(type(request).RESPONSE, version):
         return fitted(refusal(request, code, code.text), version)
@@ -102,7 +103,7 @@ def refused_whole(broker: Broker, context: Context, request: Any, code: ErrorCod
 
 
 def errors_in(struct: Struct) -> Iterable[ErrorCode]:
-    """Each error that an answer has, as often as it does."""
+    """Yield every nonzero error code in a response, including duplicates."""
     for field in type(struct).fields:
         value = getattr(struct, field.name)
         if field.name.endswith("error_code"):
@@ -113,7 +114,7 @@ def errors_in(struct: Struct) -> Iterable[ErrorCode]:
                 yield from errors_in(each)
 
 
-# --- answers of what only reads ------------------------------------------------------------------------------------
+# --- Responses to read-only requests ---
 
 
 async def _changed(fault: Fault, asking: Asking) -> Answer | None:
@@ -150,7 +151,7 @@ async def _changed(fault: Fault, asking: Asking) -> Answer | None:
 
 
 def _without(response: Any, unfetched: Mapping[tuple[str, bytes], set[int]], code: Any) -> Any:
-    """These partitions have an error in place of records, whether they had news or not."""
+    """Replace the given partitions of a Fetch response with errors, adding those that the response omitted."""
     part = FetchResponse.Topic.Partition
     answers: dict[tuple[str, bytes], Any] = {(topic.topic, topic.topic_id): topic for topic in response.responses}
     for topic, indexes in unfetched.items():
@@ -168,7 +169,7 @@ def _without(response: Any, unfetched: Mapping[tuple[str, bytes], set[int]], cod
 
 
 def _fetched(broker: Broker, request: Any) -> Iterable[tuple[str, tuple[str, bytes], int]]:
-    """Each partition of a fetch, those of its session too: the topic's name, how the request names it, the index."""
+    """Yield each partition of a fetch and its session as (topic name, topic key in the request, partition index)."""
     named = {((t.topic, t.topic_id), each.partition): None for t in request.topics for each in t.partitions}
     for topic, index in named:
         name = topic[0] or name_of(broker, topic[1])
@@ -184,11 +185,11 @@ def _fetched(broker: Broker, request: Any) -> Iterable[tuple[str, tuple[str, byt
             yield name, topic, index
 
 
-# --- whole refusals ------------------------------------------------------------------------------------------------
+# --- Responses that fail a whole request ---
 
 
 class _Nobody:
-    """Who may do nothing."""
+    """An authorization stub that denies every operation."""
 
     def __init__(self) -> None:
         self.rules = self
@@ -203,7 +204,7 @@ _NOBODY: Any = _Nobody()
 
 
 class _Refusing(Asking):
-    """Nothing may be done, also with topics that there are not."""
+    """A request context that denies every operation, even on topics that do not exist."""
 
     __slots__ = ()
 
@@ -215,7 +216,7 @@ class _Refusing(Asking):
 
 
 def _of_nothing(broker: Broker, context: Context, request: Any) -> Response:
-    """The handler of what guards leave."""
+    """Return an empty response. It stands in for the handler once authorization has denied everything."""
     response: Response = type(request).RESPONSE()
     return response
 

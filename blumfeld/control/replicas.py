@@ -1,4 +1,4 @@
-"""The verb `replicas`."""
+"""The `replicas` endpoint, which reports the offsets of a broker's replicas."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ MOST: Final = 1_000
 
 
 def listed(node: Node, *, topic: str) -> list[dict[str, Any]]:
-    """The copies of a topic's partitions that this broker has: where they end, and up to where they are committed."""
+    """List this broker's replicas of a topic with their leader epochs, log end offsets and high watermarks."""
     if not node.listeners:
         raise Refused(f"node {node.member.node_id} is a controller alone: it has no replicas")
     partitions = cast("Broker", node.member).replicas.partitions_of(topic)

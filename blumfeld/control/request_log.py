@@ -1,4 +1,4 @@
-"""What clients asked a broker, and how it was answered: a bounded log, oldest lines first to go."""
+"""A bounded log of a broker's client requests and their outcomes. The oldest entries are dropped first."""
 
 from __future__ import annotations
 
@@ -25,17 +25,17 @@ if TYPE_CHECKING:
 
 MOST_LINES: Final = 10_000
 MOST_PARTS: Final = 100
-"""Partitions that a line names at most."""
+"""The maximum number of partitions recorded for one request."""
 LONGEST_NAME: Final = 249
-"""As that of a topic; who is called more is called so far."""
+"""The length to which topic names and client IDs are truncated, which is the longest legal topic name."""
 LARGEST_OPENED: Final = 64 << 10
-"""Of an answer that is longer and encoded already, errors are not looked for."""
+"""The size above which an already encoded response is not decoded to find its error codes."""
 MOST_CONNECTIONS: Final = 2_000
-"""That are known; who did something last stays."""
+"""The maximum number of tracked connections. The least recently active one is evicted first."""
 
 
 class Who(NamedTuple):
-    """Who is, or was, at the other end of a connection."""
+    """The identity of the client on an open or closed connection."""
 
     listener: str
     connection_id: int
@@ -46,13 +46,13 @@ class Who(NamedTuple):
 
     @classmethod
     def at(cls, peer: Peer) -> Who:
-        """Without the peer itself, which holds on to its connection."""
+        """Copy a peer's identity without keeping a reference to the peer, which would keep its connection alive."""
         return cls(peer.listener, peer.connection_id, peer.host, peer.port, peer.principal, peer.introduction)
 
 
 @dataclass(slots=True)
 class Line:
-    """One request."""
+    """One request in the log."""
 
     api: str
     version: int
@@ -63,11 +63,11 @@ class Line:
     began_s: float
     deeds: Deeds
     took_ms: float | None = None
-    """None while it is not answered."""
+    """The time taken to respond, or None while the response is pending."""
     errors: list[str] = field(default_factory=list)
 
     def described(self) -> dict[str, Any]:
-        """As JSON has it."""
+        """Return the entry as JSON data."""
         return {
             "api": self.api,
             "version": self.version,
@@ -81,23 +81,23 @@ class Line:
 
 
 class RequestLog:
-    """The last requests of one broker's clients."""
+    """The most recent client requests of one broker."""
 
     def __init__(self) -> None:
         self.lines: deque[Line] = deque(maxlen=MOST_LINES)
         self.known: dict[tuple[str, int], tuple[Who, Deeds]] = {}
-        """What each connection did, by listener and id; who asked for something last comes last."""
+        """Each connection's identity and activity by (listener, connection ID), least recently active first."""
         self._clock: Clock
 
     def know(self, peer: Peer) -> Deeds:
-        """What a connection did so far, now that it asks for something."""
+        """Mark a connection as the most recently active, and return its activity record."""
         key = peer.listener, peer.connection_id
         known = self.known.pop(key, None)
         if known is None:
             if len(self.known) >= MOST_CONNECTIONS:
                 del self.known[next(iter(self.known))]
             known = Who.at(peer), Deeds()
-        elif known[0].principal is not peer.principal:  # it has logged in since
+        elif known[0].principal is not peer.principal:  # the client has authenticated since its last request
             known = Who.at(peer), known[1]
         self.known[key] = known
         return known[1]
@@ -105,7 +105,7 @@ class RequestLog:
     def begin(
         self, key: ApiKey, context: Context, request: Request, about: Iterable[Part] | None, clock: Clock
     ) -> Line:
-        """A request came."""
+        """Add an entry for a newly received request and return it."""
         self._clock = clock
         topics: dict[str, list[int]] = {}
         for topic, index in islice(about or (), MOST_PARTS):
@@ -120,14 +120,14 @@ class RequestLog:
             clock.monotonic(),
             self.know(context.peer),
         )
-        if not context.peer.introduction.client_id:  # it asked for no versions
+        if not context.peer.introduction.client_id:  # the client sent no ApiVersions request
             context.peer.introduction.client_id = line.client_id
         line.deeds.begin(line, request)
         self.lines.append(line)
         return line
 
     def answered(self, line: Line, answer: Any, version: int) -> Any:
-        """Note how it is answered, now or when that comes; gives the answer."""
+        """Complete a log entry when its response is ready, and pass the response or its awaitable through."""
         if not isinstance(answer, Awaitable):
             self._end(line, answer, version)
             return answer

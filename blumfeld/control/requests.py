@@ -1,4 +1,4 @@
-"""The verbs `requests` and `requests/forget`."""
+"""The `requests` and `requests/forget` endpoints."""
 
 from __future__ import annotations
 
@@ -17,14 +17,17 @@ if TYPE_CHECKING:
 
 
 def forget(node: Node) -> None:
-    """Have the log of requests begin now."""
+    """Clear the request log, and start logging requests if logging is not yet active."""
     node.part(Wire).log(RequestLog).lines.clear()
 
 
 def listed(
     node: Node, *, client_id: str | None = None, api: str = "", topic: str | None = None, last: int | None = None
 ) -> Awaitable[list[dict[str, Any]]]:
-    """What clients asked since this was asked first: the log begins with that. `last`: so many lines at most."""
+    """List the logged client requests, oldest first. The first call starts request logging.
+
+    `last` limits the response to that many of the most recent requests.
+    """
     if last is not None and last < 0:
         raise Refused(f"last is a number of lines, not {last}")
     names = {key.name for key in apis_named(api)}
@@ -40,4 +43,4 @@ def listed(
         )
         return [line.described() for line in islice(found, last)][::-1]
 
-    return node.member.computing.do(described)  # there may be thousands
+    return node.member.computing.do(described)  # on the worker thread, because there may be thousands

@@ -1,11 +1,10 @@
-"""The connections that a node has opened to others, while a test has them cut or slow.
+"""Cut or delay the connections that a node opens to other nodes.
 
-As on a network that heals: nothing is refused and nothing gets lost, it is late; connections are not made meanwhile.
-Deadlines run on, so requests time out as they would.
+A cut behaves like a network partition that later heals: data is held rather than rejected or lost, and new connections
+wait. Deadlines keep running, so requests time out as they would in a real partition. The transports are wrapped when a
+test first injects a link fault. This module works on bytes, not requests.
 
-Owns what stands between those connections and their sockets, from when a test first asks for it; knows no requests.
-
-Invariant: what one connection writes arrives in order.
+Invariant: the bytes written to one connection arrive in order.
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ _LOOPBACK = ("127.0.0.1", "::1")
 
 
 class Obstacle(NamedTuple):
-    """What is wrong with the way to a node. None: to every other one."""
+    """A fault on the link to one node, or to all other nodes if `node_id` is None."""
 
     node_id: int | None
     holds_requests: bool = False
@@ -36,7 +35,7 @@ class Obstacle(NamedTuple):
 
 
 class Roads:
-    """The ways from one node to all others."""
+    """The active faults on one node's links to the other nodes."""
 
     def __init__(self, node: Node) -> None:
         network = node.member.env.network
@@ -51,7 +50,7 @@ class Roads:
             self.opened(connection)
 
     def put(self, obstacle: Obstacle) -> Callable[[], None]:
-        """Have an obstacle from now on; returns what takes it away."""
+        """Activate a link fault and return a function that removes it."""
         self._obstacles.append(obstacle)
         self._move()
 
@@ -68,7 +67,7 @@ class Roads:
         changed.set()
 
     def obstacles(self, host: str, port: int) -> Iterable[Obstacle]:
-        """Those on the way to an address."""
+        """Return the active faults that affect connections to an address."""
         if not self._obstacles:
             return ()
         node_id = self._node_at(host, port)
@@ -86,7 +85,7 @@ class Roads:
         place = _plain(host), port
         return next((i for i, ends in known if any((_plain(end.host), end.port) == place for end in ends)), None)
 
-    # --- of `env.watched_network.Road` ---------------------------------------------------------------------------
+    # --- The interface that `WatchedNetwork` calls ---
 
     async def passable(self, host: str, port: int) -> None:
         while any(each.holds_requests or each.holds_answers for each in self.obstacles(host, port)):
@@ -106,7 +105,7 @@ class Roads:
 
 
 class _Held(asyncio.Transport):
-    """A transport as `Conversation` uses it, whose bytes may have to wait."""
+    """A transport wrapper that holds or delays bytes according to the active link faults."""
 
     def __init__(
         self, transport: asyncio.Transport, now: Callable[[], float], obstacles: Callable[[], Iterable[Obstacle]]
@@ -127,7 +126,7 @@ class _Held(asyncio.Transport):
         self.write(b"".join(list_of_data))
 
     def move(self) -> None:
-        """Let go what may, and come back for what is to go later."""
+        """Apply the current faults: pause or resume reading, send the writes that are due and schedule the rest."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None

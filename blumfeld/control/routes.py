@@ -1,8 +1,8 @@
-"""The verbs of the control port: a table, from which requests are routed and described.
+"""The table of control port endpoints, which drives request routing and the OpenAPI document.
 
-A verb is one function, `verb(node, *, name: type = default, …)`, which returns what JSON can say, or an awaitable of
-it. Its signature is what may be asked, and its docstring's first line what it does; its module is imported when it is
-first asked for. What it cannot do it says by `Refused`.
+An endpoint is a function `endpoint(node, *, name: type = default, ...)` that returns JSON data or an awaitable of it.
+Its keyword parameters are the request's arguments, and the first line of its docstring is its OpenAPI summary. Its
+module is imported on first use. An endpoint raises `BadRequest` to reject a request.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ VERBS: Final[Mapping[str, str]] = {
     "wait/assigned": "waiting:assigned",
     "wait/consumed": "waiting:consumed",
 }
-"""Each verb, and in which module of this room it is which function."""
+"""The `module:function` in this package that implements each endpoint."""
 
 READING: Final = frozenset(
     {
@@ -60,7 +60,7 @@ READING: Final = frozenset(
         *("troubles", "verbs"),
     }
 )
-"""Verbs that change nothing: GET will do."""
+"""The read-only endpoints, which also accept GET."""
 
 _TYPES: Final[Mapping[str, tuple[tuple[type, ...], str]]] = {
     "str": ((str,), "string"),
@@ -70,11 +70,11 @@ _TYPES: Final[Mapping[str, tuple[tuple[type, ...], str]]] = {
     "list": ((list,), "array"),
     "dict": ((dict,), "object"),
 }
-"""By annotation: what Python makes of the JSON value, and what JSON calls it."""
+"""The accepted Python types and the JSON Schema type name for each parameter annotation."""
 
 
 def verb(name: str) -> Callable[..., Any]:
-    """The function behind a verb. Raises LookupError, which names those that are like it."""
+    """Return the function that implements an endpoint. Raises LookupError with a suggestion if there is none."""
     place = VERBS.get(name)
     if place is None:
         like = get_close_matches(name, VERBS, n=1) or [", ".join(VERBS)]
@@ -85,7 +85,10 @@ def verb(name: str) -> Callable[..., Any]:
 
 
 def ask(node: Node, name: str, arguments: Mapping[str, Any]) -> Any:
-    """Do what a verb says: its answer, or an awaitable of it. Raises LookupError and Refused."""
+    """Validate the arguments and call an endpoint. Return its result, which may be an awaitable.
+
+    Raises LookupError for an unknown endpoint and `BadRequest` for invalid arguments.
+    """
     function = verb(name)
     allowed = _arguments(function)
     for given, value in arguments.items():
@@ -105,7 +108,7 @@ def ask(node: Node, name: str, arguments: Mapping[str, Any]) -> Any:
 
 
 def as_asked(name: str, texts: Mapping[str, str]) -> dict[str, Any]:
-    """A verb's arguments, given as text, as they would be in JSON."""
+    """Convert an endpoint's query parameters from text to their JSON types."""
     allowed = _arguments(verb(name)) if texts else {}
     return {
         given: text if given not in allowed or _type(allowed[given])[1] == "string" else _value(text)
@@ -131,7 +134,7 @@ def _type(parameter: inspect.Parameter) -> tuple[tuple[type, ...], str]:
 
 
 def node(node: Node) -> dict[str, Any]:
-    """Which node this is, and who is the active controller."""
+    """Return this node's ID, the cluster ID and the ID of the active controller."""
     return {
         "id": node.member.node_id,
         "cluster_id": node.member.cluster_id,
@@ -140,8 +143,8 @@ def node(node: Node) -> dict[str, Any]:
 
 
 def described(node: Node) -> Awaitable[dict[str, Any]]:
-    """This description: what can be asked here (OpenAPI)."""
-    return node.member.computing.do(lambda: _described(node))  # it imports all verbs
+    """Return this OpenAPI description of the control port."""
+    return node.member.computing.do(lambda: _described(node))  # on the worker thread, because it imports every endpoint
 
 
 def _described(node: Node) -> dict[str, Any]:

@@ -1,15 +1,15 @@
-"""The verbs of `snapshots`: what a cluster had is there again, while its clients wait.
+"""The `snapshots` endpoints, which save and restore a cluster's state while client requests are held.
 
-    state/hold  →  save                                           →  state/release
-    state/hold  →  state/clear  →  lay (every broker)  →  publish (the active controller)  →  state/release
+To save, call `state/hold`, `snapshots/save` and `state/release`. To restore, call `state/hold`, `state/clear`,
+`snapshots/lay` on every broker, `snapshots/publish` on the active controller, and `state/release`.
 
-`lay` puts the logs where the topics will look for them that `publish` makes. These have their old ids, and leader
-epochs that nobody has seen: clients take what they know for outdated, and ask again.
+`lay` writes the partition logs where the topics that `publish` recreates will find them. The topics keep their IDs but
+get new leader epochs, so clients refresh their metadata. Consumer group members are not saved, because they may be gone
+by the time of the restore; live members rejoin.
 
-Members of consumer groups are not kept, as they may be gone by then; those that are there join anew.
-
-Invariants: what is saved was there at one moment, though a thread reads it later: logs only grow. Logs are read and
-written in pieces, between which others go on.
+Invariants:
+- A snapshot is consistent at one instant even though a thread reads it later, because logs only grow.
+- Logs are read and written in chunks, and other work runs between the chunks.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ MOST = 100
 PIECE_BATCHES = 100
 PIECE_BYTES = 1 << 20
 _OFFSETS_AND_SHARES = frozenset({0, 1, *range(10, 16)})
-"""Types of keys in `__consumer_offsets` that tell of no member whom others would wait for."""
+"""The key types in `__consumer_offsets` that describe no member that a rebalance would wait for."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +82,7 @@ class _Snapshots(dict[str, _Snapshot]):
 
 
 def listed(node: Node) -> list[dict[str, Any]]:
-    """The snapshots that this node keeps in memory."""
+    """List the snapshots that this node keeps in memory."""
     return [
         {
             "name": name,
@@ -95,7 +95,7 @@ def listed(node: Node) -> list[dict[str, Any]]:
 
 
 async def save(node: Node, *, name: str, offset: int = -1) -> int:
-    """Keep all that is here now, in place of an earlier snapshot of that name; the offset of its metadata."""
+    """Save this node's logs and metadata as a snapshot, replacing any of that name, and return the metadata offset."""
     snapshots = node.part(_Snapshots)
     if name not in snapshots and len(snapshots) >= MOST:
         raise Refused(f"there are {MOST} snapshots: forget one")
@@ -108,13 +108,13 @@ async def save(node: Node, *, name: str, offset: int = -1) -> int:
 
 
 def forget(node: Node, *, name: str) -> None:
-    """Keep a snapshot no longer."""
+    """Delete a snapshot."""
     node.part(_Snapshots).named(name)
     del node.part(_Snapshots)[name]
 
 
 async def lay(node: Node, *, name: str, offset: int) -> None:
-    """Write a snapshot's logs, once the metadata up to `offset` have removed those that there are."""
+    """Write a snapshot's partition logs, after the metadata up to `offset` has removed the current logs."""
     saved = node.part(_Snapshots).named(name)
     await reach(node, offset)
     topics, own_id = saved.image.topics.by_id, node.member.node_id
@@ -136,12 +136,12 @@ async def lay(node: Node, *, name: str, offset: int) -> None:
             await yield_to_loop()
         log.update_high_watermark(found.high_watermark)
         for producer_id in [p for p in log.producers.by_id if log.producers.by_id[p].txn_first_offset < 0]:
-            del log.producers.by_id[producer_id]  # it may have gone on since, and goes on from there
+            del log.producers.by_id[producer_id]  # a live producer's sequence may be ahead of the snapshot
         await yield_to_loop()
 
 
 def publish(node: Node, *, name: str) -> int | None:
-    """Have a snapshot's metadata again; their offset, or null where this node's controller is not active."""
+    """Restore a snapshot's metadata and return its new offset, or null if this node is not the active controller."""
     saved = node.part(_Snapshots).named(name).image
 
     def decide(turn: Turn) -> Decision[Any]:
@@ -151,7 +151,7 @@ def publish(node: Node, *, name: str) -> int | None:
 
 
 async def restore(node: Node, *, name: str) -> None:
-    """Have again what was saved, and nothing else, on a broker that is alone."""
+    """Restore a snapshot and discard all later changes (single broker only)."""
     refuse_unless_alone(node)
     node.part(_Snapshots).named(name)
     offset = None
@@ -175,7 +175,7 @@ def _removed(image: MetadataImage, saved: MetadataImage) -> Iterator[Record]:
 
 
 def _restored(saved: MetadataImage, epoch: int) -> Iterator[Record]:
-    """`epoch`: greater than any leader epoch that there was."""
+    """Yield the records that recreate the saved metadata. `epoch` must exceed every earlier leader epoch."""
     for topic in saved.topics.by_id.values():
         yield TopicRecord(name=topic.name, topic_id=topic.id)
         for index, registration in topic.partitions.items():
@@ -186,7 +186,7 @@ def _restored(saved: MetadataImage, epoch: int) -> Iterator[Record]:
 
 
 class _There:
-    """What a log has at this moment."""
+    """A view of a log's segments and their sizes at one instant."""
 
     def __init__(self, log: Log) -> None:
         assert log.topic_id is not None, "it is one of a topic"
@@ -199,7 +199,7 @@ class _There:
         self._has_members = log.topic == OFFSETS_TOPIC
 
     def read(self) -> _SavedLog:
-        """All of it; in a thread."""
+        """Read the captured batches into memory. This runs on a worker thread."""
         batches = filter(_is_of_no_member, self._batches()) if self._has_members else self._batches()
         return _SavedLog(self._start, self._high_watermark, list(_in_pieces(batches)))
 

@@ -1,8 +1,9 @@
-"""The verbs of `state`: a cluster is emptied while its clients wait.
+"""The `state` endpoints, which empty a cluster while client requests are held.
 
-    hold (every broker)  →  clear (the active controller; gives a metadata offset)  →  release (every broker)
+Call `state/hold` on every broker, then `state/clear` on the active controller, and then `state/release` on every broker
+with the metadata offset that `clear` returned.
 
-Invariant: a broker that holds its clients lets them go on by itself, should nobody release them.
+Invariant: a broker releases held requests by itself after `MAX_HOLD_S` seconds.
 """
 
 from __future__ import annotations
@@ -29,14 +30,14 @@ POLL_S = 0.001
 
 
 class Holding:
-    """Whether a broker's clients wait."""
+    """The switch that holds and releases a broker's client requests."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
         self._timer: asyncio.TimerHandle | None = None
 
     def hold(self) -> None:
-        """Take requests, but begin none."""
+        """Keep receiving client requests, but do not start handling them."""
         if self._node.clock_moved is not None:
             cast("Broker", self._node.member).groups.config.upheaval.happened = True
         for listener in self._node.listeners:
@@ -45,7 +46,7 @@ class Holding:
         self._timer = asyncio.get_running_loop().call_later(LONGEST_S, self.release)
 
     def release(self) -> None:
-        """Begin those that came meanwhile."""
+        """Resume handling requests, including those that arrived during the hold."""
         if self._timer is not None:
             self._cancel()
             for listener in self._node.listeners:
@@ -58,24 +59,25 @@ class Holding:
 
 
 def hold(node: Node) -> None:
-    """Let clients wait until `release`, half a minute at most."""
+    """Hold all client requests until `state/release` is called, for at most 30 seconds."""
     node.part(Holding).hold()
 
 
 async def release(node: Node, *, offset: int = -1) -> None:
-    """Serve clients again, once the metadata are there up to an offset and groups have loaded."""
+    """Resume serving clients once the metadata has reached `offset` and the group coordinator has loaded."""
     try:
         await reach(node, offset)
         broker = cast("Broker", node.member)
-        while node.clock_moved is not None and broker.groups.runtime.is_loading:  # noqa: ASYNC110  a few milliseconds
+        # loading takes milliseconds
+        while node.clock_moved is not None and broker.groups.runtime.is_loading:  # noqa: ASYNC110
             await asyncio.sleep(POLL_S)
     finally:
         node.part(Holding).release()
 
 
 async def reach(node: Node, offset: int) -> None:
-    """Return when this broker goes by the metadata up to `offset`."""
-    if node.clock_moved is None:  # a controller alone
+    """Wait until this broker has applied the metadata up to `offset`. Raises `BadRequest` on timeout."""
+    if node.clock_moved is None:  # a controller-only node
         return
     broker = cast("Broker", node.member)
     if not await wait_for_metadata(broker, lambda image: image.offset >= offset, LONGEST_S * 500):
@@ -83,7 +85,7 @@ async def reach(node: Node, offset: int) -> None:
 
 
 def clear(node: Node) -> int | None:
-    """Remove all topics, with what groups and transactions keep in theirs, and all configs that were set since."""
+    """Delete all topics, group and transaction state, dynamic configs and quotas, and return the metadata offset."""
 
     def decide(turn: Turn) -> Decision[Any]:
         again = [as_configured(turn)] if turn.image.features.has_eligible_replicas else []
@@ -93,7 +95,7 @@ def clear(node: Node) -> int | None:
 
 
 async def reset(node: Node) -> None:
-    """All three, for a broker that is alone."""
+    """Delete all topics, groups, transactions, dynamic configs and quotas (single broker only)."""
     refuse_unless_alone(node)
     offset = None
     hold(node)
@@ -104,18 +106,18 @@ async def reset(node: Node) -> None:
 
 
 def refuse_unless_alone(node: Node) -> None:
-    """What one broker does by itself would leave the others behind."""
+    """Raise `BadRequest` unless this node is the cluster's only broker and also its controller."""
     if node.controller is None or len(node.member.image.cluster.brokers) > 1:
         raise Refused("other nodes are in this cluster: `blumfeld snapshot` and Cluster ask all of them, step by step")
 
 
 def without_topics(image: MetadataImage) -> list[Record]:
-    """What removes every topic."""
+    """Return the metadata records that delete every topic."""
     return [RemoveTopicRecord(topic_id=topic_id) for topic_id in image.topics.by_id]
 
 
 def without_configs(image: MetadataImage) -> list[Record]:
-    """What removes the configs of all but topics, which go with these, and quotas."""
+    """Return the metadata records that delete all quotas and all configs except topic configs, which go with topics."""
     records: list[Record] = [
         ConfigRecord(resource_type=resource.type, resource_name=resource.name, name=name, value=None)
         for resource, configs in image.configs.resources.items()

@@ -1,6 +1,6 @@
-"""What a test has broken inside one node, each under an id, with the way to mend it: `troubles` and `troubles/end`.
+"""The `troubles` and `troubles/end` endpoints, which list and remove a node's link, disk and ISR faults.
 
-Owns the list alone: how to break and mend is known by who adds to it.
+This module only tracks these cluster faults. The code that injects a fault supplies the function that removes it.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ Described = dict[str, Any]
 
 
 class Troubles:
-    """All that is broken in one node."""
+    """The active link, disk and ISR faults of one node."""
 
     def __init__(self, node: Node) -> None:
         self._entropy = node.member.env.entropy
@@ -23,17 +23,17 @@ class Troubles:
         node.at_the_end.append(self.end_all)
 
     def begin(self, what: Described, mend: Callable[[], None]) -> Described:
-        """Remember what was broken just now; how it is listed."""
+        """Register a newly injected fault with the function that removes it, and return its description with a new ID."""
         described = {"id": self._entropy.token(4).hex(), **what}
         self._known[described["id"]] = described, mend
         return described
 
     def listed(self) -> list[Described]:
-        """In the order in which they came."""
+        """Return the active faults, oldest first."""
         return [described for described, _ in self._known.values()]
 
     def end(self, trouble_id: str) -> list[Described]:
-        """Mend one; nothing where it was mended."""
+        """Remove a fault and return it in a list, which is empty if the fault was already removed."""
         if trouble_id not in self._known:
             return []
         described, mend = self._known.pop(trouble_id)
@@ -41,16 +41,16 @@ class Troubles:
         return [described]
 
     def end_all(self) -> list[Described]:
-        """Mend everything."""
+        """Remove all faults and return them."""
         return [each for trouble_id in list(self._known) for each in self.end(trouble_id)]
 
 
 def listed(node: Node) -> list[Described]:
-    """What is broken inside this node: links to others, disks, partitions."""
+    """List this node's active link, disk and ISR faults."""
     return node.part(Troubles).listed()
 
 
-def end(node: Node, *, id: str | None = None) -> list[Described]:  # noqa: A002  its name on the wire
-    """Mend one of them, or all where none is named; those that there were."""
+def end(node: Node, *, id: str | None = None) -> list[Described]:  # noqa: A002  the argument's name in the HTTP API
+    """Remove the link, disk or ISR fault with the given ID, or all of them, and return the removed faults."""
     troubles = node.part(Troubles)
     return troubles.end_all() if id is None else troubles.end(id)

@@ -1,7 +1,7 @@
-"""The verbs of `wait`: answered once something has become true, for tests in languages where nothing else waits for it.
+"""The `wait` endpoints, which respond once a condition holds, for tests written in languages other than Python.
 
-The node asks the cluster as any client does, over the listener by which brokers reach each other: a group may be
-coordinated elsewhere.
+The node queries the cluster as an ordinary client over the inter-broker listener, because another broker may coordinate
+the group.
 """
 
 from __future__ import annotations
@@ -34,9 +34,9 @@ async def assigned(
     *,
     group: str,
     members: int = 1,
-    timeout: float = 15.0,  # noqa: ASYNC109  its name on the wire
+    timeout: float = 15.0,  # noqa: ASYNC109  the argument's name in the HTTP API
 ) -> None:
-    """Answer once so many members of a group have partitions."""
+    """Wait until a group is stable and at least `members` members have partitions assigned."""
     async with _client(node, timeout) as cluster:
         what = f"group {group} has {members} assigned member(s)"
         await _until(cluster, lambda: is_assigned(cluster, group, members), what, timeout)
@@ -49,7 +49,7 @@ async def consumed(
     topic: str,
     timeout: float = 15.0,  # noqa: ASYNC109
 ) -> None:
-    """Answer once a group has committed all that a topic has now."""
+    """Wait until a group has committed the current end offsets of a topic."""
     async with _client(node, timeout) as cluster:
         ends = await Consumer(cluster).offsets(topic, None, LATEST)
         what = f"group {group} has committed {topic} up to {ends}"
@@ -71,7 +71,7 @@ async def _client(node: Node, timeout_s: float) -> AsyncIterator[ClusterClient]:
     address = f"[{end.host}]:{end.port}" if ":" in end.host else f"{end.host}:{end.port}"
     try:
         cluster = ClusterClient(
-            Env.real(),  # what a test does to this node's clock and links is none of its business
+            Env.real(),  # unaffected by injected clock and link faults
             address,
             client_id="blumfeld-testing",
             timeout_s=max(timeout_s, 1.0),

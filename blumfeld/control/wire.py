@@ -1,9 +1,9 @@
-"""What stands between a broker's clients and their handlers while a test wants it: faults, and a log of requests.
+"""Request middleware that applies injected faults and feeds the request log.
 
-Owns both, and does what a fault says. Nothing stands there when there is neither.
+The middleware is installed only while a fault or the request log is active.
 
-Invariant: a client whose requests meet a fault is served one after the other, produce requests too, as its replies keep
-their order.
+Invariant: a request that a fault affects is handled in order with the other requests of its connection, even if it is a
+produce request, so that responses keep their order.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 
 class Wire(Middleware):
-    """The clients' side of one broker."""
+    """The request faults and the request log of one broker."""
 
     def __init__(self, node: Node) -> None:
         if node.set_middleware is None:
@@ -44,18 +44,18 @@ class Wire(Middleware):
 
     @property
     def faults(self) -> list[Fault]:
-        """Those that there are, in the order in which they came."""
+        """The active request faults, oldest first."""
         return list(self._faults.values())
 
     def add(self, fault: Fault) -> None:
-        """Have it happen from now on, to requests that none before it meets."""
+        """Activate a fault. It applies only to requests for which no earlier fault fires."""
         self._faults[fault.id] = fault
         self._stand()
         if not fault.apis or ApiKey.FETCH in fault.apis:
-            self._purgatory.hurry(is_fetch)  # those that wait already would not meet it
+            self._purgatory.hurry(is_fetch)  # complete the waiting fetches, which would miss the fault
 
     def remove(self, fault_id: str) -> Fault | None:
-        """Take it back: requests that it held go on, or their connections close."""
+        """Remove a fault. Requests that it held continue, or their connections close if the response was dropped."""
         fault = self._faults.pop(fault_id, None)
         if fault is not None:
             fault.over.set()
@@ -63,12 +63,12 @@ class Wire(Middleware):
         return fault
 
     def clear(self) -> None:
-        """Take back all."""
+        """Remove all request faults."""
         for fault in self.faults:
             self.remove(fault.id)
 
     def log(self, make: type[RequestLog]) -> RequestLog:
-        """The log of requests, which begins when it is first asked for."""
+        """Return the request log, starting it on the first call."""
         if self._log is None:
             self._log = make()
             self._stand()
@@ -85,7 +85,7 @@ class Wire(Middleware):
 
         def handle(broker: Broker, context: Context, request: Any) -> Any:
             if key is ApiKey.API_VERSIONS and context.header.correlation_id == -1:
-                return handler(broker, context, request)  # of a version that is not known here
+                return handler(broker, context, request)  # an unsupported ApiVersions version
             line = None if log is None else log.begin(key, context, request, about(broker, request), broker.env.clock)
             for fault in faults:
                 if fault.meets(key, context.client_id, lambda: about(broker, request)):
@@ -99,16 +99,16 @@ class Wire(Middleware):
 
 
 def is_fetch(attempt: Any) -> bool:
-    """Whether it is a fetch that waits."""
+    """Return whether a purgatory callback belongs to a delayed fetch."""
     return isinstance(getattr(attempt, "__self__", None), Fetching)
 
 
 async def _suffer(fault: Fault, handler: Handler, broker: Broker, context: Context, request: Any) -> Answer | None:
-    """The answer to a request that a fault meets, if there is to be one."""
+    """Apply a fault to a request and return the response, if there is one."""
     if fault.delay_s:
         await asyncio.sleep(fault.delay_s)
     if fault.drop == REQUEST:
-        await fault.over.wait()  # as on a network that heals: it arrives late
+        await fault.over.wait()  # the request arrives late, as after a network partition
     if fault.close == REQUEST:
         raise ProtocolError("a test asked for it (the request is not handled)")
     if fault.error is None:
