@@ -68,7 +68,7 @@ def _lives(broker: BrokerRegistration | None) -> bool:
 def listed(node: Node, *, topic: str | None = None, last: int = 100) -> list[dict[str, Any]]:
     """List leader elections, ISR changes and broker state changes since this endpoint was first called."""
     if last < 0:
-        raise Refused(f"last is a number of changes, not {last}")
+        raise Refused(f"last must be at least 0, got {last}")
     known = reversed(node.part(Changes).known)
     found = (change for change in known if topic is None or change.get("topic") == topic)
     return list(islice(found, last))[::-1]

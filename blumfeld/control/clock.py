@@ -35,7 +35,7 @@ def freeze(node: Node, *, time_ms: int | None = None) -> dict[str, Any]:
 def advance(node: Node, *, seconds: float) -> dict[str, Any]:
     """Advance the clock and trigger the timeouts that expire as a result."""
     if not 0 <= seconds <= LONGEST_S:
-        raise Refused(f"the clock goes forward by 0 to {LONGEST_S:.0f} seconds, not by {seconds!r}")
+        raise Refused(f"seconds must be between 0 and {LONGEST_S:.0f}, got {seconds!r}")
     _clock(node).advance(seconds)
     if node.clock_moved is not None:
         cast("Broker", node.member).purgatory.hurry(is_fetch, seconds)
@@ -50,7 +50,7 @@ def resume(node: Node) -> dict[str, Any]:
 
 def _clock(node: Node) -> AdjustableClock:
     clock = node.member.env.clock
-    assert isinstance(clock, AdjustableClock), "a node with a control port has one"
+    assert isinstance(clock, AdjustableClock), "a node with a control port has an adjustable clock"
     return clock
 
 

@@ -29,7 +29,7 @@ class _Full(MemoryBound):
 
     @property
     def why(self) -> str:
-        return "there is no room, as a test asked for"
+        return "the disk is full (injected fault)"
 
 
 class _Room:
@@ -67,7 +67,7 @@ def fail(node: Node) -> list[str]:
 
     def write() -> None:
         for directory in directories:
-            directory.fail(OSError(errno.EIO, "Input/output error"), "doing what a test asked for")
+            directory.fail(OSError(errno.EIO, "Input/output error"), "simulating a disk failure for a test")
 
     asyncio.get_running_loop().call_later(_ANSWER_S, write)
     return [directory.path for directory in directories]
@@ -75,4 +75,4 @@ def fail(node: Node) -> list[str]:
 
 def _check(node: Node) -> None:
     if not node.listeners:
-        raise Refused(f"node {node.member.node_id} is a controller alone: it has no records")
+        raise Refused(f"node {node.member.node_id} is a controller-only node and stores no partitions")

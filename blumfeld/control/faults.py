@@ -45,27 +45,30 @@ def add(
     wire = node.part(Wire)
     for name, lost in ("drop", drop), ("close", close):
         if lost not in (None, REQUEST, REPLY):
-            raise Refused(f"{name} is {REQUEST} (it is not handled) or {REPLY} (it is), not {lost!r}")
+            raise Refused(
+                f"{name} must be {REQUEST} (before the request is applied) or {REPLY} (after it is applied), "
+                f"got {lost!r}"
+            )
     effects = [name for name, value in {"error": error, "drop": drop, "close": close}.items() if value is not None]
     if len(effects) > 1:
-        raise Refused(f"a fault has one of {' and '.join(effects)}: add two")
+        raise Refused(f"{' and '.join(effects)} cannot be combined: add a separate fault for each")
     for name, seconds in ("delay", delay), ("throttle", throttle):
         if not 0 <= seconds <= LONGEST_S:
-            raise Refused(f"{name} is seconds, from 0 to {LONGEST_S:g}, not {seconds!r}")
+            raise Refused(f"{name} must be between 0 and {LONGEST_S:g} seconds, got {seconds!r}")
     if not effects and not delay and not throttle:
-        raise Refused("say what is to happen: error, delay, drop, close or throttle")
+        raise Refused("a fault needs an effect: error, delay, drop, close or throttle")
     if applied and error is None:
-        raise Refused("applied goes with an error: what was asked for is done, and the error told all the same")
+        raise Refused("applied requires error: it applies the request and then returns that error")
     if partition is not None and topic is None:
-        raise Refused("partition needs a topic")
+        raise Refused("partition requires topic")
     if nth is not None:
         if after or times is not None:
-            raise Refused("nth is one request alone: it goes without after and times")
+            raise Refused("nth selects a single request and cannot be combined with after or times")
         after, times = nth - 1, 1
     if after < 0 or (times is not None and times < 1):
-        raise Refused("times and nth are at least 1, after is at least 0")
+        raise Refused("times and nth must be at least 1, and after must be at least 0")
     if not 0 <= probability <= 1:
-        raise Refused(f"probability is from 0 to 1, not {probability!r}")
+        raise Refused(f"probability must be between 0 and 1, got {probability!r}")
     code = None if error is None else error_named(error)
     entropy = node.member.env.entropy
     fault = Fault(

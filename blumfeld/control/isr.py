@@ -75,7 +75,7 @@ async def hold(node: Node, *, topic: str, isr: list[Any], partition: int = 0) ->
     if found is None:
         raise Refused(f"broker {own} has no replica of {topic}-{partition}")
     if found.is_leader and own not in isr:
-        raise Refused(f"broker {own} leads {topic}-{partition}, so it is in sync: move the leader first")
+        raise Refused(f"broker {own} leads {topic}-{partition} and cannot leave the ISR: move the leader first")
     if own in isr:
         described = node.part(Troubles).begin(_described(topic, partition, isr), lambda: None)
     else:
@@ -96,7 +96,7 @@ async def _leave_out(node: Node, partition: Partition, isr: set[int]) -> None:
     until = clock.monotonic() + PATIENCE_S
     while partition.is_leader and not leadership.isr.committed <= isr:
         if clock.monotonic() > until:
-            raise Refused(f"the controller takes nobody out of the in-sync replicas of {partition.topic}")
+            raise Refused(f"timed out waiting for the controller to shrink the ISR of {partition.topic}")
         if leadership.isr.proposal is None:
             for follower in leadership.followers.values():
                 if follower.broker_id not in isr:
@@ -112,5 +112,5 @@ def _described(topic: str, partition: int, isr: list[Any]) -> Described:
 
 def _replicas(node: Node) -> ReplicaManager:
     if not node.listeners:
-        raise Refused(f"node {node.member.node_id} is a controller alone: it has no replicas")
+        raise Refused(f"node {node.member.node_id} is a controller-only node and has no replicas")
     return cast("Broker", node.member).replicas

@@ -27,7 +27,7 @@ def error_named(name: str) -> ErrorCode:
     """Return the error code with the given name, number or Java exception name. Raises `BadRequest` if there is none."""
     found = _named(ErrorCode, name.strip().removesuffix("Exception") or name, "error")
     if found is ErrorCode.NONE:
-        raise Refused("NONE is no error")
+        raise Refused("NONE is not an error code that can be injected")
     return found
 
 
@@ -38,9 +38,11 @@ def _named(kind: type[E], name: str, what: str) -> E:
     if found is None:
         like = get_close_matches(_plain(name), known, n=3)
         hint = (
-            f"did you mean {' or '.join(known[each].name for each in like)}?" if like else f"{what}s have Kafka's names"
+            f"did you mean {' or '.join(known[each].name for each in like)}?"
+            if like
+            else f"use an Apache Kafka {what} name or number"
         )
-        raise Refused(f"there is no {what} {name!r}: {hint}")
+        raise Refused(f"unknown {what} {name!r}: {hint}")
     return found
 
 

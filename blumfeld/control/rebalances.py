@@ -14,5 +14,5 @@ if TYPE_CHECKING:
 def listed(node: Node, *, group: str) -> list[dict[str, Any]]:
     """List the causes of a group's recent rebalances on this coordinator, oldest first."""
     if not node.listeners:
-        raise Refused(f"node {node.member.node_id} is a controller alone: it has no groups")
+        raise Refused(f"node {node.member.node_id} is a controller-only node and has no groups")
     return [cause._asdict() for cause in cast("Broker", node.member).groups.config.causes.of(group)]

@@ -81,7 +81,7 @@ async def refused(fault: Fault, handler: Handler, broker: Broker, context: Conte
     if key is ApiKey.PRODUCE and request.acks == 0:
         if left is not None:
             await awaited(handler(broker, context, left))
-        raise ProtocolError(f"produce with acks=0 failed: {code.name}, as a test asked for")
+        raise ProtocolError(f"produce with acks=0 failed with {code.name} (injected fault)")
     refusal_of_all = refused_whole(broker, context, taken or request, code)
     if left is None:
         return refusal_of_all

@@ -29,7 +29,7 @@ def listed(
     `last` limits the response to that many of the most recent requests.
     """
     if last is not None and last < 0:
-        raise Refused(f"last is a number of lines, not {last}")
+        raise Refused(f"last must be at least 0, got {last}")
     names = {key.name for key in apis_named(api)}
     lines = list(node.part(Wire).log(RequestLog).lines)
 

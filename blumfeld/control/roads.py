@@ -40,7 +40,7 @@ class Roads:
     def __init__(self, node: Node) -> None:
         network = node.member.env.network
         if not isinstance(network, WatchedNetwork):
-            raise Refused("this node's connections can't be cut: it was started without blumfeld.control.port")
+            raise Refused("link faults are unavailable because this node was started without blumfeld.control.port")
         self._node = node
         self._obstacles: list[Obstacle] = []
         self._connections: list[_Held] = []

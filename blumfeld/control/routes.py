@@ -78,7 +78,7 @@ def verb(name: str) -> Callable[..., Any]:
     place = VERBS.get(name)
     if place is None:
         like = get_close_matches(name, VERBS, n=1) or [", ".join(VERBS)]
-        raise LookupError(f"there is no verb {name!r}: {like[0]}?")
+        raise LookupError(f"unknown endpoint {name!r}; try {like[0]}")
     module, _, function = place.partition(":")
     found: Callable[..., Any] = getattr(import_module(f"blumfeld.control.{module}"), function)
     return found
@@ -93,17 +93,17 @@ def ask(node: Node, name: str, arguments: Mapping[str, Any]) -> Any:
     allowed = _arguments(function)
     for given, value in arguments.items():
         if given not in allowed:
-            like = get_close_matches(given, allowed, n=1) or [", ".join(allowed) or "nothing"]
-            raise Refused(f"{name} takes no {given!r}: {like[0]}?")
+            like = get_close_matches(given, allowed, n=1) or [", ".join(allowed) or "no arguments"]
+            raise Refused(f"{name}: unknown argument {given!r}; expected {like[0]}")
         kinds, called = _type(allowed[given])
         if value is None:
             if "None" not in str(allowed[given].annotation):
-                raise Refused(f"{name}: {given} is missing")
+                raise Refused(f"{name}: {given} must not be null")
         elif not isinstance(value, kinds) or (isinstance(value, bool) and bool not in kinds):
-            raise Refused(f"{name}: {given} is to be of type {called}, not {value!r}")
+            raise Refused(f"{name}: {given} must be of type {called}, got {value!r}")
     missing = [each for each, kind in allowed.items() if kind.default is kind.empty and each not in arguments]
     if missing:
-        raise Refused(f"{name} needs {' and '.join(missing)}")
+        raise Refused(f"{name} requires {' and '.join(missing)}")
     return function(node, **arguments)
 
 
@@ -150,7 +150,7 @@ def described(node: Node) -> Awaitable[dict[str, Any]]:
 def _described(node: Node) -> dict[str, Any]:
     return {
         "openapi": "3.1.0",
-        "info": {"title": f"What tests may do to node {node.member.node_id}", "version": "1"},
+        "info": {"title": f"Blumfeld control API of node {node.member.node_id}", "version": "1"},
         "paths": {f"/{name}": _path(name) for name in VERBS},
     }
 
@@ -162,8 +162,11 @@ def _path(name: str) -> dict[str, Any]:
         "operationId": name.replace("/", "_"),
         "summary": (inspect.getdoc(function) or "").partition("\n")[0],
         "responses": {
-            "200": {"description": "The answer", "content": {"application/json": {}}},
-            "400": {"description": 'It cannot be done: {"error": why}', "content": {"application/json": {}}},
+            "200": {"description": "The endpoint's result", "content": {"application/json": {}}},
+            "400": {
+                "description": 'The request was rejected; the body is {"error": message}',
+                "content": {"application/json": {}},
+            },
         },
     }
     if name in READING:

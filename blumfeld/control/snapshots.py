@@ -77,7 +77,7 @@ class _Snapshots(dict[str, _Snapshot]):
 
     def named(self, name: str) -> _Snapshot:
         if name not in self:
-            raise Refused(f"there is no snapshot {name!r}: {', '.join(self) or 'none was saved'}")
+            raise Refused(f"unknown snapshot {name!r}; saved snapshots: {', '.join(self) or 'none'}")
         return self[name]
 
 
@@ -98,7 +98,7 @@ async def save(node: Node, *, name: str, offset: int = -1) -> int:
     """Save this node's logs and metadata as a snapshot, replacing any of that name, and return the metadata offset."""
     snapshots = node.part(_Snapshots)
     if name not in snapshots and len(snapshots) >= MOST:
-        raise Refused(f"there are {MOST} snapshots: forget one")
+        raise Refused(f"the limit of {MOST} snapshots is reached: delete one with snapshots/forget")
     await reach(node, offset)
     image, now_ms = node.member.image, node.member.env.clock.time_ms()
     there = [_There(log) for log in node.logs.logs() if log.topic_id in image.topics.by_id]
@@ -132,7 +132,7 @@ async def lay(node: Node, *, name: str, offset: int) -> None:
         for piece in found.pieces:
             result = log.append_as_follower(piece)
             if result.error is not ErrorCode.NONE:
-                raise Refused(f"{topic.name}-{index} cannot be written: {result.message or result.error.name}")
+                raise Refused(f"failed to restore {topic.name}-{index}: {result.message or result.error.name}")
             await yield_to_loop()
         log.update_high_watermark(found.high_watermark)
         for producer_id in [p for p in log.producers.by_id if log.producers.by_id[p].txn_first_offset < 0]:
@@ -158,7 +158,7 @@ async def restore(node: Node, *, name: str) -> None:
     hold(node)
     try:
         cleared = clear(node)
-        assert cleared is not None, "a controller that is alone is active"
+        assert cleared is not None, "the only controller is always active"
         await lay(node, name=name, offset=cleared)
         offset = publish(node, name=name)
     finally:
@@ -189,7 +189,7 @@ class _There:
     """A view of a log's segments and their sizes at one instant."""
 
     def __init__(self, log: Log) -> None:
-        assert log.topic_id is not None, "it is one of a topic"
+        assert log.topic_id is not None, "the log belongs to a topic"
         self.partition = log.topic_id, log.partition
         self._start = log.segments[0].base_offset
         self._high_watermark = log.high_watermark

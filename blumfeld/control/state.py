@@ -81,7 +81,7 @@ async def reach(node: Node, offset: int) -> None:
         return
     broker = cast("Broker", node.member)
     if not await wait_for_metadata(broker, lambda image: image.offset >= offset, LONGEST_S * 500):
-        raise Refused(f"broker {broker.node_id} has not heard of metadata offset {offset} in time")
+        raise Refused(f"timed out waiting for broker {broker.node_id} to reach metadata offset {offset}")
 
 
 def clear(node: Node) -> int | None:
@@ -108,7 +108,10 @@ async def reset(node: Node) -> None:
 def refuse_unless_alone(node: Node) -> None:
     """Raise `BadRequest` unless this node is the cluster's only broker and also its controller."""
     if node.controller is None or len(node.member.image.cluster.brokers) > 1:
-        raise Refused("other nodes are in this cluster: `blumfeld snapshot` and Cluster ask all of them, step by step")
+        raise Refused(
+            "this endpoint needs a single-node cluster: use `blumfeld snapshot` or blumfeld.testing.Cluster, "
+            "which coordinate all nodes"
+        )
 
 
 def without_topics(image: MetadataImage) -> list[Record]:

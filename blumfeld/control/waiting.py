@@ -52,21 +52,24 @@ async def consumed(
     """Wait until a group has committed the current end offsets of a topic."""
     async with _client(node, timeout) as cluster:
         ends = await Consumer(cluster).offsets(topic, None, LATEST)
-        what = f"group {group} has committed {topic} up to {ends}"
+        what = f"group {group} has committed the end offsets {ends} of {topic}"
         await _until(cluster, lambda: is_consumed(cluster, group, topic, ends), what, timeout)
 
 
 @asynccontextmanager
 async def _client(node: Node, timeout_s: float) -> AsyncIterator[ClusterClient]:
     if not 0 <= timeout_s <= LONGEST_S:
-        raise Refused(f"timeout is seconds, from 0 to {LONGEST_S:g}, not {timeout_s!r}")
+        raise Refused(f"timeout must be between 0 and {LONGEST_S:g} seconds, got {timeout_s!r}")
     if node.inside is None:
-        raise Refused(f"node {node.member.node_id} is a controller alone: ask a broker")
+        raise Refused(f"node {node.member.node_id} is a controller-only node: send this request to a broker")
     listener, access = node.inside
     try:
         own = access.now()
     except ValueError as error:
-        raise Refused("clients have to log in here, and a broker that is alone has no login of its own") from error
+        raise Refused(
+            "cannot query the cluster: the listener requires authentication, and a single broker has no "
+            "inter-broker credentials"
+        ) from error
     end = node.member.image.cluster.brokers[node.member.node_id].listeners[listener]
     address = f"[{end.host}]:{end.port}" if ":" in end.host else f"{end.host}:{end.port}"
     try:
@@ -91,5 +94,5 @@ async def _until(cluster: ClusterClient, look: Callable[[], Awaitable[Seen]], wh
     deadline = now() + timeout_s
     while not (seen := await look()).is_so:
         if now() > deadline:
-            raise Refused(f"after {timeout_s:g} s it is still not so that {what}; {seen.instead}")
+            raise Refused(f"Timed out after {timeout_s:g} s waiting until {what}; {seen.instead}")
         await asyncio.sleep(POLL_S)

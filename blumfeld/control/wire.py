@@ -35,7 +35,7 @@ class Wire(Middleware):
 
     def __init__(self, node: Node) -> None:
         if node.set_middleware is None:
-            raise Refused(f"node {node.member.node_id} is a controller alone: it has no clients")
+            raise Refused(f"node {node.member.node_id} is a controller-only node and has no clients")
         self._set_middleware = node.set_middleware
         self._purgatory = cast("Broker", node.member).purgatory
         self._faults: dict[str, Fault] = {}
@@ -110,7 +110,7 @@ async def _suffer(fault: Fault, handler: Handler, broker: Broker, context: Conte
     if fault.drop == REQUEST:
         await fault.over.wait()  # the request arrives late, as after a network partition
     if fault.close == REQUEST:
-        raise ProtocolError("a test asked for it (the request is not handled)")
+        raise ProtocolError("injected fault: the connection was closed before the request was handled")
     if fault.error is None:
         answer: Answer | None = await awaited(handler(broker, context, request))
     else:
@@ -118,5 +118,5 @@ async def _suffer(fault: Fault, handler: Handler, broker: Broker, context: Conte
     if fault.drop == REPLY:
         await fault.over.wait()
     if REPLY in (fault.drop, fault.close):
-        raise ProtocolError("a test asked for it (the request was handled, its reply is lost)")
+        raise ProtocolError("injected fault: the request was handled and its response was dropped")
     return told_to_wait(context, answer, round(fault.throttle_s * 1000)) if fault.throttle_s else answer
