@@ -1,4 +1,4 @@
-"""What has been of late: how much counters have grown, and how long requests took, however often somebody asks."""
+"""Counter growth and request latency percentiles over a recent window, independent of the scrape interval."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ if TYPE_CHECKING:
     from blumfeld.broker.middleware.request_metrics import Timed
 
 QUANTILES: Final = ("0.50", "0.75", "0.95", "0.98", "0.99", "0.999")
-"""As Apache Kafka's percentiles become labels."""
+"""The quantile labels that the JMX exporter gives to Apache Kafka's percentiles."""
 _OF_A_THOUSAND: Final = (500, 750, 950, 980, 990, 999)
 NOTHING: Final = [[0.0] * len(QUANTILES)] * (len(KINDS) + 1)
 LATELY_S: Final = 300.0
 
 
 class Lately:
-    """Remembers counters of two moments, at least `apart_s` seconds apart, and tells the growth since the older one."""
+    """Two samples of a set of counters, at least `apart_s` seconds apart, from which recent growth is computed."""
 
     __slots__ = ("_apart_s", "_newer", "_older")
 
@@ -27,7 +27,7 @@ class Lately:
         self._older = self._newer = (now, values)
 
     def growth(self, now: float, values: Sequence[float]) -> tuple[float, list[float]]:
-        """Over how many seconds, and by how much each."""
+        """Return the seconds since the older sample and the increase of each counter in that time."""
         since, before = self._older
         if now - self._newer[0] >= self._apart_s:
             self._older, self._newer = self._newer, (now, values)
@@ -35,8 +35,10 @@ class Lately:
 
 
 def quantiles_ms(timed: Sequence[Timed], now: float) -> list[list[float]]:
-    """For each of `KINDS`, and for their sum, how long requests took at most, by `QUANTILES`: those of the last
-    minutes, or all that are remembered where none came."""
+    """Return the latency in milliseconds at each of `QUANTILES`, for each of `KINDS` and for their total.
+
+    Only requests from the last `WINDOW_S` seconds count. If there are none, all stored requests are used.
+    """
     recent = [times[1:] for times in timed if now - times[0] <= LATELY_S] or [times[1:] for times in timed]
     if not recent:
         return NOTHING

@@ -1,4 +1,4 @@
-"""A node as its metrics are read: the parts that know, and what has to be noted while it happens."""
+"""The components of a node that metrics are read from, and the counter of unclean leader elections."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Node:
-    """One node. `member` is a `Broker` where it has that role."""
+    """A node's components, as seen by the metrics. `member` is a `Broker` if the node has the broker role."""
 
     member: Member
     meter: Meter
@@ -29,17 +29,16 @@ class Node:
     raft: RaftDriver
     controller: QuorumController | None
     listeners: Callable[[], Sequence[Listener]]
-    """For clients, other brokers and controllers."""
+    """Returns the listeners for clients, brokers and controllers."""
     inter_broker: str | None
-    """The name of the listener by which brokers reach each other; None: it is none."""
+    """The name of the inter-broker listener, or None on a controller-only node."""
     unclean_elections: UncleanElections
     began: tuple[float, tuple[float]]
-    """When it served, and how much processor time its event loop had taken until then."""
+    """The time at which the node started serving, and the CPU time that its event loop had used by then."""
 
 
 class UncleanElections:
-    """Counts partitions that came to be led by a replica that was not in sync, while this controller is the active
-    one. A publisher of the loader."""
+    """A metadata publisher that counts unclean leader elections while this node is the active controller."""
 
     def __init__(self, is_active: Callable[[], bool]) -> None:
         self._is_active = is_active
@@ -50,5 +49,6 @@ class UncleanElections:
             return
         for topic, index, partition in delta.topics.changed_partitions():
             before = topic.previous_partition(index)
-            if before is not None and before.leader_recovery_state != RECOVERING:  # else it may be elected cleanly
+            # an already recovering partition may be elected cleanly
+            if before is not None and before.leader_recovery_state != RECOVERING:
                 self.number += partition.leader_recovery_state == RECOVERING

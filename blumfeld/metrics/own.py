@@ -1,10 +1,8 @@
-"""What a node tells of itself, by the names that Apache Kafka's metrics have behind Prometheus' JMX exporter.
+"""A node's own metrics, with the names that Prometheus' JMX exporter gives to Apache Kafka's metrics.
 
-Owns these families. They are made of what there is at that moment; only what clients wrote and asked is counted for
-them (`broker/middleware/topic_metrics.py`). What belongs to a role that this node lacks is 0, but for the state of a
-broker.
-
-Figures about the whole cluster are told by the active controller; other nodes say 0, so that sums are right.
+Most values are computed at scrape time; client traffic is counted by `broker/middleware/topic_metrics.py`. The metrics
+of a role that the node lacks are 0, except the broker state, which is omitted. Cluster-wide values come from the active
+controller and are 0 on other nodes, so that sums are correct.
 """
 
 from __future__ import annotations
@@ -33,7 +31,7 @@ BY_TOPIC: Final = (
     ("failedproducerequests", "failed_produces", "Those of them that failed in a way that nobody expects."),
     ("failedfetchrequests", "failed_fetches", "Those of them that failed in a way that nobody expects."),
 )
-"""The name in that of the family, the attribute of `Counts`, and what it is."""
+"""The name part, the `Counts` attribute and the help text of each per-topic metric."""
 
 BY_PARTITION: Final = (
     ("kafka_cluster_partition_underminisr", "1: led here, with fewer replicas in sync than min.insync.replicas."),
@@ -46,15 +44,15 @@ BY_PARTITION: Final = (
     ("kafka_log_log_logendoffset", "The offset after the last of the log here."),
 )
 Row: TypeAlias = tuple[str, int, int, int, int, int, int, int, int]
-"""Of a partition: its labels, and a value for each of `BY_PARTITION`."""
+"""A partition's labels and one value for each entry of `BY_PARTITION`."""
 
 ALWAYS_THERE: Final = ("Produce", "Fetch", "FetchConsumer", "FetchFollower")
-"""Requests that boards ask for before there was any."""
+"""The request types that are exported even before their first request, because dashboards query them."""
 RATES_APART_S: Final = 30.0
 
 
 class OwnMetrics:
-    """Of one node."""
+    """The exporter of one node's own metrics."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
@@ -63,7 +61,7 @@ class OwnMetrics:
         self._quorum = Lately(RATES_APART_S, self._monotonic(), self._quorum_counters())
 
     def texts(self) -> Iterator[str]:
-        """All families; an empty text after each step that yields nothing, so that others have their turn."""
+        """Yield the text of all metric families. An empty string marks a point at which the caller may yield."""
         yield from self._topics()
         yield from self._partitions()
         yield from self._requests()
@@ -71,7 +69,7 @@ class OwnMetrics:
         yield from self._raft()
         yield from self._process()
 
-    # --- records and partitions --------------------------------------------------------------------------------
+    # --- Topics and partitions ---
 
     def _topics(self) -> Iterator[str]:
         topics, others = self._node.meter.by_topic()
@@ -118,7 +116,7 @@ class OwnMetrics:
             for row in rows:
                 yield f"{name}{row[0]} {row[place]}\n"
 
-    # --- requests ----------------------------------------------------------------------------------------------
+    # --- Requests ---
 
     def _requests(self) -> Iterator[str]:
         requests = self._node.meter.requests
@@ -153,7 +151,7 @@ class OwnMetrics:
         for listener in self._node.listeners():
             yield f"{name}{labelled(listener=listener.name, networkProcessor=0)} {listener.connections}\n"
 
-    # --- the cluster's metadata --------------------------------------------------------------------------------
+    # --- Controller and Raft ---
 
     def _controller(self) -> Iterator[str]:
         node = self._node
@@ -216,7 +214,7 @@ class OwnMetrics:
             yield family(f"{prefix}_current_state", GAUGE, "What this node is in the quorum.")
             yield f"{prefix}_current_state{labelled(current_state=raft.state, state=raft.state)} 1\n"
 
-    # --- the process -------------------------------------------------------------------------------------------
+    # --- The process ---
 
     def _process(self) -> Iterator[str]:
         seconds = round(process.processor_s(), 3)

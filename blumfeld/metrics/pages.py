@@ -1,4 +1,4 @@
-"""What a node's metrics port answers: what the node tells of itself, and on one node what it tells of the cluster."""
+"""The content of the metrics port: the node's own metrics and, on one broker, the cluster-wide metrics."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class Pages:
-    """Of one node."""
+    """The renderer of one node's `/metrics` response."""
 
     content_type = CONTENT_TYPE
 
@@ -28,7 +28,7 @@ class Pages:
             self._cluster = ClusterMetrics(node.member, node.inter_broker)
 
     async def metrics(self) -> AsyncGenerator[bytes, None]:
-        """The text, piece by piece."""
+        """Yield the response body in chunks."""
         cluster = self._cluster if self._cluster is not None and self._cluster.are_told_here else None
         gathered = None if cluster is None else await cluster.gather()
         async for piece in in_turns(self._own.texts(), self._monotonic):
@@ -38,6 +38,6 @@ class Pages:
                 yield piece
 
     def close(self) -> None:
-        """Ask other nodes nothing any more."""
+        """Close the connections to the other brokers."""
         if self._cluster is not None:
             self._cluster.close()

@@ -1,7 +1,7 @@
-"""Prometheus' text format: families, samples, and the labels between braces.
+"""Format metric families, samples and labels in Prometheus' text format.
 
-Written here rather than by a library: a node with thousands of partitions has a hundred thousand samples, of which each
-is one formatted string this way, and they are made a few at a time.
+No library is used, because a node with thousands of partitions exports 100,000 samples. Here each sample costs one
+formatted string, and the samples are generated incrementally.
 """
 
 from __future__ import annotations
@@ -16,27 +16,27 @@ CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 GAUGE: Final = "gauge"
 COUNTER: Final = "counter"
 UNTYPED: Final = "untyped"
-"""Of a count whose name some readers would change, as a counter's has to end with `_total`."""
+"""The type for counts whose names lack the `_total` suffix, which some parsers would append to a counter."""
 _ESCAPES: Final = str.maketrans({"\\": "\\\\", '"': '\\"', "\n": "\\n"})
 
 
 def family(name: str, kind: str, text: str) -> str:
-    """What stands before the samples of a name."""
+    """Return the HELP and TYPE lines of a metric family."""
     return f"# HELP {name} {text}\n# TYPE {name} {kind}\n"
 
 
 def single(name: str, kind: str, text: str, value: float) -> str:
-    """A family with one sample, and no labels."""
+    """Return a metric family with a single unlabelled sample."""
     return f"{family(name, kind, text)}{name} {value}\n"
 
 
 def labelled(**labels: object) -> str:
-    """Labels as they stand behind a name."""
+    """Format labels as `{name="value",...}`, with the values escaped."""
     return "{" + ",".join(f'{name}="{str(value).translate(_ESCAPES)}"' for name, value in labels.items()) + "}"
 
 
 async def in_turns(texts: Iterable[str], monotonic: Callable[[], float]) -> AsyncIterator[bytes]:
-    """The texts, as many together as are made in a turn; then others have theirs."""
+    """Join and encode the strings in chunks of one time slice each, and yield to the event loop between chunks."""
     together: list[str] = []
     time_slice = TimeSlice(monotonic)
     for number, text in enumerate(texts):
