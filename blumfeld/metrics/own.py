@@ -23,25 +23,34 @@ if TYPE_CHECKING:
     from blumfeld.metrics.node import Node
 
 BY_TOPIC: Final = (
-    ("messagesin", "messages_in", "Records that clients wrote."),
-    ("bytesin", "bytes_in", "Bytes of records that clients wrote."),
-    ("bytesout", "bytes_out", "Bytes of records that clients read."),
-    ("totalproducerequests", "produces", "Partitions that produce requests were about."),
-    ("totalfetchrequests", "fetches", "Partitions that clients' fetches were answered about."),
-    ("failedproducerequests", "failed_produces", "Those of them that failed in a way that nobody expects."),
-    ("failedfetchrequests", "failed_fetches", "Those of them that failed in a way that nobody expects."),
+    ("messagesin", "messages_in", "Number of records produced by clients."),
+    ("bytesin", "bytes_in", "Bytes of records produced by clients."),
+    ("bytesout", "bytes_out", "Bytes of records fetched by clients."),
+    ("totalproducerequests", "produces", "Number of produce requests, counted once per partition."),
+    ("totalfetchrequests", "fetches", "Number of client fetch responses, counted once per partition."),
+    ("failedproducerequests", "failed_produces", "Number of unexpected produce failures, counted once per partition."),
+    ("failedfetchrequests", "failed_fetches", "Number of unexpected fetch failures, counted once per partition."),
 )
 """The name part, the `Counts` attribute and the help text of each per-topic metric."""
 
 BY_PARTITION: Final = (
-    ("kafka_cluster_partition_underminisr", "1: led here, with fewer replicas in sync than min.insync.replicas."),
-    ("kafka_cluster_partition_atminisr", "1: led here, with just as many replicas in sync as min.insync.replicas."),
-    ("kafka_cluster_partition_underreplicated", "1: led here, and not all replicas are in sync."),
-    ("kafka_cluster_partition_insyncreplicascount", "Replicas in sync, where it is led here."),
-    ("kafka_cluster_partition_replicascount", "Replicas, where it is led here."),
-    ("kafka_log_log_size", "Bytes of the log here."),
-    ("kafka_log_log_logstartoffset", "The first offset of the log here."),
-    ("kafka_log_log_logendoffset", "The offset after the last of the log here."),
+    (
+        "kafka_cluster_partition_underminisr",
+        "1 if this broker leads the partition and its ISR is smaller than min.insync.replicas.",
+    ),
+    (
+        "kafka_cluster_partition_atminisr",
+        "1 if this broker leads the partition and its ISR size equals min.insync.replicas.",
+    ),
+    ("kafka_cluster_partition_underreplicated", "1 if this broker leads the partition and it is under-replicated."),
+    (
+        "kafka_cluster_partition_insyncreplicascount",
+        "Number of in-sync replicas if this broker leads the partition, otherwise 0.",
+    ),
+    ("kafka_cluster_partition_replicascount", "Number of replicas if this broker leads the partition, otherwise 0."),
+    ("kafka_log_log_size", "Size in bytes of the partition's log on this broker."),
+    ("kafka_log_log_logstartoffset", "Log start offset of the partition on this broker."),
+    ("kafka_log_log_logendoffset", "Log end offset of the partition on this broker."),
 )
 Row: TypeAlias = tuple[str, int, int, int, int, int, int, int, int]
 """A partition's labels and one value for each entry of `BY_PARTITION`."""
@@ -95,21 +104,21 @@ class OwnMetrics:
                 yield ""
         under_min, at_min, under_replicated = sum(r[1] for r in rows), sum(r[2] for r in rows), sum(r[3] for r in rows)
         prefix = "kafka_server_replicamanager_"
-        yield single(f"{prefix}partitioncount", GAUGE, "Replicas here.", len(rows))
-        yield single(f"{prefix}leadercount", GAUGE, "Partitions led here.", led)
-        text = "Partitions led here of which not all replicas are in sync."
+        yield single(f"{prefix}partitioncount", GAUGE, "Number of replicas on this broker.", len(rows))
+        yield single(f"{prefix}leadercount", GAUGE, "Number of partitions that this broker leads.", led)
+        text = "Number of under-replicated partitions that this broker leads."
         yield single(f"{prefix}underreplicatedpartitions", GAUGE, text, under_replicated)
-        text = "Partitions led here with fewer replicas in sync than min.insync.replicas."
+        text = "Number of partitions led by this broker whose ISR is smaller than min.insync.replicas."
         yield single(f"{prefix}underminisrpartitioncount", GAUGE, text, under_min)
-        text = "Partitions led here with just as many replicas in sync as min.insync.replicas."
+        text = "Number of partitions led by this broker whose ISR size equals min.insync.replicas."
         yield single(f"{prefix}atminisrpartitioncount", GAUGE, text, at_min)
         members = member.replicas.membership if isinstance(member, Broker) else None
-        text = "How often a partition led here came to have fewer replicas in sync."
+        text = "Number of ISR shrinks of partitions that this broker leads."
         yield single(f"{prefix}isrshrinks_total", COUNTER, text, members.isr_shrinks if members else 0)
-        text = "How often a partition led here came to have more replicas in sync."
+        text = "Number of ISR expansions of partitions that this broker leads."
         yield single(f"{prefix}isrexpands_total", COUNTER, text, members.isr_expands if members else 0)
         offline = len(self._node.logs.offline_directory_ids())
-        text = "Log directories that met a disk error since the start."
+        text = "Number of log directories that are offline after a disk error."
         yield single("kafka_log_logmanager_offlinelogdirectorycount", GAUGE, text, offline)
         for place, (name, text) in enumerate(BY_PARTITION, 1):
             yield family(name, GAUGE, text)
@@ -122,7 +131,7 @@ class OwnMetrics:
         requests = self._node.meter.requests
         by_version = requests.numbers()
         name = "kafka_network_requestmetrics_requests_total"
-        yield family(name, COUNTER, "Requests.")
+        yield family(name, COUNTER, "Number of requests.")
         totals = dict.fromkeys(ALWAYS_THERE, 0)
         for request, version, number in by_version:
             totals[request] = totals.get(request, 0) + number
@@ -134,20 +143,20 @@ class OwnMetrics:
             yield ""
         for place, kind in enumerate((*KINDS, "total")):
             name = f"kafka_network_requestmetrics_{kind}timems"
-            yield family(name, GAUGE, f"How long requests took of late, in ms: {kind}.")
+            yield family(name, GAUGE, f"Percentiles of the {kind} time of recent requests, in milliseconds.")
             for request, found in times.items():
                 for quantile, value in zip(QUANTILES, found[place], strict=True):
                     yield f'{name}{{request="{request}",quantile="{quantile}"}} {value}\n'
-            yield family(f"{name}_count", UNTYPED, "Requests.")
+            yield family(f"{name}_count", UNTYPED, "Number of requests.")
             for request, number in totals.items():
                 yield f'{name}_count{{request="{request}"}} {number}\n'
         elapsed, (busy,) = self._idle.growth(now, (process.own_processor_s(),))
         idle = min(max(1 - busy / elapsed, 0.0), 1.0) if elapsed > 0 else 1.0
-        text = "The part of its time in which the event loop had nothing to do: 0 to 1."
+        text = "Fraction of time that the event loop was idle, from 0 to 1."
         yield single("kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent", GAUGE, text, round(idle, 4))
         yield single("kafka_network_socketserver_networkprocessoravgidle_percent", GAUGE, text, round(idle, 4))
         name = "kafka_server_socket_server_metrics_connection_count"
-        yield family(name, GAUGE, "Connections that are open.")
+        yield family(name, GAUGE, "Number of open connections.")
         for listener in self._node.listeners():
             yield f"{name}{labelled(listener=listener.name, networkProcessor=0)} {listener.connections}\n"
 
@@ -169,20 +178,25 @@ class OwnMetrics:
         fenced = sum(broker.fenced for broker in brokers)
         for name, text, value in (
             ("activecontrollercount", "1 on the active controller.", int(is_active)),
-            ("offlinepartitionscount", "Partitions without a leader.", offline),
-            ("preferredreplicaimbalancecount", "Partitions that another replica leads than the first.", imbalanced),
-            ("globaltopiccount", "Topics.", len(topics)),
-            ("globalpartitioncount", "Partitions.", partitions),
-            ("activebrokercount", "Brokers that serve.", len(brokers) - fenced),
-            ("fencedbrokercount", "Brokers that are registered, and not heard of.", fenced),
+            ("offlinepartitionscount", "Number of partitions without a leader.", offline),
+            ("preferredreplicaimbalancecount", "Number of partitions not led by their preferred replica.", imbalanced),
+            ("globaltopiccount", "Number of topics.", len(topics)),
+            ("globalpartitioncount", "Number of partitions.", partitions),
+            ("activebrokercount", "Number of unfenced brokers.", len(brokers) - fenced),
+            ("fencedbrokercount", "Number of fenced brokers.", fenced),
         ):
-            yield single(f"kafka_controller_kafkacontroller_{name}", GAUGE, f"{text} 0 on other nodes.", value)
-        text = "How often a replica that was not in sync came to lead, by this controller's decision."
+            yield single(
+                f"kafka_controller_kafkacontroller_{name}",
+                GAUGE,
+                f"{text} Nodes other than the active controller report 0.",
+                value,
+            )
+        text = "Number of unclean leader elections performed by this controller."
         name = "kafka_controller_controllerstats_uncleanleaderelections_total"
         yield single(name, COUNTER, text, node.unclean_elections.number)
         if isinstance(node.member, Broker):
             state = _broker_state(image.cluster.brokers.get(node.member.node_id))
-            text = "1: starting, 2: fenced, 3: running, 6: about to stop."
+            text = "Broker state: 1 = starting, 2 = fenced, 3 = running, 6 = in controlled shutdown."
             yield single("kafka_server_kafkaserver_brokerstate", GAUGE, text, state)
 
     def _quorum_counters(self) -> tuple[float, ...]:
@@ -195,34 +209,34 @@ class OwnMetrics:
         rate = round(records / elapsed, 3) if elapsed > 0 else 0.0
         leads = raft.state == "leader"
         known = (
-            ("current_leader", "Who leads the metadata quorum; -1: not known.", _or_none(raft.leader_id)),
-            ("current_epoch", "The quorum's epoch.", raft.leader_and_epoch.epoch),
-            ("current_vote", "For whom this node voted in it; -1: for nobody.", _or_none(raft.vote)),
-            ("high_watermark", "Up to where the metadata log is committed, as far as known here.", raft.high_watermark),
-            ("log_end_offset", "The offset after the last of the metadata log here.", raft.log_end_offset),
-            ("append_records_rate", "Records a second appended here of late, as the leader.", rate if leads else 0.0),
-            ("fetch_records_rate", "Records a second fetched from the leader of late.", 0.0 if leads else rate),
+            ("current_leader", "Node ID of the metadata quorum's leader, or -1 if unknown.", _or_none(raft.leader_id)),
+            ("current_epoch", "Current epoch of the metadata quorum.", raft.leader_and_epoch.epoch),
+            ("current_vote", "Node ID that this node voted for in the current epoch, or -1.", _or_none(raft.vote)),
+            ("high_watermark", "High watermark of the metadata log on this node.", raft.high_watermark),
+            ("log_end_offset", "Log end offset of the metadata log on this node.", raft.log_end_offset),
+            ("append_records_rate", "Metadata records appended per second as the leader.", rate if leads else 0.0),
+            ("fetch_records_rate", "Metadata records fetched per second from the leader.", 0.0 if leads else rate),
             (
                 "commit_latency_avg",
-                "How long appends took of late to be committed, in ms, where this node leads.",
+                "Average time in milliseconds to commit recent metadata appends on the leader.",
                 round(seconds * 1000 / commits, 3) if commits else 0.0,
             ),
         )
         for prefix in ("kafka_server_raftmetrics", "kafka_server_raft_metrics"):
             for name, text, value in known:
                 yield single(f"{prefix}_{name}", GAUGE, text, value)
-            yield family(f"{prefix}_current_state", GAUGE, "What this node is in the quorum.")
+            yield family(f"{prefix}_current_state", GAUGE, "Role of this node in the metadata quorum.")
             yield f"{prefix}_current_state{labelled(current_state=raft.state, state=raft.state)} 1\n"
 
     # --- The process ---
 
     def _process(self) -> Iterator[str]:
         seconds = round(process.processor_s(), 3)
-        yield single("process_cpu_seconds_total", COUNTER, "Processor time of all threads.", seconds)
+        yield single("process_cpu_seconds_total", COUNTER, "Total CPU time of the process, in seconds.", seconds)
         values: Iterable[tuple[str, str, int | None]] = (
-            ("resident_memory_bytes", "Memory in use.", process.resident_bytes()),
-            ("open_fds", "Open files and connections.", process.open_files()),
-            ("max_fds", "How many there may be.", process.most_open_files()),
+            ("resident_memory_bytes", "Resident memory size in bytes.", process.resident_bytes()),
+            ("open_fds", "Number of open file descriptors.", process.open_files()),
+            ("max_fds", "Maximum number of open file descriptors.", process.most_open_files()),
         )
         for name, text, value in values:
             if value is not None:
