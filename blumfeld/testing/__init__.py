@@ -1,13 +1,9 @@
-"""Real brokers for tests: a cluster of processes with or without pytest.
+"""Run real broker processes in tests, with or without pytest.
 
-    import blumfeld
+Start a cluster with `with Cluster(brokers=3) as cluster:`. `cluster.kafka` then creates topics and produces and
+consumes records, and `cluster.brokers[2].kill()` kills a broker.
 
-    with blumfeld.testing.Cluster(brokers=3) as cluster:
-        topic = cluster.kafka.topic("orders", partitions=3)
-        cluster.kafka.produce(topic, "a value", key="a key")
-        cluster.brokers[2].kill()
-
-Usable from any thread and under any event loop: the brokers are processes of their own.
+The brokers are separate processes, so the API works from any thread and under any event loop.
 """
 
 from __future__ import annotations
@@ -69,7 +65,7 @@ __all__ = [
 
 
 def __getattr__(name: str) -> Any:
-    """Import each when first asked for: the pytest plugin loads this package in every test run."""
+    """Import a public name on first use, because the pytest plugin loads this package in every test run."""
     if name in _HOMES:
         import importlib
 

@@ -1,7 +1,7 @@
-"""What `Kafka` does, for coroutines: `await kafka.aio.wait_until_consumed("kitchen", "orders")`.
+"""Awaitable versions of the `Kafka` methods, as in `await kafka.aio.wait_until_consumed(group, topic)`.
 
-Each call waits in a thread, so that a service of the same event loop goes on. Works under asyncio and under trio, and
-so with pytest-asyncio and anyio; needs neither.
+Each call runs in a thread, so a service on the same event loop keeps running. It works under asyncio and trio, and
+therefore with pytest-asyncio and anyio, but requires neither plugin.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 class Aio:
-    """The calls of one `Kafka`, with the same arguments."""
+    """A proxy that makes every method of a `Kafka` object awaitable, with the same arguments."""
 
     def __init__(self, kafka: Kafka) -> None:
         self._kafka = kafka

@@ -1,6 +1,7 @@
-"""What people naturally write in a test, as what goes over the wire; else a TypeError that says what is allowed.
+"""Validate the arguments of the test API and convert them to their wire types.
 
-Text is UTF-8. Nothing is guessed: a number or a dict has many encodings, and which one is the test's to say.
+An unsupported type raises a TypeError that lists the accepted types. Text is encoded as UTF-8. Numbers and dictionaries
+are not serialized implicitly, because only the test knows which encoding its application uses.
 """
 
 from __future__ import annotations
@@ -17,10 +18,10 @@ if TYPE_CHECKING:
     from blumfeld.launch.security.certificates import Fault
 
 Data: TypeAlias = bytes | bytearray | memoryview | str | None
-"""Of a key, a value or a header. None is Kafka's null."""
+"""A record key, value or header value. None is Kafka's null."""
 Headers: TypeAlias = Mapping[str, Data] | Iterable[tuple[str, Data]]
 Timestamp: TypeAlias = int | datetime
-"""Milliseconds since 1970, or a datetime; without a time zone it is local time, as everywhere in Python."""
+"""Unix milliseconds or a datetime. A naive datetime is interpreted as local time."""
 Seconds: TypeAlias = float | timedelta
 ConfigValue: TypeAlias = (
     str | int | float | timedelta | os.PathLike[str] | Sequence[str | int] | set[str] | frozenset[str]
@@ -33,7 +34,15 @@ _UNITS_MS = {"ms": 1, "seconds": 1000, "minutes": 60_000, "hours": 3_600_000}
 
 @dataclass(slots=True)
 class Message:
-    """One record to produce. `timestamp` None: now; `partition` None: by key, as Apache Kafka's own producer."""
+    """A record to produce with `Kafka.produce_messages`.
+
+    Args:
+        value: The value as bytes or text, or None for a tombstone.
+        key: The key as bytes or text, or None for no key.
+        headers: A mapping or a sequence of (name, value) pairs.
+        timestamp: Unix milliseconds or a datetime. The default is the current time.
+        partition: The partition. By default it is chosen from the key, as the Java producer does.
+    """
 
     value: Data
     key: Data = None
@@ -43,7 +52,7 @@ class Message:
 
 
 def data(what: str, given: object) -> bytes | None:
-    """Bytes of a key, a value or a header."""
+    """Convert a key, value or header value to bytes or None. `label` names the argument in errors."""
     match given:
         case None | bytes():
             return given
@@ -57,7 +66,7 @@ def data(what: str, given: object) -> bytes | None:
 
 
 def headers(given: object) -> tuple[tuple[str, bytes | None], ...]:
-    """Headers in their order; pairs may repeat a name."""
+    """Convert headers to a tuple of (name, bytes) pairs, keeping their order and duplicate names."""
     if given is None:
         return ()
     if isinstance(given, Mapping):
@@ -74,21 +83,21 @@ def headers(given: object) -> tuple[tuple[str, bytes | None], ...]:
 
 
 def text(what: str, given: object) -> str:
-    """A name."""
+    """Return a string argument, or raise TypeError for any other type."""
     if isinstance(given, str):
         return str(given)
     raise TypeError(f"{what}: text is allowed, not {_shown(given)}")
 
 
 def number(what: str, given: object) -> int:
-    """A partition, an offset, a count."""
+    """Return an integer argument, or raise TypeError for any other type, including bool."""
     if isinstance(given, int) and not isinstance(given, bool):
         return given
     raise TypeError(f"{what}: a whole number is allowed, not {_shown(given)}")
 
 
 def timestamp(given: object) -> int:
-    """Milliseconds since 1970."""
+    """Convert a datetime or an integer to Unix milliseconds."""
     if isinstance(given, datetime):
         return round(given.timestamp() * 1000)
     if isinstance(given, int) and not isinstance(given, bool):
@@ -97,7 +106,7 @@ def timestamp(given: object) -> int:
 
 
 def seconds(what: str, given: object) -> float:
-    """A time to wait."""
+    """Convert a number or a timedelta to seconds."""
     if isinstance(given, timedelta):
         return given.total_seconds()
     if isinstance(given, int | float) and not isinstance(given, bool):
@@ -111,7 +120,7 @@ SASL_MECHANISMS = ("SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN", BEARER)
 
 
 def bearer(given: object) -> str:
-    """Whom clients' tokens name: a user without a password."""
+    """Return the user name for OAUTHBEARER tokens, which is "alice" by default."""
     if given is None:
         return "alice"
     if not isinstance(given, str) or not given or ":" in given:
@@ -120,7 +129,7 @@ def bearer(given: object) -> str:
 
 
 def users(given: object, sasl: object) -> list[str]:
-    """Users as `name:password`."""
+    """Validate the `user` and `sasl` arguments and return the users as a list of `name:password` strings."""
     if sasl is not None and str(sasl).upper() not in SASL_MECHANISMS:
         raise ValueError(f"sasl: one of {', '.join(SASL_MECHANISMS)} is allowed, not {sasl!r}")
     found = [given] if isinstance(given, str) else list(given) if isinstance(given, list | tuple) else []
@@ -130,7 +139,7 @@ def users(given: object, sasl: object) -> list[str]:
 
 
 def tls_fault(given: object) -> Fault | None:
-    """What is wrong with the certificate, if that is asked for."""
+    """Return the certificate defect that the `tls` argument requests, or None for a valid certificate."""
     if isinstance(given, bool):
         return None
     if isinstance(given, str) and given in FAULTS:
@@ -139,7 +148,7 @@ def tls_fault(given: object) -> Fault | None:
 
 
 def acks(given: object) -> int:
-    """-1 for all in-sync replicas, 1 for the leader, 0 for no answer."""
+    """Convert the `acks` argument to -1 (all in-sync replicas), 1 (the leader) or 0 (no response)."""
     found = ACKS.get(str(given))
     if found is None or isinstance(given, bool):
         raise ValueError(f"acks: 'all' (-1), 1 and 0 are allowed, not {given!r}")
@@ -147,14 +156,17 @@ def acks(given: object) -> int:
 
 
 def configs(given: Configs | None) -> dict[str, str]:
-    """Properties as their texts: `True` is `true`, a list is joined by commas, a timedelta has the property's unit."""
+    """Convert config values to strings.
+
+    True becomes `true`, a list is joined with commas, and a timedelta takes the unit in the property's name.
+    """
     if given is not None and not isinstance(given, Mapping):
         raise TypeError(f"config: a mapping from names to values is allowed, not {_shown(given)}")
     return {text("a config's name", name): _config(name, value) for name, value in (given or {}).items()}
 
 
 def on_the_wire(message: Message | WireMessage) -> WireMessage:
-    """A message as the client sends it."""
+    """Convert a test's `Message` to the client's message type."""
     if not isinstance(message, Message | WireMessage):
         raise TypeError(f"messages: each must be a blumfeld.testing.Message, not {message!r:.60}")
     return WireMessage(

@@ -1,6 +1,7 @@
-"""What a test expects of records and committed offsets; where it is not so, the message says what is there instead.
+"""Assertions about produced records and committed offsets, with failure messages that show the actual state.
 
-A service may be a moment late, so what is missing is waited for; what is too much is said at once.
+A service may be slightly late, so an assertion waits for missing records or commits. It fails immediately if there are
+too many records or the committed offset is too high.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ if TYPE_CHECKING:
     from blumfeld.testing.kafka import Kafka
 
 Expected: TypeAlias = "Data | Callable[[bytes | None], object] | EllipsisType"
-"""What is there exactly, or a function that says whether it is right; `...`: anything."""
+"""An exact key or value, a predicate that receives the bytes, or `...` to match anything."""
 POLL_S: Final = 0.02
 SHOWN: Final = 10
 SHOWN_LENGTH: Final = 100
@@ -36,8 +37,8 @@ def produced(
     *,
     read_committed: bool,
 ) -> list[Consumed]:
-    """The records that fit; AssertionError where they are fewer, or more than `times`."""
-    __tracebackhide__ = True  # who reads pytest's report wants to see the test
+    """Return the matching records. Raises AssertionError if there are none, or not exactly `times` if it is given."""
+    __tracebackhide__ = True  # pytest's traceback should end in the test
     wanted = {
         name: expected if callable(expected) else arguments.data(name, expected)
         for name, expected in (("value", value), ("key", key))
@@ -77,7 +78,7 @@ def produced(
 
 
 def committed(kafka: Kafka, group: str, topic: str, offset: int | None, partition: int, patience_s: float) -> int:
-    """What a group has committed; AssertionError where that is not `offset`, or not the partition's end."""
+    """Return a group's committed offset. Raises AssertionError unless it is `offset`, by default the end offset."""
     __tracebackhide__ = True
     at: dict[tuple[str, int], int] = {}
     end = kafka.offsets(topic).get(partition) if offset is None else offset
@@ -108,7 +109,7 @@ def _wait(is_so: Callable[[], bool], patience_s: float) -> None:
 
 
 def shown_record(record: Consumed) -> str:
-    """A record in a line."""
+    """Format a record as one line with its partition, offset, key and value."""
     return f"{record.partition}:{record.offset}  key {_brief(record.key)}  value {_brief(record.value)}"
 
 

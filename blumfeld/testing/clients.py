@@ -1,10 +1,7 @@
-"""What clients of a test are given: bootstrap servers and, where a cluster wants to know who they are, how to get in.
+"""Connection settings for Kafka client libraries, including the TLS and SASL settings of a secured cluster.
 
-    KafkaProducer(**clients.kafka_python)
-    Producer(clients.confluent)
-    AIOKafkaProducer(**clients.aiokafka)
-
-Owns the names that each library has for the same things. A library's own objects are made when they are asked for.
+Use them as `KafkaProducer(**clients.kafka_python)`, `Producer(clients.confluent)` or
+`AIOKafkaProducer(**clients.aiokafka)`. Library-specific objects are created on access.
 """
 
 from __future__ import annotations
@@ -21,7 +18,15 @@ if TYPE_CHECKING:
 
 
 class Clients:
-    """Settings for clients of one cluster, as dictionaries of their own that may be added to."""
+    """The settings that each client library needs to connect to one cluster.
+
+    Get an instance from `Cluster.clients` or the `kafka_clients` fixture. Every property returns a new dictionary,
+    which the test may modify.
+
+    Args:
+        bootstrap_servers: A comma-separated list of `host:port` addresses.
+        guard: The cluster's security setup, or None for a plaintext cluster without authentication.
+    """
 
     def __init__(self, bootstrap_servers: str, guard: Guard | None = None) -> None:
         self.bootstrap_servers = bootstrap_servers
@@ -33,23 +38,23 @@ class Clients:
 
     @property
     def java(self) -> dict[str, str]:
-        """For Java's clients, and for files of Apache Kafka's commands."""
+        """The properties for Java clients and for the `--command-config` file of Apache Kafka's tools."""
         return {"bootstrap.servers": self.bootstrap_servers, **self._read("java")}
 
     @property
     def confluent(self) -> dict[str, Any]:
-        """For confluent-kafka, and whatever else is made of librdkafka."""
+        """The configuration for confluent-kafka and other clients based on librdkafka."""
         return {"bootstrap.servers": self.bootstrap_servers, **self._read("librdkafka", is_java=False)}
 
     @property
     def kafka_python(self) -> dict[str, Any]:
-        """For kafka-python."""
+        """The keyword arguments for kafka-python clients."""
         found = runpy.run_path(self._files["python"])["SETTINGS"] if self._files else {}
         return {"bootstrap_servers": self.bootstrap_servers, **found}
 
     @property
     def aiokafka(self) -> dict[str, Any]:
-        """For aiokafka."""
+        """The keyword arguments for aiokafka clients."""
         found = self.kafka_python
         authority = found.pop("ssl_cafile", None)
         if authority is not None:
@@ -62,7 +67,19 @@ class Clients:
         return found
 
     def token(self, name: str, *, expires: Seconds = 3600, scopes: Sequence[str] = ()) -> str:
-        """A bearer token that lets in `name`, for a cluster with `sasl="OAUTHBEARER"`."""
+        """Create a signed bearer token for a cluster that was started with `sasl="OAUTHBEARER"`.
+
+        Args:
+            name: The user that the token authenticates.
+            expires: The token's lifetime, in seconds or as a timedelta.
+            scopes: The OAuth scopes to include.
+
+        Returns:
+            The encoded token.
+
+        Raises:
+            RuntimeError: If the cluster does not use OAUTHBEARER.
+        """
         from blumfeld.launch.security.token_issuer import KEY_FILE, sign
 
         key = None if self._guard is None else self._guard.kept(KEY_FILE)
@@ -72,7 +89,7 @@ class Clients:
 
     @property
     def security(self) -> Mapping[str, str] | None:
-        """For `blumfeld.testing.Kafka`."""
+        """The `security` argument for `Kafka`, or None if the cluster is not secured."""
         return self._read("java") or None
 
     def _read(self, kind: str, *, is_java: bool = True) -> dict[str, str]:
@@ -88,12 +105,12 @@ class Clients:
 
 
 def _async_tokens(get: Callable[[], str]) -> Any:
-    """What aiokafka asks for tokens, made of what kafka-python asks."""
+    """Wrap a kafka-python token callback as an aiokafka token provider."""
     import asyncio
 
     from aiokafka.abc import AbstractTokenProvider  # type: ignore[import-untyped]
 
-    class Tokens(AbstractTokenProvider):  # type: ignore[misc]  # aiokafka says no types
+    class Tokens(AbstractTokenProvider):  # type: ignore[misc]  # aiokafka has no type hints
         async def token(self) -> str:
             return await asyncio.to_thread(get)
 

@@ -1,4 +1,4 @@
-"""The clock of a cluster's brokers, as a test has it: `cluster.clock.advance(45)`."""
+"""Control the brokers' clock from a test, as in `cluster.clock.advance(45)`."""
 
 from __future__ import annotations
 
@@ -17,33 +17,57 @@ if TYPE_CHECKING:
 
 
 class Clock:
-    """One clock for all brokers. It is the machine's again at the end of the `with` block, or of the test."""
+    """The clock of all brokers in a cluster, available as `Cluster.clock`.
+
+    `freeze` and `advance` return a context manager. The clock returns to real time at the end of its `with` block, or
+    otherwise at the end of the pytest test.
+    """
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
 
     def freeze(self) -> Undoing:
-        """Hold it: until `advance` no session ends, no transaction is aborted, nothing grows old."""
+        """Freeze the clock, so that no session, transaction or retention period expires until `advance` is called.
+
+        Returns:
+            A context manager that resets the clock to real time.
+
+        Raises:
+            ControlError: If a broker's control port is unavailable.
+        """
         self._ask("clock/freeze", time_ms=self._ask("clock")["time_ms"])
         return Undoing("the clock stands still", self._go_back)
 
     def advance(self, seconds: Seconds = 0.0, *, minutes: float = 0, hours: float = 0, days: float = 0) -> Undoing:
-        """Set it forward; what is due by then happens now. It runs on from there, or stands there if it was frozen."""
+        """Advance the clock and trigger the timeouts that expire as a result. A frozen clock stays frozen.
+
+        Args:
+            seconds: The seconds to advance by, as a number or a timedelta.
+            minutes: Additional minutes.
+            hours: Additional hours.
+            days: Additional days.
+
+        Returns:
+            A context manager that resets the clock to real time.
+
+        Raises:
+            ControlError: If the total is negative or a broker's control port is unavailable.
+        """
         total_s = arguments.seconds("seconds", seconds) + ((days * 24 + hours) * 60 + minutes) * 60
         self._ask("clock/advance", seconds=total_s)
         return Undoing(f"the clock is ahead by another {total_s:g} s", self._go_back)
 
     def resume(self) -> None:
-        """Have the machine's time again."""
+        """Reset the clock to real time and let it run."""
         self._ask("clock/resume")
 
     @property
     def now(self) -> datetime:
-        """What time the brokers have."""
+        """The brokers' current time, in UTC."""
         return datetime.fromtimestamp(self._ask("clock")["time_ms"] / 1000, UTC)
 
     def _ask(self, verb: str, **what: Any) -> dict[str, Any]:
-        """What the first broker shows; those that are paused do it when they go on."""
+        """Call an endpoint on all running brokers and return the first response. Paused brokers apply it on resuming."""
         first, *others = sorted(running(self._cluster), key=lambda broker: broker.is_paused)
         shown = first.control.ask(verb, **what)
         for broker in others:
@@ -53,5 +77,5 @@ class Clock:
     def _go_back(self) -> None:
         for broker in self._cluster.brokers.values():
             if broker.is_running:
-                with suppress(ControlRefused):  # it ended meanwhile, and its clock with it
+                with suppress(ControlRefused):  # the broker has stopped, which resets its clock
                     broker.control.tell("clock/resume")

@@ -1,7 +1,7 @@
-"""Broker processes under a test's control: started, waited for, killed, paused, restarted, stopped.
+"""Start, kill, pause, restart and stop broker processes from a test.
 
-Every broker is `blumfeld up` in a process of its own, on free ports of the loopback interface. They end with this
-process, however it ends.
+Each broker is a separate `blumfeld up` process on free loopback ports. The brokers exit when the test process exits,
+even if it is killed.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ _OVERLOOKING: dict[TlsFault | None, dict[str, str]] = {
     "expired": {"blumfeld.tls.check.dates": "false"},
     "wrong host": {"ssl.endpoint.identification.algorithm": ""},
 }
-"""What `Cluster.kafka` is told, so that it works where others should not."""
+"""The client settings that let `Cluster.kafka` connect despite a deliberately invalid certificate."""
 
 
 def _read_seed(given: Given) -> Seed:
@@ -61,7 +61,13 @@ def _read_seed(given: Given) -> Seed:
 
 
 class BrokerHandle:
-    """One broker process of a cluster."""
+    """One broker process of a cluster, available as `cluster.brokers[node_id]`.
+
+    Attributes:
+        id: The broker's node ID.
+        process: The underlying child process.
+        is_paused: Whether the process is suspended by `pause`.
+    """
 
     def __init__(
         self, node_id: int, process: BrokerProcess, environment: Callable[[], Mapping[str, str]] | None = None
@@ -70,18 +76,24 @@ class BrokerHandle:
         self.process = process
         self._environment = environment
         self.is_paused = False
-        """Since `pause`."""
         self._ready: ReadyBroker | None = None
         self._control: str | None = None
         self._metrics: str | None = None
 
     def start(self) -> None:
-        """Start the process; `wait_ready` says when it serves."""
+        """Start the process without waiting for it. Call `wait_ready` to wait until it serves clients."""
         self.process.start(self._environment() if self._environment else None)
         self.is_paused = False
 
     def wait_ready(self, timeout_s: float = START_TIMEOUT_S) -> None:
-        """Return when produce and group join work. Raises `StartFailed` with the end of the log."""
+        """Wait until the broker accepts produce requests and group joins.
+
+        Args:
+            timeout_s: The maximum time to wait, in seconds.
+
+        Raises:
+            StartFailed: If the broker exits or is not ready in time. The message includes the end of its log.
+        """
         ready = self.process.wait_ready(timeout_s)
         self._ready = ready.brokers[0]
         self._control = ready.control.get(str(self.id))
@@ -106,7 +118,7 @@ class BrokerHandle:
 
     @property
     def control(self) -> Control:
-        """What can be asked of it besides Kafka's protocol: faults and more."""
+        """The client for this broker's control port."""
         from blumfeld.testing.controlling import Control
 
         self._served()
@@ -114,13 +126,13 @@ class BrokerHandle:
 
     @property
     def metrics(self) -> str | None:
-        """The URL at which its metrics are read, where `config` has `blumfeld.metrics.port`."""
+        """The URL of the broker's Prometheus metrics, or None unless `config` sets `blumfeld.metrics.port`."""
         self._served()
         return self._metrics
 
     @property
     def disk(self) -> Disk:
-        """Its disk, which can be full or fail."""
+        """The broker's disk, for injecting disk-full and disk-failure faults."""
         from blumfeld.testing.disk import Disk
 
         return Disk(self)
@@ -130,38 +142,49 @@ class BrokerHandle:
         return self.process.is_running
 
     def kill(self) -> None:
-        """`kill -9`."""
+        """Kill the broker with SIGKILL."""
         self.process.kill()
 
     def stop(self, timeout_s: float = 30.0) -> int:
-        """Stop cleanly; returns the exit code."""
+        """Shut the broker down cleanly and wait for it to exit.
+
+        Args:
+            timeout_s: The maximum time to wait, in seconds.
+
+        Returns:
+            The exit code of the process.
+        """
         return self.process.stop(timeout_s)
 
     def restart(self) -> None:
-        """Start again after `kill` or `stop` (stopping first if it still runs) and wait until it serves."""
+        """Start the broker again and wait until it is ready. A running broker is stopped cleanly first.
+
+        Raises:
+            StartFailed: If the broker does not become ready.
+        """
         if self.is_running:
             self.stop()
         self.start()
         self.wait_ready()
 
     def pause(self) -> None:
-        """Stop the process in its tracks (SIGSTOP); the network sees nothing."""
+        """Suspend the process with SIGSTOP. Its connections stay open, but it stops responding."""
         self.process.signal(signal.SIGSTOP)
         self.is_paused = self.is_running
 
     def resume(self) -> None:
-        """Go on after `pause`."""
+        """Continue a paused process with SIGCONT."""
         self.process.signal(signal.SIGCONT)
         self.is_paused = False
 
     @property
     def logs(self) -> str:
-        """The end of what the broker wrote."""
+        """The last 200 lines of the broker's log."""
         return self.process.tail(200)
 
 
 class Brokers(dict[int, BrokerHandle]):
-    """The brokers of a cluster by id; one that is not there is refused with those that are."""
+    """A cluster's brokers by node ID. An unknown ID raises a KeyError that lists the valid IDs."""
 
     def __missing__(self, node_id: object) -> BrokerHandle:
         there = f"brokers by id are {', '.join(map(str, self))}" if self else "the cluster was not started"
@@ -169,23 +192,35 @@ class Brokers(dict[int, BrokerHandle]):
 
 
 class Cluster:
-    """Brokers of one cluster: `with Cluster(brokers=3) as cluster: cluster.kafka.topic("orders")`.
+    """A cluster of broker processes for a test.
+
+    Use it as a context manager, as in `with Cluster(brokers=3) as cluster:`, or call `start` and `stop`.
+
+    The methods that inject faults return a context manager with an `undo` method. The fault is removed at the end of
+    its `with` block, or otherwise at the end of the pytest test.
 
     Args:
-        brokers: how many.
-        data: directory to keep data in; None: in memory where there is one broker, else a temporary directory.
-            It keeps its profile, `config` and properties file for later starts.
-        profile: `test`, `dev`, `durable` or `none`; None: the one that `data` keeps, or `test`.
-        config: broker properties by Kafka's names, for all brokers; numbers, booleans, lists and paths are fine.
-        port: port of the first broker, the next ones follow; 0: free ones.
-        timeout_s: how long calls retry and waiting waits.
-        user: who may log in, as `name:password`, or several of them; clients have to. `clients` says how.
-        sasl: by which mechanism: `SCRAM-SHA-512`, `SCRAM-SHA-256` or `PLAIN`; or `OAUTHBEARER`, where the user needs no
-            password: clients get tokens, and `clients.token(name)` gives one.
-        seed: what a new cluster begins with, a file or a mapping: `{"topics": {"orders": {"records": ["a tea"]}}}`.
-        requests: True: `requests()` tells all that clients have asked since the start.
-        tls: True: clients speak TLS. `expired` or `wrong host`: with a certificate that they should refuse.
-        as_version: offer clients only the API versions and features of this Apache Kafka release, such as `"3.9"`.
+        brokers: The number of brokers.
+        data: The data directory. It also stores the profile, `config` and properties file for later starts. By default,
+            a single broker keeps its data in memory and several brokers use a temporary directory.
+        profile: `test`, `dev`, `durable` or `none`. The default is the profile stored in `data`, or `test`.
+        config: Broker properties for all brokers. Values can be strings, numbers, booleans, lists or paths.
+        port: The first broker's port, with the other brokers on the following ports. 0 picks free ports.
+        timeout_s: How long the methods of `kafka` retry and wait, in seconds or as a timedelta.
+        user: One `name:password` string or a list of them. Clients must then authenticate; see `clients`.
+        sasl: The SASL mechanism: `SCRAM-SHA-512`, `SCRAM-SHA-256`, `PLAIN` or `OAUTHBEARER`. With `OAUTHBEARER`, `user`
+            has no password and `clients.token(name)` creates tokens.
+        tls: True to require TLS, or `"expired"` or `"wrong host"` to serve a certificate that clients should reject.
+        requests: Whether to log client requests from the start, for `requests()`.
+        seed: The initial content, as a seed file or a mapping such as `{"topics": {"orders": {"records": ["a"]}}}`.
+        as_version: An Apache Kafka release such as `"3.9"`. Clients are offered only its API versions and features.
+
+    Attributes:
+        brokers: The `BrokerHandle` of each broker by node ID. It is empty until the cluster is started.
+
+    Raises:
+        TypeError: If an argument has an unsupported type.
+        ValueError: If an argument has an invalid value.
     """
 
     def __init__(
@@ -213,7 +248,7 @@ class Cluster:
         self._seed = None if seed is None else _read_seed(seed)
         directory = None if data is None else os.fspath(data)
         self._scratch = os.path.join(tempfile.gettempdir(), unique_name("blumfeld"))
-        """Made by `start`, gone after `stop`."""
+        """A temporary directory that `start` creates and `stop` removes."""
         if directory is None and brokers > 1:
             directory = os.path.join(self._scratch, "data")
         self._changes = Settings(profile, None, settings)
@@ -250,7 +285,14 @@ class Cluster:
         self._has_started = False
 
     def start(self) -> Cluster:
-        """Start the brokers that do not run, let those go on that are paused, and return when all serve."""
+        """Start the stopped brokers, resume the paused ones, and wait until all are ready.
+
+        Returns:
+            This cluster.
+
+        Raises:
+            StartFailed: If a broker does not become ready. All brokers are then stopped.
+        """
         home = None if self._has_started else os.path.dirname(self._plan_file)
         with restored_on_failure(self._plan, home, Exception):
             self._start()
@@ -286,7 +328,7 @@ class Cluster:
     def _guarded(
         self, data: str | None, user: str | Sequence[str] | None, sasl: str | None, *, tls: bool
     ) -> Guard | None:
-        """What clients have to show: as these arguments say, and as they had to the last time."""
+        """Set up TLS and authentication from the arguments and the data directory. Return None if neither is used."""
         seed = self._seed
         if seed is not None and seed.users and user is None:
             user = [":".join(each) for each in seed.users.items()]
@@ -314,12 +356,12 @@ class Cluster:
         return guard
 
     def _plant(self, seed: Seed) -> None:
-        """Put there what is missing of it."""
+        """Create the seed's topics and records that do not exist yet."""
         with Kafka(self.bootstrap_servers, timeout_s=self._timeout_s, security=self._security()) as kafka:
             kafka.seed(seed)
 
     def _security(self) -> dict[str, str]:
-        """How a test's own requests get in, whatever clients may do."""
+        """Return the security settings for the test kit's own client, which seeded ACLs do not restrict."""
         if self._guard is not None and "blumfeld.create.acls" in self._guard.nodes:
             from blumfeld.launch.seed.seed_file import properties_of_planter
 
@@ -336,7 +378,10 @@ class Cluster:
         return BrokerHandle(node_id, process, lambda: environment_of(self._plan))
 
     def stop(self) -> None:
-        """Stop all brokers, cleanly where their data stay, and remove what they left in temporary directories."""
+        """Stop all brokers and remove the temporary files.
+
+        Brokers with a `data` directory shut down cleanly. Other brokers are killed, because their data is discarded.
+        """
         if self._kafka is not None:
             self._kafka.close()
             self._kafka = None
@@ -357,12 +402,16 @@ class Cluster:
         self.stop()
 
     def kill(self) -> None:
-        """`kill -9` of every broker; `brokers[2].kill()` kills one."""
+        """Kill every broker with SIGKILL. Use `brokers[node_id].kill()` to kill only one."""
         for broker in self.brokers.values():
             broker.kill()
 
     def restart(self) -> None:
-        """Start every broker again, those that run after a clean stop, and return when all serve."""
+        """Shut down the running brokers cleanly, start all brokers again, and wait until they are ready.
+
+        Raises:
+            StartFailed: If a broker does not become ready.
+        """
         for broker in self.brokers.values():
             broker.process.signal(signal.SIGCONT)
             broker.process.signal(signal.SIGTERM)
@@ -371,38 +420,38 @@ class Cluster:
         self.start()
 
     def pause(self) -> None:
-        """Stop every broker in its tracks (SIGSTOP)."""
+        """Suspend every broker with SIGSTOP."""
         for broker in self.brokers.values():
             broker.pause()
 
     def resume(self) -> None:
-        """Go on after `pause`."""
+        """Continue every paused broker with SIGCONT."""
         for broker in self.brokers.values():
             broker.resume()
 
     @property
     def is_running(self) -> bool:
-        """Whether every broker's process runs."""
+        """Whether every broker process is running."""
         return bool(self.brokers) and all(broker.is_running for broker in self.brokers.values())
 
     @property
     def logs(self) -> str:
-        """The end of what the brokers wrote, one after the other."""
+        """The last lines of every broker's log, concatenated."""
         return "\n".join(broker.logs for broker in self.brokers.values())
 
     @property
     def bootstrap_servers(self) -> str:
-        """All brokers, comma-separated."""
+        """The comma-separated `host:port` addresses of all brokers."""
         return ",".join(f"{b.host}:{b.port}" for b in self._started().values())
 
     @property
     def clients(self) -> Clients:
-        """Settings for clients of every library, with all that it takes to get in."""
+        """The connection settings for client libraries, including TLS and SASL settings."""
         return Clients(self.bootstrap_servers, self._guard)
 
     @property
     def kafka(self) -> Kafka:
-        """Topics, records, groups and waiting."""
+        """A client for creating topics, producing and consuming records, and waiting for groups."""
         if self._kafka is None:
             self._kafka = Kafka(self.bootstrap_servers, timeout_s=self._timeout_s, security=self._security())
             self._kafka._controlled = self
@@ -410,50 +459,97 @@ class Cluster:
 
     @property
     def broker(self) -> BrokerHandle:
-        """The only broker, or the first."""
+        """The first broker, which is the only one in a single-broker cluster."""
         return next(iter(self._started().values()))
 
     def control(self, node_id: int | None = None) -> Control:
-        """The control port of a broker, the first one unless told otherwise."""
+        """Return the client for a broker's control port.
+
+        Args:
+            node_id: The broker's node ID. The default is the first broker.
+
+        Raises:
+            KeyError: If the cluster has no such broker.
+        """
         return (self.broker if node_id is None else self._started()[node_id]).control
 
     def fault(self, api: str | Sequence[str] = "", *, broker: int | None = None, **what: Any) -> Fault:
-        """Have clients' requests meet a fault until the end of its `with` block, or of the test.
+        """Inject a fault into client requests, as in `cluster.fault("produce", error="NOT_LEADER_OR_FOLLOWER")`.
 
-            with cluster.fault("produce", error="NOT_LEADER_OR_FOLLOWER", topic="orders", times=2): …
+        Keyword arguments set the effect:
+        - `error`: Return this error code. The request is not applied unless `applied=True`.
+        - `drop`: Drop the `"request"` or the `"reply"` and keep the connection open.
+        - `close`: Close the connection instead of handling the `"request"` or sending the `"reply"`.
+        - `delay`: Wait this many seconds before handling the request.
+        - `throttle`: Throttle the client for this many seconds, as a quota would.
+
+        Other keyword arguments select the requests. Each broker counts its own requests.
+        - `topic`, `partition`, `client_id`: Affect only matching requests.
+        - `after`, `times`: Skip the first `after` matching requests, then affect at most `times` requests.
+        - `nth`: Affect only the nth matching request.
+        - `probability`, `seed`: Affect each request with this probability, repeatably if a seed is given.
 
         Args:
-            api: one or several by name; all if none is given.
-            broker: the only one that has it; each counts by itself.
-            what: `error` (with `applied=True` it is done all the same), or `drop` or `close` of the "request" or the
-                "reply"; `delay`, `throttle` in seconds. Whose: `topic`, `partition`, `client_id`. When: `after`,
-                `times`, `nth`, `probability` and its `seed`.
+            api: The name of an API, or several names. The default is all APIs.
+            broker: The node ID of the only broker to affect. The default is all running brokers.
+            **what: The effect and the filters described above.
+
+        Returns:
+            A context manager that removes the fault. Its `times` attribute counts the affected requests.
+
+        Raises:
+            ControlError: If the arguments are invalid or a broker's control port is unavailable.
         """
         from blumfeld.testing.faults import add
 
         return add(self, api, broker, what)
 
     def faults(self) -> list[dict[str, Any]]:
-        """The faults that clients meet now, with the broker that has each, and how often it has happened."""
+        """Return the active request faults of all running brokers.
+
+        Each dictionary holds the fault's settings, its `id`, its `broker`, and the number of requests affected
+        (`done`).
+        """
         from blumfeld.testing.faults import listed
 
         return listed(self)
 
     def reset(self) -> None:
-        """Have no topics, groups, transactions and configs any more. Clients stay connected."""
+        """Delete all topics, groups, transactions, dynamic configs and quotas. Clients stay connected.
+
+        Raises:
+            ControlError: If a broker is stopped or paused, or the cluster has no active controller.
+        """
         from blumfeld.testing.states import reset
 
         reset(self._controls())
 
     def snapshot(self, name: str = "snapshot") -> str:
-        """Have the brokers remember topics, records, groups' positions, transactions, configs and ACLs."""
+        """Save the topics, records, committed offsets, transactions, configs and ACLs in the brokers' memory.
+
+        Args:
+            name: The snapshot's name. An existing snapshot with this name is replaced.
+
+        Returns:
+            The name, for passing to `restore`.
+
+        Raises:
+            ControlError: If a broker is stopped or paused.
+        """
         from blumfeld.testing.states import save
 
         save(self._controls(), name)
         return name
 
     def restore(self, name: str = "snapshot") -> None:
-        """Have again what `snapshot` saved. Clients stay connected, members of groups join anew."""
+        """Restore a snapshot and discard all later changes. Clients stay connected, and group members rejoin.
+
+        Args:
+            name: The name that was passed to `snapshot`.
+
+        Raises:
+            ControlError: If a broker does not have the snapshot, or is stopped or paused.
+        """
         from blumfeld.testing.states import restore
 
         restore(self._controls(), name)
@@ -463,7 +559,7 @@ class Cluster:
 
     @property
     def clock(self) -> Clock:
-        """The brokers' clock: `freeze()`, `advance(seconds=45)`, `resume()`."""
+        """The brokers' clock, which a test can freeze and advance."""
         from blumfeld.testing.clock import Clock
 
         return Clock(self)
@@ -471,62 +567,130 @@ class Cluster:
     def requests(
         self, *, client_id: str | None = None, api: str | Sequence[str] = "", topic: str | None = None
     ) -> list[Request]:
-        """What clients have asked the brokers since this was called first, or `Cluster(requests=True)` began; of the
-        fixtures' clusters, since the test began."""
+        """Return the client requests that the running brokers have logged, oldest first.
+
+        Logging starts with the first call, or with the cluster if `requests=True` was passed. The pytest fixtures log
+        from the start of each test.
+
+        Args:
+            client_id: Return only this client's requests. By default, internal clients are omitted.
+            api: Return only requests of this API or these APIs.
+            topic: Return only requests that name this topic.
+
+        Raises:
+            ControlError: If an API name is unknown or a broker's control port is unavailable.
+        """
         from blumfeld.testing.requests import listed
 
         self._logs_requests = True
         return listed(self, client_id=client_id, api=api, topic=topic)
 
     def forget_requests(self) -> None:
-        """Have `requests()` begin now."""
+        """Clear the request log, and start logging requests if logging is not yet active."""
         from blumfeld.testing.requests import forget
 
         self._logs_requests = True
         forget(self)
 
     def cut(self, one: int, other: int, *, one_way: bool = False) -> Undoing:
-        """Cut two brokers off each other, until the end of its `with` block or of the test. Clients reach both.
+        """Partition the network between two brokers. Clients can still reach both.
 
-        What they send arrives when that ends, if they wait so long. `one_way`: only what `one` sends is lost.
+        Data is held rather than lost, and arrives when the partition heals unless the connection has timed out.
+
+        Args:
+            one: The node ID of one broker.
+            other: The node ID of the other broker.
+            one_way: Whether to block only the data that `one` sends to `other`.
+
+        Returns:
+            A context manager that heals the partition.
+
+        Raises:
+            ControlError: If either broker is stopped or paused.
         """
         from blumfeld.testing import troubles
 
         return troubles.cut(self, one, other, one_way=one_way)
 
     def isolate(self, broker: int) -> Undoing:
-        """Cut a broker off all others, as `cut` does."""
+        """Partition one broker from all other brokers, as `cut` does for a pair.
+
+        Args:
+            broker: The node ID of the broker to isolate.
+
+        Returns:
+            A context manager that heals the partition.
+
+        Raises:
+            ControlError: If the broker is stopped, or any broker is paused.
+        """
         from blumfeld.testing import troubles
 
         return troubles.isolate(self, broker)
 
     def delay(self, one: int, other: int, seconds: Seconds) -> Undoing:
-        """Have each request between two brokers take so much longer."""
+        """Delay every request between two brokers, in both directions.
+
+        Args:
+            one: The node ID of one broker.
+            other: The node ID of the other broker.
+            seconds: The added latency, as a number or a timedelta.
+
+        Returns:
+            A context manager that removes the delay.
+
+        Raises:
+            ControlError: If the delay is not positive, or either broker is stopped or paused.
+        """
         from blumfeld.testing import troubles
 
         return troubles.delay(self, one, other, seconds)
 
     def hold_isr(self, topic: str, partition: int, isr: Sequence[int]) -> Undoing:
-        """Have only these brokers in sync, the leader among them, until the end of its `with` block or of the test."""
+        """Shrink a partition's ISR to the given brokers and keep the other replicas out of sync.
+
+        Args:
+            topic: The topic's name.
+            partition: The partition's index.
+            isr: The node IDs that stay in sync. They must include the leader.
+
+        Returns:
+            A context manager that lets the other replicas catch up.
+
+        Raises:
+            ControlError: If `isr` omits the leader or the controller does not shrink the ISR in time.
+        """
         from blumfeld.testing import troubles
 
         return troubles.hold_isr(self, topic, partition, isr)
 
     def move_leader(self, topic: str, partition: int = 0, *, to: int) -> Undoing:
-        """Have another replica lead, one that is in sync; the one before leads again at the end."""
+        """Move a partition's leadership to another in-sync replica temporarily.
+
+        Args:
+            topic: The topic's name.
+            partition: The partition's index.
+            to: The node ID of the new leader.
+
+        Returns:
+            A context manager that moves leadership back, if the previous leader is still available.
+
+        Raises:
+            ClientError: If the topic does not exist or the election fails.
+        """
         from blumfeld.testing import troubles
 
         return troubles.move_leader(self, topic, partition, to)
 
     def troubles(self) -> list[dict[str, Any]]:
-        """What is broken inside the cluster now, by `cut` and its like."""
+        """Return the active link, disk and ISR faults of all running brokers, each with its `id` and `broker`."""
         from blumfeld.testing import troubles
 
         return troubles.listed(self)
 
     @property
     def active_controller(self) -> int | None:
-        """The broker whose controller decides for the cluster now, as a majority knows it; None: they elect one."""
+        """The node ID of the active controller according to a majority of brokers, or None during an election."""
         from blumfeld.testing import troubles
 
         return troubles.active_controller(self)

@@ -1,4 +1,4 @@
-"""A broker's disk, as a test breaks it: `with cluster.brokers[1].disk.full(): …`."""
+"""Inject disk faults into a broker, as in `with cluster.brokers[1].disk.full():`."""
 
 from __future__ import annotations
 
@@ -15,23 +15,38 @@ STOP_TIMEOUT_S = 30.0
 
 
 class Disk:
-    """The log directories of one broker."""
+    """The log directories of one broker, available as `BrokerHandle.disk`."""
 
     def __init__(self, broker: BrokerHandle) -> None:
         self._broker = broker
 
     def full(self) -> Undoing:
-        """Producers are refused with KAFKA_STORAGE_ERROR, until the end of its `with` block or of the test."""
+        """Simulate a full disk, so that produce requests fail with KAFKA_STORAGE_ERROR.
+
+        Returns:
+            A context manager that frees the disk at the end of its `with` block or of the pytest test.
+
+        Raises:
+            ControlError: If the broker's control port is unavailable.
+        """
         return troubles.begin(f"the disk of {self._broker.id} is full", [(self._broker, "disk/full", {})])
 
     def fails(self) -> Undoing:
-        """A write fails: the broker stops, as nothing is left that it can write to. It is started again at the end."""
+        """Simulate a write failure in all log directories, and wait for the broker to exit as a result.
+
+        Returns:
+            A context manager that restarts the broker at the end of its `with` block or of the pytest test.
+
+        Raises:
+            ControlError: If the broker's control port is unavailable.
+        """
         broker = self._broker
         broker.control.ask("disk/fail")
         broker.process.wait(STOP_TIMEOUT_S)
 
         def repair() -> None:
-            if not broker.is_running and os.path.exists(broker.process.log_file):  # else its cluster was stopped
+            # no log file: the cluster was stopped
+            if not broker.is_running and os.path.exists(broker.process.log_file):
                 broker.restart()
 
         return Undoing(f"the disk of {broker.id} failed", repair)

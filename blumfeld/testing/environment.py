@@ -1,7 +1,7 @@
-"""What brokers of a test get of the surrounding job's environment.
+"""Choose the environment variables that test brokers inherit from the test process.
 
-Variables that say which node a broker is, where it listens and where its data are, are meant for the application's own
-broker, and stay away. Others count, as for any broker; where a value is refused, it is passed over with a warning.
+Variables that set a node's identity, listeners or data directories are meant for the application's own broker and are
+removed. Other broker variables apply as usual, except that an invalid value is ignored with a warning.
 """
 
 from __future__ import annotations
@@ -30,16 +30,16 @@ if TYPE_CHECKING:
 
 
 _COPIES = ("replication.factor", "min.insync.replicas", "min.isr")
-"""Properties that end so ask for a number of replicas."""
+"""The suffixes of the properties whose value is a number of replicas."""
 
 
 def environment_of(plan: Plan) -> dict[str, str]:
-    """The environment for the nodes of a plan, from this process's as it is now."""
+    """Build the environment for a plan's nodes from the current environment of this process."""
     environment = without_node(os.environ)
     environment |= {name: os.environ[name] for name in (CREATE_TOPICS, CREATE_TOPICS_SEPARATOR) if name in os.environ}
     while (refusal := _refusal(plan, environment)) is not None:
         refused = [name for name in environment if refusal.name in environment_properties({name: environment[name]})]
-        if not refused:  # not of the environment: the broker itself will say it
+        if not refused:  # not caused by a variable; the broker will report it
             break
         for name in refused:
             del environment[name]
@@ -48,7 +48,7 @@ def environment_of(plan: Plan) -> dict[str, str]:
 
 
 def _refusal(plan: Plan, environment: Mapping[str, str]) -> ConfigError | None:
-    """What is wrong with the first property that these nodes can't have."""
+    """Return the error for the first property that is invalid for these nodes, or None."""
     brokers = len(plan.nodes)
     try:
         config = load(
@@ -69,7 +69,7 @@ def _refusal(plan: Plan, environment: Mapping[str, str]) -> ConfigError | None:
 
 @functools.cache
 def _warn(text: str) -> None:
-    """Once each process; not as an error, should warnings be errors: the variable is none of this test's."""
+    """Issue a warning once per process. If warnings are errors, log it instead, because the test is not at fault."""
     try:
         warnings.warn(text, stacklevel=_USER)
     except UserWarning:
@@ -77,4 +77,4 @@ def _warn(text: str) -> None:
 
 
 _USER = 7
-"""Frames from there to who writes `with Cluster()`."""
+"""The stack level of the `with Cluster()` statement, as seen from `_warn`."""

@@ -1,4 +1,4 @@
-"""Faults over the wire, as a test has them: `with cluster.fault("produce", error="NOT_LEADER_OR_FOLLOWER"): …`."""
+"""Inject faults into client requests, as in `with cluster.fault("produce", error="NOT_LEADER_OR_FOLLOWER"):`."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ if TYPE_CHECKING:
 
 
 class Fault(Undoing):
-    """A fault that clients meet until it is taken back: it is a context manager, and ends with the test anyway."""
+    """An active request fault, as returned by `Cluster.fault`.
+
+    The fault is removed by `undo`, at the end of its `with` block, or otherwise at the end of the pytest test.
+    """
 
     def __init__(self, what: str, added: Mapping[BrokerHandle, str]) -> None:
         self._added = added
@@ -25,7 +28,10 @@ class Fault(Undoing):
 
     @property
     def times(self) -> int:
-        """How often it has happened, also after its end. A broker that ended takes its count along."""
+        """The number of requests affected, which remains available after the fault is removed.
+
+        A broker that has stopped contributes only the count that was last read from it.
+        """
         for broker, name in self._added.items():
             with suppress(ControlRefused):
                 self._note(each for each in broker.control.ask("faults") if each["id"] == name)
@@ -34,7 +40,7 @@ class Fault(Undoing):
     def _remove(self) -> None:
         for broker, name in self._added.items():
             if broker.is_running:
-                with suppress(ControlRefused):  # it ended meanwhile, and its faults with it
+                with suppress(ControlRefused):  # the broker has stopped, which removes its faults
                     self._note(broker.control.tell("faults/remove", id=name) or ())
 
     def _note(self, found: Iterable[Mapping[str, Any]]) -> None:
@@ -42,7 +48,7 @@ class Fault(Undoing):
 
 
 def add(cluster: Cluster, api: str | Sequence[str], broker: int | None, what: Mapping[str, Any]) -> Fault:
-    """Add a fault to one broker, or to all that run. Raises ControlRefused where it makes none."""
+    """Add a fault to one broker or to all running brokers. If any broker raises `ControlError`, none keeps the fault."""
     asked: dict[str, Any] = {"api": names(api)}
     for name, value in what.items():
         if isinstance(value, timedelta) or name in ("delay", "throttle"):
@@ -63,17 +69,17 @@ def add(cluster: Cluster, api: str | Sequence[str], broker: int | None, what: Ma
 
 
 def listed(cluster: Cluster) -> list[dict[str, Any]]:
-    """All faults of all brokers that run."""
+    """Return the request faults of all running brokers."""
     return [{"broker": each.id, **fault} for each in running(cluster) for fault in each.control.ask("faults")]
 
 
 def names(given: str | Sequence[str]) -> str:
-    """Names of APIs as verbs take them."""
+    """Join API names into the comma-separated form that control endpoints accept."""
     return given if isinstance(given, str) else ",".join(given)
 
 
 def running(cluster: Cluster, broker: int | None = None) -> list[BrokerHandle]:
-    """One broker, or all that run."""
+    """Return the given broker, or all running brokers if `broker` is None. Raises RuntimeError if none is running."""
     if broker is not None:
         return [cluster.brokers[broker]]
     found = [each for each in cluster.brokers.values() if each.is_running]

@@ -1,7 +1,7 @@
-"""What a test does with a cluster: topics, records, groups, and waiting for what must become true.
+"""The `Kafka` test client: topics, records, groups, assertions and waits.
 
-Owns one thread with an event loop for its own requests, so that it may be used from any thread and from coroutines of
-any loop. Works against every cluster that speaks the protocol, not only ours.
+The client runs its requests on its own thread and event loop, so it can be called from any thread and from coroutines
+of any loop. It works with any Kafka-compatible cluster.
 """
 
 from __future__ import annotations
@@ -43,20 +43,23 @@ T = TypeVar("T")
 
 DEFAULT_TIMEOUT_S = 15.0
 UNKNOWN_TOPIC_S = 1.0
-"""How long a topic that is not there may still turn up: made a moment ago, another broker may know it already."""
+"""How long to wait for an unknown topic to appear, because a new topic's metadata takes time to propagate."""
 POLL_S = 0.02
 
 
 class Kafka:
-    """A cluster as a test uses it.
+    """A synchronous client for setting up and checking a cluster in a test.
 
-    Keys, values and headers are bytes or text. A topic that does not exist is refused with the names that are like it;
-    `produce` makes it, where the cluster makes topics by itself.
+    Get one from the `kafka` fixture or `Cluster.kafka`, or create one for any cluster and close it after use.
+
+    Keys, values and headers are bytes or text. `produce` creates a missing topic if the cluster allows automatic topic
+    creation. Other methods raise `RequestFailed` for a missing topic and suggest similar names. Any request can raise
+    `NoBroker` if the cluster is unreachable, or `RequestFailed` if it returns an error.
 
     Args:
-        bootstrap_servers: comma-separated host:port.
-        timeout_s: how long calls retry, and waiting waits, unless told otherwise.
-        security: what it takes to get in, by the names that Java's clients have for it (`security.protocol`, …).
+        bootstrap_servers: A comma-separated list of `host:port` addresses.
+        timeout_s: The default time for retries and waits, in seconds or as a timedelta.
+        security: TLS and SASL settings as Java client properties, such as `security.protocol`.
     """
 
     def __init__(
@@ -91,7 +94,7 @@ class Kafka:
         self._thread.start()
 
     def close(self) -> None:
-        """Close the connections and end the thread."""
+        """Close the connections and stop the client's thread."""
         if self._loop.is_closed() or self._process != os.getpid():
             return
         self._run(self._cluster.close())
@@ -100,27 +103,38 @@ class Kafka:
         self._loop.close()
 
     def another(self, *, timeout_s: Seconds) -> Kafka:
-        """One for the same cluster, with other patience."""
+        """Create a second client for the same cluster with a different timeout.
+
+        Args:
+            timeout_s: The new client's time for retries and waits.
+
+        Returns:
+            The new client, which the caller must close.
+        """
         return Kafka(self.bootstrap_servers, timeout_s=timeout_s, security=self._security)
 
     @property
     def cluster(self) -> Cluster:
-        """Its brokers, to kill, cut off, and the like. Raises RuntimeError where nobody here has started them."""
+        """The `Cluster` that this client belongs to, for killing brokers and injecting faults.
+
+        Raises:
+            RuntimeError: If the client is connected to an external cluster.
+        """
         if self._controlled is None:
             raise RuntimeError(f"the brokers at {self.bootstrap_servers} were not started here: a Cluster has its own")
         return self._controlled
 
     @property
     def aio(self) -> Aio:
-        """The same calls for coroutines, under asyncio or trio: `await kafka.aio.wait_until_consumed(group, topic)`."""
+        """Awaitable versions of these methods for asyncio and trio: `await kafka.aio.consume(topic)`."""
         from blumfeld.testing.aio import Aio
 
         return Aio(self)
 
-    if not TYPE_CHECKING:  # it knows what is here
+    if not TYPE_CHECKING:  # so that type checkers still report unknown attributes
 
         def __getattr__(self, name: str) -> Any:
-            """Say where that is which brokers have: `fault`, `clock`."""
+            """Raise AttributeError, pointing to `kafka.cluster` for `Cluster` attributes like `fault` and `clock`."""
             cluster = vars(self).get("_controlled")
             is_theirs = not name.startswith("_") and hasattr(type(cluster), name)
             where = f": its brokers have it, kafka.cluster.{name}" if is_theirs else ""
@@ -132,7 +146,7 @@ class Kafka:
     def __exit__(self, *exc: object) -> None:
         self.close()
 
-    # --- topics ------------------------------------------------------------------------------------------------
+    # --- Topics ---
 
     def topic(
         self,
@@ -142,7 +156,20 @@ class Kafka:
         replication_factor: int = -1,
         config: Configs | None = None,
     ) -> str:
-        """Create a topic (a unique name where none is given) and return its name once its leaders serve."""
+        """Create a topic and wait until all of its partitions have a leader.
+
+        Args:
+            name: The topic's name. The default is a unique name.
+            partitions: The number of partitions.
+            replication_factor: The number of replicas per partition, or -1 for the cluster's default.
+            config: Topic configs such as `{"retention.ms": 60000}`.
+
+        Returns:
+            The topic's name.
+
+        Raises:
+            RequestFailed: If the topic already exists or an argument is invalid for the cluster.
+        """
         name = arguments.text("topic", name or unique_name("topic"))
         count = arguments.number("partitions", partitions)
         replicas = arguments.number("replication_factor", replication_factor)
@@ -151,7 +178,17 @@ class Kafka:
         return name
 
     def seed(self, given: Given | Seed) -> list[str]:
-        """Make those topics of a seed, a file or a mapping, that are not there yet, with their records; which ones."""
+        """Create a seed's topics with their records, skipping the topics that already exist.
+
+        Args:
+            given: The path of a seed file, or a mapping with the same structure.
+
+        Returns:
+            The names of the created topics.
+
+        Raises:
+            ValueError: If the seed is invalid, or contains users or ACLs, which only `Cluster(seed=...)` accepts.
+        """
         from blumfeld.launch.seed.seed_file import Seed, plant, read_seed
 
         seed = given if isinstance(given, Seed) else read_seed(given)
@@ -162,53 +199,77 @@ class Kafka:
         return made
 
     def delete_topic(self, name: str) -> None:
-        """Delete a topic."""
+        """Delete a topic.
+
+        Raises:
+            RequestFailed: If the topic does not exist.
+        """
         self._run(self._on(name, self._cluster.delete_topic(name)))
         self._made.discard(name)
         self._produced_to.discard(name)
 
     def topics(self) -> list[str]:
-        """Names of all topics, internal ones left out."""
+        """Return the sorted names of all topics except internal ones."""
         found = self._run(self._cluster.metadata())
         return sorted(t.name for t in found.topics if not t.is_internal and t.name is not None)
 
     def made_topics(self) -> list[str]:
-        """Names of the topics that exist because `topic` or `produce` of this object made them."""
+        """Return the names of the existing topics that this client created, explicitly or by producing to them."""
         return [name for name in self.topics() if name in self._made]
 
     def leaders(self, topic: str) -> dict[int, int]:
-        """Leader's node id of each partition, −1 where there is none."""
+        """Return the leader's node ID for each partition of a topic, with -1 for a partition without a leader."""
         found = self._run(self._on(topic, self._cluster.topic(topic, leading=())))
         return {p.partition_index: p.leader_id for p in found.partitions}
 
     def isr(self, topic: str, partition: int = 0) -> list[int]:
-        """Node ids of a partition's in-sync replicas."""
+        """Return the sorted node IDs of a partition's in-sync replicas."""
         found = self._run(self._on(topic, self._cluster.topic(topic, leading=())))
         return sorted(next(p.isr_nodes for p in found.partitions if p.partition_index == partition))
 
     def replicas(self, topic: str, partition: int = 0) -> list[int]:
-        """Node ids of a partition's replicas; the first is preferred as leader."""
+        """Return the node IDs of a partition's replicas. The first one is the preferred leader."""
         from blumfeld.client.admin.leaders import Leaders
 
         return list(self._run(self._on(topic, Leaders(self._cluster).of(topic, partition))).replica_nodes)
 
     def move_leader(self, topic: str, partition: int = 0, *, to: int) -> None:
-        """Have another replica lead, one that is in sync; returns when all know it that are asked."""
+        """Move a partition's leadership to another in-sync replica, and wait until the metadata shows the change.
+
+        Args:
+            topic: The topic's name.
+            partition: The partition's index.
+            to: The node ID of the new leader.
+
+        Raises:
+            ClientError: If the topic does not exist or the election fails.
+            TimeoutError: If the metadata does not show the new leader in time.
+        """
         from blumfeld.client.admin.leaders import Leaders
 
         self._run(self._on(topic, Leaders(self._cluster).move(topic, partition, to)))
         self._wait(lambda: self.leaders(topic)[partition] == to, f"{to} leads {topic}-{partition}", None, lambda: "")
 
     def elect_unclean(self, topic: str, partition: int = 0) -> int:
-        """Have a replica lead that was out of sync, where no other is left. Returns the offset where its log ends: what
-        was there from this one on is lost, although its producers were told that it was safe."""
+        """Elect an out-of-sync replica as the leader of a partition that has no in-sync replica left.
+
+        Args:
+            topic: The topic's name.
+            partition: The partition's index.
+
+        Returns:
+            The new leader's log end offset. Records from this offset on are lost, even if they were acknowledged.
+
+        Raises:
+            RequestFailed: If the topic does not exist or the election fails.
+        """
         from blumfeld.client.admin.leaders import UNCLEAN, Leaders
 
         leaders = Leaders(self._cluster)
         self._run(self._on(topic, leaders.elect(topic, partition, UNCLEAN)))
         return self._run(leaders.began(topic, partition))
 
-    # --- records -----------------------------------------------------------------------------------------------
+    # --- Records ---
 
     def produce(
         self,
@@ -220,7 +281,24 @@ class Kafka:
         timestamp: Timestamp | None = None,
         acks: int | str = -1,
     ) -> list[tuple[int, int]]:
-        """Produce values, all with the same key and headers; returns (partition, offset) of each."""
+        """Produce one record for each value, all with the same key and headers.
+
+        Args:
+            topic: The topic's name.
+            *values: The record values as bytes or text, or None for a tombstone.
+            key: The key as bytes or text.
+            headers: A mapping or a sequence of (name, value) pairs.
+            partition: The partition. By default it is chosen from the key, as the Java producer does.
+            timestamp: Unix milliseconds or a datetime. The default is the current time.
+            acks: `"all"` or -1 to wait for all in-sync replicas, 1 for the leader, or 0 not to wait.
+
+        Returns:
+            The (partition, offset) of each record.
+
+        Raises:
+            TypeError: If a key, value or header is not bytes, text or None.
+            RequestFailed: If the broker rejects the records.
+        """
         pairs = arguments.headers(headers)
         messages = [Message(value, key, pairs, timestamp, partition) for value in values]
         return self.produce_messages(topic, messages, acks=acks)
@@ -228,7 +306,20 @@ class Kafka:
     def produce_messages(
         self, topic: str, messages: Sequence[Message | WireMessage], *, acks: int | str = -1
     ) -> list[tuple[int, int]]:
-        """Produce messages; returns (partition, offset) of each."""
+        """Produce records that each have their own key, headers, timestamp and partition.
+
+        Args:
+            topic: The topic's name.
+            messages: The `Message` objects to produce.
+            acks: `"all"` or -1 to wait for all in-sync replicas, 1 for the leader, or 0 not to wait.
+
+        Returns:
+            The (partition, offset) of each record.
+
+        Raises:
+            TypeError: If a key, value or header is not bytes, text or None.
+            RequestFailed: If the broker rejects the records.
+        """
         topic = arguments.text("topic", topic)
         wire = [arguments.on_the_wire(message) for message in messages]
         return self._run(self._produce(topic, wire, arguments.acks(acks)))
@@ -238,18 +329,21 @@ class Kafka:
         return await self._producer.send(topic, messages, now_ms=self._env.clock.time_ms(), acks=acks)
 
     async def _note(self, topic: str) -> None:
-        """Remember a topic that producing to it makes."""
+        """Record a topic as created by this client if it does not exist before the first produce request."""
         if topic not in self._produced_to:
             if await self._is_unknown(topic):
                 self._made.add(topic)
             self._produced_to.add(topic)
 
     def transaction(self, transactional_id: str | None = None, *, timeout: Seconds = 60) -> OpenTransaction:
-        """A transaction to produce in: `with kafka.transaction() as transaction: …`.
+        """Create a transaction to produce in, for use as `with kafka.transaction() as transaction:`.
 
         Args:
-            transactional_id: producers that had it before are fenced; a unique one if none is given.
-            timeout: when the cluster aborts the transaction by itself.
+            transactional_id: The transactional ID, unique by default. Earlier producers with this ID are fenced.
+            timeout: The time after which the cluster aborts the transaction, in seconds or as a timedelta.
+
+        Returns:
+            A context manager that commits at the end of the block, or aborts if the block raises an exception.
         """
         from blumfeld.client.admin.transactions import Transactions
         from blumfeld.client.producer.transactional import TransactionalProducer
@@ -261,7 +355,7 @@ class Kafka:
         return OpenTransaction(producer, self._env.clock, self._run, self._note, Transactions(self._cluster).ended)
 
     def transactions(self) -> list[Transaction]:
-        """What each transactional id has done last, or has open."""
+        """Return the current or most recent transaction of every transactional ID."""
         from blumfeld.client.admin.transactions import Transactions
 
         return self._run(Transactions(self._cluster).listed())
@@ -274,7 +368,20 @@ class Kafka:
         offset: int | None = None,
         read_committed: bool = False,
     ) -> list[Consumed]:
-        """All records there are now, from the start (or `offset`) to the end, ordered within each partition."""
+        """Read a topic up to its current end without joining a group.
+
+        Args:
+            topic: The topic's name.
+            partition: The partition to read. The default is all partitions.
+            offset: The offset to start from in each partition. The default is the earliest offset.
+            read_committed: Whether to omit the records of open and aborted transactions.
+
+        Returns:
+            The records, in offset order within each partition.
+
+        Raises:
+            RequestFailed: If the topic does not exist.
+        """
         partition = None if partition is None else arguments.number("partition", partition)
         offset = None if offset is None else arguments.number("offset", offset)
         return self._run(self._on(topic, self._consume(topic, partition, offset, read_committed)))
@@ -291,7 +398,18 @@ class Kafka:
         return [record async for record in consumer.records(topic, positions, stop_at=ends)]
 
     def offsets(self, topic: str, timestamp: Timestamp = LATEST) -> dict[int, int]:
-        """Each partition's end, or the offset of its first record at or after `timestamp`, -1 where there is none."""
+        """Return the end offset of each partition, or the offsets for a timestamp.
+
+        Args:
+            topic: The topic's name.
+            timestamp: If given, find the first record at or after this time, in Unix milliseconds or as a datetime.
+
+        Returns:
+            The offset for each partition, or -1 if the partition has no record at or after `timestamp`.
+
+        Raises:
+            RequestFailed: If the topic does not exist.
+        """
         at = arguments.timestamp(timestamp)
         return self._run(self._on(topic, Consumer(self._cluster).offsets(topic, None, at)))
 
@@ -305,17 +423,22 @@ class Kafka:
         read_committed: bool = False,
         timeout: Seconds = 5,
     ) -> list[Consumed]:
-        """A topic has records with that value and key, `times` of them if that is given; returns them.
-
-        What is missing may come within `timeout`. AssertionError says what is there instead.
+        """Assert that a topic contains records with the given value and key, waiting for them if necessary.
 
         Args:
-            topic: whose records.
-            value: bytes or text, None for a tombstone, or a function that is given it and says whether it is right.
-            key: the same.
-            times: how many there are to be; one at least if it is not given.
-            read_committed: leave out what is open or aborted.
-            timeout: how long to wait for what is missing.
+            topic: The topic's name.
+            value: The expected bytes or text, None for a tombstone, or a predicate on the bytes. By default any value
+                matches.
+            key: The expected key, in the same forms as `value`.
+            times: The exact number of matching records. The default is at least one.
+            read_committed: Whether to ignore the records of open and aborted transactions.
+            timeout: How long to wait for missing records, in seconds or as a timedelta.
+
+        Returns:
+            The matching records.
+
+        Raises:
+            AssertionError: If too few or too many records match. The message shows the topic's last records.
         """
         __tracebackhide__ = True
         from blumfeld.testing.asserting import produced
@@ -323,14 +446,25 @@ class Kafka:
         patience_s = arguments.seconds("timeout", timeout)
         return produced(self, topic, value, key, times, patience_s, read_committed=read_committed)
 
-    # --- groups ------------------------------------------------------------------------------------------------
+    # --- Groups ---
 
     def assert_committed(
         self, group: str, topic: str, offset: int | None = None, *, partition: int = 0, timeout: Seconds = 5
     ) -> int:
-        """A group has committed that offset of a partition (its end if none is given), or does within `timeout`.
+        """Assert that a group has committed an offset for a partition, waiting for the commit if necessary.
 
-        AssertionError says what it has committed instead.
+        Args:
+            group: The group ID.
+            topic: The topic's name.
+            offset: The expected committed offset. The default is the partition's current end offset.
+            partition: The partition's index.
+            timeout: How long to wait for the commit, in seconds or as a timedelta.
+
+        Returns:
+            The committed offset.
+
+        Raises:
+            AssertionError: If the committed offset differs. The message lists the group's committed offsets.
         """
         __tracebackhide__ = True
         from blumfeld.testing.asserting import committed
@@ -338,15 +472,15 @@ class Kafka:
         return committed(self, group, topic, offset, partition, arguments.seconds("timeout", timeout))
 
     def groups(self) -> list[Summary]:
-        """All groups, each with `group_id`, `state`, `members` and `lag`: records that it has yet to read."""
+        """Return a summary of every group, with the attributes `group_id`, `state`, `members` and `lag`."""
         return self._run(Groups(self._cluster).summaries())
 
     def committed(self, group: str) -> dict[tuple[str, int], int]:
-        """Offsets that a group has committed."""
+        """Return a group's committed offsets by (topic, partition)."""
         return self._run(Groups(self._cluster).committed(group))
 
     def members(self, group: str) -> list[str]:
-        """Member ids of a group."""
+        """Return the member IDs of a group, or an empty list if the group does not exist."""
         try:
             return list(self._run(Groups(self._cluster).members(group)).assigned)
         except RequestFailed as error:
@@ -355,13 +489,31 @@ class Kafka:
             raise
 
     def wait_for_assignment(self, group: str, *, members: int = 1, timeout: Seconds | None = None) -> None:
-        """Return once the group is stable with at least so many members that have assignments."""
+        """Wait until a group is stable and enough members have partitions assigned.
+
+        Args:
+            group: The group ID.
+            members: The minimum number of members with an assignment.
+            timeout: How long to wait, in seconds or as a timedelta. The default is the client's `timeout_s`.
+
+        Raises:
+            TimeoutError: If that does not happen in time. The message describes the group's state.
+        """
         __tracebackhide__ = True
         what = f"group {group} has {members} assigned member(s)"
         self._wait_to_see(lambda: waiting.assigned(self._cluster, group, members), what, timeout)
 
     def wait_until_consumed(self, group: str, topic: str, *, timeout: Seconds | None = None) -> None:
-        """Return once the group has committed up to the ends that the topic has now."""
+        """Wait until a group has committed the end offsets that a topic has at the time of the call.
+
+        Args:
+            group: The group ID.
+            topic: The topic's name.
+            timeout: How long to wait, in seconds or as a timedelta. The default is the client's `timeout_s`.
+
+        Raises:
+            TimeoutError: If that does not happen in time. The message shows the group's progress.
+        """
         __tracebackhide__ = True
         ends = self.offsets(topic)
         what = f"group {group} has committed {topic} up to {ends}"
@@ -370,7 +522,17 @@ class Kafka:
     def wait_until(
         self, condition: Callable[[], object], what: str = "the condition holds", timeout: Seconds | None = None
     ) -> None:
-        """Poll `condition` until it holds. Raises TimeoutError that says `what` did not become true."""
+        """Poll a condition until it returns a true value.
+
+        Args:
+            condition: A regular function without arguments.
+            what: A clause for the timeout message, such as "the order is stored".
+            timeout: How long to wait, in seconds or as a timedelta. The default is the client's `timeout_s`.
+
+        Raises:
+            TimeoutError: If the condition is still false after the timeout.
+            TypeError: If `condition` is a coroutine function.
+        """
         __tracebackhide__ = True
         self._wait(condition, what, timeout, lambda: "")
 
@@ -402,10 +564,12 @@ class Kafka:
             found.close()
             raise TypeError(f"wait_until: a plain function is allowed, not a coroutine function ({condition!r})")
 
-    # --- all calls ---------------------------------------------------------------------------------------------
+    # --- Shared helpers ---
 
     async def _on(self, topic: str, request: Coroutine[Any, Any, T]) -> T:
-        """Answer a request about a topic that should be there; refuse with names like it where it is not."""
+        """Await a request once its topic exists. Raises `RequestFailed` with similar names if the topic does not
+        appear.
+        """
         deadline = self._env.clock.monotonic() + UNKNOWN_TOPIC_S
         try:
             while await self._is_unknown(arguments.text("topic", topic)):
@@ -431,8 +595,8 @@ class Kafka:
         return f"no such topic; there are {', '.join(sorted(names)[:10])}" if names else "no such topic; there are none"
 
     def _run(self, coroutine: Coroutine[Any, Any, T]) -> T:
-        """The result of a coroutine on the thread that this process has for it."""
-        if self._process != os.getpid():  # a fork has the object, but not its thread
+        """Run a coroutine on the client's thread and return its result."""
+        if self._process != os.getpid():  # a forked child inherits the object but not its thread
             coroutine.close()
             raise RuntimeError(
                 "this object belongs to the process that made it: make one here, Kafka(bootstrap_servers)"
@@ -454,7 +618,7 @@ class Kafka:
 
 
 def _standing_loop() -> str:
-    """What to say to who waits in a coroutine for something that its own event loop would have to do."""
+    """Return a hint if the caller is a coroutine whose event loop was blocked by the wait, or an empty string."""
     try:
         asyncio.get_running_loop()
     except RuntimeError:

@@ -1,7 +1,7 @@
-"""The fixtures by their short names, `kafka` and `kafka_…`, where no other pytest plugin has these.
+"""Register the fixtures under their short names, `kafka` and `kafka_*`, unless another plugin uses those names.
 
-`blumfeld` and `blumfeld_…` are always ours. Whoever overrides a short name in a conftest changes what stands on it, by
-whichever name that is asked for.
+The `blumfeld` and `blumfeld_*` names are always available. Overriding a short name in a conftest also affects the
+fixtures that depend on it, under either name.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ PLUGIN: Final = "blumfeld-kafka-names"
 
 
 def register(config: pytest.Config, ours: ModuleType) -> None:
-    """Give each fixture of ours its short name, too, unless another plugin has a fixture that is called so."""
+    """Add a short alias for each of the plugin's fixtures, unless another plugin has a fixture with that name."""
     others = (plugin for plugin in config.pluginmanager.get_plugins() if plugin is not ours)
     taken = {name for plugin in others for name, _, _ in _fixtures(plugin)}
     names = ModuleType(PLUGIN)
@@ -32,12 +32,12 @@ def register(config: pytest.Config, ours: ModuleType) -> None:
 
 
 def is_ours(name: str) -> bool:
-    """Whether a fixture that is called so is likely to be ours."""
+    """Return whether a fixture name looks like one of this plugin's."""
     return name.startswith((LONG, SHORT))
 
 
 def value(request: pytest.FixtureRequest, long: str) -> Any:
-    """What a fixture of ours gives, by its short name if that is ours: somebody may have overridden it."""
+    """Return a fixture's value through its short alias if that is registered, so that conftest overrides apply."""
     short = long.replace(LONG, SHORT, 1)
     is_ours = hasattr(request.config.pluginmanager.get_plugin(PLUGIN), short)
     return request.getfixturevalue(short if is_ours else long)
@@ -52,11 +52,11 @@ def _alias(long: str, short: str, scope: Any, text: str | None) -> object:
 
 
 def _fixtures(plugin: object) -> Iterator[tuple[str, Any, str | None]]:
-    """Name, scope and text of each fixture that a plugin has for all tests. Those of a conftest override them."""
+    """Yield the name, scope and docstring of each fixture of a plugin module. Conftest modules are skipped."""
     if not isinstance(plugin, ModuleType) or str(getattr(plugin, "__file__", "")).endswith("conftest.py"):
         return
     for name, found in vars(plugin).items():
-        for mark in ("_fixture_function_marker", "_pytestfixturefunction"):  # pytest ≥ 8.4, and before
+        for mark in ("_fixture_function_marker", "_pytestfixturefunction"):  # pytest 8.4 and later, then older versions
             marker = getattr(found, mark, None) if callable(found) else None
             if marker is not None:
                 yield marker.name or name, marker.scope, found.__doc__

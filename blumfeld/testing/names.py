@@ -1,4 +1,4 @@
-"""Names that nobody else has: no other test, process, container or machine that uses the same cluster."""
+"""Generate names that are unique across all tests, processes and machines that share a cluster."""
 
 from __future__ import annotations
 
@@ -6,5 +6,12 @@ import secrets
 
 
 def unique_name(prefix: str = "t") -> str:
-    """`prefix` and 48 bits of chance."""
+    """Return a unique name for a topic, group or transactional ID.
+
+    Args:
+        prefix: The start of the name.
+
+    Returns:
+        The prefix, a hyphen and 12 random hexadecimal digits.
+    """
     return f"{prefix}-{secrets.token_hex(6)}"

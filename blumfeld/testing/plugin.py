@@ -1,6 +1,7 @@
-"""The pytest plugin: real brokers as fixtures. Found by itself (entry point `pytest11`); nothing goes in conftest.
+"""The pytest plugin, which provides real brokers as fixtures.
 
-Imports nothing heavy until a fixture is asked for.
+Pytest loads it through the `pytest11` entry point, so no conftest is needed. Slow imports are deferred until a fixture
+is used.
 """
 
 from __future__ import annotations
@@ -34,23 +35,23 @@ OPTIONS: dict[str, dict[str, Any]] = {
         "help": "stop where a test fails, so that one can look at its cluster; Ctrl-C goes on",
     },
 }
-"""By what follows --kafka and --blumfeld."""
+"""The command-line options, by the suffix that follows `--kafka` or `--blumfeld`."""
 MARKS = ("kafka", "blumfeld")
 OUR_WAY = frozenset({"blumfeld", "asyncio", "concurrent"})
-"""Packages that a call of ours goes through."""
+"""The packages whose frames are trimmed from the traceback of a test kit error."""
 
 
 USED = pytest.StashKey[tuple["Kafka", "Cluster | None"]]()
-"""What the test that runs has of a cluster."""
+"""The stash key for the client and the cluster that the current test uses."""
 SHARED = pytest.StashKey[list["Cluster"]]()
-"""Those that tests have in common."""
+"""The stash key for the clusters that are shared between tests."""
 
 
 def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
     _import_as_compiled(pluginmanager)
     _add_options(parser, kafka_names.LONG)
     if any(str(name).endswith("conftest.py") for name, _ in pluginmanager.list_name_plugin()):
-        _add_options(parser, kafka_names.SHORT)  # a conftest names this plugin: the hook below is not called then
+        _add_options(parser, kafka_names.SHORT)  # the hook below does not run if a conftest loads this plugin
     parser.getgroup("blumfeld").addoption(
         "--seeds",
         metavar="7|0-99",
@@ -60,10 +61,10 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
 
 
 def _import_as_compiled(pluginmanager: pytest.PytestPluginManager) -> None:
-    """Have this package's modules imported as they were compiled when it was installed.
+    """Exempt this package from pytest's assertion rewriting, so that its precompiled modules are used.
 
-    pytest would read and rewrite them all, for the sake of `assert`s in plugins: we have none for tests, and in a new
-    project, or where nothing can be written, the first test would wait for that.
+    The package has no assertions meant for tests. Rewriting it would delay the first test in a new project or on a
+    read-only file system.
     """
     marked = getattr(pluginmanager.rewrite_hook, "_must_rewrite", None)
     if marked is not None:
@@ -71,7 +72,7 @@ def _import_as_compiled(pluginmanager: pytest.PytestPluginManager) -> None:
 
 
 def _add_options(parser: pytest.Parser, prefix: str) -> None:
-    """Ours by names that begin so, unless another plugin has an option that is called so. They mean the same."""
+    """Add the plugin's options under a prefix, skipping any name that another plugin has taken."""
     groups = [*parser._groups, parser._anonymous]
     taken = {name for group in groups for option in group.options for name in option.names()}
     for suffix, attributes in OPTIONS.items():
@@ -97,7 +98,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def _seeds(text: str) -> list[int]:
-    """`3,7` or `0-99`."""
+    """Parse a list of seeds and seed ranges, such as `3,7` or `0-99`."""
     ranges = [part.partition("-") for part in text.split(",")]
     return [seed for first, _, last in ranges for seed in range(int(first), int(last or first) + 1)]
 
@@ -106,32 +107,32 @@ def _seeds(text: str) -> list[int]:
 def pytest_load_initial_conftests(
     early_config: pytest.Config, parser: pytest.Parser, args: list[str]
 ) -> Iterator[None]:
-    """Now that all plugins have their options, take `--kafka` if it is free.
+    """Add the `--kafka` options now that all other plugins have added theirs.
 
-    And begin anew with hashes that the next process has, too, before anything has begun: a seed decides everything but
-    the order of sets of texts.
+    With `--seeds`, also restart pytest with a fixed PYTHONHASHSEED, because the iteration order of string sets is the
+    only thing that a simulation seed does not determine.
     """
     _add_options(parser, kafka_names.SHORT)
-    if "--kafka" in args:  # what follows it is no file
+    if "--kafka" in args:  # parse again, so its value is not taken for a test path
         early_config.known_args_namespace = parser.parse_known_args(args, copy(early_config.option))
     is_asked_for = early_config.known_args_namespace.seeds and os.environ.get("PYTHONHASHSEED", "random") == "random"
     is_whole_command = os.name == "posix" and list(early_config.invocation_params.args) == sys.argv[1:]
     if is_asked_for and is_whole_command:
         os.environ["PYTHONHASHSEED"] = "0"
         sys.stdout.flush()
-        os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])  # noqa: S606 - the same command
+        os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])  # noqa: S606  re-executes the same command
     yield
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
-    """A test for each seed."""
+    """Parametrize each `@simulated` test with its seeds."""
     seeds = getattr(metafunc.function, "simulated_seeds", None)
     if seeds is not None:
         metafunc.parametrize("seed", metafunc.config.getoption("--seeds") or seeds)
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    """With the first test that wants a broker, begin to import what one needs: collection goes on meanwhile."""
+    """Start preloading the broker's modules in the background once a collected test needs a broker."""
     option = item.config.option
     names = getattr(item, "fixturenames", ())
     if option.blumfeld == BUILTIN and not option.collectonly and any(map(kafka_names.is_ours, names)):
@@ -142,7 +143,7 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) -> Generator[None, Any, None]:
-    """Where a test failed, say what its cluster had."""
+    """Add the cluster's state to the report of a failed test."""
     if call.excinfo is not None and call.when == "call" and not item.config.option.fulltrace:
         _end_at_the_test(call.excinfo.value)
     outcome = yield
@@ -157,7 +158,7 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
 
 
 def _end_at_the_test(error: BaseException) -> None:
-    """Who was refused something reads why, at the line that asked: our way there says nothing more."""
+    """Trim the traceback of a test kit error, so that it ends at the line of the test that made the call."""
     if type(error).__module__.partition(".")[0] != "blumfeld":
         return
     entry, asked = error.__traceback__, None
@@ -171,21 +172,21 @@ def _end_at_the_test(error: BaseException) -> None:
 
 
 def pytest_exception_interact(node: pytest.Item | pytest.Collector) -> None:
-    """With `--kafka-keep`, wait beside the cluster of a test that failed."""
+    """With `--kafka-keep`, keep a failed test's cluster running until the user presses Ctrl-C."""
     used = node.stash.get(USED, None)
     if used is None or not node.config.option.blumfeld_keep:
         return
     capturing = node.config.pluginmanager.get_plugin("capturemanager")
     with capturing.global_and_fixture_disabled() if capturing else contextlib.nullcontext():
         servers = used[0].bootstrap_servers
-        with contextlib.suppress(KeyboardInterrupt):  # which may come as soon as it is said
+        with contextlib.suppress(KeyboardInterrupt):  # Ctrl-C can arrive as soon as the message is printed
             print(f"\n{node.nodeid} failed; its cluster is at {servers}. Ctrl-C goes on.", flush=True)  # noqa: T201
             threading.Event().wait()
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_teardown(item: pytest.Item) -> None:
-    """What a test did to brokers ends with it, before its fixtures do, and what it asked them is forgotten."""
+    """Remove the test's faults before its fixtures are torn down, and clear the shared clusters' request logs."""
     undoing = sys.modules.get("blumfeld.testing.undoing")
     if undoing is not None:
         undoing.undo_all()
@@ -196,7 +197,7 @@ def pytest_runtest_teardown(item: pytest.Item) -> None:
 
 @pytest.fixture(scope="session")
 def blumfeld_broker(request: pytest.FixtureRequest) -> Iterator[Cluster]:
-    """One broker process for the session (for each worker under xdist)."""
+    """A single-broker `Cluster` shared by the whole session, or by each worker under pytest-xdist."""
     from blumfeld.testing.cluster import Cluster
 
     if request.config.option.blumfeld != BUILTIN:
@@ -208,7 +209,7 @@ def blumfeld_broker(request: pytest.FixtureRequest) -> Iterator[Cluster]:
 
 @pytest.fixture(scope="session")
 def blumfeld_bootstrap_servers(request: pytest.FixtureRequest) -> str:
-    """host:port of the session's broker, as a plain string."""
+    """The bootstrap servers of the session's broker or of the `--kafka` cluster, as a `host:port` string."""
     given = str(request.config.option.blumfeld)
     if given != BUILTIN:
         return given
@@ -217,7 +218,7 @@ def blumfeld_bootstrap_servers(request: pytest.FixtureRequest) -> str:
 
 @pytest.fixture(scope="session")
 def _kafka_made_so(request: pytest.FixtureRequest) -> Iterator[Callable[[pytest.Mark], Cluster]]:
-    """Gives the cluster that a mark describes, started with the first test that has it."""
+    """Yield a function that returns the cluster for a mark, starting it for the first test that has the mark."""
     made: dict[str, Cluster] = {}
 
     def cluster(mark: pytest.Mark) -> Cluster:
@@ -240,7 +241,7 @@ def _kafka_made_so(request: pytest.FixtureRequest) -> Iterator[Callable[[pytest.
 
 @pytest.fixture
 def _kafka_of_mark(request: pytest.FixtureRequest) -> Cluster | None:
-    """The cluster that the test's mark describes; None where it has none, or one that says nothing: a label."""
+    """Return the cluster that the test's mark configures, or None if there is no mark with arguments."""
     marks = (mark for name in MARKS for mark in request.node.iter_markers(name) if mark.args or mark.kwargs)
     mark = next(marks, None)
     return None if mark is None else request.getfixturevalue("_kafka_made_so")(mark)
@@ -248,7 +249,7 @@ def _kafka_of_mark(request: pytest.FixtureRequest) -> Cluster | None:
 
 @pytest.fixture
 def blumfeld_clients(request: pytest.FixtureRequest, _kafka_of_mark: Cluster | None) -> Clients:
-    """Settings for clients of the cluster that `kafka` is of, for every library."""
+    """The connection settings for each client library, for the cluster that the `kafka` fixture uses."""
     from blumfeld.testing.clients import Clients
 
     if _kafka_of_mark is not None:
@@ -272,10 +273,10 @@ def _kafka_session(request: pytest.FixtureRequest) -> Iterator[Kafka]:
 
 @pytest.fixture
 def blumfeld(request: pytest.FixtureRequest, _kafka_of_mark: Cluster | None) -> Iterator[Kafka]:
-    """The session's broker with helpers. Topics that are new when the test ends are deleted.
+    """A `Kafka` client for the session's broker. Topics created during the test are deleted afterwards.
 
-    On a cluster that `--kafka` names, only those that were made through this fixture are: others use it too. A broker
-    that a test killed, stopped or paused serves again before the next one.
+    On an external cluster given by `--kafka`, only the topics created through this fixture are deleted. A broker that
+    the test killed, stopped or paused is running again before the next test.
     """
     from blumfeld.client.errors import RequestFailed
 
@@ -299,7 +300,7 @@ def blumfeld(request: pytest.FixtureRequest, _kafka_of_mark: Cluster | None) -> 
 
 @pytest.fixture
 def blumfeld_cluster(request: pytest.FixtureRequest) -> Iterator[Callable[..., Cluster]]:
-    """Starts clusters for this test alone: `kafka_cluster(brokers=3, config={…})`, with the arguments of `Cluster`."""
+    """A factory for clusters that belong to this test: `kafka_cluster(brokers=3)`. It takes `Cluster`'s arguments."""
     from blumfeld.testing.cluster import Cluster
 
     if request.config.option.blumfeld != BUILTIN:
@@ -316,13 +317,13 @@ def blumfeld_cluster(request: pytest.FixtureRequest) -> Iterator[Callable[..., C
 
 @pytest.fixture
 def blumfeld_topic(request: pytest.FixtureRequest) -> str:
-    """A new topic with one partition and a unique name, deleted at the end."""
+    """The name of a new single-partition topic, which is deleted after the test."""
     return str(kafka_names.value(request, "blumfeld").topic())
 
 
 @pytest.fixture
 def blumfeld_group() -> str:
-    """A group name that no other test has."""
+    """A unique consumer group ID."""
     from blumfeld.testing.names import unique_name
 
     return unique_name("group")

@@ -1,4 +1,4 @@
-"""What a cluster had when a test failed, in words: the last records, its groups, the requests of clients."""
+"""Describe a cluster's recent records, groups and client requests for the report of a failed test."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from blumfeld.testing.kafka import Kafka
 
 PATIENCE_S: Final = 3.0
-"""After which nothing more is asked: the cluster may be what failed."""
+"""The time limit for collecting the report, because the cluster itself may be the cause of the failure."""
 TOPICS: Final = 10
 RECORDS: Final = 5
 GROUPS: Final = 10
@@ -24,7 +24,7 @@ REQUESTS: Final = 20
 
 
 def describe(kafka: Kafka, cluster: Cluster | None) -> str:
-    """All that can be said within a few seconds. `cluster`: None where it is not under the test's control."""
+    """Describe the cluster's state within a few seconds. `cluster` is None for an external cluster."""
     lines = [kafka.bootstrap_servers]
     for broker in cluster.brokers.values() if cluster else ():
         if not broker.is_running:
@@ -33,7 +33,7 @@ def describe(kafka: Kafka, cluster: Cluster | None) -> str:
     with kafka.another(timeout_s=PATIENCE_S / 4) as asking:
         try:
             names = asking.topics()
-            ours = names if cluster else kafka.made_topics()  # others may use it
+            ours = names if cluster else kafka.made_topics()  # an external cluster may have unrelated topics
             for part in (_records(asking, ours), _groups(asking)):
                 for line in part:
                     lines.append(line)

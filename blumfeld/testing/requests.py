@@ -1,4 +1,4 @@
-"""What brokers saw of clients: `cluster.requests(client_id="kitchen", api="fetch")`."""
+"""Read the brokers' request logs, as in `cluster.requests(client_id="kitchen", api="fetch")`."""
 
 from __future__ import annotations
 
@@ -15,31 +15,39 @@ if TYPE_CHECKING:
 
 
 class Request(NamedTuple):
-    """One request of a client, and how it was answered."""
+    """One client request and its outcome, as returned by `Cluster.requests`.
+
+    Attributes:
+        api: The API's name, such as `PRODUCE`.
+        version: The API version of the request.
+        client_id: The client ID in the request header.
+        broker: The node ID of the broker that received the request.
+        topics: The partition indexes that the request named, by topic.
+        errors: The names of the error codes in the response.
+        at: The time at which the request arrived.
+        took_ms: The time taken to respond, or None if the response is still pending.
+    """
 
     api: str
     version: int
     client_id: str
     broker: int
     topics: dict[str, list[int]]
-    """With the partitions of each that it named."""
     errors: list[str]
-    """All that its answer had, by Kafka's names."""
     at: datetime
     took_ms: float | None
-    """None: not answered so far."""
 
 
 def forget(cluster: Cluster) -> None:
-    """Have brokers note requests from now on."""
+    """Clear the request log of every running broker, and start logging if necessary."""
     for each in cluster.brokers.values():
         if each.is_running:
-            with suppress(ControlRefused):  # it has no control port, or ends
+            with suppress(ControlRefused):  # the broker has no control port or is stopping
                 each.control.tell("requests/forget")
 
 
 def listed(cluster: Cluster, *, client_id: str | None, api: str | Sequence[str], topic: str | None) -> list[Request]:
-    """The requests that fit, of all brokers that run, in the order in which they came."""
+    """Return the matching requests of all running brokers, oldest first."""
     found = [
         (line["at_ms"], each.id, line)
         for each in running(cluster)

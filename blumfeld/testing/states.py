@@ -1,6 +1,6 @@
-"""What a cluster has, emptied, saved and there again: `cluster.reset()` and `blumfeld snapshot` come here.
+"""Reset, save and restore a cluster's state, for `Cluster` and `blumfeld snapshot`.
 
-Takes the control ports of all brokers, and asks them what `client/admin/snapshots.py` says.
+This module sends the steps from `client/admin/snapshots.py` to the control ports of all brokers.
 """
 
 from __future__ import annotations
@@ -17,17 +17,17 @@ if TYPE_CHECKING:
 
 
 def reset(nodes: Sequence[Control]) -> None:
-    """Remove all topics, groups, transactions and configs."""
+    """Delete all topics, groups, transactions, dynamic configs and quotas."""
     _take(snapshots.reset(nodes))
 
 
 def save(nodes: Sequence[Control], name: str) -> None:
-    """Have every broker keep what it has."""
+    """Save a snapshot on every broker."""
     _take(snapshots.save(nodes, name))
 
 
 def restore(nodes: Sequence[Control], name: str) -> None:
-    """Have again what was saved."""
+    """Restore a snapshot on every broker."""
     _take(snapshots.restore(nodes, name))
 
 
@@ -37,7 +37,7 @@ def _take(steps: snapshots.Steps[Control]) -> None:
         while True:
             try:
                 answer: Any = node.ask(verb, **what)
-            except BaseException as error:  # noqa: BLE001  the steps end as they have to, and raise it
+            except BaseException as error:  # noqa: BLE001  the generator cleans up and re-raises the error
                 node, verb, what = steps.throw(error)
             else:
                 node, verb, what = steps.send(answer)

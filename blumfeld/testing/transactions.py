@@ -1,7 +1,4 @@
-"""A transaction as a test uses it: what is produced in it counts when the block ends, or never.
-
-Owns the words; the protocol is `client/producer/transactional.py`'s.
-"""
+"""The test API for producing in a transaction, built on `client/producer/transactional.py`."""
 
 from __future__ import annotations
 
@@ -21,9 +18,13 @@ if TYPE_CHECKING:
 
 
 class OpenTransaction:
-    """`with kafka.transaction() as transaction:` commits at the end of the block; an exception in it aborts.
+    """A transaction, as returned by `Kafka.transaction`.
 
-    What is produced after `commit` or `abort` belongs to the next transaction of the same transactional id.
+    As a context manager, it commits at the end of the block, or aborts if the block raises an exception. Records
+    produced after `commit` or `abort` belong to the next transaction with the same transactional ID.
+
+    Attributes:
+        transactional_id: The producer's transactional ID.
     """
 
     def __init__(
@@ -51,7 +52,7 @@ class OpenTransaction:
         if error is None:
             self.commit()
         else:
-            with suppress(ClientError):  # what went wrong in the block is what the test is to show
+            with suppress(ClientError):  # do not mask the exception from the block
                 self.abort()
 
     def produce(
@@ -63,7 +64,14 @@ class OpenTransaction:
         partition: int | None = None,
         timestamp: Timestamp | None = None,
     ) -> list[tuple[int, int]]:
-        """As `Kafka.produce`, within the transaction."""
+        """Produce records in the transaction. The arguments are those of `Kafka.produce`, without `acks`.
+
+        Returns:
+            The (partition, offset) of each record.
+
+        Raises:
+            RequestFailed: If the broker rejects the records or the producer was fenced.
+        """
         topic = arguments.text("topic", topic)
         pairs = arguments.headers(headers)
         messages = [on_the_wire(Message(value, key, pairs, timestamp, partition)) for value in values]
@@ -76,15 +84,31 @@ class OpenTransaction:
         return placed
 
     def commit_offsets(self, group: str, offsets: Mapping[tuple[str, int], int]) -> None:
-        """Commit a group's positions, by (topic, partition), with the transaction."""
+        """Commit a consumer group's offsets as part of the transaction.
+
+        Args:
+            group: The group ID.
+            offsets: The offsets to commit, by (topic, partition).
+
+        Raises:
+            RequestFailed: If the coordinator rejects the offsets or the producer was fenced.
+        """
         self._run(self._producer.commit_offsets(arguments.text("group", group), offsets))
 
     def commit(self) -> None:
-        """What was produced counts from now on, for every reader."""
+        """Commit the transaction and wait until its records are visible to read_committed consumers.
+
+        Raises:
+            RequestFailed: If the producer was fenced or the transaction timed out.
+        """
         self._run(self._end(committed=True))
 
     def abort(self) -> None:
-        """What was produced never counts."""
+        """Abort the transaction, so that read_committed consumers never see its records.
+
+        Raises:
+            RequestFailed: If the producer was fenced.
+        """
         self._run(self._end(committed=False))
 
     async def _end(self, *, committed: bool) -> None:

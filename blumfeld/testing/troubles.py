@@ -1,6 +1,6 @@
-"""What a test breaks inside a cluster: links between brokers.
+"""Inject faults into the cluster itself: link cuts and delays, ISR shrinks and leader moves.
 
-Each is mended at the end of its `with` block, or of the test; a broker that ends takes its part of it along.
+Each fault is removed at the end of its `with` block or of the test. A broker that stops loses its part of a fault.
 """
 
 from __future__ import annotations
@@ -20,17 +20,17 @@ if TYPE_CHECKING:
     from blumfeld.testing.cluster import BrokerHandle, Cluster
 
 Asked = tuple["BrokerHandle", str, dict[str, Any]]
-"""A broker, a verb, and its arguments."""
+"""A broker, a control endpoint and the endpoint's arguments."""
 
 
 def begin(what: str, asked: Iterable[Asked]) -> Undoing:
-    """Break what these verbs break, together. Raises ControlRefused, and then nothing is broken."""
+    """Inject one fault through several control calls. If a call raises `ControlError`, undo the earlier ones."""
     begun: list[tuple[BrokerHandle, str]] = []
 
     def end() -> None:
         for broker, trouble in reversed(begun):
             if broker.is_running:
-                with suppress(ControlRefused):  # it ended meanwhile
+                with suppress(ControlRefused):  # the broker has stopped
                     broker.control.tell("troubles/end", id=trouble)
 
     undoing = Undoing(what, end)
@@ -44,12 +44,12 @@ def begin(what: str, asked: Iterable[Asked]) -> Undoing:
 
 
 def listed(cluster: Cluster) -> list[dict[str, Any]]:
-    """What is broken in brokers that run."""
+    """Return the link, disk and ISR faults of all running brokers."""
     return [{"broker": each.id, **found} for each in running(cluster) for found in each.control.ask("troubles")]
 
 
 def cut(cluster: Cluster, one: int, other: int, *, one_way: bool) -> Undoing:
-    """Nothing arrives at the other: neither requests nor answers. Nor the other way, unless told so."""
+    """Block requests and responses between two brokers, or only from `one` to `other` if `one_way` is set."""
     here, there = cluster.brokers[one], cluster.brokers[other]
     lost: tuple[dict[str, Any], dict[str, Any]] = ({"lost": "requests"}, {"lost": "answers"}) if one_way else ({}, {})
     return begin(
@@ -59,7 +59,7 @@ def cut(cluster: Cluster, one: int, other: int, *, one_way: bool) -> Undoing:
 
 
 def isolate(cluster: Cluster, broker: int) -> Undoing:
-    """Cut one off all others."""
+    """Cut the links between one broker and all others."""
     alone = cluster.brokers[broker]
     others = [each for each in running(cluster) if each is not alone]
     return begin(
@@ -69,7 +69,7 @@ def isolate(cluster: Cluster, broker: int) -> Undoing:
 
 
 def delay(cluster: Cluster, one: int, other: int, seconds: Seconds) -> Undoing:
-    """Requests between two arrive later."""
+    """Delay the requests between two brokers in both directions."""
     late = arguments.seconds("seconds", seconds)
     here, there = cluster.brokers[one], cluster.brokers[other]
     return begin(
@@ -82,7 +82,7 @@ def delay(cluster: Cluster, one: int, other: int, seconds: Seconds) -> Undoing:
 
 
 def hold_isr(cluster: Cluster, topic: str, partition: int, isr: Sequence[int]) -> Undoing:
-    """Followers first: whom the leader leaves out must not come back."""
+    """Restrict a partition's ISR. Followers are stopped first, so that they cannot rejoin after the leader drops them."""
     leader = cluster.kafka.leaders(topic)[partition]
     replicas = sorted(cluster.kafka.replicas(topic, partition), key=lambda broker: (broker == leader, broker in isr))
     given = {"topic": topic, "partition": partition, "isr": list(isr)}
@@ -91,7 +91,7 @@ def hold_isr(cluster: Cluster, topic: str, partition: int, isr: Sequence[int]) -
 
 
 def move_leader(cluster: Cluster, topic: str, partition: int, to: int) -> Undoing:
-    """By Kafka's own tools: the order of replicas, and an election."""
+    """Move a partition's leader by reordering its replicas and running a preferred leader election."""
     kafka = cluster.kafka
     before = kafka.leaders(topic)[partition]
     kafka.move_leader(topic, partition, to=to)
@@ -99,13 +99,13 @@ def move_leader(cluster: Cluster, topic: str, partition: int, to: int) -> Undoin
     def back() -> None:
         former = cluster.brokers.get(before)
         if former is not None and former.is_running and not former.is_paused:
-            with suppress(RequestFailed, NoBroker, TimeoutError):  # the topic has gone, or that broker has
+            with suppress(RequestFailed, NoBroker, TimeoutError):  # the topic or the former leader is gone
                 cluster.kafka.move_leader(topic, partition, to=before)
 
     return Undoing(f"{to} leads {topic}-{partition}", back)
 
 
 def active_controller(cluster: Cluster) -> int | None:
-    """Whom more than half of the brokers follow."""
+    """Return the controller that a majority of the brokers follows, or None."""
     found = [each.control.ask("node")["active_controller"] for each in running(cluster) if not each.is_paused]
     return next((each for each in found if each is not None and found.count(each) * 2 > len(cluster.brokers)), None)

@@ -1,10 +1,7 @@
-"""What a test did to brokers, and how it is taken back: at the end of its `with` block, or of the test.
+"""Handles that undo a test's changes to brokers at the end of a `with` block or of the test.
 
-    def pause_everything(cluster) -> Undoing:
-        …
-        return Undoing("all is paused", lambda: …)
-
-The pytest plugin calls `undo_all` behind each test; without pytest, `Cluster.stop` is the end of everything.
+The pytest plugin calls `undo_all` after each test. Without pytest, a change that is never undone lasts until
+`Cluster.stop`.
 """
 
 from __future__ import annotations
@@ -17,12 +14,12 @@ _standing: dict[Undoing, None] = {}
 
 
 class Undoing:
-    """Something that was done, and lasts until `undo`, which works once. As a context manager it lasts for the block.
+    """A change to the cluster that lasts until `undo` is called or its `with` block ends.
 
     Args:
-        what: was done, in words.
-        undo: takes it back.
-        answer: what else there is to say of it.
+        what: A description of the change.
+        undo: The function that reverts the change.
+        answer: An optional result of making the change.
     """
 
     def __init__(self, what: str, undo: Callable[[], object], answer: Any = None) -> None:
@@ -32,14 +29,14 @@ class Undoing:
         _standing[self] = None
 
     def undo(self) -> None:
-        """Take it back, unless that was done."""
+        """Revert the change. Later calls do nothing."""
         _standing.pop(self, None)
         undo, self._undo = self._undo, None
         if undo is not None:
             undo()
 
     def __enter__(self) -> Self:
-        _standing.pop(self, None)  # the block's end is what counts: it may be a fixture's, and last for several tests
+        _standing.pop(self, None)  # the block now owns the change, and a fixture's block can span several tests
         return self
 
     def __exit__(self, *exc: object) -> None:
@@ -50,7 +47,7 @@ class Undoing:
 
 
 def undo_all() -> None:
-    """Take back what no block does, the last first, also when one of them fails: that is raised in the end."""
+    """Undo all changes that no `with` block owns, newest first. An error is raised only after all have been tried."""
     with ExitStack() as stack:
         for each in _standing:
             stack.callback(each.undo)
