@@ -24,7 +24,7 @@ class Aio:
     def __getattr__(self, name: str) -> Callable[..., Awaitable[Any]]:
         call = getattr(self._kafka, name)
         if not callable(call):
-            raise AttributeError(f"{name} needs no waiting: ask kafka itself")
+            raise AttributeError(f"{name} is not a method: use kafka.{name} instead of kafka.aio.{name}")
 
         async def wait(*arguments: Any, **named: Any) -> Any:
             return await _in_thread(partial(call, *arguments, **named))

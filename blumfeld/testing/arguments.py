@@ -61,7 +61,7 @@ def data(what: str, given: object) -> bytes | None:
         case bytearray() | memoryview():
             return bytes(given)
     raise TypeError(
-        f"{what}: text, bytes or None are allowed, not {_shown(given)}; encode it first, as with str() or json.dumps()"
+        f"{what}: expected str, bytes or None, got {_shown(given)}; serialize it first, for example with json.dumps()"
     )
 
 
@@ -72,13 +72,13 @@ def headers(given: object) -> tuple[tuple[str, bytes | None], ...]:
     if isinstance(given, Mapping):
         given = given.items()
     if isinstance(given, str | bytes) or not isinstance(given, Iterable):
-        raise TypeError(f"headers: a mapping or (name, value) pairs are allowed, not {_shown(given)}")
+        raise TypeError(f"headers: expected a mapping or (name, value) pairs, got {_shown(given)}")
     found = []
     for pair in given:
         if not isinstance(pair, tuple | list) or len(pair) != 2:
-            raise TypeError(f"headers: each must be a (name, value) pair, not {_shown(pair)}")
+            raise TypeError(f"headers: expected a (name, value) pair, got {_shown(pair)}")
         name, value = pair
-        found.append((text("a header's name", name), data(f"header {name}", value)))
+        found.append((text("header name", name), data(f"header {name}", value)))
     return tuple(found)
 
 
@@ -86,14 +86,14 @@ def text(what: str, given: object) -> str:
     """Return a string argument, or raise TypeError for any other type."""
     if isinstance(given, str):
         return str(given)
-    raise TypeError(f"{what}: text is allowed, not {_shown(given)}")
+    raise TypeError(f"{what}: expected str, got {_shown(given)}")
 
 
 def number(what: str, given: object) -> int:
     """Return an integer argument, or raise TypeError for any other type, including bool."""
     if isinstance(given, int) and not isinstance(given, bool):
         return given
-    raise TypeError(f"{what}: a whole number is allowed, not {_shown(given)}")
+    raise TypeError(f"{what}: expected int, got {_shown(given)}")
 
 
 def timestamp(given: object) -> int:
@@ -102,7 +102,7 @@ def timestamp(given: object) -> int:
         return round(given.timestamp() * 1000)
     if isinstance(given, int) and not isinstance(given, bool):
         return given
-    raise TypeError(f"timestamp: a datetime or whole milliseconds since 1970 are allowed, not {_shown(given)}")
+    raise TypeError(f"timestamp: expected a datetime or Unix milliseconds as int, got {_shown(given)}")
 
 
 def seconds(what: str, given: object) -> float:
@@ -111,7 +111,7 @@ def seconds(what: str, given: object) -> float:
         return given.total_seconds()
     if isinstance(given, int | float) and not isinstance(given, bool):
         return given
-    raise TypeError(f"{what}: seconds or a timedelta are allowed, not {_shown(given)}")
+    raise TypeError(f"{what}: expected seconds or a timedelta, got {_shown(given)}")
 
 
 FAULTS: dict[str, Fault] = {"expired": "expired", "wrong host": "wrong host"}
@@ -124,17 +124,17 @@ def bearer(given: object) -> str:
     if given is None:
         return "alice"
     if not isinstance(given, str) or not given or ":" in given:
-        raise ValueError(f"user: a name is allowed with sasl={BEARER!r}, without a password: tokens need none")
+        raise ValueError(f"user: expected a name without a password, because sasl={BEARER!r} authenticates with tokens")
     return given
 
 
 def users(given: object, sasl: object) -> list[str]:
     """Validate the `user` and `sasl` arguments and return the users as a list of `name:password` strings."""
     if sasl is not None and str(sasl).upper() not in SASL_MECHANISMS:
-        raise ValueError(f"sasl: one of {', '.join(SASL_MECHANISMS)} is allowed, not {sasl!r}")
+        raise ValueError(f"sasl: expected one of {', '.join(SASL_MECHANISMS)}, got {sasl!r}")
     found = [given] if isinstance(given, str) else list(given) if isinstance(given, list | tuple) else []
     if not found or not all(isinstance(user, str) and all(user.partition(":")) for user in found):
-        raise ValueError("user: 'name:password' is allowed, or a list of such texts")
+        raise ValueError("user: expected 'name:password' or a list of such strings")
     return found
 
 
@@ -144,14 +144,14 @@ def tls_fault(given: object) -> Fault | None:
         return None
     if isinstance(given, str) and given in FAULTS:
         return FAULTS[given]
-    raise ValueError(f"tls: True, False, 'expired' or 'wrong host' is allowed, not {given!r}")
+    raise ValueError(f"tls: expected True, False, 'expired' or 'wrong host', got {given!r}")
 
 
 def acks(given: object) -> int:
     """Convert the `acks` argument to -1 (all in-sync replicas), 1 (the leader) or 0 (no response)."""
     found = ACKS.get(str(given))
     if found is None or isinstance(given, bool):
-        raise ValueError(f"acks: 'all' (-1), 1 and 0 are allowed, not {given!r}")
+        raise ValueError(f"acks: expected 'all', -1, 1 or 0, got {given!r}")
     return found
 
 
@@ -161,14 +161,14 @@ def configs(given: Configs | None) -> dict[str, str]:
     True becomes `true`, a list is joined with commas, and a timedelta takes the unit in the property's name.
     """
     if given is not None and not isinstance(given, Mapping):
-        raise TypeError(f"config: a mapping from names to values is allowed, not {_shown(given)}")
-    return {text("a config's name", name): _config(name, value) for name, value in (given or {}).items()}
+        raise TypeError(f"config: expected a mapping of names to values, got {_shown(given)}")
+    return {text("config name", name): _config(name, value) for name, value in (given or {}).items()}
 
 
 def on_the_wire(message: Message | WireMessage) -> WireMessage:
     """Convert a test's `Message` to the client's message type."""
     if not isinstance(message, Message | WireMessage):
-        raise TypeError(f"messages: each must be a blumfeld.testing.Message, not {message!r:.60}")
+        raise TypeError(f"messages: expected blumfeld.testing.Message objects, got {message!r:.60}")
     return WireMessage(
         data("value", message.value),
         data("key", message.key),
@@ -195,8 +195,8 @@ def _config(name: str, value: object) -> str:
         case set() | frozenset():
             return ",".join(sorted(_config(name, member) for member in value))
     raise TypeError(
-        f"{name}: text, a number, True, False, a path or a list of them is allowed, and a timedelta where the name"
-        f" ends with its unit; not {_shown(value)}"
+        f"{name}: expected a str, number, bool, path or list, or a timedelta if the name ends in a time "
+        f"unit; got {_shown(value)}"
     )
 
 

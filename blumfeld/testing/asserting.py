@@ -70,10 +70,10 @@ def produced(
         raise AssertionError(str(missing)) from missing
     what = " and ".join(f"{name} {_brief(expected)}" for name, expected in wanted.items()) or "any value"
     count = "no record" if not found else "one record" if len(found) == 1 else f"{len(found)} records"
-    expected = "" if times is None else f", not {times}"
+    expected = "" if times is None else f" (expected {times})"
     shown = "\n".join(f"  {shown_record(record)}" for record in there[-SHOWN:])
     last = f"the last {SHOWN} of {len(there)}" if len(there) > SHOWN else f"all {len(there)}"
-    has = f"it has ({last}):\n{shown}" if there else "it is empty"
+    has = f"the topic contains ({last}):\n{shown}" if there else "the topic is empty"
     raise AssertionError(f"{topic} has {count} with {what}{expected}; {has}")
 
 
@@ -94,11 +94,11 @@ def committed(kafka: Kafka, group: str, topic: str, offset: int | None, partitio
     found = at.get((topic, partition))
     if found == end:
         return found
-    meant = f"{end}{' (its end)' if offset is None else ''}"
+    meant = f"{end}{' (the end offset)' if offset is None else ''}"
     others = ", ".join(f"{name}-{index}: {position}" for (name, index), position in sorted(at.items()))
     raise AssertionError(
-        f"group {group} has committed {'nothing' if found is None else found} of {topic}-{partition}, not {meant};"
-        f" it has committed {others or 'nothing at all'}"
+        f"expected group {group} to commit offset {meant} of {topic}-{partition}, but found "
+        f"{'no commit' if found is None else found}; its committed offsets: {others or 'none'}"
     )
 
 
@@ -115,6 +115,6 @@ def shown_record(record: Consumed) -> str:
 
 def _brief(value: object) -> str:
     if callable(value):
-        return f"as {getattr(value, '__name__', value)} says"
+        return f"matching {getattr(value, '__name__', value)}"
     text = repr(value)
     return text if len(text) <= SHOWN_LENGTH else f"{text[:SHOWN_LENGTH]}…"

@@ -84,7 +84,7 @@ class Clients:
 
         key = None if self._guard is None else self._guard.kept(KEY_FILE)
         if key is None:
-            raise RuntimeError('this cluster takes no tokens: it needs sasl="OAUTHBEARER"')
+            raise RuntimeError('this cluster does not accept tokens: start it with sasl="OAUTHBEARER"')
         return sign(key, name, lifetime_s=arguments.seconds("expires", expires), scopes=scopes)
 
     @property

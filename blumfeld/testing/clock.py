@@ -36,7 +36,7 @@ class Clock:
             ControlError: If a broker's control port is unavailable.
         """
         self._ask("clock/freeze", time_ms=self._ask("clock")["time_ms"])
-        return Undoing("the clock stands still", self._go_back)
+        return Undoing("the clock is frozen", self._go_back)
 
     def advance(self, seconds: Seconds = 0.0, *, minutes: float = 0, hours: float = 0, days: float = 0) -> Undoing:
         """Advance the clock and trigger the timeouts that expire as a result. A frozen clock stays frozen.
@@ -55,7 +55,7 @@ class Clock:
         """
         total_s = arguments.seconds("seconds", seconds) + ((days * 24 + hours) * 60 + minutes) * 60
         self._ask("clock/advance", seconds=total_s)
-        return Undoing(f"the clock is ahead by another {total_s:g} s", self._go_back)
+        return Undoing(f"the clock is advanced by {total_s:g} s", self._go_back)
 
     def resume(self) -> None:
         """Reset the clock to real time and let it run."""

@@ -113,7 +113,7 @@ class BrokerHandle:
 
     def _served(self) -> ReadyBroker:
         if self._ready is None:
-            raise RuntimeError(f"broker {self.id} has not served yet: wait_ready() waits for that")
+            raise RuntimeError(f"broker {self.id} is not ready yet: call wait_ready() first")
         return self._ready
 
     @property
@@ -187,7 +187,7 @@ class Brokers(dict[int, BrokerHandle]):
     """A cluster's brokers by node ID. An unknown ID raises a KeyError that lists the valid IDs."""
 
     def __missing__(self, node_id: object) -> BrokerHandle:
-        there = f"brokers by id are {', '.join(map(str, self))}" if self else "the cluster was not started"
+        there = f"the broker IDs are {', '.join(map(str, self))}" if self else "the cluster has not been started"
         raise KeyError(f"no broker {node_id!r}: {there}")
 
 
@@ -240,7 +240,7 @@ class Cluster:
         as_version: str | None = None,
     ) -> None:
         if arguments.number("brokers", brokers) < 1:
-            raise ValueError(f"brokers: at least 1, not {brokers}")
+            raise ValueError(f"brokers: expected at least 1, got {brokers}")
         settings = tuple(f"{name}={value}" for name, value in arguments.configs(config).items())
         if as_version is not None:
             settings = (*settings, as_version_setting(str(as_version)))
@@ -275,7 +275,9 @@ class Cluster:
         self._is_issuing = False
         self._guard = self._guarded(directory, user, sasl, tls=bool(tls))
         if self._seed is not None and self._seed.acls and not (self._guard and self._guard.mechanisms):
-            raise ValueError("seed: ACLs need clients that log in: give it users, too, or user='alice:secret'")
+            raise ValueError(
+                "seed: ACLs require authenticated clients: add users to the seed, or pass user='alice:secret'"
+            )
         if self._guard is not None:
             self._plan = replace(self._plan, guard=self._guard.directory)
         self._plan_file = os.path.join(directory or self._scratch, PLAN_FILE)
@@ -697,5 +699,5 @@ class Cluster:
 
     def _started(self) -> dict[int, BrokerHandle]:
         if not self.brokers:
-            raise RuntimeError("not started: write `with Cluster() as cluster:`, or call start()")
+            raise RuntimeError("the cluster is not started: use `with Cluster() as cluster:` or call start()")
         return self.brokers

@@ -29,7 +29,7 @@ class Disk:
         Raises:
             ControlError: If the broker's control port is unavailable.
         """
-        return troubles.begin(f"the disk of {self._broker.id} is full", [(self._broker, "disk/full", {})])
+        return troubles.begin(f"the disk of broker {self._broker.id} is full", [(self._broker, "disk/full", {})])
 
     def fails(self) -> Undoing:
         """Simulate a write failure in all log directories, and wait for the broker to exit as a result.
@@ -49,4 +49,4 @@ class Disk:
             if not broker.is_running and os.path.exists(broker.process.log_file):
                 broker.restart()
 
-        return Undoing(f"the disk of {broker.id} failed", repair)
+        return Undoing(f"the disk of broker {broker.id} failed", repair)

@@ -43,7 +43,7 @@ def environment_of(plan: Plan) -> dict[str, str]:
             break
         for name in refused:
             del environment[name]
-        _warn(f"{', '.join(refused)} is passed over by the brokers of this test: {refusal}")
+        _warn(f"The test brokers ignore {', '.join(refused)}: {refusal}")
     return environment
 
 
@@ -62,7 +62,7 @@ def _refusal(plan: Plan, environment: Mapping[str, str]) -> ConfigError | None:
         return error
     for name in environment_properties(environment):
         if name.endswith(_COPIES) and name in config and config.int(name) > brokers:
-            allowed = f"at most {brokers}, as many as there are brokers"
+            allowed = f"at most {brokers}, the number of brokers"
             return ConfigError(name, config.text(name), "environment", allowed)
     return None
 

@@ -84,5 +84,5 @@ def running(cluster: Cluster, broker: int | None = None) -> list[BrokerHandle]:
         return [cluster.brokers[broker]]
     found = [each for each in cluster.brokers.values() if each.is_running]
     if not found:
-        raise RuntimeError("no broker runs: start() or restart() the cluster first")
+        raise RuntimeError("no broker is running: call start() or restart() on the cluster first")
     return found

@@ -121,7 +121,10 @@ class Kafka:
             RuntimeError: If the client is connected to an external cluster.
         """
         if self._controlled is None:
-            raise RuntimeError(f"the brokers at {self.bootstrap_servers} were not started here: a Cluster has its own")
+            raise RuntimeError(
+                f"the cluster at {self.bootstrap_servers} is external: only brokers started by a Cluster can be "
+                "controlled"
+            )
         return self._controlled
 
     @property
@@ -137,7 +140,7 @@ class Kafka:
             """Raise AttributeError, pointing to `kafka.cluster` for `Cluster` attributes like `fault` and `clock`."""
             cluster = vars(self).get("_controlled")
             is_theirs = not name.startswith("_") and hasattr(type(cluster), name)
-            where = f": its brokers have it, kafka.cluster.{name}" if is_theirs else ""
+            where = f"; use kafka.cluster.{name}" if is_theirs else ""
             raise AttributeError(f"'Kafka' object has no attribute {name!r}{where}", name=name, obj=self)
 
     def __enter__(self) -> Kafka:
@@ -193,7 +196,7 @@ class Kafka:
 
         seed = given if isinstance(given, Seed) else read_seed(given)
         if seed is not given and (seed.users or seed.acls):
-            raise ValueError("seed: users and ACLs are for a new cluster: Cluster(seed=…)")
+            raise ValueError("seed: users and ACLs can only be seeded when a cluster is created: use Cluster(seed=...)")
         made = self._run(plant(self._cluster, seed))
         self._made.update(made)
         return made
@@ -248,7 +251,9 @@ class Kafka:
         from blumfeld.client.admin.leaders import Leaders
 
         self._run(self._on(topic, Leaders(self._cluster).move(topic, partition, to)))
-        self._wait(lambda: self.leaders(topic)[partition] == to, f"{to} leads {topic}-{partition}", None, lambda: "")
+        self._wait(
+            lambda: self.leaders(topic)[partition] == to, f"broker {to} leads {topic}-{partition}", None, lambda: ""
+        )
 
     def elect_unclean(self, topic: str, partition: int = 0) -> int:
         """Elect an out-of-sync replica as the leader of a partition that has no in-sync replica left.
@@ -516,7 +521,7 @@ class Kafka:
         """
         __tracebackhide__ = True
         ends = self.offsets(topic)
-        what = f"group {group} has committed {topic} up to {ends}"
+        what = f"group {group} has committed the end offsets {ends} of {topic}"
         self._wait_to_see(lambda: waiting.consumed(self._cluster, group, topic, ends), what, timeout)
 
     def wait_until(
@@ -557,12 +562,12 @@ class Kafka:
         deadline = time.monotonic() + limit
         while not (found := condition()):
             if time.monotonic() > deadline:
-                words = [f"after {limit:g} s it is still not so that {what}", seen(), _standing_loop()]
+                words = [f"Timed out after {limit:g} s waiting until {what}", seen(), _standing_loop()]
                 raise TimeoutError("; ".join(filter(None, words)))
             time.sleep(POLL_S)
         if inspect.iscoroutine(found):
             found.close()
-            raise TypeError(f"wait_until: a plain function is allowed, not a coroutine function ({condition!r})")
+            raise TypeError(f"wait_until: expected a regular function, got the coroutine function {condition!r}")
 
     # --- Shared helpers ---
 
@@ -592,18 +597,22 @@ class Kafka:
         close = get_close_matches(topic, names, n=3)
         if close:
             return f"no such topic; did you mean {' or '.join(close)}?"
-        return f"no such topic; there are {', '.join(sorted(names)[:10])}" if names else "no such topic; there are none"
+        return (
+            f"no such topic; existing topics: {', '.join(sorted(names)[:10])}"
+            if names
+            else "no such topic; the cluster has no topics"
+        )
 
     def _run(self, coroutine: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine on the client's thread and return its result."""
         if self._process != os.getpid():  # a forked child inherits the object but not its thread
             coroutine.close()
             raise RuntimeError(
-                "this object belongs to the process that made it: make one here, Kafka(bootstrap_servers)"
+                "a Kafka client cannot be used after a fork: create a new Kafka(bootstrap_servers) in this process"
             )
         if self._loop.is_closed():
             coroutine.close()
-            raise RuntimeError("closed already: make another one, Kafka(bootstrap_servers)")
+            raise RuntimeError("this Kafka client is closed: create a new Kafka(bootstrap_servers)")
         future = asyncio.run_coroutine_threadsafe(coroutine, self._loop)
         limit = self._timeout_s * 4
         try:
@@ -614,7 +623,7 @@ class Kafka:
             if future.done():
                 raise
             future.cancel()
-            raise TimeoutError(f"{self.bootstrap_servers} did not answer within {limit:g} s") from None
+            raise TimeoutError(f"{self.bootstrap_servers} did not respond within {limit:g} s") from None
 
 
 def _standing_loop() -> str:
@@ -623,4 +632,4 @@ def _standing_loop() -> str:
         asyncio.get_running_loop()
     except RuntimeError:
         return ""
-    return "the event loop stood still meanwhile: in a coroutine, wait with `await kafka.aio.wait_until_consumed(…)`"
+    return "this wait blocked the event loop: in a coroutine, use `await kafka.aio.wait_until_consumed(...)` instead"

@@ -28,11 +28,11 @@ OPTIONS: dict[str, dict[str, Any]] = {
     "": {
         "default": BUILTIN,
         "metavar": "builtin|HOST:PORT",
-        "help": "run the tests against brokers of their own, or against a cluster that runs already",
+        "help": "Start brokers for the tests (builtin, the default), or use an existing cluster at HOST:PORT.",
     },
     "-keep": {
         "action": "store_true",
-        "help": "stop where a test fails, so that one can look at its cluster; Ctrl-C goes on",
+        "help": "Pause after a failed test so that you can inspect its cluster. Press Ctrl-C to continue.",
     },
 }
 """The command-line options, by the suffix that follows `--kafka` or `--blumfeld`."""
@@ -56,7 +56,7 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
         "--seeds",
         metavar="7|0-99",
         type=_seeds,
-        help="run each simulated test with these seeds, in place of its own",
+        help="Run each simulated test with these seeds instead of its own.",
     )
 
 
@@ -82,18 +82,16 @@ def _add_options(parser: pytest.Parser, prefix: str) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     if config.option.blumfeld_keep and getattr(config.option, "numprocesses", None):
-        raise pytest.UsageError(
-            "--kafka-keep stops where a test fails: that needs tests that run in this process (-n 0)"
-        )
+        raise pytest.UsageError("--kafka-keep cannot pause tests that run in pytest-xdist workers: add -n 0")
     if not hasattr(config.option, "kafka"):
         config.option.kafka = config.option.blumfeld
     kafka_names.register(config, sys.modules[__name__])
     for mark in MARKS:
         config.addinivalue_line(
             "markers",
-            f"{mark}(brokers=3, config={{…}}, user='name:password', sasl='SCRAM-SHA-512', tls=True): `{mark}` and"
-            f" `{mark}_clients` are of a cluster that is made so (the arguments of blumfeld.testing.Cluster), one for"
-            " all tests that say the same",
+            f"{mark}(brokers=3, config={{...}}, user='name:password', sasl='SCRAM-SHA-512', tls=True): Give "
+            f"the `{mark}` and `{mark}_clients` fixtures a cluster created with these "
+            "blumfeld.testing.Cluster arguments. Tests with the same arguments share one cluster.",
         )
 
 
@@ -154,7 +152,7 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
     if used is not None and report.failed and call.when == "call":
         from blumfeld.testing.reporting import describe
 
-        report.sections.append(("Kafka when it failed", describe(*used)))
+        report.sections.append(("Kafka state at failure", describe(*used)))
 
 
 def _end_at_the_test(error: BaseException) -> None:
@@ -180,7 +178,10 @@ def pytest_exception_interact(node: pytest.Item | pytest.Collector) -> None:
     with capturing.global_and_fixture_disabled() if capturing else contextlib.nullcontext():
         servers = used[0].bootstrap_servers
         with contextlib.suppress(KeyboardInterrupt):  # Ctrl-C can arrive as soon as the message is printed
-            print(f"\n{node.nodeid} failed; its cluster is at {servers}. Ctrl-C goes on.", flush=True)  # noqa: T201
+            print(
+                f"\n{node.nodeid} failed. Its cluster is still running at {servers}. Press Ctrl-C to continue.",
+                flush=True,
+            )  # noqa: T201
             threading.Event().wait()
 
 
@@ -201,7 +202,7 @@ def blumfeld_broker(request: pytest.FixtureRequest) -> Iterator[Cluster]:
     from blumfeld.testing.cluster import Cluster
 
     if request.config.option.blumfeld != BUILTIN:
-        pytest.skip("needs a broker under the test's control; --kafka names one that is not")
+        pytest.skip("this test controls its broker, so it cannot use the external cluster given by --kafka")
     with Cluster(requests=True) as cluster:
         request.config.stash.setdefault(SHARED, []).append(cluster)
         yield cluster
@@ -225,9 +226,13 @@ def _kafka_made_so(request: pytest.FixtureRequest) -> Iterator[Callable[[pytest.
         from blumfeld.testing.cluster import Cluster
 
         if request.config.option.blumfeld != BUILTIN:
-            pytest.skip("needs a cluster that is made as the mark says; --kafka names one that is there")
+            pytest.skip(
+                "this test's mark configures its own cluster, so it cannot use the external cluster given by --kafka"
+            )
         if mark.args:
-            pytest.fail(f"@pytest.mark.{mark.name} takes arguments of blumfeld.testing.Cluster by their names")
+            pytest.fail(
+                f"@pytest.mark.{mark.name} accepts only keyword arguments, which are passed to blumfeld.testing.Cluster"
+            )
         description = repr(sorted(mark.kwargs.items()))
         if description not in made:
             made[description] = Cluster(**{"requests": True, **mark.kwargs}).start()
@@ -304,7 +309,7 @@ def blumfeld_cluster(request: pytest.FixtureRequest) -> Iterator[Callable[..., C
     from blumfeld.testing.cluster import Cluster
 
     if request.config.option.blumfeld != BUILTIN:
-        pytest.skip("needs brokers under the test's control; --kafka names some that are not")
+        pytest.skip("this test controls its brokers, so it cannot use the external cluster given by --kafka")
     with contextlib.ExitStack() as stack:
 
         def start(brokers: int = 1, *, requests: bool = True, **arguments: Any) -> Cluster:

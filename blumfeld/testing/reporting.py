@@ -28,7 +28,7 @@ def describe(kafka: Kafka, cluster: Cluster | None) -> str:
     lines = [kafka.bootstrap_servers]
     for broker in cluster.brokers.values() if cluster else ():
         if not broker.is_running:
-            lines += [f"broker {broker.id} does not run:", broker.process.tail(5)]
+            lines += [f"broker {broker.id} is not running; its last log lines:", broker.process.tail(5)]
     deadline = time.monotonic() + PATIENCE_S
     with kafka.another(timeout_s=PATIENCE_S / 4) as asking:
         try:
@@ -38,7 +38,7 @@ def describe(kafka: Kafka, cluster: Cluster | None) -> str:
                 for line in part:
                     lines.append(line)
                     if time.monotonic() > deadline:
-                        raise TimeoutError("there is more")
+                        raise TimeoutError("report truncated at its time limit")
         except (ClientError, TimeoutError) as error:
             lines.append(f"… {error}")
     if cluster is not None and cluster._logs_requests:
@@ -49,7 +49,7 @@ def describe(kafka: Kafka, cluster: Cluster | None) -> str:
 def _records(kafka: Kafka, topics: list[str]) -> Iterator[str]:
     for topic in topics[:TOPICS]:
         ends = kafka.offsets(topic)
-        yield f"{topic}: ends {ends}"
+        yield f"{topic}: end offsets {ends}"
         for partition, end in ends.items():
             if end:
                 start = max(end - RECORDS, kafka.offsets(topic, EARLIEST)[partition])
@@ -74,10 +74,10 @@ def _requests(cluster: Cluster) -> Iterable[str]:
     except (ControlRefused, RuntimeError) as error:
         return [f"requests: {error}"]
     if not found:
-        return ["no requests but those of `kafka` itself"]
+        return ["no client requests, apart from the test kit's own"]
     lines = []
     for each in found[-REQUESTS:]:
         what = f"{each.api} {each.topics or ''}".rstrip()
-        how = ", ".join(each.errors) or ("not answered" if each.took_ms is None else "fine")
+        how = ", ".join(each.errors) or ("no response yet" if each.took_ms is None else "ok")
         lines.append(f"  {each.at:%H:%M:%S.%f} {each.client_id} → {each.broker}: {what}: {how}")
     return [f"the last {len(lines)} of {len(found)} requests:", *lines]

@@ -53,7 +53,7 @@ def cut(cluster: Cluster, one: int, other: int, *, one_way: bool) -> Undoing:
     here, there = cluster.brokers[one], cluster.brokers[other]
     lost: tuple[dict[str, Any], dict[str, Any]] = ({"lost": "requests"}, {"lost": "answers"}) if one_way else ({}, {})
     return begin(
-        f"{one} {'→' if one_way else '↔'} {other} is cut",
+        f"the link {one} {'→' if one_way else '↔'} {other} is cut",
         [(here, "links/cut", {"to": other, **lost[0]}), (there, "links/cut", {"to": one, **lost[1]})],
     )
 
@@ -63,7 +63,7 @@ def isolate(cluster: Cluster, broker: int) -> Undoing:
     alone = cluster.brokers[broker]
     others = [each for each in running(cluster) if each is not alone]
     return begin(
-        f"{broker} is isolated",
+        f"broker {broker} is isolated",
         [(alone, "links/cut", {}), *((each, "links/cut", {"to": broker}) for each in others)],
     )
 
@@ -73,7 +73,7 @@ def delay(cluster: Cluster, one: int, other: int, seconds: Seconds) -> Undoing:
     late = arguments.seconds("seconds", seconds)
     here, there = cluster.brokers[one], cluster.brokers[other]
     return begin(
-        f"{one} ↔ {other} is slow",
+        f"the link {one} ↔ {other} is delayed",
         [
             (here, "links/delay", {"to": other, "seconds": late}),
             (there, "links/delay", {"to": one, "seconds": late}),
@@ -87,7 +87,7 @@ def hold_isr(cluster: Cluster, topic: str, partition: int, isr: Sequence[int]) -
     replicas = sorted(cluster.kafka.replicas(topic, partition), key=lambda broker: (broker == leader, broker in isr))
     given = {"topic": topic, "partition": partition, "isr": list(isr)}
     asked = [(cluster.brokers[each], "isr/hold", given) for each in replicas if cluster.brokers[each].is_running]
-    return begin(f"{topic}-{partition} has {list(isr)} in sync", asked)
+    return begin(f"the ISR of {topic}-{partition} is held at {list(isr)}", asked)
 
 
 def move_leader(cluster: Cluster, topic: str, partition: int, to: int) -> Undoing:
@@ -102,7 +102,7 @@ def move_leader(cluster: Cluster, topic: str, partition: int, to: int) -> Undoin
             with suppress(RequestFailed, NoBroker, TimeoutError):  # the topic or the former leader is gone
                 cluster.kafka.move_leader(topic, partition, to=before)
 
-    return Undoing(f"{to} leads {topic}-{partition}", back)
+    return Undoing(f"broker {to} leads {topic}-{partition}", back)
 
 
 def active_controller(cluster: Cluster) -> int | None:

@@ -43,7 +43,7 @@ class Undoing:
         self.undo()
 
     def __repr__(self) -> str:
-        return f"<{self.what}{'' if self._undo else ', taken back'}>"
+        return f"<{self.what}{'' if self._undo else ', undone'}>"
 
 
 def undo_all() -> None:
