@@ -1,16 +1,8 @@
-"""Whole systems in one process and one thread, repeatable from a seed: services, brokers, a network, disks, time.
+"""Deterministic simulation of services, brokers, the network, disks and time in a single thread.
 
-    from blumfeld.testing.simulation import simulated
-
-    @simulated(brokers=3, seeds=20)
-    async def test_my_service(world):
-        await world.topic("orders")
-        world.start("kitchen", serve, world.bootstrap_servers)
-        world.trouble(every_s=60)
-        await asyncio.sleep(600)
-        ...
-
-`Universe` and `SimulatedCluster` are what is under it. What is simulated, and how: docs/simulation.md.
+Decorate a coroutine test with `@simulated(brokers=3, seeds=20)`. Its `world` argument creates topics, starts services
+and injects faults, and sleeping advances simulated time instantly. A seed reproduces a run exactly. `Universe` and
+`SimulatedCluster` are the lower-level API.
 """
 
 from blumfeld.testing.simulation.cluster import SimulatedCluster, SimulatedNode

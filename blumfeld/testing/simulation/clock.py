@@ -1,4 +1,4 @@
-"""A host's clocks over the universe's time. The monotonic one is everybody's; wall clocks differ, and jump."""
+"""A host's simulated clocks. All hosts share the monotonic clock, but their wall clocks can differ and jump."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ if TYPE_CHECKING:
     from blumfeld.testing.simulation.universe import Universe
 
 EPOCH_MS = 1_700_000_000_000
-"""What a wall clock without an error shows when monotonic clocks show 0."""
+"""The time of an accurate wall clock when the monotonic clock reads 0."""
 
 
 class SimulatedClock:
-    """Serves `env.clock.Clock`. `offset_s`: how far the wall clock is ahead of the truth."""
+    """A host's implementation of `env.clock.Clock`. `offset_s` is how far its wall clock is ahead of true time."""
 
     __slots__ = ("_universe", "offset_s")
 
@@ -21,7 +21,7 @@ class SimulatedClock:
         self.offset_s = 0.0
 
     def time(self) -> float:
-        """What `time.time` gives a program on this host."""
+        """Return this host's wall clock time in Unix seconds, as `time.time` does."""
         universe = self._universe
         return EPOCH_MS / 1000 + universe.now + universe.spent + self.offset_s
 
@@ -36,5 +36,5 @@ class SimulatedClock:
     elapsed = monotonic
 
     def jump(self, seconds: float) -> None:
-        """Set the wall clock forward, or back."""
+        """Move the wall clock forward by `seconds`, or backward if the value is negative."""
         self.offset_s += seconds

@@ -1,6 +1,6 @@
-"""A Blumfeld cluster in a universe: each node on a host of its own, with its whole program, `launch/node.py` down.
+"""A simulated cluster, in which each node runs the real `Node` code on its own host.
 
-Owns who is in the cluster and the nodes' lives. Every node is broker and controller, unless controllers stand apart.
+Every node is both broker and controller, unless dedicated controllers are requested.
 """
 
 from __future__ import annotations
@@ -33,9 +33,14 @@ PROFILE = "test"
 
 
 class SimulatedNode:
-    """One node, through all its processes.
+    """One node of a simulated cluster, across all of its restarts.
 
-    `faults`: why a process of it did not start, or could not go on. `left`: what a clean stop left behind.
+    Attributes:
+        id: The node ID.
+        host: The `Host` that the node runs on.
+        config: The node's configuration.
+        faults: The fatal errors that prevented the node from starting or forced it to stop.
+        left: The tasks and open files that were leaked by clean shutdowns. Also available as `leaks`.
     """
 
     def __init__(self, host: Host, plan: Plan, node_id: int, config: Config) -> None:
@@ -51,21 +56,25 @@ class SimulatedNode:
 
     @property
     def planned(self) -> NodePlan:
-        """Its addresses, and the id of its directory."""
+        """The node's planned addresses and directory ID."""
         return self._plan.node(self.id)
 
     @property
     def node(self) -> Node | None:
-        """What runs in the process that runs; None where there is none."""
+        """The `Node` object of the running process, or None if no process is running."""
         return self._node if self._loop is not None and not self._loop.is_over else None
 
     @property
     def is_up(self) -> bool:
-        """Whether it serves."""
+        """Whether the node is serving requests."""
         return self._is_up and self.node is not None
 
     def start(self) -> Running[bool]:
-        """Begin a process, where none runs. To be awaited until it serves; raises ProcessEnded where it never does."""
+        """Start a new process for the node, which must not be running.
+
+        Returns:
+            An awaitable that completes when the node is ready, or raises `ProcessEnded` if it exits first.
+        """
         assert self.node is None, f"node {self.id} runs"
         self._tell("starts")
         self._loop, self._is_up = self.host.begin(), False
@@ -77,7 +86,7 @@ class SimulatedNode:
         return self._starting
 
     async def _live(self, node: Node, up: asyncio.Event) -> None:
-        """As `launch/main.py` has it."""
+        """Start the node, serve until it is stopped, and shut it down, as `launch/main.py` does."""
         try:
             self._is_up = await bring_up(node, self._stopping)
         except start_failures() as error:
@@ -91,13 +100,13 @@ class SimulatedNode:
         await take_down(node)
 
     def _fault(self, what: str) -> None:
-        """It cannot go on, so it stops."""
+        """Record a fatal error and stop the node."""
         self.faults.append(what)
         self._tell(f"cannot go on: {what}")
         self._stopping.set()
 
     def _exit(self, node: Node) -> None:
-        """The process has come to its end by itself."""
+        """Record leaked tasks and files after the node exits by itself, and end its process."""
         if self.node is node:
             tasks = asyncio.all_tasks(self.host.begin()) - {self._starting.task}
             self.left += [f"task {task.get_coro()!r}" for task in tasks]
@@ -106,19 +115,19 @@ class SimulatedNode:
             self.host.kill()
 
     async def stop(self) -> None:
-        """Stop cleanly (SIGTERM); its process has ended when this returns."""
+        """Shut the node down cleanly, as on SIGTERM, and wait until its process has exited."""
         if self.node is not None:
             self.host.begin().call_soon(self._stopping.set)
             with suppress(ProcessEnded):
                 await self._life
 
     def kill(self) -> None:
-        """End the process at once; what it had written is there when it starts again."""
+        """Kill the process immediately. Everything that it wrote survives, even if it was not flushed."""
         self._tell("is killed")
         self.host.kill()
 
     def cut_power(self) -> None:
-        """End all at once; of what was not flushed, the seed decides what is left."""
+        """Cut the host's power. The seed decides which unflushed writes survive."""
         self._tell("loses power")
         self.host.cut_power()
 
@@ -127,12 +136,18 @@ class SimulatedNode:
 
 
 class SimulatedCluster:
-    """Nodes that make one cluster; none of them runs yet.
+    """The nodes of one simulated cluster. Call `start` to run them.
 
     Args:
-        brokers: how many nodes serve clients: 1, 2, …, on the hosts `kafka-1`, `kafka-2`, …
-        controllers: how many are controllers alone, numbered behind the brokers; 0: the brokers are controllers, too.
-        properties: of every node.
+        universe: The simulation to create the hosts in.
+        brokers: The number of brokers. They have the IDs 1, 2, ... and run on the hosts `kafka-1`, `kafka-2`, ...
+        controllers: The number of dedicated controllers, numbered after the brokers. With 0, every broker is also a
+            controller.
+        properties: Broker properties for every node.
+
+    Attributes:
+        nodes: The `SimulatedNode` of each node ID.
+        bootstrap_servers: The comma-separated addresses of the brokers.
     """
 
     def __init__(
@@ -165,9 +180,12 @@ class SimulatedCluster:
             plan = Plan(cluster_id, PROFILE, (), quorum if is_controller else (planned[node_id],))
             self.nodes[node_id] = SimulatedNode(host, plan, node_id, config)
         self.bootstrap_servers = ",".join(f"{hosts[node_id].name}:{PORT}" for node_id in range(1, brokers + 1))
-        """Where clients begin."""
 
     async def start(self) -> None:
-        """Start all nodes; they serve when this returns."""
+        """Start all nodes and wait until they are ready.
+
+        Raises:
+            ProcessEnded: If a node exits before it is ready.
+        """
         for starting in [node.start() for node in self.nodes.values()]:
             await starting

@@ -1,4 +1,4 @@
-"""A TCP connection that is being made: the handshake between two kernels."""
+"""The TCP handshake between two simulated hosts."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ if TYPE_CHECKING:
 
 FIRST_RETRY_S = 1.0
 GIVE_UP_S = 127.0
-"""Linux sends six more times, each after twice as long."""
+"""The connect timeout. Linux retransmits a SYN six times with exponential backoff."""
 NO_ROUTE_S = 3.0
 
 
 class Connecting:
-    """One attempt of a process to reach an address."""
+    """One attempt by a process to connect to an address."""
 
     def __init__(self, loop: SimulatedLoop, address: str, port: int) -> None:
         self._loop = loop
@@ -43,7 +43,7 @@ class Connecting:
         self._send()
 
     async def done(self) -> SimulatedTransport:
-        """The connection. Raises OSError."""
+        """Wait for the handshake and return the connection's transport. Raises OSError if it fails."""
         try:
             return await self._future
         except asyncio.CancelledError:
@@ -62,7 +62,7 @@ class Connecting:
             self._universe.after(way.latency_s(), arrive, *arguments)
 
     def _arrive(self) -> None:
-        """At the other host's kernel."""
+        """Handle the SYN at the target host: refuse it, or create both ends of the connection."""
         if not self._there.is_open or self._future.done() or self._is_made:
             return
         server = self._target.listening.get(self._port)

@@ -1,6 +1,6 @@
-"""A host's disk: `env/faulty_disk.py`, whose calls take time.
+"""A host's simulated disk: a `FaultyDisk` whose operations take simulated time.
 
-A call on the event loop holds the loop up for so long, one in a thread that thread.
+An operation blocks its caller, whether that is the event loop or a thread.
 """
 
 from __future__ import annotations
@@ -13,20 +13,20 @@ if TYPE_CHECKING:
     from blumfeld.testing.simulation.host import Host
 
 SYNC_S = 0.002
-"""What a flush takes at most on a disk that is well."""
+"""The maximum duration of a flush on a healthy disk."""
 
 
 class SimulatedDisk(FaultyDisk):
-    """Serves `env.disk.Disk`."""
+    """A host's implementation of `env.disk.Disk`."""
 
     def __init__(self, host: Host, seed: int) -> None:
         super().__init__(seed, clock=host.clock)
         self._host = host
         self._universe = host.universe
         self.sync_s = SYNC_S
-        """What a flush takes at most."""
+        """The maximum duration of a flush."""
         self.call_s = 0.0
-        """What any other call takes at most."""
+        """The maximum duration of any operation other than a flush."""
 
     def check(self, operation: str, path: str) -> bool:
         universe = self._universe

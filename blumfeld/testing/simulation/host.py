@@ -1,7 +1,7 @@
-"""One simulated host: an address, a clock, a disk, and at most one process.
+"""A simulated host, with an address, a clock, a disk and at most one process.
 
-Owns what outlives a process. `kill` ends the process alone: the disk keeps everything that was written, and the kernel
-closes its connections. `cut_power` ends all at once: the disk forgets what was not flushed, and nobody is told.
+`kill` ends only the process: the disk keeps all writes, and the kernel closes the connections. `cut_power` stops the
+whole host: unflushed writes may be lost, and peers are not notified.
 """
 
 from __future__ import annotations
@@ -29,7 +29,15 @@ FIRST_EPHEMERAL_PORT = 40_000
 
 
 class Host:
-    """A machine. Made by `Universe.host`."""
+    """A simulated machine, created by `Universe.host`.
+
+    Attributes:
+        name: The host name, which other hosts can resolve.
+        address: The host's IPv4 address.
+        clock: The host's clock. `clock.jump(seconds)` skews its wall clock.
+        disk: The host's disk, which supports fault injection.
+        is_on: Whether the host has power.
+    """
 
     def __init__(self, universe: Universe, name: str, number: int) -> None:
         self.universe = universe
@@ -41,34 +49,41 @@ class Host:
         self.listening: dict[int, SimulatedServer] = {}
         self.is_on = True
         self.loop: SimulatedLoop | None = None
-        """The event loop of the process that runs here."""
+        """The event loop of the running process, or None if no process is running."""
         self.after_turn: Callable[[], None] | None = None
         """Called after each iteration of the host's event loop, for example to check invariants."""
         self._last_port = FIRST_EPHEMERAL_PORT
 
     def next_port(self) -> int:
-        """A port for an outgoing connection, or for a listener that takes any."""
+        """Allocate an ephemeral port for an outgoing connection or for a listener on port 0."""
         self._last_port += 1
         return self._last_port
 
-    # --- the process --------------------------------------------------------------------------------------------
+    # --- The process ---
 
     def begin(self) -> SimulatedLoop:
-        """The event loop of the process that runs; a new process where there is none."""
+        """Return the event loop of the host's process, powering the host on and starting a process if necessary."""
         if self.loop is None:
-            self.loop = SimulatedLoop(self)  # type: ignore[abstract]  # what is left out raises NotImplementedError
+            self.loop = SimulatedLoop(self)  # type: ignore[abstract]  # the missing methods raise NotImplementedError
             if not self.is_on:
                 self.is_on = True
                 self.universe.network.host_is_on(self)
         return self.loop
 
     def run(self, main: Coroutine[Any, Any, T]) -> Running[T]:
-        """Run a coroutine in the host's process, which begins where there is none."""
+        """Run a coroutine in the host's process, starting a process if necessary.
+
+        Args:
+            main: The coroutine to run.
+
+        Returns:
+            A handle that any simulated process can await.
+        """
         loop = self.begin()
         return Running(loop, loop.create_task(main))
 
     def env(self) -> Env:
-        """The doors to this world for the process that runs."""
+        """Return an `Env` with this host's simulated clock, randomness, disk, network and threads."""
         loop = self.begin()
         network = RealNetwork()
         network.names = SimulatedNames(self)
@@ -76,7 +91,7 @@ class Host:
         return Env(self.clock, entropy, self.disk, network, SimulatedThreads(loop))
 
     def kill(self) -> None:
-        """End the process at once (SIGKILL)."""
+        """Kill the process immediately, as SIGKILL does. Its connections are closed and its writes survive."""
         loop = self._end()
         if loop is not None:
             for transport in list(loop.transports):
@@ -84,7 +99,7 @@ class Host:
             self.disk.kill()
 
     def cut_power(self) -> None:
-        """The host is gone, with all that was not flushed, until a process begins again."""
+        """Power the host off until its next process starts. Unflushed writes may be lost, and peers are not notified."""
         loop = self._end()
         if loop is not None:
             for transport in list(loop.transports):
@@ -101,10 +116,10 @@ class Host:
         return loop
 
     def pause(self) -> None:
-        """Stop the process (SIGSTOP): its kernel goes on."""
+        """Suspend the process, as SIGSTOP does. The host's kernel keeps accepting connections and data."""
         self.begin().pause()
 
     def resume(self) -> None:
-        """Let a paused process go on."""
+        """Continue a paused process."""
         if self.loop is not None:
             self.loop.resume()

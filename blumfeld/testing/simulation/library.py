@@ -1,7 +1,7 @@
-"""Time and chance as Python's library gives them: the universe's, while it runs.
+"""Patch the standard library's time and randomness while a simulation runs.
 
-Owns what is put in place of `time`, `datetime`, `random`, `os.urandom` (so `uuid` and `secrets`), and that all is as
-before when it ends. Other threads of the test process are given the real ones throughout.
+This covers `time`, `datetime`, `random` and `os.urandom`, and therefore also `uuid` and `secrets`. The originals are
+restored afterwards. Other threads of the test process keep the real clocks and the real `os.urandom`.
 """
 
 from __future__ import annotations
@@ -26,18 +26,18 @@ _AIOKAFKA_RECORDS = "aiokafka.producer.message_accumulator"
 
 
 class Library:
-    """What one universe puts in place of the library's own."""
+    """One simulation's replacements for the standard library's time and randomness."""
 
     def __init__(self, universe: Universe) -> None:
         self._universe = universe
-        self._random = random.Random(f"library {universe.seed}")  # noqa: S311 - repeatable on purpose
+        self._random = random.Random(f"library {universe.seed}")  # noqa: S311  deterministic by design
         self._state = self._random.getstate()
         self._thread = 0
         self._builder: Any = None
 
     @contextmanager
     def lent(self) -> Iterator[None]:
-        """Give the calling thread the universe's time and chance."""
+        """Give the calling thread simulated time and seeded randomness for the duration of the block."""
         self._thread = threading.get_ident()
         replaced = self._replacements()
         outer = random.getstate()
@@ -56,7 +56,7 @@ class Library:
             random.setstate(outer)
 
     def give_time_to_aiokafka(self) -> None:
-        """Its compiled part asks the system itself what time a record has that was given none."""
+        """Patch aiokafka to use simulated record timestamps, because its compiled code reads the system clock."""
         if self._builder is not None or _AIOKAFKA_RECORDS not in sys.modules:
             return
         self._builder = builder = sys.modules[_AIOKAFKA_RECORDS].BatchBuilder
@@ -69,7 +69,7 @@ class Library:
         builder.append = append_now
 
     def _replacements(self) -> list[tuple[Any, Any]]:
-        """What is replaced, by what."""
+        """Return the (real function, replacement) pairs."""
         universe, chance = self._universe, self._random
 
         def wall() -> float:
@@ -100,7 +100,7 @@ class Library:
         return [(real, self._for_this_thread(real, replacement)) for real, replacement in ours]
 
     def _for_this_thread(self, real: Callable[..., Any], ours: Callable[..., Any]) -> Callable[..., Any]:
-        """The universe's in its own thread, the real one in all others."""
+        """Return a function that calls `simulated` on the simulation's thread and `real` on all other threads."""
         thread, current_thread = self._thread, threading.get_ident
 
         @wraps(real)
@@ -123,7 +123,7 @@ def _today(cls: type[date]) -> date:
 
 
 def _replace(pairs: list[tuple[Any, Any]]) -> None:
-    """Wherever a module has the first of a pair under some name, let it have the second."""
+    """Replace every module-level reference to the first object of each pair with the second object."""
     new = {id(old): (old, replacement) for old, replacement in pairs}
     for module in list(sys.modules.values()):
         names = getattr(module, "__dict__", None)
@@ -135,8 +135,9 @@ def _replace(pairs: list[tuple[Any, Any]]) -> None:
 
 @contextmanager
 def _methods(of: type, ours: dict[str, Callable[..., Any]]) -> Iterator[None]:
-    """Replace class methods of a type that is written in C, for all who have it: a type of our own in its place would
-    not be what others compare with, and could not be pickled.
+    """Temporarily replace class methods of a C type in place.
+
+    Substituting a subclass would break type comparisons and pickling.
     """
     attributes: dict[str, Any] = gc.get_referents(of.__dict__)[0]
     real = {name: attributes[name] for name in ours}

@@ -1,4 +1,4 @@
-"""What programs log while a universe runs, as part of its story."""
+"""Copy log messages into the simulation's event log."""
 
 from __future__ import annotations
 
@@ -13,21 +13,21 @@ if TYPE_CHECKING:
 
 OWN = "blumfeld"
 OWN_GROUPS = "blumfeld.coordinator.group"
-"""Why groups rebalance belongs to the story, too."""
+"""The logger that reports the causes of rebalances, which the event log includes."""
 CLIENTS = {"aiokafka", "kafka"}
-"""They log every attempt to reach a lost broker. Of them, the story has what goes wrong in groups, and who has what."""
+"""The client libraries' loggers, which log every failed connection. Only group warnings and assignments are kept."""
 CLIENTS_GROUPS = "aiokafka.consumer.group_coordinator"
 ASSIGNED = "Setting newly assigned"
 AGAIN_S = 30.0
-"""What a host says again within so many seconds is left out."""
+"""The interval within which a host's repeated warning is suppressed."""
 MEMORY = 1000
-"""So many different messages are remembered."""
+"""The maximum number of distinct warnings that are tracked for suppression."""
 _PARTITION = re.compile(r"TopicPartition\(topic='([^']+)', partition=(\d+)\)")
 
 
 @contextmanager
 def told(universe: Universe, level: int) -> Iterator[None]:
-    """Add what is logged to the story: the nodes' messages from `level` on, others' as their loggers are set."""
+    """Capture log messages in the event log: Blumfeld's from `level` up, and others at their loggers' own levels."""
     handler = _StoryHandler(universe)
     levels = {OWN: level, OWN_GROUPS: logging.INFO, CLIENTS_GROUPS: logging.INFO}
     before = {logging.getLogger(name): logging.getLogger(name).level for name in levels}
@@ -63,7 +63,7 @@ class _StoryHandler(logging.Handler):
             self._tell_once(f"{record.levelname.lower()}: {text}")
 
     def _tell_once(self, text: str) -> None:
-        """Who complains goes on to."""
+        """Add a warning to the event log unless the same host logged it recently."""
         universe, said = self._universe, self._said
         key = "" if universe.current is None else universe.current.host.name, text
         if universe.now >= said.get(key, 0.0) + AGAIN_S:
@@ -74,6 +74,6 @@ class _StoryHandler(logging.Handler):
 
 
 def _assignment(text: str) -> str:
-    """What the client says in words that name each class, and in an order of its own."""
+    """Shorten aiokafka's assignment message to a sorted list of partitions."""
     partitions = sorted(f"{topic}-{number}" for topic, number in _PARTITION.findall(text))
     return f"is assigned {', '.join(partitions) or 'nothing'}"

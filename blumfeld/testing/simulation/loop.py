@@ -1,11 +1,11 @@
-"""The event loop of one simulated process: asyncio's, over the universe's time and network.
+"""The asyncio event loop of one simulated process, running on simulated time and the simulated network.
 
-What asyncio promises holds: callbacks of `call_soon` run in the order in which they were given, one after the other.
-What it does not promise, the seed decides: in which order sockets and timers are looked at that became due together,
-how much time passes between two turns, and how late a thread is heard.
+It keeps asyncio's guarantee that `call_soon` callbacks run one at a time and in order. The seed decides everything that
+asyncio leaves open: the order of sockets and timers that become ready together, the time between loop iterations, and
+the delay of thread results.
 
-Serves what `asyncio.AbstractEventLoop` says of callbacks, timers, tasks, executors, TCP connections and servers, and
-names. Not TLS, datagrams, subprocesses or real descriptors: those are refused.
+Callbacks, timers, tasks, executors, TCP connections, servers and name resolution are supported. TLS, datagrams,
+subprocesses and real file descriptors raise NotImplementedError.
 """
 
 from __future__ import annotations
@@ -32,16 +32,16 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 TURN_S = 0.0001
-"""How long it takes at most, most times, until a loop looks at what there is to do."""
+"""The usual maximum delay before a loop iteration."""
 HICCUP_S = 0.02
-"""The same where the system, or a collector, has taken the processor away."""
+"""The maximum delay before a loop iteration during a simulated scheduler or garbage collection stall."""
 HICCUPS = 0.002
-"""How often that is so."""
+"""The probability that a loop iteration is stalled."""
 DEFAULT_THREADS = 8
 
 
 class SimulatedFuture(asyncio.Future[T]):
-    """Has the same place in a set each time: by its number, not by its address."""
+    """A future that hashes by sequence number instead of address, so that set order is deterministic."""
 
     def __init__(self, *, loop: SimulatedLoop) -> None:
         super().__init__(loop=loop)
@@ -52,7 +52,7 @@ class SimulatedFuture(asyncio.Future[T]):
 
 
 class SimulatedTask(asyncio.Task[T]):
-    """As `SimulatedFuture`."""
+    """A task that hashes by sequence number instead of address, so that set order is deterministic."""
 
     def __init__(self, coro: Any, *, loop: SimulatedLoop, **more: Any) -> None:
         self._number = loop.universe.next_number()
@@ -63,7 +63,7 @@ class SimulatedTask(asyncio.Task[T]):
 
 
 class SimulatedLoop(asyncio.AbstractEventLoop):
-    """One process. Made by `Host.begin`."""
+    """The event loop of one simulated process, created by `Host.ensure_process`."""
 
     def __init__(self, host: Host) -> None:
         self.host = host
@@ -71,9 +71,9 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
         self.is_over = False
         self.is_paused = False
         self.transports: dict[SimulatedTransport, None] = {}
-        """What the kernel closes when the process ends."""
+        """The open connections, which the kernel closes when the process ends."""
         self.running: dict[Running[Any], None] = {}
-        """What others may wait for."""
+        """The unfinished tasks that other processes can await."""
         self._ready: deque[asyncio.Handle] = deque()
         self._readable: list[asyncio.Handle] = []
         self._due: list[asyncio.Handle] = []
@@ -85,9 +85,9 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
         self._exception_handler: Callable[[asyncio.AbstractEventLoop, dict[str, Any]], object] | None = None
         self._number = host.number << 8
         self.signal_handlers: dict[int, tuple[Any, ...]] = {}
-        """What `Service.stop` calls: callbacks with their arguments."""
+        """The callback and its arguments for each signal. `Service.stop` calls the SIGTERM handler."""
 
-    # --- turns --------------------------------------------------------------------------------------------------
+    # --- Loop iterations ---
 
     def _ask_for_turn(self) -> None:
         if self._has_turn or self.is_paused or self.is_over:
@@ -99,7 +99,7 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
         universe.at(max(universe.now + universe.spent, self._free_at) + delay, self._turn)
 
     def _turn(self) -> None:
-        """Run what is ready now, once."""
+        """Run one loop iteration: all callbacks that are ready now."""
         if self.is_over or self.is_paused:
             self._has_turn = False
             return
@@ -116,7 +116,7 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
                     universe.trace.append(f"    {handle!r}")
                 handle._run()
                 if self.is_over:
-                    break  # type: ignore[unreachable]  # it may have ended its own process
+                    break  # type: ignore[unreachable]  # a callback can kill its own process
         asyncio._set_running_loop(None)
         universe.current = None
         self._free_at = universe.now + universe.spent
@@ -127,7 +127,7 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
             self.host.after_turn()
 
     def _look(self, random: Any) -> None:
-        """Take what sockets and timers have for us, in an order that real loops differ in."""
+        """Queue the ready socket and timer callbacks in a seeded order, because real loops differ in this order."""
         readable, self._readable = self._readable, []
         due, self._due = self._due, []
         if len(readable) > 1:
@@ -140,15 +140,15 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
             self._ready += due
 
     def notice(self, callback: Callable[..., object], *arguments: Any) -> None:
-        """A socket has something for the process: have `callback` run in its next turn."""
+        """Schedule a socket callback for the next loop iteration."""
         if not self.is_over:
             self._readable.append(asyncio.Handle(callback, arguments, self, _NO_CONTEXT))
             self._ask_for_turn()
 
-    # --- life ---------------------------------------------------------------------------------------------------
+    # --- Process life cycle ---
 
     def end(self) -> None:
-        """The process is no more; nothing of it runs again."""
+        """Terminate the process and discard all of its pending callbacks."""
         self.is_over = True
         self._ready.clear()
         self._readable.clear()
@@ -158,11 +158,11 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
             running.over()
 
     def pause(self) -> None:
-        """Run nothing until `resume`."""
+        """Stop running callbacks until `resume` is called."""
         self.is_paused = True
 
     def resume(self) -> None:
-        """Go on with all that has gathered."""
+        """Continue the process and run the work that accumulated while it was paused."""
         self.is_paused = False
         held, self._held = self._held, []
         for happens, arguments in held:
@@ -171,10 +171,10 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
             self._ask_for_turn()
 
     def when_resumed(self, happens: Callable[..., object], *arguments: Any) -> None:
-        """Have an event happen when the process is no longer paused."""
+        """Defer an event until the process is resumed."""
         self._held.append((happens, arguments))
 
-    # --- callbacks and timers -----------------------------------------------------------------------------------
+    # --- Callbacks and timers ---
 
     def time(self) -> float:
         return self.host.clock.monotonic()
@@ -210,9 +210,9 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
             self._ask_for_turn()
 
     def _timer_handle_cancelled(self, handle: asyncio.TimerHandle) -> None:
-        """Nothing to do: it is left out when its time has come."""
+        """Do nothing, because a cancelled timer is skipped when it becomes due."""
 
-    # --- futures and tasks --------------------------------------------------------------------------------------
+    # --- Futures and tasks ---
 
     def create_future(self) -> asyncio.Future[Any]:
         return SimulatedFuture(loop=self)
@@ -240,12 +240,12 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
     def get_task_factory(self) -> Callable[..., asyncio.Future[Any]] | None:
         return self._task_factory
 
-    # --- threads ------------------------------------------------------------------------------------------------
+    # --- Threads ---
 
     def run_in_executor(  # type: ignore[override]
         self, executor: Executor | None, func: Callable[..., T], *args: Any
     ) -> asyncio.Future[T]:
-        """As an event, also where the executor is a real one: that is not used but for how many threads it has."""
+        """Run a function as a simulated event. A real executor contributes only its thread count."""
         pool = executor if isinstance(executor, SimulatedPool) else self._pools.get(executor)
         if pool is None:
             count = DEFAULT_THREADS if executor is None else getattr(executor, "_max_workers", DEFAULT_THREADS)
@@ -261,9 +261,9 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
             pool.shutdown()
 
     async def shutdown_asyncgens(self) -> None:
-        """Nothing to do: they end with the universe."""
+        """Do nothing, because asynchronous generators end with the simulation."""
 
-    # --- the network --------------------------------------------------------------------------------------------
+    # --- The network ---
 
     async def getaddrinfo(  # type: ignore[override]
         self, host: str | bytes | None, port: int | str | None, **more: Any
@@ -287,7 +287,7 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
     ) -> tuple[asyncio.Transport, asyncio.BaseProtocol]:
         if ssl or sock is not None or host is None or port is None:
             raise NotImplementedError("a simulated connection has a host and a port, and no TLS")
-        self.universe.library.give_time_to_aiokafka()  # who may have been imported meanwhile
+        self.universe.library.give_time_to_aiokafka()  # aiokafka may have been imported since the run began
         address = (await self.getaddrinfo(host, port))[0][4]
         transport = await Connecting(self, *address).done()
         protocol = protocol_factory()
@@ -309,7 +309,7 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
             raise NotImplementedError("a simulated server has no TLS, and no real socket")
         return SimulatedServer(self, protocol_factory, port or self.host.next_port())
 
-    # --- signals ------------------------------------------------------------------------------------------------
+    # --- Signals ---
 
     def add_signal_handler(  # type: ignore[override]
         self, sig: int, callback: Callable[..., object], *args: Any
@@ -319,13 +319,13 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
     def remove_signal_handler(self, sig: int) -> bool:
         return self.signal_handlers.pop(sig, None) is not None
 
-    # --- the rest -----------------------------------------------------------------------------------------------
+    # --- State and error handling ---
 
     def get_debug(self) -> bool:
         return False
 
     def set_debug(self, enabled: bool) -> None:
-        """There is none."""
+        """Do nothing, because the simulated loop has no debug mode."""
 
     def is_running(self) -> bool:
         return not self.is_over
@@ -350,7 +350,7 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
         if self.is_over:
             return
         if error is not None and not isinstance(error, Exception | asyncio.CancelledError):
-            self.universe.at(0.0, _raise, error)  # meant for who runs all this: a test has used up its time
+            self.universe.at(0.0, _raise, error)  # propagate out of `Universe.run`, as for a test timeout
         elif self._exception_handler is not None:
             self._exception_handler(self, context)
         else:

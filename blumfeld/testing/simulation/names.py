@@ -1,4 +1,4 @@
-"""The names of simulated hosts: no name server is ever asked."""
+"""Resolve simulated host names without querying DNS."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 
 class SimulatedNames(Names):
-    """Serves `env.names.Names` for one host."""
+    """A host's implementation of `env.names.Names`."""
 
     __slots__ = ("_host",)
 
@@ -33,7 +33,7 @@ class SimulatedNames(Names):
 
 
 def address_of(asking: Host, name: str) -> str:
-    """The address that a host has for a name. Raises UnknownHost."""
+    """Resolve a name as seen from a host. Raises `UnknownHost` if no simulated host has that name."""
     if is_address(name):
         return name
     if name == "localhost":

@@ -1,6 +1,6 @@
-"""The simulated network: a way from each host to each other one, which may be slow or cut.
+"""The simulated network: a directed link between each pair of hosts, which can be slowed or cut.
 
-Owns which ways are cut, and what waits for them: nothing is lost on the way for good, since TCP sends again.
+A cut link holds data instead of losing it, because TCP retransmits.
 """
 
 from __future__ import annotations
@@ -13,16 +13,16 @@ if TYPE_CHECKING:
     from blumfeld.testing.simulation.universe import Universe
 
 LATENCY_S = 0.0004
-"""What most segments take at most."""
+"""The maximum latency of 99 % of the segments."""
 LATE_S = 0.02
-"""What a few take."""
+"""The maximum latency of the slowest 1 % of the segments."""
 LOOPBACK_S = 0.00005
 RETRANSMISSION_S = 1.0
-"""How long it takes at most until a sender notices that a way is whole again."""
+"""The maximum delay until a sender retransmits after a link is restored."""
 
 
 class Way:
-    """From one host to another, in this direction alone."""
+    """The one-way link from one host to another."""
 
     __slots__ = ("_is_loopback", "_universe", "_waiting", "cut_ports", "extra_s", "is_cut", "target")
 
@@ -35,26 +35,26 @@ class Way:
         self.cut_ports: set[int] = set()
         """Server ports whose connections are cut while the others work."""
         self.extra_s = 0.0
-        """What each segment takes more, at most."""
+        """The maximum extra latency of each segment."""
 
     @property
     def is_open(self) -> bool:
-        """Whether what is sent now arrives."""
+        """Whether a segment that is sent now arrives."""
         return self.target.is_on and not self.is_cut
 
     def latency_s(self) -> float:
-        """What the next segment takes."""
+        """Draw the latency of the next segment."""
         random = self._universe.random.random
         if self._is_loopback:
             return LOOPBACK_S * random()
         return random() * ((LATENCY_S if random() >= 0.01 else LATE_S) + self.extra_s)
 
     def when_open(self, happens: Callable[[], object]) -> None:
-        """Have an event happen when the way is whole again."""
+        """Schedule a callback for when the link is restored."""
         self._waiting.append(happens)
 
     def look(self) -> None:
-        """Let those go on that waited, if they can."""
+        """Schedule the waiting callbacks if the link is open."""
         if self.is_open:
             waiting, self._waiting = self._waiting, []
             for happens in waiting:
@@ -62,7 +62,7 @@ class Way:
 
 
 class PortWay:
-    """A way as used by the connections to one server port."""
+    """A view of a link for the connections to one server port."""
 
     __slots__ = ("_port", "_way", "latency_s", "when_open")
 
@@ -79,31 +79,33 @@ class PortWay:
 
 
 class Network:
-    """All ways. Hosts are named as in `Universe.host`."""
+    """The links between all hosts, available as `Universe.network`. Hosts are identified by name."""
 
     def __init__(self, universe: Universe) -> None:
         self._universe = universe
         self._ways: dict[tuple[Host, Host], Way] = {}
 
     def way(self, source: Host, target: Host) -> Way:
-        """The way from one host to another."""
+        """Return the link from one host to another, creating it on first use."""
         way = self._ways.get((source, target))
         if way is None:
             way = self._ways[source, target] = Way(self._universe, source, target)
         return way
 
     def host_at(self, source: Host, address: str) -> Host | None:
-        """Who has an address, seen from a host."""
+        """Return the host that has an address, or None. Loopback addresses resolve to `source`."""
         if address.startswith("127."):
             return source
         return next((host for host in self._universe.hosts.values() if host.address == address), None)
 
     def cut(self, one: str, other: str, *, one_way: bool = False, port: int | None = None) -> None:
-        """Block traffic between two hosts.
+        """Block traffic between two hosts until `heal` is called.
 
         Args:
-            one_way: block only the direction from the first host to the second.
-            port: block only the connections to this server port, as a firewall rule would.
+            one: The name of the first host.
+            other: The name of the second host.
+            one_way: Whether to block only the direction from the first host to the second.
+            port: If given, block only the connections to this server port, as a firewall rule would.
         """
         for way in self._between(one, other, one_way=one_way):
             if port is None:
@@ -112,12 +114,18 @@ class Network:
                 way.cut_ports.add(port)
 
     def slow(self, one: str, other: str, extra_s: float) -> None:
-        """Let each segment between two hosts take up to so much more time."""
+        """Add a random latency to every segment between two hosts until `heal` is called.
+
+        Args:
+            one: The name of the first host.
+            other: The name of the second host.
+            extra_s: The maximum added latency, in seconds.
+        """
         for way in self._between(one, other, one_way=False):
             way.extra_s = extra_s
 
     def heal(self) -> None:
-        """Let everything through again."""
+        """Remove all cuts and added latency."""
         for way in self._ways.values():
             way.is_cut = False
             way.cut_ports.clear()
@@ -125,7 +133,7 @@ class Network:
             way.look()
 
     def host_is_on(self, host: Host) -> None:
-        """A host came back: those who have sent to it notice."""
+        """Resume delivery on the links to a host that was powered on again."""
         for way in self._ways.values():
             if way.target is host:
                 way.look()

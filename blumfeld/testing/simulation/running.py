@@ -1,4 +1,4 @@
-"""What runs in a host's process, seen from elsewhere: an asyncio task can be awaited in its own event loop alone."""
+"""A handle for awaiting a task in another simulated process, which asyncio's own tasks do not allow."""
 
 from __future__ import annotations
 
@@ -13,13 +13,14 @@ T = TypeVar("T")
 
 
 class ProcessEnded(Exception):
-    """The process in which it ran has ended before it was done."""
+    """A simulated process ended before the awaited coroutine finished."""
 
 
 class Running(Generic[T]):
-    """A coroutine in some process, to be awaited by any other. Made by `Host.run`.
+    """A coroutine running in one simulated process that any process can await, as returned by `Host.run`.
 
-    `task` is the task itself, for who is in the same process.
+    Attributes:
+        task: The underlying asyncio task, for use within the same process.
     """
 
     def __init__(self, loop: SimulatedLoop, task: asyncio.Task[T]) -> None:
@@ -30,17 +31,21 @@ class Running(Generic[T]):
         task.add_done_callback(self.over)
 
     def done(self) -> bool:
-        """Whether it has come to its end, or its process has."""
+        """Return whether the coroutine has finished or its process has ended."""
         return self.task.done() or self._loop.is_over
 
     def result(self) -> T:
-        """What it returned, when it is done. Raises what it raised, or ProcessEnded."""
+        """Return the finished coroutine's result, or re-raise its exception.
+
+        Raises:
+            ProcessEnded: If the process ended before the coroutine finished.
+        """
         if not self.task.done() and self._loop.is_over:
             raise ProcessEnded(self._loop.host.name)
         return self.task.result()
 
     def cancel(self) -> None:
-        """Cancel it, from any process."""
+        """Cancel the coroutine. This can be called from any simulated process."""
         self._loop.call_soon(self.task.cancel)
 
     def __await__(self) -> Generator[Any, None, T]:
@@ -51,7 +56,7 @@ class Running(Generic[T]):
         return self.result()
 
     def over(self, _: object = None) -> None:
-        """Tell those who wait."""
+        """Wake all waiters. The simulation calls this when the task finishes or its process ends."""
         self._loop.running.pop(self, None)
         waiting, self._waiting = self._waiting, {}
         for future in waiting:

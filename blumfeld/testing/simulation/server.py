@@ -1,4 +1,4 @@
-"""A simulated listening socket. Its kernel answers also where its process does not."""
+"""A simulated listening socket. The kernel completes handshakes even while the process is paused."""
 
 from __future__ import annotations
 
@@ -14,18 +14,18 @@ if TYPE_CHECKING:
 
 
 class _ListeningSocket:
-    """What an `asyncio.Server` shows of its socket."""
+    """The minimal socket object that `asyncio.Server.sockets` exposes."""
 
     def __init__(self, address: tuple[str, int]) -> None:
         self._address = address
 
     def getsockname(self) -> tuple[str, int]:
-        """Address and port."""
+        """Return the socket's address and port."""
         return self._address
 
 
 class SimulatedServer(asyncio.AbstractServer):
-    """Serves `asyncio.Server`. Raises OSError where the port is taken."""
+    """A simulated `asyncio.Server`. The constructor raises OSError if the port is in use."""
 
     def __init__(self, loop: SimulatedLoop, protocol_factory: Callable[[], asyncio.BaseProtocol], port: int) -> None:
         host = loop.host
@@ -38,7 +38,7 @@ class SimulatedServer(asyncio.AbstractServer):
         host.listening[port] = self
 
     def accept(self, transport: SimulatedTransport) -> None:
-        """The process takes a connection that its kernel has made."""
+        """Hand an established connection to the process, or abort it if the server has closed."""
         if self.is_serving():
             transport.begin(self._protocol_factory())
         else:
@@ -55,7 +55,7 @@ class SimulatedServer(asyncio.AbstractServer):
             del self._loop.host.listening[self._port]
 
     async def start_serving(self) -> None:
-        """It has begun already."""
+        """Do nothing, because the server listens as soon as it is created."""
 
     async def serve_forever(self) -> None:
         try:
@@ -64,7 +64,7 @@ class SimulatedServer(asyncio.AbstractServer):
             self.close()
 
     async def wait_closed(self) -> None:
-        """Connections are not waited for."""
+        """Return immediately, without waiting for open connections."""
 
     async def __aenter__(self) -> Any:
         return self

@@ -1,4 +1,4 @@
-"""A program of the test's author on a simulated host of its own, through all its processes."""
+"""An application under test, running on its own simulated host across restarts."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ if TYPE_CHECKING:
 
 
 class Service:
-    """Made by `World.start`.
+    """A supervised application on a simulated host, as returned by `World.start`.
 
     Args:
-        main: makes the coroutine of each process.
-        restart_after_s: how soon whoever watches over it begins its next process, where one fails or is killed; None:
-            nobody does.
-        give_up: is told why a process failed that nobody restarts.
+        host: The host to run on.
+        main: Creates the main coroutine for each new process.
+        restart_after_s: The delay before restarting a process that failed or was killed, or None not to restart it.
+        give_up: Called with the exception of a failed process that is not restarted.
     """
 
     def __init__(
@@ -34,7 +34,7 @@ class Service:
     ) -> None:
         self.host = host
         self.starts = 0
-        """How many processes it has had."""
+        """The number of times that the service has been started."""
         self._main = main
         self._restart_after_s = restart_after_s
         self._give_up = give_up
@@ -42,18 +42,18 @@ class Service:
 
     @property
     def is_up(self) -> bool:
-        """Whether a process of it runs."""
+        """Whether the service's process is running."""
         return self._life is not None and not self._life.done()
 
     def start(self) -> None:
-        """Begin a process, where none runs."""
+        """Start a new process unless one is already running."""
         if not self.is_up:
             self.starts += 1
             self._tell("starts")
             self._life = self.host.run(self._live())
 
     async def _live(self) -> None:
-        """A process from its first line to its last."""
+        """Run the main coroutine of one process, and schedule the process's exit."""
         universe, restarts = self.host.universe, self._restart_after_s is not None
         try:
             await self._main()
@@ -62,21 +62,21 @@ class Service:
         except asyncio.CancelledError:
             self._tell("has stopped")
             restarts = False
-        except BaseException as error:  # noqa: BLE001  its process fails, not the test
+        except BaseException as error:  # noqa: BLE001  fails the simulated process, not the test
             self._tell(f"fails: {error!r}")
             if not restarts or not isinstance(error, Exception):
                 self._give_up(error)
         universe.after(0.0, self._exit, self._life, restarts)
 
     def _exit(self, life: Running[None], restarts: bool) -> None:
-        """What the process leaves behind ends with it."""
+        """End the process with its remaining tasks and connections, and schedule a restart if requested."""
         if self._life is life and self.host.loop is not None:
             self.host.kill()
             if restarts:
                 self._restart()
 
     async def stop(self) -> None:
-        """Stop cleanly: by its handler of SIGTERM, else by cancelling it. Returns when it has ended."""
+        """Stop the service cleanly and wait for it to exit. Call its SIGTERM handler if it has one, or cancel it."""
         life = self._life
         if life is None or life.done():
             return
@@ -89,13 +89,13 @@ class Service:
             await life
 
     def kill(self) -> None:
-        """End the process at once (SIGKILL)."""
+        """Kill the process immediately, as SIGKILL does. It restarts if `restart_after_s` is set."""
         self._tell("is killed")
         self.host.kill()
         self._restart()
 
     def cut_power(self) -> None:
-        """End all at once: those who are connected to it are not told."""
+        """Cut the host's power without notifying its peers. The service restarts if `restart_after_s` is set."""
         self._tell("loses power")
         self.host.cut_power()
         self._restart()

@@ -1,4 +1,4 @@
-"""`@simulated`: a coroutine test that has a universe of its own for each seed, and says how to see the same again."""
+"""The `@simulated` decorator, which runs a coroutine test in a new simulation for each seed."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ T = TypeVar("T")
 
 WORLD, SEED = "world", "seed"
 RACK = "simulated"
-"""aiokafka has sets of brokers. With None for a rack, Python 3.11 has them in another order in each process."""
+"""The default broker rack. Python 3.11 hashes None by address, which would reorder aiokafka's broker sets."""
 
 
 def simulated(
@@ -31,16 +31,19 @@ def simulated(
     config: Configs | None = None,
     limit_s: float = 3_600.0,
 ) -> Callable[[Callable[..., Coroutine[Any, Any, T]]], Callable[..., T | None]]:
-    """Make `async def test(world)` a plain test, which pytest runs once for each seed.
+    """Turn `async def test(world)` into a regular test that pytest runs once for each seed.
 
-    Without pytest: `test()` runs all seeds one after the other, `test(seed=7)` that one; the last one's result is
-    returned.
+    Without pytest, `test()` runs all seeds in order and returns the last result, and `test(seed=7)` runs one seed. The
+    exception of a failed run includes the event log and the command that reproduces the run.
 
     Args:
-        seeds: which, or how many (0, 1, …). `pytest --seeds` takes others.
-        brokers: how many serve when the test begins.
-        config: their properties.
-        limit_s: how many simulated seconds a test may take.
+        seeds: The seeds, or their number to use 0, 1, and so on. `pytest --seeds` overrides them.
+        brokers: The number of brokers, which are ready when the test starts.
+        config: Broker properties for all brokers.
+        limit_s: The time limit of each run, in simulated seconds.
+
+    Returns:
+        The decorator. It raises TypeError unless the test is a coroutine function with a `world` parameter.
     """
     planned = tuple(range(seeds)) if isinstance(seeds, int) else tuple(seeds)
     properties = {"broker.rack": RACK, **configs(config)}
@@ -81,7 +84,7 @@ def simulated(
 
 
 def _how_to_repeat(test: Callable[..., object], seed: int) -> str:
-    """What to call to have the same once more."""
+    """Return instructions for reproducing the run with this seed."""
     running = os.environ.get("PYTEST_CURRENT_TEST")
     if running is None:
         again = f"{test.__qualname__}(seed={seed})"
@@ -96,5 +99,5 @@ def _how_to_repeat(test: Callable[..., object], seed: int) -> str:
 
 
 def has_fixed_hashes() -> bool:
-    """Whether sets of texts have the same order in the next process."""
+    """Return whether PYTHONHASHSEED is fixed, so that string sets have the same order in every process."""
     return os.environ.get("PYTHONHASHSEED", "random") != "random"

@@ -1,8 +1,7 @@
-"""Threads of simulated processes, as events: each piece of work runs whole, at a moment that the seed decides.
+"""Simulated threads: each work item runs atomically at a time that the seed decides.
 
-Between its run and the moment in which others learn of it lies time, too. A pool has as many threads as it was asked
-for: with one, work is done in order. Who waits for a piece of work in the middle of an event (`Future.result`,
-`Executor.shutdown`) has it run there and then.
+Its result is delivered after a further delay. A pool has the requested number of threads, so a single-thread pool runs
+its work in order. A blocking wait (`Future.result`, `Executor.shutdown`) runs the work immediately.
 """
 
 from __future__ import annotations
@@ -18,13 +17,13 @@ if TYPE_CHECKING:
     from blumfeld.testing.simulation.loop import SimulatedLoop
 
 SOON_S = 0.0005
-"""How long a thread takes to begin, and to be noticed, most times."""
+"""The usual maximum delay before a work item starts, and before its result is delivered."""
 LATE_S = 0.03
-"""The same where the machine has other things to do."""
+"""The maximum thread delay when the simulated machine is busy."""
 
 
 class SimulatedThreads:
-    """Serves `env.threads.Threads`."""
+    """A process's implementation of `env.threads.Threads`."""
 
     def __init__(self, loop: SimulatedLoop) -> None:
         self._loop = loop
@@ -36,21 +35,21 @@ class SimulatedThreads:
         return 0
 
     def expect_much(self) -> None:
-        """Nobody else wants a simulated processor."""
+        """Do nothing, because simulated threads do not compete for a CPU."""
 
 
 class _Work(Future[Any]):
-    """A piece of work, and the future of what it returns."""
+    """A work item and the future for its result."""
 
     def __init__(self, pool: SimulatedPool, call: Callable[[], Any]) -> None:
         super().__init__()
         self.pool = pool
         self.call = call
         self.outcome: tuple[Any, BaseException | None] | None = None
-        """What it returned or raised; None: it has not run."""
+        """The return value and the exception, or None if the work has not run yet."""
 
     def result(self, timeout: float | None = None) -> Any:
-        del timeout  # it is there at once, or never
+        del timeout  # the result is available immediately or never
         self.pool.hurry(self)
         return super().result(0)
 
@@ -61,7 +60,7 @@ class _Work(Future[Any]):
 
 
 class SimulatedPool(Executor):
-    """Serves `concurrent.futures.Executor` for one process."""
+    """A simulated `concurrent.futures.Executor` for one process."""
 
     def __init__(self, loop: SimulatedLoop, count: int, name: str) -> None:
         self._loop = loop
@@ -90,7 +89,7 @@ class SimulatedPool(Executor):
                 self.hurry(work)
 
     def hurry(self, work: _Work) -> None:
-        """Somebody waits for it, and nothing else happens meanwhile."""
+        """Run a work item and deliver its result immediately, because a caller is blocking on it."""
         if self._loop.is_over:
             return
         if work in self._waiting:
@@ -113,7 +112,7 @@ class SimulatedPool(Executor):
         return random() * (SOON_S if random() < 0.95 else LATE_S)
 
     def _happen(self, work: _Work) -> None:
-        """The thread's turn: run it, or tell of it."""
+        """Advance a work item by one step: run it, or deliver its result."""
         if self._loop.is_over or work not in self._begun:
             return
         if self._loop.is_paused:
@@ -136,7 +135,7 @@ class SimulatedPool(Executor):
         asyncio._set_running_loop(None)
         try:
             work.outcome = work.call(), None
-        except BaseException as error:  # noqa: BLE001  whoever waits for it is told
+        except BaseException as error:  # noqa: BLE001  delivered through the future
             work.outcome = None, error
         finally:
             asyncio._set_running_loop(running)

@@ -1,11 +1,11 @@
-"""One end of a simulated TCP connection: the transport of a process, and its kernel's socket.
+"""One end of a simulated TCP connection: the asyncio transport and the kernel's socket.
 
-Owns what the process has written and the kernel has not taken (`_buffer`), what is on its way (`_flight`), and what has
-arrived and is not read (`_received`). A kernel takes no more than fits into the window: so who does not read holds up
-who writes, and `pause_writing` is called.
+`_buffer` holds bytes that the process wrote and the kernel has not accepted, `_flight` holds segments in transit, and
+`_received` holds bytes that arrived and are unread. The kernel accepts only what fits the window, so a slow reader
+causes backpressure and `pause_writing`.
 
-What a cut does: segments wait, in order, until the way is whole again; after `GIVE_UP_S` the sender's kernel ends the
-connection. Who only listens notices nothing, ever.
+While a link is cut, segments wait in order. After `RETRANSMIT_TIMEOUT_S` the sender's kernel drops the connection. A
+peer that only reads never notices the cut.
 """
 
 from __future__ import annotations
@@ -25,18 +25,18 @@ if TYPE_CHECKING:
     from blumfeld.testing.simulation.network import PortWay
 
 WINDOWS = (4 << 10, 64 << 10, 256 << 10, 1 << 20)
-"""What the kernels of a connection hold for it: one of these."""
+"""The possible TCP window sizes. Each transport picks one at random."""
 READ_BYTES = 256 << 10
 HIGH_BYTES = 64 << 10
 GIVE_UP_S = (20.0, 120.0)
-"""How long a kernel sends again what nobody acknowledges."""
+"""The range of times after which a kernel gives up retransmitting unacknowledged data."""
 SPLITS = 0.03
-"""How often a segment arrives in two parts."""
+"""The probability that a segment is split in two."""
 
 _END = b""
-"""In flight: the writer will write no more (FIN)."""
+"""The in-flight marker for a FIN: the writer sends no more data."""
 _RESET = None
-"""In flight: there is no such connection (RST)."""
+"""The in-flight marker for an RST: the connection no longer exists."""
 
 
 def _reset() -> ConnectionResetError:
@@ -44,7 +44,7 @@ def _reset() -> ConnectionResetError:
 
 
 class SimulatedTransport(asyncio.Transport):
-    """Serves `asyncio.Transport`. Made in pairs by `Connecting`."""
+    """A simulated `asyncio.Transport`. `ConnectAttempt` creates them in pairs."""
 
     peer: SimulatedTransport
 
@@ -57,27 +57,27 @@ class SimulatedTransport(asyncio.Transport):
         self._window = WINDOWS[int(self._universe.random.random() * len(WINDOWS))]
         self._high, self._low = HIGH_BYTES, HIGH_BYTES // 4
         self._buffer = bytearray()
-        self._unread = 0  # what the peer's process has not read of what our kernel took
+        self._unread = 0  # bytes that this kernel accepted and the peer process has not read
         self._flight: deque[tuple[float, bytes | None]] = deque()
         self._is_travelling = False
         self._stalls = 0
         self._received = bytearray()
         self._has_end = self._has_reset = False
-        self._is_noticed = False  # the loop knows that there is something to read
+        self._is_noticed = False  # a read callback is already scheduled
         self._is_reading = True
         self._is_writing_paused = False
         self._will_end = False  # write_eof was called
         self._is_closing = False
-        self._is_closed = False  # the kernel knows the connection no more
+        self._is_closed = False  # the kernel has released the socket
         loop.transports[self] = None
 
     def begin(self, protocol: asyncio.BaseProtocol) -> None:
-        """The process has the connection."""
+        """Attach the protocol and start delivering data to it."""
         self._protocol = protocol
         protocol.connection_made(self)
         self._notice()
 
-    # --- writing ------------------------------------------------------------------------------------------------
+    # --- Writing ---
 
     def write(self, data: Buffer) -> None:
         if self._is_closing or self._will_end or self.loop.is_over:
@@ -95,7 +95,7 @@ class SimulatedTransport(asyncio.Transport):
         self.write(b"".join(list_of_data))
 
     def _send(self) -> None:
-        """Let the kernel take what it has room for."""
+        """Move as much of the write buffer into the kernel as the window allows."""
         room = self._window - self._unread
         if room <= 0 or not self._buffer:
             return
@@ -119,7 +119,7 @@ class SimulatedTransport(asyncio.Transport):
             universe.at(arrives, self._travel)
 
     def _travel(self) -> None:
-        """The first segment in flight arrives, if it can."""
+        """Deliver the first in-flight segment, or wait for the link if it is cut."""
         if not self._flight:
             self._is_travelling = False
             return
@@ -149,7 +149,7 @@ class SimulatedTransport(asyncio.Transport):
             self.loop.notice(self._lose, TimeoutError(errno.ETIMEDOUT, os.strerror(errno.ETIMEDOUT)))
 
     def _acknowledge(self, size: int) -> None:
-        """The peer's process has read so much."""
+        """Reopen the window by the `size` bytes that the peer process has read."""
         blocked = bool(self._buffer) or self._is_writing_paused
         self._unread -= size
         if blocked:
@@ -195,13 +195,13 @@ class SimulatedTransport(asyncio.Transport):
             high = HIGH_BYTES if low is None else 4 * low
         self._high, self._low = high, high // 4 if low is None else low
 
-    # --- reading ------------------------------------------------------------------------------------------------
+    # --- Reading ---
 
     def _arrive(self, segment: bytes | None) -> None:
-        """The kernel has received something."""
+        """Accept a segment, FIN or RST from the peer."""
         if segment is _RESET:
             self._has_reset = True
-            if self._is_closing:  # as soon as all is sent, which never will be
+            if self._is_closing:  # the close is waiting for a flush that can no longer finish
                 self.loop.notice(self._lose, _reset())
         elif segment == _END:
             self._has_end = True
@@ -212,7 +212,7 @@ class SimulatedTransport(asyncio.Transport):
         self._notice()
 
     def _notice(self) -> None:
-        """Have the process read, where there is something and it wants to."""
+        """Schedule a read callback if data or an end of stream is pending and reading is not paused."""
         if self._is_noticed or not self._is_reading or self._protocol is None or self._is_closing:
             return
         if self._received or self._has_end or self._has_reset:
@@ -259,7 +259,7 @@ class SimulatedTransport(asyncio.Transport):
         self._is_reading = True
         self._notice()
 
-    # --- the end ------------------------------------------------------------------------------------------------
+    # --- Closing ---
 
     def is_closing(self) -> bool:
         return self._is_closing
@@ -287,7 +287,7 @@ class SimulatedTransport(asyncio.Transport):
             self._protocol.connection_lost(error)
 
     def closed_by_kernel(self) -> None:
-        """Nobody has the socket any more: the peer is told, as soon as it can be."""
+        """Release the socket and send the peer a FIN, or an RST if unread data remains."""
         if not self._is_closed:
             self._is_closed = self._is_closing = True
             self.loop.transports.pop(self, None)
@@ -296,12 +296,12 @@ class SimulatedTransport(asyncio.Transport):
             self._received.clear()
 
     def vanish(self) -> None:
-        """The power is gone: nobody is told."""
+        """Drop the connection without notifying the peer, as on power loss."""
         self._is_closed = self._is_closing = True
         self.loop.transports.pop(self, None)
         self._flight.clear()
 
-    # --- what it is ---------------------------------------------------------------------------------------------
+    # --- Protocol access ---
 
     def get_protocol(self) -> asyncio.BaseProtocol:
         protocol: asyncio.BaseProtocol = self._protocol

@@ -1,12 +1,12 @@
-"""The universe: one time, one source of chance, one order of events for all simulated hosts.
+"""The simulation's core: virtual time, seeded randomness and one ordered event queue for all hosts.
 
-Owns virtual time, which jumps from event to event, and the story of what happened. Knows nothing of brokers. An event
-is a callable that was put at a moment: a host's turn, a timer, a segment that arrives, a thread that is done.
+Virtual time jumps from one event to the next. An event is a scheduled callable, such as a loop iteration, a timer, a
+segment's arrival or a thread's completion. This module has no knowledge of brokers.
 
-Invariants
-- Everything that a seed does follows from the seed: no real time, no address of an object, no thread.
-- Events of one moment happen in an order that the seed decides.
-- `fingerprint` covers every event; two runs of a seed have the same one.
+Invariants:
+- A run depends only on its seed, never on real time, object addresses or real threads.
+- The seed decides the order of events that are scheduled for the same instant.
+- `fingerprint` hashes the events of a run, so two runs with the same seed have the same fingerprint.
 """
 
 from __future__ import annotations
@@ -37,42 +37,49 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 BEGINNING_S = 1_000.0
-"""What monotonic clocks show at first: some take 0 for "never"."""
+"""The initial value of the monotonic clock. It is not 0, because some code treats 0 as "never"."""
 TOLD = 400
-"""So many of the last lines of the story are kept."""
+"""The number of recent lines that the event log keeps."""
 _event = Struct("<dI").pack
 
 
 class Stuck(Exception):
-    """Nothing will ever happen again, and what was waited for has not."""
+    """The simulation has no events left, but the main coroutine has not finished."""
 
 
 class Universe:
-    """Hosts, a network between them, and their common time.
+    """A simulation: a set of hosts, the network between them and their shared virtual time.
 
     Args:
-        seed: decides everything that is left to chance.
-        log_level: messages of the product's loggers from this level on become part of the story.
+        seed: Determines every random choice in the simulation.
+        log_level: The level from which Blumfeld's log messages are added to the event log.
+
+    Attributes:
+        hosts: The hosts by name.
+        network: The network, for cutting and slowing links.
+        random: The seeded random number generator.
+        now: The monotonic time of the current event, in seconds.
+        events: The number of events processed so far.
     """
 
     def __init__(self, seed: int, *, log_level: int = logging.WARNING) -> None:
         self.seed = seed
-        self.random = Random(f"universe {seed}")  # noqa: S311 - repeatable on purpose
+        self.random = Random(f"universe {seed}")  # noqa: S311  deterministic by design
         self.now = BEGINNING_S
         self.spent = 0.0
-        """What the event that happens now has taken: slow calls of the disk add to it."""
+        """The simulated time that the current event has consumed, for example in slow disk operations."""
         self.hosts: dict[str, Host] = {}
         self.network = Network(self)
         self.library = Library(self)
         self.clock = SimulatedClock(self)
-        """What is true."""
+        """The true time, without any host's clock skew."""
         self.failures: list[str] = []
-        """Errors that nobody handled: of callbacks, and of tasks that nobody asked."""
+        """The unhandled exceptions of callbacks, and of tasks whose results were never retrieved."""
         self.events = 0
         self.current: SimulatedLoop | None = None
-        """Whose turn it is."""
+        """The event loop that is running now, if any."""
         self.trace: list[str] | None = None
-        """Set to a list, it gets a line for every event: to find where two runs part."""
+        """If set to a list, receives a line for every event. Use it to find where two runs diverge."""
         self._queue: list[tuple[float, float, int, Callable[..., object], tuple[Any, ...]]] = []
         self._places = 0
         self._numbers = 0
@@ -82,53 +89,63 @@ class Universe:
         self._log_level = log_level
         self._is_closed = False
 
-    # --- time ---------------------------------------------------------------------------------------------------
+    # --- Time ---
 
     @property
     def elapsed_s(self) -> float:
-        """Simulated seconds since the beginning."""
+        """The simulated seconds since the simulation began."""
         return self.now + self.spent - BEGINNING_S
 
     def after(self, delay_s: float, happens: Callable[..., object], *arguments: Any) -> None:
-        """Have an event happen in so many seconds."""
+        """Schedule `happens(*arguments)` to run after `delay_s` simulated seconds."""
         self.at(self.now + self.spent + delay_s, happens, *arguments)
 
     def at(self, when: float, happens: Callable[..., object], *arguments: Any) -> None:
-        """Have an event happen at a moment."""
+        """Schedule `happens(*arguments)` to run at the monotonic time `when`."""
         self._places += 1
         heappush(self._queue, (when, self.random.random(), self._places, happens, arguments))
 
     def next_number(self) -> int:
-        """For what needs a name that follows from the seed."""
+        """Return the next sequence number, for objects that need a deterministic identity."""
         self._numbers += 1
         return self._numbers
 
     def note(self, code: int, *what: object) -> None:
-        """Have the fingerprint cover something that just happened."""
+        """Add the current time and `code` to the fingerprint, and the other arguments to the trace if it is enabled."""
         self._hash.update(_event(self.now, code & 0xFFFFFFFF))
         if self.trace is not None:
             self.trace.append(f"{self.now:.9f} {code} {' '.join(map(str, what))}")
 
     @property
     def fingerprint(self) -> str:
-        """A hash of all events so far."""
+        """A hash of all events so far. It is equal for two runs with the same seed."""
         return self._hash.hexdigest()
 
-    # --- hosts --------------------------------------------------------------------------------------------------
+    # --- Hosts ---
 
     def host(self, name: str) -> Host:
-        """The host of that name; made when first asked for."""
+        """Return the host with the given name, creating it on first use."""
         host = self.hosts.get(name)
         if host is None:
             host = self.hosts[name] = Host(self, name, len(self.hosts) + 1)
         return host
 
-    # --- running ------------------------------------------------------------------------------------------------
+    # --- Running ---
 
     def run(self, main: Coroutine[Any, Any, T], *, on: str = "world", limit_s: float = 3_600.0) -> T:
-        """Run `main` on a host of its own until it is done; its result, or its error.
+        """Run the simulation until a coroutine finishes.
 
-        Raises Stuck where nothing happens any more, and TimeoutError after `limit_s` simulated seconds.
+        Args:
+            main: The coroutine to run.
+            on: The name of the host to run it on.
+            limit_s: The time limit, in simulated seconds.
+
+        Returns:
+            The coroutine's result. Its exception propagates to the caller.
+
+        Raises:
+            Deadlock: If no events are left before the coroutine finishes.
+            TimeoutError: If the time limit is reached.
         """
         with self._running():
             running = self.host(on).run(main)
@@ -150,7 +167,7 @@ class Universe:
 
     @contextmanager
     def _running(self) -> Iterator[None]:
-        """Without the collector: it would end what is abandoned at a moment that no seed decides."""
+        """Patch the standard library, capture logs, and disable the garbage collector, whose timing is not seeded."""
         outer = asyncio._get_running_loop()
         collects = gc.isenabled()
         gc.disable()
@@ -163,7 +180,7 @@ class Universe:
             asyncio._set_running_loop(outer)
 
     def close(self) -> None:
-        """End all hosts, and what is left of tasks. Nothing of it reaches a disk or the network any more."""
+        """Power off all hosts and close their remaining coroutines, with no further effect on disks or the network."""
         for host in self.hosts.values():
             host.cut_power()
         self._is_closed = True
@@ -177,16 +194,21 @@ class Universe:
         self._queue.clear()
 
     def abandon(self, loop: SimulatedLoop) -> None:
-        """A process ends: its tasks are kept as they are, so that nothing of them runs."""
+        """Keep references to an ended process's tasks, so that garbage collection does not run their cleanup code."""
         tasks = {task for task in asyncio.all_tasks(loop) if not task.done()}
         for task in tasks:
             task._log_destroy_pending = False  # type: ignore[attr-defined]
         self._over.append(tasks)
 
-    # --- the story ----------------------------------------------------------------------------------------------
+    # --- The event log ---
 
     def tell(self, text: str, *, who: str | None = None) -> None:
-        """Add a line to the story."""
+        """Add a line to the event log.
+
+        Args:
+            text: The message.
+            who: The name to show as the source. The default is the host that is running now.
+        """
         if self._is_closed:
             return
         if who is None:
@@ -194,10 +216,10 @@ class Universe:
         self._story.append(f"{self.elapsed_s:9.3f}  {who:<10} {text}")
 
     def story(self, lines: int = 60) -> str:
-        """The last lines of what happened."""
+        """Return the last `lines` lines of the event log."""
         return "\n".join(list(self._story)[-lines:])
 
     def fail(self, what: str) -> None:
-        """Somebody made an error that nobody handles."""
+        """Record an unhandled error in `failures` and in the event log."""
         self.failures.append(what)
         self.tell(f"UNHANDLED {what}")

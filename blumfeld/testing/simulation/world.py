@@ -1,4 +1,4 @@
-"""What a simulated test is given: a cluster that serves, hosts for the services under test, and trouble."""
+"""The `World` that a simulated test receives: a running cluster, services under test and fault injection."""
 
 from __future__ import annotations
 
@@ -23,17 +23,23 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 PATIENCE_S = 120.0
-"""How long a call of the test's own tries again while brokers are lost."""
+"""How long the test's own requests are retried while brokers are unavailable."""
 WAYS_TO_GO = ("kill", "cut_power", "pause")
 
 
 class World:
-    """Made by `simulated`. `universe` has what is under it: hosts, links, clocks, disks."""
+    """The `world` argument of a `@simulated` test.
+
+    Attributes:
+        bootstrap_servers: The comma-separated addresses of the brokers.
+        brokers: The `SimulatedNode` of each broker by node ID, starting at 1.
+        services: The services started with `start`, by name.
+        universe: The underlying simulation, with its hosts, network, clocks and disks.
+    """
 
     def __init__(self, universe: Universe, cluster: SimulatedCluster) -> None:
         self.universe = universe
         self.brokers = cluster.nodes
-        """By node id: 1, 2, … Each has `start()`, `stop()`, `kill()`, `cut_power()`."""
         self.bootstrap_servers = cluster.bootstrap_servers
         self.services: dict[str, Service] = {}
         self._env = universe.host("world").env()
@@ -43,7 +49,13 @@ class World:
         self._troubles: list[asyncio.Task[None]] = []
 
     async def watch(self, test: Coroutine[Any, Any, T]) -> T:
-        """The test's result. Raises what a service raised that nobody restarts, and where a broker could not go on."""
+        """Run a test coroutine and return its result. `@simulated` calls this.
+
+        The exception of a service that fails without being restarted cancels the test and is re-raised.
+
+        Raises:
+            AssertionError: If a broker hit a fatal error during the test.
+        """
         task = asyncio.ensure_future(test)
         await asyncio.wait((task, self._failed), return_when=asyncio.FIRST_COMPLETED)
         if self._failed.done():
@@ -54,7 +66,7 @@ class World:
         assert not faults, f"brokers that could not go on: {faults}"
         return result
 
-    # --- services -----------------------------------------------------------------------------------------------
+    # --- Services ---
 
     def start(
         self,
@@ -64,10 +76,21 @@ class World:
         restart_after_s: float | None = None,
         **more: Any,
     ) -> Service:
-        """Run `main(*arguments, **more)` as a process of its own, on the host `name`.
+        """Start a service as a process on a new simulated host.
 
-        Where it raises, or is killed, it starts again after `restart_after_s`; without that, an error of its is the
-        test's.
+        Args:
+            name: The name of the service and of its host.
+            main: The service's coroutine function.
+            *arguments: The positional arguments for `main`.
+            restart_after_s: The delay before restarting the service after it fails or is killed. By default it is not
+                restarted, and an exception in it fails the test.
+            **more: The keyword arguments for `main`.
+
+        Returns:
+            The service, which the test can stop, kill and start again.
+
+        Raises:
+            ValueError: If a host with this name already exists.
         """
         if name in self.services or name in self.universe.hosts:
             raise ValueError(f"there is a host {name} already: each service has its own")
@@ -84,28 +107,58 @@ class World:
         if not self._failed.done():
             self._failed.set_exception(error)
 
-    # --- the cluster --------------------------------------------------------------------------------------------
+    # --- The cluster ---
 
     async def topic(
         self, name: str, *, partitions: int = 1, replication_factor: int = -1, config: Configs | None = None
     ) -> str:
-        """Create a topic; its leaders serve when this returns."""
+        """Create a topic and wait until all of its partitions have a leader.
+
+        Args:
+            name: The topic's name.
+            partitions: The number of partitions.
+            replication_factor: The number of replicas per partition, or -1 for the cluster's default.
+            config: Topic configs.
+
+        Returns:
+            The topic's name.
+
+        Raises:
+            RequestFailed: If the cluster rejects the topic.
+        """
         await self._client.create_topic(name, partitions, replication_factor, arguments.configs(config))
         return name
 
     async def produce(self, topic: str, *values: Data, key: Data = None) -> list[tuple[int, int]]:
-        """Produce values with acks=all, each once; returns (partition, offset) of each."""
+        """Produce one record for each value, with acks=all and without duplicates.
+
+        Args:
+            topic: The topic's name.
+            *values: The record values as bytes or text, or None for a tombstone.
+            key: The key of all the records.
+
+        Returns:
+            The (partition, offset) of each record.
+        """
         wire = [arguments.on_the_wire(arguments.Message(value, key)) for value in values]
         return await self._producer.send(topic, wire, now_ms=self._env.clock.time_ms())
 
     async def consume(self, topic: str, *, read_committed: bool = False) -> list[Consumed]:
-        """All records there are now, ordered within each partition."""
+        """Read a topic from its start to its current end.
+
+        Args:
+            topic: The topic's name.
+            read_committed: Whether to omit the records of open and aborted transactions.
+
+        Returns:
+            The records, in offset order within each partition.
+        """
         consumer = Consumer(self._client, read_committed=read_committed)
         positions = await consumer.offsets(topic, None, EARLIEST)
         ends = await consumer.offsets(topic, None, LATEST)
         return [record async for record in consumer.records(topic, positions, stop_at=ends)]
 
-    # --- trouble ------------------------------------------------------------------------------------------------
+    # --- Fault injection ---
 
     def trouble(
         self,
@@ -114,12 +167,18 @@ class World:
         for_s: float = 20.0,
         how: Sequence[str] = WAYS_TO_GO,
     ) -> None:
-        """From now on, lose one of `whom` (the brokers, if none is named) every so often, and have it back.
+        """Repeatedly take down one broker or service and bring it back, until `stop_faults` is called.
+
+        The seed chooses the target, the kind of fault and its duration.
 
         Args:
-            every_s: from one loss to the next.
-            for_s: how long each is gone, at most.
-            how: of `kill`, `cut_power` and `pause`; the seed decides, as it does who and for how long.
+            *whom: The brokers and services to choose from. The default is all brokers.
+            every_s: The time from one fault to the next, in simulated seconds.
+            for_s: The maximum duration of a fault. It must be less than `every_s`.
+            how: The kinds of fault to choose from: `kill`, `cut_power` and `pause`.
+
+        Raises:
+            ValueError: If `how` has an unknown kind or `for_s` is out of range.
         """
         if unknown := set(how) - set(WAYS_TO_GO):
             raise ValueError(f"how: {', '.join(WAYS_TO_GO)} are known, not {', '.join(sorted(unknown))}")
@@ -131,7 +190,7 @@ class World:
     async def _trouble(
         self, whom: Sequence[SimulatedNode | Service], every_s: float, for_s: float, how: Sequence[str]
     ) -> None:
-        chance = random.Random(f"trouble {self.universe.random.random()}")  # noqa: S311 - repeatable on purpose
+        chance = random.Random(f"trouble {self.universe.random.random()}")  # noqa: S311  deterministic by design
         while True:
             await asyncio.sleep(every_s - for_s)
             one, way, gone_s = chance.choice(whom), chance.choice(how), for_s * chance.random()
@@ -148,7 +207,7 @@ class World:
             await asyncio.sleep(for_s - gone_s)
 
     def calm(self) -> None:
-        """No more trouble: who is gone comes back."""
+        """Stop injecting faults, and restart or resume every broker and service that is down."""
         for trouble in self._troubles:
             trouble.cancel()
         self._troubles.clear()
@@ -161,5 +220,5 @@ class World:
             service.start()
 
     def tell(self, text: str) -> None:
-        """Add a line to the story, which is printed where the test fails."""
+        """Add a line to the event log, which is printed if the test fails."""
         self.universe.tell(text)
