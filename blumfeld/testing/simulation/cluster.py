@@ -75,7 +75,7 @@ class SimulatedNode:
         Returns:
             An awaitable that completes when the node is ready, or raises `ProcessEnded` if it exits first.
         """
-        assert self.node is None, f"node {self.id} runs"
+        assert self.node is None, f"node {self.id} is already running"
         self._tell("starts")
         self._loop, self._is_up = self.host.begin(), False
         self._stopping, up = asyncio.Event(), asyncio.Event()
@@ -92,7 +92,7 @@ class SimulatedNode:
         except start_failures() as error:
             self._fault(f"{type(error).__name__}: {error}")
         if self._is_up:
-            self._tell("is up")
+            self._tell("is ready")
             up.set()
             await self._stopping.wait()
             self._is_up = False
@@ -102,7 +102,7 @@ class SimulatedNode:
     def _fault(self, what: str) -> None:
         """Record a fatal error and stop the node."""
         self.faults.append(what)
-        self._tell(f"cannot go on: {what}")
+        self._tell(f"hit a fatal error: {what}")
         self._stopping.set()
 
     def _exit(self, node: Node) -> None:

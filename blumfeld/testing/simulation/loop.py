@@ -286,7 +286,9 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
         **more: Any,
     ) -> tuple[asyncio.Transport, asyncio.BaseProtocol]:
         if ssl or sock is not None or host is None or port is None:
-            raise NotImplementedError("a simulated connection has a host and a port, and no TLS")
+            raise NotImplementedError(
+                "a simulated connection requires a host and a port, and does not support TLS or real sockets"
+            )
         self.universe.library.give_time_to_aiokafka()  # aiokafka may have been imported since the run began
         address = (await self.getaddrinfo(host, port))[0][4]
         transport = await Connecting(self, *address).done()
@@ -306,7 +308,7 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
         **more: Any,
     ) -> SimulatedServer:
         if ssl or sock is not None:
-            raise NotImplementedError("a simulated server has no TLS, and no real socket")
+            raise NotImplementedError("a simulated server does not support TLS or real sockets")
         return SimulatedServer(self, protocol_factory, port or self.host.next_port())
 
     # --- Signals ---
@@ -369,15 +371,15 @@ def _refusing(name: str, reason: str) -> Callable[..., Any]:
 
 
 _REASONS = {
-    "the universe runs its event loops": "run_forever run_until_complete stop close",
+    "the simulation runs its own event loops": "run_forever run_until_complete stop close",
     "a simulated process has no real sockets, files or pipes": (
         "add_reader add_writer remove_reader remove_writer connect_accepted_socket connect_read_pipe connect_write_pipe"
         " sock_accept sock_connect sock_recv sock_recv_into sock_recvfrom sock_recvfrom_into sock_sendall sock_sendfile"
         " sock_sendto sendfile create_unix_connection create_unix_server"
     ),
-    "a simulated process has no processes of its own": "subprocess_exec subprocess_shell",
+    "a simulated process cannot start subprocesses": "subprocess_exec subprocess_shell",
     "only TCP is simulated": "create_datagram_endpoint",
-    "there is no TLS between simulated hosts": "start_tls",
+    "TLS is not simulated": "start_tls",
 }
 for _reason, _names in _REASONS.items():
     for _name in _names.split():

@@ -57,7 +57,7 @@ class Service:
         universe, restarts = self.host.universe, self._restart_after_s is not None
         try:
             await self._main()
-            self._tell("has ended")
+            self._tell("has exited")
             restarts = False
         except asyncio.CancelledError:
             self._tell("has stopped")

@@ -51,7 +51,7 @@ def simulated(
     def decorate(test: Callable[..., Coroutine[Any, Any, T]]) -> Callable[..., T | None]:
         parameters = dict(inspect.signature(test).parameters)
         if not inspect.iscoroutinefunction(test) or WORLD not in parameters:
-            raise TypeError(f"@simulated is for a coroutine function with an argument `{WORLD}`, not for {test!r}")
+            raise TypeError(f"@simulated requires a coroutine function with a `{WORLD}` parameter, got {test!r}")
 
         @wraps(test)
         def run(*arguments: Any, seed: int | None = None, **more: Any) -> T | None:
@@ -92,10 +92,11 @@ def _how_to_repeat(test: Callable[..., object], seed: int) -> str:
         again = f"pytest --seeds {seed} '{running.rpartition(' ')[0].partition('[')[0]}'"
     if sys.flags.hash_randomization and not has_fixed_hashes():
         again += (
-            "\nIf that passes: sets of texts have another order in each process, unless Python starts with"
-            "\nPYTHONHASHSEED=0, or pytest with --seeds. Look for another one with `pytest --seeds 0-99`."
+            "\nIf that passes, the failure depends on the order of a string set, which varies between "
+            "processes unless\nPYTHONHASHSEED=0 or --seeds is used. Search for a reproducible seed with "
+            "`pytest --seeds 0-99`."
         )
-    return f"Seed {seed}. The same again: {again}"
+    return f"Seed {seed}. To reproduce: {again}"
 
 
 def has_fixed_hashes() -> bool:

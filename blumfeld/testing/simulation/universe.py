@@ -153,10 +153,15 @@ class Universe:
             queue = self._queue
             while not running.done():
                 if not queue:
-                    raise Stuck(f"nothing happens any more after {self.elapsed_s:.3f} s")
+                    raise Stuck(
+                        f"deadlock after {self.elapsed_s:.3f} simulated seconds: no events are left, but the "
+                        "test has not finished"
+                    )
                 when, _, _, happens, arguments = heappop(queue)
                 if when > ends:
-                    raise TimeoutError(f"not done after {limit_s:g} simulated seconds")
+                    raise TimeoutError(
+                        f"timed out after {limit_s:g} simulated seconds; raise limit_s if the test needs longer"
+                    )
                 if when > self.now:
                     self.now = when
                 self.spent = 0.0

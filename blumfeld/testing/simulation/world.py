@@ -63,7 +63,7 @@ class World:
             self._failed.result()
         result = task.result()
         faults = [f"{node.host.name}: {fault}" for node in self.brokers.values() for fault in node.faults]
-        assert not faults, f"brokers that could not go on: {faults}"
+        assert not faults, f"brokers hit fatal errors: {faults}"
         return result
 
     # --- Services ---
@@ -93,7 +93,7 @@ class World:
             ValueError: If a host with this name already exists.
         """
         if name in self.services or name in self.universe.hosts:
-            raise ValueError(f"there is a host {name} already: each service has its own")
+            raise ValueError(f"a host named {name} already exists: give each service a unique name")
         host = self.universe.host(name)
         service = Service(host, partial(main, *arguments, **more), restart_after_s, self._fail)
         self.services[name] = service
@@ -181,9 +181,11 @@ class World:
             ValueError: If `how` has an unknown kind or `for_s` is out of range.
         """
         if unknown := set(how) - set(WAYS_TO_GO):
-            raise ValueError(f"how: {', '.join(WAYS_TO_GO)} are known, not {', '.join(sorted(unknown))}")
+            raise ValueError(f"how: expected any of {', '.join(WAYS_TO_GO)}, got {', '.join(sorted(unknown))}")
         if not 0 < for_s < every_s:
-            raise ValueError(f"for_s must be less than every_s, not {for_s:g} of {every_s:g}")
+            raise ValueError(
+                f"for_s must be positive and less than every_s, got for_s={for_s:g} and every_s={every_s:g}"
+            )
         chosen: Sequence[SimulatedNode | Service] = whom or tuple(self.brokers.values())
         self._troubles.append(asyncio.ensure_future(self._trouble(chosen, every_s, for_s, how)))
 
