@@ -1,11 +1,13 @@
-"""The whole cluster at a glance: topics, brokers and groups, asked for in rounds that all browsers share.
+"""A cached overview of the cluster's topics, brokers and groups, refreshed in the background for all browsers.
 
-A round asks in pieces, and each part of it rests ten times as long as it took: thousands of topics cost the brokers a
-trickle, and nothing while nobody looks. Who leads what is told in every round, so a lost broker is seen at once. Pages
-show what is known, at once: what is missing is None until its answer comes, and what cannot be had is named in `gaps`.
+Offsets, sizes and groups are fetched in batches, and each of these parts then rests ten times as long as it took.
+Thousands of topics therefore cause little broker load, and none while no page is open. Metadata is fetched in every
+refresh, so a failed broker shows up promptly. Pages render the cached data immediately: a value is None until it has
+been fetched, and `gaps` lists the parts that could not be fetched.
 
-Owns its own connections: what pages ask does not wait behind a round. Invariant: what was known stays while brokers are
-silent, and `failure` says since when and why.
+The overview has its own connections, so page requests never wait behind a refresh.
+
+Invariant: cached data is kept while brokers are unreachable; `failure` holds the error and `age_s` the data's age.
 """
 
 from __future__ import annotations
@@ -34,27 +36,27 @@ if TYPE_CHECKING:
 _log = logging.getLogger(__name__)
 
 PAUSE_S: Final = 4.0
-"""Between rounds, at least."""
+"""The minimum interval between refreshes."""
 REST: Final = 10.0
-"""How much longer than an answer takes it is kept."""
+"""The ratio of the time that a result is cached to the time that it took to fetch."""
 AGAIN_S: Final = 1.0
-"""Until brokers that do not answer are asked again."""
+"""The delay before retrying a failed refresh."""
 FIRST_S: Final = 0.3
-"""How long a page waits for the first answer, or for one that knows what was changed just now."""
+"""How long a page waits for the first refresh, or for the refresh that follows a change."""
 ABSENCE_S: Final = 10.0
-"""Who looks again after that wants to see what is, not what was."""
+"""The idle time after which the next page waits for fresh data instead of showing the cached data."""
 PATIENCE_S: Final = 2.0
 PIECE_MS: Final = 3000
-"""How long what is asked in pieces is tried again, and a broker may take for a piece."""
+"""The broker timeout of one batch. `RETRY_TIMEOUT_S` limits the retries of a batch."""
 RECENT_S: Final = 300.0
-"""How long ago offsets may have been added up for a rate that is one of now."""
+"""The maximum age of the previous end offset sample from which a produce rate is computed."""
 
 Ask: TypeAlias = Callable[[int, list[Place]], AsyncIterator[Known]]
 
 
 @dataclass(slots=True, eq=False)
 class Topic:
-    """One topic. Of its partitions there are the leaders (-1: none), where logs begin and end (-1: nobody knows)."""
+    """A topic's summary. `leaders`, `starts` and `ends` are indexed by partition; -1 means no leader or unknown."""
 
     name: str
     id: bytes
@@ -62,32 +64,32 @@ class Topic:
     replicas: int
     leaders: array[int]
     leaderless: int
-    """Partitions that nobody leads: nothing is written or read there."""
+    """The number of partitions without a leader."""
     incomplete: int
-    """Partitions of which a replica is not in sync."""
+    """The number of under-replicated partitions."""
     starts: array[int]
     ends: array[int]
     records: int | None = None
-    """By the offsets; what compaction and transactions took out is counted, too."""
+    """The record count estimated from offsets, which includes compacted records and transaction markers."""
     size: int | None = None
-    """Bytes of one copy."""
+    """The size in bytes of the leader replicas."""
     rate: float | None = None
-    """Records that come in a second."""
+    """The produce rate in records per second."""
     counted: tuple[float, int] | None = None
-    """When ends were added up last, and to what."""
+    """The time and value of the last sum of the end offsets."""
     lag: int | None = None
-    """Of the group that is furthest behind; None: no group reads it."""
+    """The largest lag of any group on this topic, or None if no group consumes it."""
     groups: int = 0
 
     @property
     def partitions(self) -> int:
-        """How many."""
+        """The number of partitions."""
         return len(self.leaders)
 
 
 @dataclass(slots=True, eq=False)
 class Broker:
-    """One broker. Without a host it does not live, but has replicas."""
+    """A broker's summary. A broker without a host is offline but still has replicas assigned."""
 
     id: int
     host: str = ""
@@ -96,19 +98,19 @@ class Broker:
     leads: int = 0
     replicas: int = 0
     places: list[Place] = field(default_factory=list)
-    """What it leads."""
+    """The partitions that this broker leads, grouped by topic."""
 
     @property
     def is_alive(self) -> bool:
-        """Whether the others hear of it."""
+        """Whether the cluster metadata lists this broker as online."""
         return bool(self.host)
 
 
 class Overview:
-    """What is known of a cluster.
+    """The cached state of a cluster's topics, brokers and groups.
 
     Args:
-        cluster: its client, whose links are this one's alone; closed with it.
+        cluster: A client for the overview's exclusive use. `close` closes it.
     """
 
     def __init__(self, cluster: ClusterClient) -> None:
@@ -118,43 +120,42 @@ class Overview:
         self._rounds: asyncio.Task[None] | None = None
         self._wanted = asyncio.Event()
         self._told = asyncio.Event()
-        """A round has ended, well or not, since something was changed by us, or somebody came."""
+        """Set once a refresh has succeeded or failed since the last change or idle period."""
         self._looked_at = 0.0
         self._hurry = asyncio.Event()
         self._had: dict[str, float] = {}
-        """When each part was known last."""
+        """The time of each part's last successful fetch."""
         self._due: dict[str, float] = {}
-        """When it is asked for again."""
+        """The time at which each part is next due to be fetched."""
         self.topics: dict[str, Topic] = {}
         self.brokers: dict[int, Broker] = {}
         self.living = 0
-        """Brokers."""
+        """The number of online brokers."""
         self.of_users = 0
-        """Topics that are not internal."""
+        """The number of topics that are not internal."""
         self.leaderless = 0
         self.incomplete = 0
-        """Partitions; see `Topic`."""
+        """The number of under-replicated partitions in the cluster."""
         self.groups: dict[str, Summary] | None = None
-        """None: nobody knows yet."""
+        """The groups by ID, or None until they have been fetched."""
         self.history = History()
-        """Of their lags."""
         self.failure: Exception | None = None
-        """Why there is nothing newer."""
+        """The error of the last refresh, or None if it succeeded."""
         self.gaps: dict[str, str] = {}
-        """What brokers do not tell, and why."""
+        """The error message of each part that could not be fetched."""
 
     @property
     def is_known(self) -> bool:
-        """Whether any broker ever answered."""
+        """Whether any refresh has ever succeeded."""
         return bool(self._had)
 
     @property
     def age_s(self) -> float | None:
-        """How old the oldest part is that is shown."""
+        """The age of the oldest cached part, or None if nothing is cached."""
         return self._clock.monotonic() - min(self._had.values()) if self._had else None
 
     async def look(self) -> None:
-        """Somebody looks: it is kept up to date from now on for a while. Waits a moment where there is nothing yet."""
+        """Request a background refresh for a page view, and wait briefly if the cached data is missing or stale."""
         if self._rounds is None:
             self._rounds = asyncio.get_running_loop().create_task(self._run())
         self._wanted.set()
@@ -163,17 +164,17 @@ class Overview:
             self._told.clear()
         self._looked_at = now
         if not self._told.is_set():
-            with suppress(TimeoutError):  # the page shows what there is
+            with suppress(TimeoutError):  # render the page with the cached data
                 async with asyncio.timeout(FIRST_S):
                     await self._told.wait()
 
     def changed(self) -> None:
-        """Something was changed by us: who looks next is to see it."""
+        """Mark the cached data as stale after the console changed the cluster, and refresh it early."""
         self._told.clear()
         self._hurry.set()
 
     async def close(self) -> None:
-        """End the rounds and the connections."""
+        """Stop refreshing and close the connections."""
         if self._rounds is not None:
             self._rounds.cancel()
             await asyncio.wait({self._rounds})
@@ -186,19 +187,19 @@ class Overview:
             self._hurry.clear()
             try:
                 pause = await self._learn()
-            except Exception as error:  # noqa: BLE001  pages tell it, and the next round may do better
+            except Exception as error:  # noqa: BLE001  pages show the error, and the next refresh retries
                 if not isinstance(error, TROUBLES):
                     _log.exception("a round of the overview failed")
                 self.failure = error
                 pause = AGAIN_S
-            if not self._hurry.is_set():  # else this round may have begun before a change
+            if not self._hurry.is_set():  # otherwise this refresh may predate a change
                 self._told.set()
             with suppress(TimeoutError):
                 async with asyncio.timeout(pause):
                     await self._hurry.wait()
 
     async def _learn(self) -> float:
-        """One round; how long to rest after it."""
+        """Refresh the overview once and return the number of seconds to wait before the next refresh."""
         began = self._clock.monotonic()
         await self._take(await self._cluster.metadata())
         self._had["metadata"] = now = self._clock.monotonic()
@@ -209,7 +210,7 @@ class Overview:
         return max(PAUSE_S, REST * (now - began))
 
     async def _fill(self, what: str, ask: Callable[[], Awaitable[None]]) -> None:
-        """One part, if it is time, or somebody waits for it."""
+        """Fetch one part of the overview if it is due or a page is waiting for fresh data."""
         began = self._clock.monotonic()
         if began < self._due.get(what, began) and self._told.is_set():
             return
@@ -224,7 +225,7 @@ class Overview:
             self._due[what] = now + REST * (now - began)
 
     async def _take(self, metadata: MetadataResponse) -> None:
-        """Topics and brokers as they are, with what else was known of them. Pages are answered meanwhile."""
+        """Rebuild the topics and brokers from a Metadata response, keeping their cached statistics."""
         brokers = {
             each.node_id: Broker(each.node_id, each.host, each.port, each.rack or "") for each in metadata.brokers
         }
@@ -255,7 +256,7 @@ class Overview:
         self.incomplete = sum(topic.incomplete for topic in topics.values())
 
     async def _everywhere(self, ask: Ask, take: Callable[[Topic, int, int], None]) -> list[BaseException]:
-        """Ask each broker about what it leads, side by side; what went wrong with some concerns none of the others."""
+        """Query all online brokers concurrently about the partitions that they lead, and return the errors."""
         topics = self.topics
 
         async def one(broker: Broker) -> None:
@@ -270,7 +271,7 @@ class Overview:
         return [answer for answer in answers if answer is not None]
 
     async def _count(self) -> None:
-        """Where logs begin and end, and how quickly they grow."""
+        """Fetch the start and end offsets, and update each topic's record count and produce rate."""
 
         def ends(topic: Topic, partition: int, offset: int) -> None:
             topic.ends[partition] = offset
@@ -311,7 +312,7 @@ class Overview:
             topic.size = weights[name]
 
     async def _follow(self) -> None:
-        """Groups, and how far they are behind."""
+        """Fetch the groups and update the lag of each group and topic."""
 
         def end(name: str, partition: int) -> int | None:
             topic = self.topics.get(name)
@@ -332,7 +333,7 @@ class Overview:
 
 
 def _topic(found: MetadataResponse.Topic, before: Topic | None) -> Topic:
-    """A topic as it is now, with what was known of it before."""
+    """Build a topic's summary from its metadata, keeping the statistics of `before` if the topic ID is the same."""
     count = len(found.partitions)
     leaders = array("i", [-1]) * count
     for each in found.partitions:

@@ -1,7 +1,8 @@
-"""What a URL asks of a topic's records, and one piece of the answer: `?q=coffee&from=time&at=2026-12-24T18:00&as=json`.
+"""Parse a record search from a URL such as `?q=coffee&from=time&at=2026-12-24T18:00`, and run it page by page.
 
-Nothing is kept between two pieces: the link that goes on says where. So a search ends when nobody follows it, and what
-somebody sees can be shared. Records are kept by their beginnings; their own pages have the rest.
+No state is kept between pages: the continuation link holds the scan position. A search therefore ends when the browser
+stops following the link, and any result page can be shared. Large records are truncated in the results; a record's own
+page shows more.
 """
 
 from __future__ import annotations
@@ -33,16 +34,16 @@ if TYPE_CHECKING:
     from blumfeld.protocol.records import Record
 
 ROWS: Final = 100
-"""Of one page."""
+"""The maximum number of records on one page."""
 PIECE_S: Final = 0.3
-"""How long a page looks before it says how far it came."""
+"""How long one request scans before it returns its results and progress."""
 NEWS_S: Final = 10.0
-"""How long it waits for new records, where a script asks."""
+"""How long a live tail request waits for new records."""
 PAUSE_S: Final = 0.25
 KEPT: Final = 32 << 10
-"""Bytes of a key or a value."""
+"""The maximum number of bytes of a key or value that a result keeps."""
 SHOWN: Final = 2000
-"""Characters of it on the page of many."""
+"""The maximum number of characters of a key or value that the result list shows."""
 MOST_HEADERS: Final = 50
 MOST_PARTITIONS: Final = 300
 WAYS: Final = {
@@ -52,13 +53,13 @@ WAYS: Final = {
     "offset": "an offset",
     "time": "a time",
 }
-"""Where to begin, and what that is called."""
+"""The values of the `from` query parameter, which selects where a search starts, and their labels."""
 _AGO: Final = re.compile(r"(\d{1,6}) ?(s|sec|min|m|h|hours?|d|days?)(?: ago)?")
 _UNITS: Final = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days"}
 
 
 class Search:
-    """What is asked for. Raises ValueError for what nobody can look for."""
+    """The parameters of a record search. The constructor raises ValueError if they are invalid."""
 
     def __init__(self, topic: str, query: Mapping[str, str]) -> None:
         self.topic = topic
@@ -74,10 +75,10 @@ class Search:
         self.offset = self._number("at") or 0 if self.way == "offset" else 0
         self.time_ms = time_of(self.at) if self.way == "time" else 0
         self.on = positions_of(self.query.get("on", ""))
-        """Where an earlier piece ended; none: at the beginning."""
+        """The offsets at which the previous page ended. Empty on the first page."""
         self.read = self._number("read") or 0
         self.found = self._number("found") or 0
-        """What earlier pieces have read and found."""
+        """The number of matches on previous pages. `read` is the number of offsets that those pages scanned."""
 
     def _number(self, name: str) -> int | None:
         asked = self.query.get(name, "").replace(",", "").strip()
@@ -89,22 +90,25 @@ class Search:
 
     @property
     def exact(self) -> str:
-        """The time as a link says it."""
+        """The search's start time as an absolute timestamp for use in links."""
         return texts.moment(self.time_ms)
 
     @property
     def is_backward(self) -> bool:
-        """Whether the newest come first. Where one waits for new ones, those that are there do."""
+        """Whether the scan runs from newest to oldest. The first page of a live tail does so too."""
         return self.way == "newest" or (self.way == "live" and not self.on)
 
     def url(self, **changes: object) -> str:
-        """This search with something else in it; "" takes it out."""
+        """Return the URL of this search's first page with some parameters changed. An empty value removes a parameter."""
         fresh = {"on", "read", "found", "wait"}
         query = {name: value for name, value in self.query.items() if name not in fresh} | changes
         return url("topics", self.topic, "messages", **{name: value for name, value in query.items() if value != ""})
 
     async def positions(self, cluster: ClusterClient, topic: Topic, *, of_all: bool = False) -> dict[int, int]:
-        """Where it begins in each partition, of very many in the first. Raises ValueError where there is none such."""
+        """Return the starting offset in each partition, for at most `MAX_PARTITIONS` unless `all_partitions` is set.
+
+        Raises ValueError if the requested partition does not exist.
+        """
         if self.partition is not None and self.partition >= topic.partitions:
             raise no_such_partition(self.topic, self.partition, range(topic.partitions))
         chosen = [each for each in topic.extents if self.partition in (None, each)]
@@ -119,7 +123,7 @@ class Search:
         return {partition: max(self.offset, topic.extents[partition].start) for partition in chosen}
 
     def command(self, servers: str, rows: list[Row]) -> str:
-        """The command line that shows the same."""
+        """Return the `blumfeld consume` command line that is equivalent to this search."""
         words = ["blumfeld", "consume", self.topic]
         if self.partition is not None:
             words += ["-p", str(self.partition)]
@@ -139,7 +143,7 @@ class Search:
 
 
 def time_of(typed: str) -> int:
-    """A time as somebody types it, in ms: `2026-12-24 18:00` (UTC), `15 min` ago, or ms since 1970."""
+    """Parse a time as Unix milliseconds. Accepts `2026-12-24 18:00` (UTC), an age such as `15 min`, or milliseconds."""
     if typed.isascii() and typed.isdecimal() and 8 < len(typed) < 16:
         return int(typed)
     ago = _AGO.fullmatch(typed.lower())
@@ -155,7 +159,7 @@ def time_of(typed: str) -> int:
 
 
 def positions_of(token: str) -> dict[int, int]:
-    """Partitions and their offsets, as a link has them: `0-1200_1-900`."""
+    """Parse a position token such as `0-1200_1-900` into offsets by partition."""
     found = {}
     for pair in filter(None, token.split("_")):
         partition, _, offset = pair.partition("-")
@@ -166,15 +170,15 @@ def positions_of(token: str) -> dict[int, int]:
 
 
 def token_of(positions: Mapping[int, int]) -> str:
-    """What `positions_of` reads."""
+    """Format offsets by partition as a position token for a link."""
     return "_".join(f"{partition}-{offset}" for partition, offset in positions.items())
 
 
-# --- records -----------------------------------------------------------------------------------------------------
+# --- Records ---
 
 
 class Decoded(Content):
-    """A record whose bytes mean something to a schema, or to Kafka: it is searched as it is shown."""
+    """A record decoded with a schema or an internal record format, so that filters match the displayed content."""
 
     __slots__ = ("opened",)
 
@@ -198,7 +202,7 @@ class Decoded(Content):
 
 
 class Row(NamedTuple):
-    """A record as a page shows it."""
+    """A record prepared for display."""
 
     partition: int
     offset: int
@@ -210,7 +214,7 @@ class Row(NamedTuple):
 
 
 class Kept(NamedTuple):
-    """A record or its beginning, and how large it is."""
+    """A record, possibly truncated, and its original size."""
 
     record: Consumed
     size: int
@@ -218,7 +222,7 @@ class Kept(NamedTuple):
 
     @classmethod
     def of(cls, record: Consumed) -> Kept:
-        """What a page of many keeps of it."""
+        """Truncate a record to the size that the result list keeps."""
         size = size_of(record)
         if size <= KEPT:
             return cls(record, size)
@@ -230,7 +234,7 @@ class Kept(NamedTuple):
         return cls(replace(record, key=key, value=value, headers=headers), size, is_whole=False)
 
     def row(self, decoder: Decoder, view: str, most: int = SHOWN) -> Row:
-        """What is shown of it."""
+        """Decode the record and prepare it for display."""
         record = self.record
         meant = Decoded(record.topic, record, decoder).opened if self.is_whole else {"key": None, "value": None}
         key = seen(record.key, view, most, meant["key"])
@@ -245,20 +249,23 @@ class Kept(NamedTuple):
 
 
 def size_of(record: Consumed) -> int:
-    """Bytes of its key, value and headers."""
+    """Return the total size in bytes of a record's key, value and headers."""
     headers = sum(len(name) + len(data or b"") for name, data in record.headers)
     return len(record.key or b"") + len(record.value or b"") + headers
 
 
 class Finder(NamedTuple):
-    """What a `Scan` is told: None where all are looked for, and where all bytes have to be opened."""
+    """The filter callbacks of a `Scan`.
+
+    `is_wanted` is None if every record matches. `may_match` is None if raw bytes cannot rule out a match.
+    """
 
     is_wanted: Callable[[Record], bool] | None = None
     may_match: Callable[[bytes], bool] | None = None
 
 
 def finder(search: Filter, decoder: Decoder, topic: str) -> Finder:
-    """For records of a topic as they are shown."""
+    """Build the scan callbacks that apply a filter to a topic's records as they are displayed."""
     if not search:
         return Finder()
     if decoder or topic in TOPICS:
@@ -266,31 +273,31 @@ def finder(search: Filter, decoder: Decoder, topic: str) -> Finder:
     return Finder(lambda record: search.matches(Content(record)), search.may_match)
 
 
-# --- a piece -----------------------------------------------------------------------------------------------------
+# --- Result pages ---
 
 
 class Result(NamedTuple):
-    """One piece of the answer, and how far it came."""
+    """One page of search results, and the progress of the scan."""
 
     rows: list[Row]
     read: int
     total: int
-    """Offsets, of this piece and those before it; gaps are counted."""
+    """The number of offsets in the whole search, including gaps. `read` is the number scanned so far."""
     found: int
     time_ms: int | None
     following: str
-    """The link that goes on; empty at the end."""
+    """The URL of the next page, or an empty string at the end of the search."""
     follow: str
-    """What a script does with it by itself: "append", "prepend", or nothing."""
+    """How the browser loads the next page automatically: "append", "prepend", or "" for not at all."""
     low: str
     high: str
-    """Between which offsets the rows are."""
+    """The position token of the page's upper bound. `low` is the token of the lower bound."""
     notices: list[str]
     partitions: int
 
 
 async def result_of(visit: Visit, search: Search) -> Result:
-    """Look for a moment. Raises ClientError, LinkError, ValueError."""
+    """Scan for up to `SCAN_TIME_S` seconds and return one page. Raises `ClientError`, `LinkError` or ValueError."""
     decoder = await visit.console.schemas.decoder(search.topic)
     wanted = finder(search.filter, decoder, search.topic)
     if search.way == "live" and search.on and "wait" in search.query:
@@ -313,7 +320,7 @@ async def result_of(visit: Visit, search: Search) -> Result:
     rows = []
     for kept in piece.found:
         rows.append(kept.row(decoder, search.view))
-        await yield_to_loop()  # some take a while: others have their turn
+        await yield_to_loop()  # decoding can be slow, so yield to other requests
     left = sum(_left(at, topic.extents.get(each), search.is_backward) for each, at in piece.positions.items())
     read, found = search.read + piece.passed, search.found + len(rows)
     on = token_of(piece.positions)
@@ -336,7 +343,7 @@ def _left(at: int, extent: Extent | None, is_backward: bool) -> int:
 
 
 def silent(search: Search, topic: Topic) -> str:
-    """Of which partitions nobody tells, in words; empty: there are none."""
+    """Return a notice that lists the partitions whose leader did not respond, or an empty string if there are none."""
     asked = range(topic.partitions) if search.partition is None else (search.partition,)
     missing = [each for each in asked if each not in topic.extents]
     more = f" and {len(missing) - 5} more" if len(missing) > 5 else ""
@@ -344,7 +351,7 @@ def silent(search: Search, topic: Topic) -> str:
 
 
 def _unread(search: Search, topic: Topic) -> list[str]:
-    """What is missing, in words."""
+    """Return notices about the partitions that the search skips."""
     notices = [*filter(None, (silent(search, topic),))]
     if search.partition is None and len(topic.extents) > MOST_PARTITIONS:
         notices.append(f"Of {topic.partitions:,} partitions the first {MOST_PARTITIONS} are read: choose another one.")
@@ -352,7 +359,7 @@ def _unread(search: Search, topic: Topic) -> list[str]:
 
 
 async def _news(visit: Visit, search: Search) -> None:
-    """Wait until there is something behind where the search is, for a while."""
+    """Wait up to `TAIL_WAIT_S` seconds for records beyond the search's current position."""
     clock = visit.console.cluster.env.clock
     until = clock.monotonic() + NEWS_S
     topic = await look_up(visit.cluster, search.topic)
@@ -364,12 +371,12 @@ async def _news(visit: Visit, search: Search) -> None:
 
 
 def whole(record: Consumed) -> Consumed:
-    """All is kept."""
+    """Return the record unchanged, for scans that must not truncate records."""
     return record
 
 
 async def one_record(visit: Visit, name: str, partition: int, offset: int) -> Consumed:
-    """A whole record. Raises ValueError where there is none, ClientError, LinkError."""
+    """Fetch one complete record. Raises ValueError if it does not exist, and `ClientError` or `LinkError` on failure."""
 
     async def attempt() -> Consumed | None:
         topic = await look_up(visit.cluster, name)

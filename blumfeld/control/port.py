@@ -1,13 +1,13 @@
-"""The control port: HTTP and JSON by which a test asks a node for more than Kafka's protocol has.
+"""The control port: an HTTP and JSON API for test operations that the Kafka protocol does not offer.
 
-`POST /faults/add {"api": "produce", …}` answers what the verb of that name answers (`routes.py`), or `{"error": why}`.
-Arguments may stand in the query, too: `GET /requests?api=produce`.
-Owns what HTTP it takes to do so: one request a connection, a body whose length is said, bounded in size and time.
+`POST /faults/add` with a body such as `{"api": "produce", ...}` returns the result of that endpoint (see `routes.py`)
+or `{"error": message}`. Arguments can also be query parameters, as in `GET /requests?api=produce`.
 
-It listens on loopback alone, and only programs of this host are answered: no web page's request (`Origin`), none by
-another name than this host's (`Host`). Where clients have to show who they are, the path begins with a secret.
+The server handles one request per connection, requires Content-Length, and limits a request's size and time. It listens
+only on loopback, and rejects browser requests (`Origin`) and foreign host names (`Host`). If the cluster requires
+authentication, every path must start with a secret.
 
-Invariant: what was asked for is done, whether who asked stays or not.
+Invariant: an accepted request is carried out even if the client disconnects.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ HOST: Final = "127.0.0.1"
 LARGEST_HEAD: Final = 16 << 10
 LARGEST_BODY: Final = 4 << 20
 SILENCE_S: Final = 10.0
-"""How long a request may take to arrive."""
+"""How long a client may take to send its request."""
 _HOSTS: Final = (HOST, "localhost")
 _OF_PAGES: Final = ("origin", "sec-fetch-site")
 
@@ -46,9 +46,9 @@ class _Bad(Exception):
 
 
 class Port:
-    """Answers the connections of one node's port.
+    """The HTTP server of one node's control port.
 
-    `secret`: what every path begins with; empty: nothing. `make`: gives the node, when somebody first asks.
+    `secret` is the required first path segment, or empty for none. `make_node` is called on the first request.
     """
 
     def __init__(self, make: Callable[[], Node], secret: str) -> None:
@@ -57,14 +57,14 @@ class Port:
         self._node: Node | None = None
         self._working: set[asyncio.Task[None]] = set()
         self._aside = OneThread()
-        """Imports what a verb needs and writes its answer, which may be long: clients are not to wait."""
+        """A thread that imports endpoint modules and serializes large responses, so Kafka clients are not delayed."""
 
     def connection(self) -> asyncio.Protocol:
-        """For a connection that was accepted."""
+        """Create the protocol for an accepted connection."""
         return _Connection(self)
 
     async def close(self) -> None:
-        """End what is still worked on, and what verbs left to be ended."""
+        """Run the node's stop callbacks and cancel the requests in progress."""
         for end in () if self._node is None else self._node.at_the_end:
             end()
         for task in self._working:
@@ -73,7 +73,7 @@ class Port:
             await asyncio.wait(self._working)
 
     def verb(self, head: _Head) -> str:
-        """What is asked for, by somebody who knows the secret. Who does not is refused before more of it is read."""
+        """Check the secret in the path and return the endpoint name. This runs before the body is read."""
         name = head.path.partition("?")[0].strip("/")
         if self._secret:
             given, _, name = name.partition("/")
@@ -82,7 +82,7 @@ class Port:
         return name
 
     def answer(self, head: _Head, body: bytes, say: Callable[[HTTPStatus, bytes], None]) -> None:
-        """Do what a request says, and `say` what is to be answered, later."""
+        """Start handling a request, and call `respond` with the status and body when it completes."""
         name, arguments = self.verb(head) or "verbs", _arguments(body)
         if head.method != "POST" and not (head.method == "GET" and name in READING):
             raise _Bad(HTTPStatus.METHOD_NOT_ALLOWED, f"POST /{name}, with arguments as a JSON object")
@@ -108,7 +108,7 @@ class Port:
             if isinstance(found, Awaitable):
                 found = await found
             say(HTTPStatus.OK, await self._aside.do(lambda: json.dumps(found).encode()))
-        except Exception as error:  # noqa: BLE001  whoever asked is told
+        except Exception as error:  # noqa: BLE001  reported to the client
             say(*_explained(error))
 
 
@@ -138,7 +138,7 @@ def _explained(error: Exception) -> tuple[HTTPStatus, bytes]:
 
 
 class _Head:
-    """The first line and the headers of a request."""
+    """The request line and headers of an HTTP request."""
 
     def __init__(self, text: str) -> None:
         first, *lines = text.split("\r\n")
@@ -160,7 +160,7 @@ class _Head:
 
 
 class _Connection(asyncio.Protocol):
-    """One request and its answer."""
+    """An HTTP connection that serves one request and then closes."""
 
     def __init__(self, port: Port) -> None:
         self._port = port
@@ -181,7 +181,7 @@ class _Connection(asyncio.Protocol):
         self._received += data
         try:
             self._advance()
-        except Exception as error:  # noqa: BLE001  whoever asked is told
+        except Exception as error:  # noqa: BLE001  reported to the client
             self._say(*_explained(error))
 
     def _advance(self) -> None:

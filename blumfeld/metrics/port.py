@@ -1,11 +1,11 @@
-"""The metrics port: `GET /metrics` over HTTP, for Prometheus.
+"""The metrics port, an HTTP server that serves `GET /metrics` to Prometheus.
 
-Owns what HTTP it takes: one request a connection, of which only the first line counts, and an answer that is sent while
-it is made, as the client takes it. What is answered is in `pages.py`, which is imported with all that it needs when
-somebody first asks.
+It handles one request per connection, reads only the request line, and streams the response with backpressure. The
+content comes from `pages.py`, which is imported on the first scrape.
 
-Limits: `MOST_AT_ONCE` connections; `SILENCE_S` for a request to arrive and for each piece to be taken, `LONGEST_S` for
-the whole answer. Who does not keep to them is cut off, so that nobody takes half an answer for a whole one.
+The server accepts `MAX_CONNECTIONS` connections, and allows `IO_TIMEOUT_S` for the request and for each chunk and
+`RESPONSE_TIMEOUT_S` for the whole response. A connection that exceeds a limit is aborted, so that a partial response is
+never mistaken for a complete one.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _TEXT: Final = "text/plain; charset=utf-8"
 
 
 class Port:
-    """Answers the connections of one node's port."""
+    """The HTTP server of one node's metrics port."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
@@ -40,11 +40,11 @@ class Port:
         self.connections: set[_Connection] = set()
 
     def connection(self) -> asyncio.Protocol:
-        """For a connection that was accepted."""
+        """Create the protocol for an accepted connection."""
         return _Connection(self)
 
     async def close(self) -> None:
-        """Cut everybody off."""
+        """Abort all connections and close the metrics renderer."""
         answering = [connection.answering for connection in self.connections if connection.answering is not None]
         for connection in list(self.connections):
             connection.abort()
@@ -56,13 +56,13 @@ class Port:
             self._pages.result().close()
 
     async def pages(self) -> Pages:
-        """What can be told."""
+        """Return the metrics renderer, loading it on first use."""
         if self._pages is None:
             self._pages = asyncio.ensure_future(self._load())
         return await asyncio.shield(self._pages)
 
     async def _load(self) -> Pages:
-        """A thread imports what it takes: clients are not to wait for that."""
+        """Import the renderer on a worker thread, so that Kafka clients are not delayed, and create it."""
         pages = await self._node.member.computing.do(_import_pages)
         return pages(self._node)
 
@@ -74,7 +74,7 @@ def _import_pages() -> type[Pages]:
 
 
 class _Connection(asyncio.Protocol):
-    """One request and its answer."""
+    """An HTTP connection that serves one request and then closes."""
 
     def __init__(self, port: Port) -> None:
         self._port = port
@@ -84,7 +84,7 @@ class _Connection(asyncio.Protocol):
         self._has_room.set()
         self.answering: asyncio.Task[None] | None = None
 
-    # --- the socket's side -------------------------------------------------------------------------------------
+    # --- Transport callbacks ---
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast("asyncio.Transport", transport)
@@ -108,7 +108,7 @@ class _Connection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         if self.answering is not None:
-            return  # more than one request, or a body: nobody reads it
+            return  # ignore a request body or further requests
         self._received += data
         end = self._received.find(_END_OF_HEAD)
         if end >= 0 or len(self._received) > LARGEST_HEAD:
@@ -117,10 +117,10 @@ class _Connection(asyncio.Protocol):
             self.answering = asyncio.get_running_loop().create_task(self._answer(first))
 
     def abort(self) -> None:
-        """Close at once."""
+        """Close the connection immediately."""
         self._transport.abort()
 
-    # --- answering ---------------------------------------------------------------------------------------------
+    # --- Responding ---
 
     async def _answer(self, first_line: str) -> None:
         method, _, rest = first_line.partition(" ")
@@ -138,7 +138,7 @@ class _Connection(asyncio.Protocol):
                     await self._tell(is_chunked=protocol != "HTTP/1.0")
         except TimeoutError:
             self.abort()
-        except Exception:  # noqa: BLE001  a defect of ours: this answer ends, the broker goes on
+        except Exception:  # noqa: BLE001  abort this response, but keep the broker running
             self.abort()
             _log.exception("metrics could not be told")
 
@@ -161,7 +161,7 @@ class _Connection(asyncio.Protocol):
         self._finish()
 
     def _finish(self) -> None:
-        """Close once the rest is taken, if it ever is."""
+        """Close the connection after the buffered data is sent, and abort it if that times out."""
         self._transport.close()
         self._patience = asyncio.get_running_loop().call_later(SILENCE_S, self.abort)
 

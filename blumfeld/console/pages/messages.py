@@ -1,4 +1,4 @@
-"""A topic's records: searched, followed as they come, looked at one by one, and taken along."""
+"""Pages that search, tail, display and download a topic's records."""
 
 from __future__ import annotations
 
@@ -32,24 +32,24 @@ from blumfeld.console.visit import Visit
 page = Page("Messages", "/topics/{topic}/messages", menu="topic", order=20)
 
 LIVE = "x-live"
-"""The header of a script that wants the live parts of a page alone: records are none."""
+"""The header that marks a background refresh. Such a request skips the record search."""
 WHOLE = 200_000
-"""Characters of a value on its own page; downloads have all."""
+"""The maximum number of characters of a value on a record's own page. Downloads are not truncated."""
 AT_ONCE = 1 << 20
-"""Records of one answer that a download takes: all."""
+"""The record limit of one download batch, large enough to take a whole fetch response."""
 SENT_BYTES = 64 << 10
 
 
 @page.get("/topics/{topic}/messages")
 async def messages(visit: Visit) -> Response:
-    """Those that the URL asks for, and how far it came; the form again, where that is impossible."""
+    """Show one page of search results and the scan's progress, or the search form with an error."""
     name, query = visit.path["topic"], dict(visit.query)
     result: Result | None = None
     command = ""
     try:
         search = Search(name, query)
         if search.way == "time" and search.at != search.exact:
-            return visit.go(search.url(at=search.exact))  # so that the link means the same tomorrow
+            return visit.go(search.url(at=search.exact))  # make a relative time absolute, so the link stays valid
         if LIVE not in visit.request.headers:
             result = await result_of(visit, search)
             command = search.command(visit.servers, result.rows)
@@ -72,7 +72,7 @@ async def messages(visit: Visit) -> Response:
 
 @page.get("/topics/{topic}/messages/{partition:int}/{offset:int}")
 async def message(visit: Visit) -> Response:
-    """One record, whole."""
+    """Show a single record."""
     name, partition, offset = visit.path["topic"], visit.path["partition"], visit.path["offset"]
     view = visit.query.get("as", "")
     if view not in VIEWS:
@@ -87,7 +87,7 @@ async def message(visit: Visit) -> Response:
 
 @page.get("/topics/{topic}/messages/{partition:int}/{offset:int}/value")
 async def value(visit: Visit) -> Response:
-    """The bytes of its value, as a file."""
+    """Download a record's value as raw bytes."""
     name, partition, offset = visit.path["topic"], visit.path["partition"], visit.path["offset"]
     record = await one_record(visit, name, partition, offset)
     headers = _as_file(f"{name}-{partition}-{offset}.bin", "application/octet-stream")
@@ -96,7 +96,7 @@ async def value(visit: Visit) -> Response:
 
 @page.get("/topics/{topic}/messages/download")
 async def download(visit: Visit) -> Response:
-    """What is shown, or all that is looked for, as a file: partition after partition, each in its order."""
+    """Download the displayed records, or all matching records, ordered by partition and offset."""
     kind = FORMATS.get(visit.query.get("format", ""))
     if kind is None:
         raise ValueError(f"There is no such format: {', '.join(FORMATS)} are there.")
@@ -126,7 +126,7 @@ def _as_file(name: str, media_type: str) -> dict[str, str]:
 
 
 async def _lines(visit: Visit, search: Search, topic: Topic, low: dict[int, int], kind: Format) -> AsyncIterator[bytes]:
-    """The file, in pieces. It ends when the browser leaves."""
+    """Yield the download file in chunks, and stop if the browser disconnects."""
     wanted = finder(search.filter, await visit.console.schemas.decoder(search.topic), search.topic)
     waiting, size = [kind.head], 0
     async with Scan(visit.cluster, topic, whole, *wanted, turns=visit.console.turns) as scan:
@@ -142,5 +142,5 @@ async def _lines(visit: Visit, search: Search, topic: Topic, low: dict[int, int]
                         if size > SENT_BYTES:
                             yield b"".join(waiting)
                             waiting, size = [], 0
-                            await yield_to_loop()  # sending does not always let others have their turn
+                            await yield_to_loop()  # sending a chunk does not always yield to the event loop
     yield b"".join(waiting)
