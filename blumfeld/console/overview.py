@@ -189,7 +189,7 @@ class Overview:
                 pause = await self._learn()
             except Exception as error:  # noqa: BLE001  pages show the error, and the next refresh retries
                 if not isinstance(error, TROUBLES):
-                    _log.exception("a round of the overview failed")
+                    _log.exception("Failed to refresh the cluster overview")
                 self.failure = error
                 pause = AGAIN_S
             if not self._hurry.is_set():  # otherwise this refresh may predate a change

@@ -47,11 +47,11 @@ SHOWN: Final = 2000
 MOST_HEADERS: Final = 50
 MOST_PARTITIONS: Final = 300
 WAYS: Final = {
-    "newest": "the newest",
-    "live": "new ones as they come",
-    "start": "the first",
-    "offset": "an offset",
-    "time": "a time",
+    "newest": "newest",
+    "live": "live tail",
+    "start": "oldest",
+    "offset": "offset",
+    "time": "time",
 }
 """The values of the `from` query parameter, which selects where a search starts, and their labels."""
 _AGO: Final = re.compile(r"(\d{1,6}) ?(s|sec|min|m|h|hours?|d|days?)(?: ago)?")
@@ -70,7 +70,7 @@ class Search:
         self.view = self.query.get("as", "")
         self.at = self.query.get("at", "").strip()
         if self.way not in WAYS or self.view not in VIEWS:
-            raise ValueError("This link asks for what the console does not have.")
+            raise ValueError("The link has an unsupported value for the from or as parameter.")
         self.partition = self._number("partition")
         self.offset = self._number("at") or 0 if self.way == "offset" else 0
         self.time_ms = time_of(self.at) if self.way == "time" else 0
@@ -85,7 +85,7 @@ class Search:
         if not asked:
             return None
         if not (asked.isascii() and asked.isdecimal() and len(asked) < 20):
-            raise ValueError(f"{'offset' if name == 'at' else name}: a whole number, not {asked!r}")
+            raise ValueError(f"{'offset' if name == 'at' else name}: expected a non-negative integer, got {asked!r}")
         return int(asked)
 
     @property
@@ -155,7 +155,9 @@ def time_of(typed: str) -> int:
             found = found.replace(tzinfo=found.tzinfo or UTC)
         return max(round(found.timestamp() * 1000), 0)
     except (ValueError, OverflowError):
-        raise ValueError(f"{typed or 'nothing'!r} is no time: write 15 min, 2 h, 3 days, or 2026-12-24 18:00") from None
+        raise ValueError(
+            f"Invalid time {typed!r}: use a format such as 15 min, 2 h, 3 days or 2026-12-24 18:00"
+        ) from None
 
 
 def positions_of(token: str) -> dict[int, int]:
@@ -164,7 +166,7 @@ def positions_of(token: str) -> dict[int, int]:
     for pair in filter(None, token.split("_")):
         partition, _, offset = pair.partition("-")
         if not (partition + offset).isdecimal() or not partition.isascii() or len(partition) > 9 or len(offset) > 19:
-            raise ValueError("This link is damaged: it does not say where to go on.")
+            raise ValueError("The link has an invalid scan position. Start the search again.")
         found[int(partition)] = int(offset or 0)
     return found
 
@@ -347,14 +349,17 @@ def silent(search: Search, topic: Topic) -> str:
     asked = range(topic.partitions) if search.partition is None else (search.partition,)
     missing = [each for each in asked if each not in topic.extents]
     more = f" and {len(missing) - 5} more" if len(missing) > 5 else ""
-    return f"Without partition {', '.join(map(str, missing[:5]))}{more}: no leader answers for it." if missing else ""
+    return f"Skipped partition {', '.join(map(str, missing[:5]))}{more} because no leader responded." if missing else ""
 
 
 def _unread(search: Search, topic: Topic) -> list[str]:
     """Return notices about the partitions that the search skips."""
     notices = [*filter(None, (silent(search, topic),))]
     if search.partition is None and len(topic.extents) > MOST_PARTITIONS:
-        notices.append(f"Of {topic.partitions:,} partitions the first {MOST_PARTITIONS} are read: choose another one.")
+        notices.append(
+            f"Only the first {MOST_PARTITIONS} of {topic.partitions:,} partitions are searched. Enter a "
+            "partition number to search another one."
+        )
     return notices
 
 
@@ -384,9 +389,11 @@ async def one_record(visit: Visit, name: str, partition: int, offset: int) -> Co
             raise no_such_partition(name, partition, range(topic.partitions))
         extent = topic.extents.get(partition)
         if extent is None:
-            raise ValueError(f"No leader answers for partition {partition}.")
+            raise ValueError(f"The leader of partition {partition} is not responding.")
         if not extent.start <= offset < extent.end:
-            raise ValueError(f"Partition {partition} has offsets from {extent.start:,} to {extent.end - 1:,} now.")
+            raise ValueError(
+                f"Offset out of range: partition {partition} has offsets {extent.start:,} to {extent.end - 1:,}."
+            )
         only = topic._replace(extents={partition: extent._replace(end=offset + 1)})
         async with Scan(visit.cluster, only, whole, turns=visit.console.turns) as scan:
             found = (await scan.piece({partition: offset}, 1, PIECE_S)).found
@@ -394,5 +401,7 @@ async def one_record(visit: Visit, name: str, partition: int, offset: int) -> Co
 
     record = await visit.cluster.retry(attempt)
     if record is None:
-        raise ValueError(f"There is no record at offset {offset:,}: it was compacted, or ends a transaction.")
+        raise ValueError(
+            f"There is no record at offset {offset:,}. It was removed by compaction or is a transaction marker."
+        )
     return record

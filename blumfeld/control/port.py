@@ -78,14 +78,16 @@ class Port:
         if self._secret:
             given, _, name = name.partition("/")
             if not compare_digest(given.encode(), self._secret.encode()):
-                raise _Bad(HTTPStatus.FORBIDDEN, "the path begins with the secret that the ready file names (control)")
+                raise _Bad(
+                    HTTPStatus.FORBIDDEN, "the path must start with the secret: use the control URL from the ready file"
+                )
         return name
 
     def answer(self, head: _Head, body: bytes, say: Callable[[HTTPStatus, bytes], None]) -> None:
         """Start handling a request, and call `respond` with the status and body when it completes."""
         name, arguments = self.verb(head) or "verbs", _arguments(body)
         if head.method != "POST" and not (head.method == "GET" and name in READING):
-            raise _Bad(HTTPStatus.METHOD_NOT_ALLOWED, f"POST /{name}, with arguments as a JSON object")
+            raise _Bad(HTTPStatus.METHOD_NOT_ALLOWED, f"use POST /{name} with the arguments as a JSON object")
         if self._node is None:
             self._node = self._make()
         task = asyncio.ensure_future(
@@ -116,9 +118,9 @@ def _arguments(body: bytes) -> dict[str, Any]:
     try:
         found = json.loads(body) if body.strip() else {}
     except ValueError as error:
-        raise _Bad(HTTPStatus.BAD_REQUEST, f"the body is no JSON: {error}") from error
+        raise _Bad(HTTPStatus.BAD_REQUEST, f"the request body is not valid JSON: {error}") from error
     if not isinstance(found, dict):
-        raise _Bad(HTTPStatus.BAD_REQUEST, 'arguments are a JSON object: {"name": value}')
+        raise _Bad(HTTPStatus.BAD_REQUEST, 'the request body must be a JSON object such as {"name": value}')
     return found
 
 
@@ -132,7 +134,7 @@ def _explained(error: Exception) -> tuple[HTTPStatus, bytes]:
         case LookupError() if type(error) is LookupError:
             status = HTTPStatus.NOT_FOUND
         case _:
-            _log.error("a request at the control port failed", exc_info=error)
+            _log.error("Failed to handle a control port request", exc_info=error)
             status, words = HTTPStatus.INTERNAL_SERVER_ERROR, f"{type(error).__name__}: {error}"
     return status, json.dumps({"error": words}).encode()
 
@@ -144,18 +146,22 @@ class _Head:
         first, *lines = text.split("\r\n")
         words = first.split(" ")
         if len(words) != 3 or not words[2].startswith("HTTP/1."):
-            raise _Bad(HTTPStatus.BAD_REQUEST, "HTTP/1.1 is spoken here")
+            raise _Bad(HTTPStatus.BAD_REQUEST, "malformed request line: this port expects HTTP/1.1")
         self.method, self.path, _ = words
         self.headers: Mapping[str, str] = {
             name.strip().lower(): value.strip() for name, _, value in (line.partition(":") for line in lines)
         }
         if self.headers.get("host", "").partition(":")[0] not in _HOSTS or any(n in self.headers for n in _OF_PAGES):
-            raise _Bad(HTTPStatus.FORBIDDEN, "this port answers programs of this host, and no web page")
+            raise _Bad(
+                HTTPStatus.FORBIDDEN, "the control port accepts only local requests that do not come from a browser"
+            )
         if "transfer-encoding" in self.headers:
-            raise _Bad(HTTPStatus.LENGTH_REQUIRED, "say how long the body is (Content-Length)")
+            raise _Bad(HTTPStatus.LENGTH_REQUIRED, "the request needs a Content-Length header")
         length = self.headers.get("content-length", "0")
         if not (length.isascii() and length.isdecimal() and len(length) < 10 and int(length) <= LARGEST_BODY):
-            raise _Bad(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, f"a body has {LARGEST_BODY} bytes at most")
+            raise _Bad(
+                HTTPStatus.REQUEST_ENTITY_TOO_LARGE, f"Content-Length must be a number of at most {LARGEST_BODY} bytes"
+            )
         self.length = int(length)
 
 
@@ -188,7 +194,10 @@ class _Connection(asyncio.Protocol):
         if self._head is None:
             end = self._received.find(b"\r\n\r\n")
             if (end if end >= 0 else len(self._received)) > LARGEST_HEAD:
-                raise _Bad(HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE, f"headers have {LARGEST_HEAD} bytes at most")
+                raise _Bad(
+                    HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE,
+                    f"the request headers exceed the limit of {LARGEST_HEAD} bytes",
+                )
             if end < 0:
                 return
             self._head = _Head(self._received[:end].decode("latin-1"))

@@ -128,11 +128,11 @@ class _Connection(asyncio.Protocol):
         path = target.partition("?")[0]
         try:
             if not protocol.startswith("HTTP/1."):
-                await self._refuse(HTTPStatus.BAD_REQUEST, f"HTTP/1.1 is spoken here: GET {PATH}")
+                await self._refuse(HTTPStatus.BAD_REQUEST, f"malformed request line: send GET {PATH} over HTTP/1.1")
             elif method != "GET":
-                await self._refuse(HTTPStatus.METHOD_NOT_ALLOWED, f"metrics are only read: GET {PATH}")
+                await self._refuse(HTTPStatus.METHOD_NOT_ALLOWED, f"method not allowed: use GET {PATH}")
             elif path != PATH:
-                await self._refuse(HTTPStatus.NOT_FOUND, f"metrics are at {PATH}")
+                await self._refuse(HTTPStatus.NOT_FOUND, f"not found: metrics are served at {PATH}")
             else:
                 async with asyncio.timeout(LONGEST_S):
                     await self._tell(is_chunked=protocol != "HTTP/1.0")
@@ -140,7 +140,7 @@ class _Connection(asyncio.Protocol):
             self.abort()
         except Exception:  # noqa: BLE001  abort this response, but keep the broker running
             self.abort()
-            _log.exception("metrics could not be told")
+            _log.exception("Failed to serve /metrics")
 
     async def _refuse(self, status: HTTPStatus, why: str) -> None:
         text = f"{why}\n".encode()

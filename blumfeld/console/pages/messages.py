@@ -76,7 +76,7 @@ async def message(visit: Visit) -> Response:
     name, partition, offset = visit.path["topic"], visit.path["partition"], visit.path["offset"]
     view = visit.query.get("as", "")
     if view not in VIEWS:
-        raise ValueError(f"There is no such view: {', '.join(filter(None, VIEWS))} are there.")
+        raise ValueError(f"Unknown view: expected one of {', '.join(filter(None, VIEWS))}.")
     record = await one_record(visit, name, partition, offset)
     row = Kept(record, size_of(record)).row(await visit.console.schemas.decoder(name), view, WHOLE)
     words = ("blumfeld", "consume", name, "-p", str(partition), "--offset", str(offset), "-n", "1", "--json")
@@ -99,13 +99,13 @@ async def download(visit: Visit) -> Response:
     """Download the displayed records, or all matching records, ordered by partition and offset."""
     kind = FORMATS.get(visit.query.get("format", ""))
     if kind is None:
-        raise ValueError(f"There is no such format: {', '.join(FORMATS)} are there.")
+        raise ValueError(f"Unknown format: expected one of {', '.join(FORMATS)}.")
     search = Search(visit.path["topic"], visit.query)
     topic = await visit.cluster.retry(lambda: look_up(visit.cluster, search.topic))
     if "all" in visit.query:
         low = await search.positions(visit.cluster, topic, of_all=True)
         if missing := silent(search, topic):
-            raise ValueError(f"Nothing was saved, as it would not be all. {missing}")
+            raise ValueError(f"The download was cancelled because it would be incomplete. {missing}")
         if search.is_backward:
             low = {partition: topic.extents[partition].start for partition in low}
         high = {partition: topic.extents[partition].end for partition in low}
