@@ -1,7 +1,7 @@
-"""The topics in a consumer's subscription: all that a broker ever reads of what members tell each other.
+"""Read the topic names from the subscription of a classic consumer.
 
-Every version of the subscription begins alike: int16 version, array of topic names (KIP-429 and later append to
-it), so newer versions are read too.
+Every subscription version starts with an int16 version and an array of topic names. Later versions (KIP-429 and others)
+only append fields, so unknown versions can be read too.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ CONSUMER_PROTOCOL_TYPE = "consumer"
 
 
 def subscribed_topics(metadata: bytes) -> frozenset[str] | None:
-    """The names, None where `metadata` is no subscription of a consumer."""
+    """Return the subscribed topics, or None if `metadata` is not a consumer subscription."""
     try:
         version, count = struct.unpack_from(">hi", metadata)
         if version < 0 or not 0 <= count <= len(metadata) // 2:

@@ -1,7 +1,7 @@
-"""SyncGroup, Heartbeat, LeaveGroup: a member's requests within a generation.
+"""The handlers of SyncGroup, Heartbeat and LeaveGroup for classic groups.
 
-Owns the decisions of these three. A generation becomes durable with the leader's sync: its record carries every
-member's subscription and assignment, and nobody learns an assignment before that record is committed.
+A generation is persisted when the leader sends SyncGroup. Its record holds every member's subscription and assignment,
+and no member receives an assignment before that record is committed.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 
 class Syncing:
-    """Decides about SyncGroup, Heartbeat and LeaveGroup."""
+    """The SyncGroup, Heartbeat and LeaveGroup handler for classic groups."""
 
     def __init__(self, groups: dict[str, ClassicGroup], rebalances: Rebalances) -> None:
         self._groups = groups
@@ -34,7 +34,7 @@ class Syncing:
     # --- SyncGroup -------------------------------------------------------------------------------------------------
 
     def sync(self, request: SyncGroupRequest, ticket: Ticket, now_ms: int) -> Decision:
-        """Take the leader's assignment, give the others theirs, or park them until there is one."""
+        """Store the leader's assignment. A follower gets its assignment, or waits until the leader has sent it."""
         group = self._groups.get(request.group_id)
         if group is None or group.state is GroupState.EMPTY:
             return _refuse_sync(ticket, ErrorCode.UNKNOWN_MEMBER_ID)
@@ -59,7 +59,7 @@ class Syncing:
     def _take_assignments(
         self, group: ClassicGroup, request: SyncGroupRequest, ticket: Ticket, now_ms: int
     ) -> Decision:
-        """The leader has spoken: the generation is written with everybody's assignment."""
+        """Write the group record with the leader's assignment, and respond to all waiting members."""
         given = {assignment.member_id: assignment.assignment for assignment in request.assignments}
         record = records.stable_group(
             group,
@@ -82,7 +82,7 @@ class Syncing:
         return Decision([record], then=written)
 
     def _tell_assignments(self, group: ClassicGroup, to_tell: list[tuple[Member, Ticket]]) -> Iterator[Answer]:
-        """The answers to those who have synced; their sessions start as they get them."""
+        """Yield the SyncGroup responses, starting each member's session as its response is sent."""
         for member, ticket in to_tell:
             self._rebalances.has_been_told(group, member)
             yield Answer(ticket, synced(group, member))
@@ -90,7 +90,7 @@ class Syncing:
     # --- Heartbeat -------------------------------------------------------------------------------------------------
 
     def heartbeat(self, request: HeartbeatRequest) -> ErrorCode:
-        """Keep the member's session; the answer tells it to join again while the group prepares a rebalance."""
+        """Extend the member's session. Return REBALANCE_IN_PROGRESS while the group is in PreparingRebalance."""
         group = self._groups.get(request.group_id)
         if group is None:
             return ErrorCode.UNKNOWN_MEMBER_ID
@@ -106,7 +106,7 @@ class Syncing:
     # --- LeaveGroup ------------------------------------------------------------------------------------------------
 
     def leave(self, request: LeaveGroupRequest, ticket: Ticket, now_ms: int) -> Decision:
-        """Let members go: by member id, or static ones by instance id, as administrators do (KIP-345)."""
+        """Remove members by member ID or, as administrators do for static members, by instance ID (KIP-345)."""
         group = self._groups.get(request.group_id)
         answers: list[Answer] = []
         response = LeaveGroupResponse(error_code=ErrorCode.NONE)
@@ -146,7 +146,7 @@ def _refuse_sync(ticket: Ticket, error: ErrorCode) -> Decision:
 
 
 def _contradiction(group: ClassicGroup, request: SyncGroupRequest) -> ErrorCode:
-    """A sync for another generation, or under another protocol (KIP-559); null says nothing of the protocol."""
+    """Check a SyncGroup request's generation and protocol (KIP-559). Null protocol fields are not checked."""
     if request.generation_id != group.generation:
         return ErrorCode.ILLEGAL_GENERATION
     for said, known in (

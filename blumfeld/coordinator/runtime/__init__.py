@@ -1,1 +1,1 @@
-"""The runtime shared by all coordinators: it loads, writes and replays the partitions of an internal topic."""
+"""The runtime shared by all coordinators, which loads, writes and replays the partitions of an internal topic."""

@@ -1,17 +1,14 @@
-"""The one runtime of all coordinators: shards by partition, loading, deadlines.
+"""The coordinator runtime, which manages the shards of an internal topic, their loading and their timers.
 
-Owns which partitions of an internal topic are coordinated here, the task that loads their logs, and the timer of
-their deadlines. Must never know what machines decide about; a second runtime with another machine serves
-transactions.
+The runtime is independent of the state machine: the group, transaction and share coordinators each have an instance.
+Loading replays the whole log in slices of a few milliseconds, so that the event loop stays responsive. A shard that has
+received a request is loaded first. There are no snapshots, because these logs are kept short.
 
-Loading replays the log from its start to its end in slices of a few milliseconds, so that the loop keeps serving. A
-shard somebody asked for is loaded before the others. There is no snapshot: compaction keeps these logs short.
-
-Invariants
+Invariants:
 - A partition has a shard exactly while this broker leads it.
-- One timer for all deadlines; an idle runtime costs nothing.
-- A loop that was stalled (or a process that was stopped) reads what has arrived before it lets sessions expire.
-- Where a test holds the clock, deadlines stand still, but for those of a moment (`_MOMENT_MS`): groups still form.
+- One event loop timer serves all deadlines, so an idle runtime uses no CPU.
+- After a stall of the event loop or the process, pending requests are read before any session expires.
+- While a test holds the clock, only deadlines within `_SHORT_DELAY_MS` expire, so that groups can still form.
 """
 
 from __future__ import annotations
@@ -50,15 +47,15 @@ _SPARED_MS = 86_400_000
 
 
 class CoordinatorRuntime(Generic[M]):
-    """Shards of one internal topic.
+    """The shards of one internal topic on this broker.
 
     Args:
-        topic: its name, for the log.
-        clock: wall clock for records, `elapsed` for deadlines.
-        make_machine: makes the machine of a partition, given its log (to ask for limits) and its deadlines.
-        write_timeout_ms: how long an answer waits for its records to be committed.
-        load_buffer_bytes: how much is read at once while loading.
-        codec: how batches are compressed.
+        topic: The topic's name, for log messages.
+        clock: Provides wall-clock time for records and `elapsed` for deadlines.
+        make_machine: Creates the state machine of a partition from its log and its timers.
+        write_timeout_ms: How long a response waits for its records to be committed.
+        load_buffer_bytes: The size of each read during loading.
+        codec: The compression codec for batches.
     """
 
     def __init__(
@@ -86,10 +83,10 @@ class CoordinatorRuntime(Generic[M]):
         self._in_grace = False
         self._stopped = False
 
-    # --- leadership ----------------------------------------------------------------------------------------------
+    # --- Leadership ---
 
     def elected(self, index: int, log: ShardLog) -> None:
-        """This broker leads the partition: load it. Where it has led it all along, and could, nothing changes."""
+        """Start loading a partition that this broker now leads. An existing shard is kept unless it failed to load."""
         standing = self._shards.get(index)
         if standing is not None and standing.state is State.FAILED:
             self.resigned(index)
@@ -105,14 +102,14 @@ class CoordinatorRuntime(Generic[M]):
             self._loader = asyncio.get_running_loop().create_task(self._load_all())
 
     def resigned(self, index: int) -> None:
-        """This broker leads the partition no more: refuse those who wait, forget the state."""
+        """Unload a partition that this broker no longer leads, and fail its pending requests."""
         shard = self._shards.pop(index, None)
         self._to_load.pop(index, None)
         if shard is not None:
             shard.close()
 
     async def stop(self) -> None:
-        """Refuse everybody and end the loading."""
+        """Unload all shards, fail their pending requests and stop loading."""
         self._stopped = True
         for index in list(self._shards):
             self.resigned(index)
@@ -124,7 +121,7 @@ class CoordinatorRuntime(Generic[M]):
             loader.cancel()
             await asyncio.gather(loader, return_exceptions=True)
 
-    # --- requests ------------------------------------------------------------------------------------------------
+    # --- Requests ---
 
     def request(
         self,
@@ -133,15 +130,15 @@ class CoordinatorRuntime(Generic[M]):
         refuse: Callable[[ErrorCode], R],
         transaction: Transaction | None = None,
     ) -> R | asyncio.Future[R]:
-        """Have the machine of partition `index` decide about a request.
+        """Run a request on the state machine of partition `index`.
 
         Args:
-            decide: called with the machine, the request's ticket and the wall clock in ms.
-            refuse: makes the response that carries an error code.
-            transaction: what the records are written in.
+            decide: Called with the state machine, the request's ticket and the wall-clock time in ms.
+            make_error: Builds the response for an error code.
+            transaction: The transaction in which to write the records, if any.
 
         Returns:
-            The response, or a future of it where it waits.
+            The response, or a future of the response if it must wait.
         """
         shard = self._shards.get(index)
         if shard is None or shard.state is not State.ACTIVE:
@@ -149,64 +146,64 @@ class CoordinatorRuntime(Generic[M]):
         return shard.request(decide, refuse, transaction)
 
     def end_transaction(self, index: int, markers: Markers) -> ErrorCode | asyncio.Future[ErrorCode]:
-        """Write a transaction's marker into partition `index`; NONE once it is committed."""
+        """Write a transaction marker to partition `index`. The result is NONE once the marker is committed."""
         shard = self._shards.get(index)
         if shard is None or shard.state is not State.ACTIVE:
             return self.why_not_active(index)
         return shard.end_transaction(markers)
 
     def look(self, index: int, look: Callable[[M], T], refuse: Callable[[ErrorCode], T]) -> T:
-        """Ask the machine of partition `index` something that writes nothing and need not wait for what is written."""
+        """Run a read-only query on the state machine of partition `index`. The query may see uncommitted state."""
         machine = self.machine(index)
         return refuse(self.why_not_active(index)) if machine is None else look(machine)
 
     def machine(self, index: int) -> M | None:
-        """The machine of partition `index`, to be asked as by `look`; None where there is none, or not yet."""
+        """Return the state machine of partition `index` for read-only use, or None if the shard is not active."""
         shard = self._shards.get(index)
         return None if shard is None or shard.state is not State.ACTIVE else shard.machine
 
     def glance(self, index: int, look: Callable[[M], T | None]) -> T | None:
-        """What the machine of partition `index` says at once, where all that was written is committed; else None."""
+        """Run a query on partition `index` if all its writes are committed. Otherwise return None."""
         shard = self._shards.get(index)
         return None if shard is None or not shard.is_settled else look(shard.machine)
 
     def tell(self, index: int, decide: Callable[[M, int], Decision]) -> None:
-        """Have the machine of partition `index`, if it is loaded, decide about something nobody waits for."""
+        """Run an operation that has no response on partition `index`, if its shard is active."""
         shard = self._shards.get(index)
         if shard is not None and shard.state is State.ACTIVE:
             shard.carry_out(decide(shard.machine, self._clock.time_ms()))
 
     def tell_all(self, decide: Callable[[M, int], Decision]) -> None:
-        """Have every loaded machine decide about something nobody waits for."""
+        """Run an operation that has no response on every active shard."""
         now_ms = self._clock.time_ms()
         for machine, shard in list(self.machines()):
             shard.carry_out(decide(machine, now_ms))
 
     def machines(self) -> Iterator[tuple[M, Shard[M]]]:
-        """Every loaded machine."""
+        """Yield the state machine and shard of each active partition."""
         for shard in self._shards.values():
             if shard.state is State.ACTIVE:
                 yield shard.machine, shard
 
     @property
     def is_loading(self) -> bool:
-        """Whether a partition led here is not loaded yet."""
+        """Whether any partition that this broker leads is still loading."""
         return bool(self._to_load)
 
     @property
     def led(self) -> list[int]:
-        """The partitions led here."""
+        """The indexes of the partitions that this broker leads."""
         return sorted(self._shards)
 
     def why_not_active(self, index: int) -> ErrorCode:
-        """What is answered where partition `index` has no machine to ask. If it is to be loaded, it is the next."""
+        """Return the error code for a partition without an active shard, and prioritize it if it is waiting to load."""
         shard = self._shards.get(index)
         if shard is None or shard.state is State.FAILED:
             return ErrorCode.NOT_COORDINATOR
         self._load_first(index)
         return ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
 
-    # --- loading -------------------------------------------------------------------------------------------------
+    # --- Loading ---
 
     def _new_shard(self, index: int, log: ShardLog) -> Shard[M]:
         timers: ShardTimers
@@ -244,7 +241,7 @@ class CoordinatorRuntime(Generic[M]):
                 index, shard = next(iter(self._to_load.items()))
                 try:
                     await self._load(shard)
-                except Exception as error:  # noqa: BLE001  of a defect of ours, too: the others are loaded all the same
+                except Exception as error:  # noqa: BLE001  - even a bug must not stop the other shards from loading
                     if self._shards.get(index) is shard:
                         is_defect = not isinstance(error, ProtocolError | OSError)
                         text = "%s-%d cannot be loaded and is not served: %s"
@@ -271,7 +268,7 @@ class CoordinatorRuntime(Generic[M]):
                 return
             records = await shard.log.read(offset, self._load_buffer_bytes)
             if self._shards.get(shard.index) is not shard:
-                return  # it went meanwhile, and its log with it
+                return  # The shard was unloaded during the read.
             if not len(records):
                 raise OSError(f"the log ends at {offset}, before its end offset {shard.log.log_end_offset}")
             offset = await self._replay(shard, records, offset)
@@ -295,10 +292,10 @@ class CoordinatorRuntime(Generic[M]):
             offset = batch.next_offset
         return offset
 
-    # --- deadlines -----------------------------------------------------------------------------------------------
+    # --- Timers ---
 
     def expire(self, now: int | None = None) -> None:
-        """Let happen what is due by the clock: the timer calls this, and tests that move a clock by hand."""
+        """Run the deadlines that are due. Called by the timer, and by tests that advance the clock manually."""
         now = self._now() if now is None else now
         try:
             for _ in range(budgets.COORDINATOR_TIMEOUTS):
@@ -312,9 +309,9 @@ class CoordinatorRuntime(Generic[M]):
             self._arm()
 
     def clock_moved(self, patience_ms: Callable[[M, tuple[str, ...]], int] | None = None) -> None:
-        """The clock was set forward, held or let go: look again at what is due.
+        """Recheck the deadlines after a test has advanced, held or released the clock.
 
-        `patience_ms`: how long what is due by this alone may still be put off, in real time.
+        `grace_period_ms` returns how long, in real time, an overdue deadline is postponed.
         """
         now, loop = self._now(), asyncio.get_running_loop()
         for entry in self._deadlines.overdue(now) if patience_ms is not None else ():

@@ -1,14 +1,13 @@
-"""Deadlines by key: one queue for everything that a runtime's shards wait for.
+"""A priority queue of deadlines by key, shared by all shards of a runtime.
 
-Owns the order of deadlines. Pure: `now` and deadlines are milliseconds of a monotonic clock, passed in. Must never
-know what a key means.
+Times are milliseconds of a monotonic clock and are passed in by the caller.
 
-Setting a deadline later, as every heartbeat does, writes it down and no more: the heap keeps the key's earlier entry
-and puts it back when that comes up. So that this wakes nobody for each member, all such entries at the top are put back
-whenever somebody asks when to look again. Invariant: the heap holds, for each key, an entry that is not later than its
-deadline, and at most about twice as many entries as there are keys.
+Postponing a deadline, as every heartbeat does, only updates its due time. The heap keeps the earlier entry and
+re-inserts it when it reaches the top. `next_due` re-inserts such entries in bulk, which avoids one wake-up per member.
+A caller that holds a `Deadline` can postpone it without a lookup.
 
-A deadline that its owner keeps can be put off without a look-up.
+Invariant: for each key, the heap has an entry no later than the key's deadline. The heap has at most about twice as
+many entries as there are keys.
 """
 
 from __future__ import annotations
@@ -23,7 +22,11 @@ _FEW = 64
 
 
 class Deadline:
-    """Of one key. `due_ms` may be set to any time from `queued_ms` on, unless that is `NEVER`: then it is over."""
+    """The deadline of one key.
+
+    `due_ms` may be set to any time at or after `queued_ms`. If `queued_ms` is NEVER, the deadline has expired or was
+    cancelled.
+    """
 
     __slots__ = ("due_ms", "key", "queued_ms")
 
@@ -31,11 +34,11 @@ class Deadline:
         self.key = key
         self.due_ms = due_ms
         self.queued_ms = due_ms
-        """When its entry in the heap comes up; others of it count no more."""
+        """The time of the deadline's current heap entry. Entries with any other time are stale."""
 
 
 class DeadlineQueue:
-    """Which keys are due."""
+    """A set of keys ordered by deadline."""
 
     __slots__ = ("_deadlines", "_heap", "_sequence")
 
@@ -63,23 +66,23 @@ class DeadlineQueue:
         return deadline
 
     def cancel(self, key: Hashable) -> None:
-        """Forget `key`, if it has a deadline."""
+        """Remove the deadline of `key`, if it has one."""
         deadline = self._deadlines.pop(key, None)
         if deadline is not None:
             deadline.queued_ms = NEVER
             self._shrink()
 
     def due(self, key: Hashable) -> int | None:
-        """The deadline of `key`."""
+        """Return the deadline of `key`, or None."""
         deadline = self._deadlines.get(key)
         return None if deadline is None else deadline.due_ms
 
     def overdue(self, now_ms: int) -> list[Hashable]:
-        """All keys that are due; looks at every one."""
+        """Return all keys that are due, using a linear scan."""
         return [key for key, deadline in self._deadlines.items() if deadline.due_ms <= now_ms]
 
     def next_due(self) -> int | None:
-        """When to look again: never later than the earliest deadline; None when there is none."""
+        """Return the next wake-up time, which is never after the earliest deadline, or None if the queue is empty."""
         if not self._deadlines:
             self._heap.clear()
             return None
@@ -93,7 +96,7 @@ class DeadlineQueue:
         return self._heap[0][0]
 
     def pop(self, now_ms: int) -> Hashable | None:
-        """Take the key that is due first, None when none is due."""
+        """Remove and return a key that is due, or return None if no key is due."""
         while self._heap and self._heap[0][0] <= now_ms:
             queued_ms, _, deadline = heapq.heappop(self._heap)
             if queued_ms != deadline.queued_ms:

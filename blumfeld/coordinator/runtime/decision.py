@@ -1,18 +1,20 @@
-"""What a machine decides: records to write, answers to give, and what happens in between.
+"""The interface between coordinator state machines and the runtime.
 
-Owns the vocabulary that machines and the runtime share. A *machine* is the state of all groups or transactional ids of
-one partition of an internal topic. It is pure: it is called with a request, a ticket and the wall clock, and returns a
-`Decision`. It must never know logs, loops or futures.
+A state machine holds the state of one partition of an internal topic and does no I/O. It receives a request, a ticket
+and the wall-clock time, and returns a `Decision` (like Kafka's CoordinatorResult).
 
-The runtime carries a decision out in this order; a failed append ends it, with nothing changed:
+The runtime executes a decision in these steps, and stops if the append fails:
 
-    records → appended → `machine.replay(…)` of each → `then()` → once the records are committed: `committed()`, answers
+1. Append the records.
+2. Call `machine.replay` for each record.
+3. Call `then`.
+4. Once the records are committed, call `committed` and send the responses.
 
-Invariants
-- What the log describes changes in `replay` only, the same code live and when a shard is loaded. What the log does
-  not describe (who waits, who is pending, deadlines) may change at once.
-- A decision with records answers nobody before they are committed; one without answers at once, unless it is
-  `settled`.
+Invariants:
+- Persisted state changes only in `replay`, which runs both for new writes and during loading. Other state, such as
+  pending requests and timers, may change immediately.
+- If a decision has records, its responses wait until they are committed. Otherwise the responses are sent immediately,
+  unless `await_commit` is set.
 """
 
 from __future__ import annotations
@@ -25,78 +27,80 @@ if TYPE_CHECKING:
 
 
 class Ticket:
-    """One request as a machine sees it: kept where the answer has to wait, handed back with the answer."""
+    """An opaque handle for a request. A state machine keeps the ticket until it can respond."""
 
     __slots__ = ()
 
 
 class Answer(NamedTuple):
-    """What the asker that `ticket` stands for is told: a response, as a rule."""
+    """A response together with the ticket of the request that it completes."""
 
     ticket: Ticket
     response: object
 
 
 class LogRecord(NamedTuple):
-    """One record of an internal topic, decoded and encoded: what is written is what is replayed."""
+    """A record of an internal topic in both decoded and encoded form, so that it is replayed without decoding."""
 
     key: Any
     value: Any
-    """None: a tombstone."""
+    """The decoded value, or None for a tombstone."""
     key_bytes: Bytes
     value_bytes: Bytes | None
 
 
 class Decision(NamedTuple):
-    """What is to be done about one request or deadline."""
+    """The result of handling a request or timer: the records to write and the responses to send."""
 
     records: Sequence[LogRecord] = ()
     answers: Iterable[Answer] = ()
-    """Those to a whole group are an iterator: they are made while they are given, and others are served between."""
+    """The responses to send. Those for a whole group are an iterator, which is consumed in time slices."""
     settled: bool = False
-    """The answers show state that the log describes: they wait until all that was written so far is committed."""
+    """Whether the responses expose persisted state and must therefore wait until all earlier writes are committed."""
     atomic: bool = True
-    """The records are written together or not at all; otherwise as many batches as needed."""
+    """Whether the records must be written as one batch. If false, they are split into batches as needed."""
     then: Callable[[], Decision] | None = None
-    """Goes on when the records are applied. What it returns has no records of its own."""
+    """A callback that runs after the records are replayed. The decision that it returns must have no records."""
     committed: Callable[[], None] | None = None
-    """Called when all that was written so far is committed, however long that takes; never where leadership is lost."""
+    """A callback that runs once all writes so far are committed. It has no timeout, and is dropped if leadership is
+    lost.
+    """
 
 
 NOTHING = Decision()
 
 
 class Timers(Protocol):
-    """A machine's deadlines. When one is due, `machine.expire(key, now_ms)` is called, once."""
+    """The timers of a state machine. When a timer expires, `machine.expire(key, now_ms)` is called once."""
 
     def schedule(self, key: tuple[str, ...], delay_ms: int) -> None:
-        """Set or replace the deadline of `key`."""
+        """Start or restart the timer for `key`."""
         ...
 
     def cancel(self, key: tuple[str, ...]) -> None:
-        """Forget it; nothing happens when there is none."""
+        """Cancel the timer for `key`, if there is one."""
         ...
 
 
 class Machine(Protocol):
-    """The state of one partition of an internal topic."""
+    """The state machine of one partition of an internal topic."""
 
     def decode(self, key: Bytes, value: Bytes | None) -> LogRecord | None:
-        """The record's meaning, None for one that this version does not keep. Raises ProtocolError."""
+        """Decode a record, or return None if its type is unknown. Raise ProtocolError if it is malformed."""
         ...
 
     def replay(self, record: LogRecord, offset: int, producer_id: int = -1) -> None:
-        """Let the record take effect; `producer_id` is -1 outside transactions."""
+        """Apply a record. `producer_id` is -1 unless the record is transactional."""
         ...
 
     def replay_end_transaction(self, producer_id: int, *, committed: bool) -> None:
-        """The transaction of `producer_id` ended: its records take effect, or never do."""
+        """Apply or discard the pending records of a producer whose transaction has ended."""
         ...
 
     def on_loaded(self, now_ms: int) -> Decision:
-        """Everything in the log was replayed: deadlines start."""
+        """Start the timers after the whole log has been replayed."""
         ...
 
     def expire(self, key: tuple[str, ...], now_ms: int) -> Decision:
-        """A deadline is due."""
+        """Handle an expired timer."""
         ...

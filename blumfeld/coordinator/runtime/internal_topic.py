@@ -1,8 +1,9 @@
-"""An internal topic that a coordinator keeps its state in: created when it is first needed.
+"""Create a coordinator's internal topic on first use and wait for it to appear in the metadata.
 
-Owns the question to the controller and the waiting for the answer to arrive as metadata. Invariants: at most one
-creation is under way; whoever waits is woken when the topic is known here, when its creation is refused, or when
-its own time is up. Clients ask again and again: what keeps the topic from being is said once.
+Invariants:
+- At most one creation is in progress.
+- A waiter resumes when the topic is in the local metadata, when the creation fails, or when its timeout expires.
+- A repeated creation error is logged only once, because clients retry continually.
 """
 
 from __future__ import annotations
@@ -80,13 +81,14 @@ def replication_of(config: Config, cluster: ClusterImage, prefix: str) -> Replic
 
 
 class InternalTopic:
-    """One internal topic.
+    """An internal topic that is created on demand.
 
     Args:
-        name: its name.
-        partitions, configs: what it is created with.
+        name: The topic's name.
+        partitions: The partition count to create the topic with.
         replication: Returns how the topic is replicated; called when the topic is created.
-        controller: who creates it.
+        configs: The configs to create the topic with.
+        controller: The channel for the CreateTopics request.
     """
 
     def __init__(
@@ -107,24 +109,24 @@ class InternalTopic:
         self._creation: asyncio.Task[bool] | None = None
         self._known: asyncio.Event = asyncio.Event()
         self._obstacle: str | None = None
-        """Why it could not be created the last time."""
+        """The error of the last failed creation."""
 
     @property
     def exists(self) -> bool:
-        """Whether metadata that has been applied here knows the topic."""
+        """Whether the topic is in this broker's metadata."""
         return self._exists
 
     @property
     def partitions(self) -> int:
-        """How many partitions it has, or will have."""
+        """The topic's actual partition count, or the configured count if the topic does not exist yet."""
         return self._partitions
 
     def partition_for(self, key: str) -> int:
-        """The partition that a group or transactional id belongs to."""
+        """Return the partition for a group ID, transactional ID or share partition key."""
         return partition_for(key, self._partitions)
 
     def apply(self, topics: TopicsImage) -> None:
-        """Metadata was applied."""
+        """Update the topic's existence and partition count from new metadata."""
         topic = topics.get(self.name)
         self._exists = topic is not None
         if topic is not None:
@@ -134,7 +136,7 @@ class InternalTopic:
             self._known.clear()
 
     async def ensure(self, timeout_ms: int) -> bool:
-        """Create the topic unless there is one; whether it is known here within `timeout_ms`."""
+        """Create the topic if necessary. Return whether it is in the local metadata within `timeout_ms`."""
         if self._exists:
             return True
         if self._creation is None or self._creation.done():
@@ -150,7 +152,7 @@ class InternalTopic:
         return self._exists
 
     async def stop(self) -> None:
-        """Give a creation under way up."""
+        """Cancel any creation in progress."""
         creation, self._creation = self._creation, None
         if creation is not None:
             creation.cancel()

@@ -1,7 +1,7 @@
-"""An answer that is worked for only when somebody awaits it.
+"""An awaitable that starts its work only when it is awaited.
 
-Handlers wrap what coordinators answer, and the wrapping may be dropped before it begins: its client has gone. Then
-nothing is begun. (Of a coroutine inside, Python would complain that it was never awaited.)
+A handler may drop a coordinator's response without awaiting it if the client has disconnected. With a plain coroutine,
+Python would then warn that the coroutine was never awaited.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ R = TypeVar("R")
 
 
 class Later(Generic[R]):
-    """Awaiting it calls `ask` and awaits what that gives. To be awaited once."""
+    """An awaitable that calls `start` and awaits the result. Await it only once."""
 
     __slots__ = ("_ask",)
 

@@ -1,7 +1,6 @@
-"""The log of a shard on this broker's replica: the real `ShardLog`.
+"""The implementation of `ShardLog` on top of this broker's `ReplicaManager`.
 
-Owns the adapting of `Partition` and `ReplicaManager`. The partition is looked up for every use, since it may be
-gone after any await.
+The partition is looked up on every use, because it may be removed during any await.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ _ALL_IN_SYNC = -1
 
 
 class ReplicaLog:
-    """One partition that this broker leads."""
+    """The log of one internal topic partition that this broker leads."""
 
     def __init__(self, replicas: ReplicaManager, partition: Partition, clock: Clock) -> None:
         self._replicas = replicas
@@ -72,7 +71,7 @@ class ReplicaLog:
         if result.error is ErrorCode.NONE and result.must_flush:
             try:
                 partition.log.flush(result.last_offset + 1)
-            except OSError:  # the directory is offline now
+            except OSError:  # The log directory is now offline.
                 return Appended(ErrorCode.KAFKA_STORAGE_ERROR)
         return Appended(result.error, result.base_offset)
 
@@ -109,18 +108,18 @@ class ReplicaLog:
             self._replicas.unwatch(partition, self)
         self._on_commit = None
 
-    # --- as a PartitionWatcher -------------------------------------------------------------------------------------
+    # --- PartitionWatcher interface ---
 
     def on_append(self, partition: Partition) -> None:
-        """Nothing waits for appends."""
+        """Do nothing, because shards wait only for commits."""
 
     def on_commit(self, partition: Partition) -> None:
-        """The high watermark moved."""
+        """Notify the shard that the high watermark has advanced."""
         if self._on_commit is not None:
             self._on_commit()
 
     def on_leadership(self, partition: Partition) -> None:
-        """The runtime hears of it by `on_elected` and `on_resigned`."""
+        """Do nothing, because the runtime learns of leadership changes through its coordinator."""
 
     @property
     def _partition(self) -> Partition:

@@ -1,17 +1,13 @@
-"""One partition of an internal topic that this broker leads: a machine, its log, and the answers that wait for it.
+"""A shard: the state machine, log and pending responses of one internal topic partition that this broker leads.
 
-Owns the order of things: decide, append, replay, go on, answer once committed (`decision.py`). Must never know how
-a partition is found, nor what a request means.
+The shard executes decisions in the order that `decision` describes. A shard starts in LOADING and becomes ACTIVE once
+its log is replayed, or FAILED if the log cannot be read. It is closed when leadership is lost.
 
-    LOADING ──log replayed──▶ ACTIVE        LOADING ──log unreadable──▶ FAILED        any ──leadership lost──▶
-    (closed)
-
-Invariants
-- Records reach the machine only from the log: after an append that succeeded, or while loading. So do the markers that
-  end transactions.
-- Answers leave in the order in which they began to wait, but for those to a whole group, which others may pass; each
-  ticket is answered once, by the machine or by a refusal.
-- After `close` nothing is appended and everybody has been refused.
+Invariants:
+- Records and transaction markers reach the state machine only after a successful append or during loading.
+- Waiting responses are sent in order, except that other responses may overtake those for a whole group.
+- Each ticket gets exactly one response, either from the state machine or as an error.
+- After `close`, nothing is appended and all pending requests have failed.
 """
 
 from __future__ import annotations
@@ -39,19 +35,19 @@ R = TypeVar("R")
 M = TypeVar("M", bound=Machine)
 
 COMMIT_KEY = ("commit",)
-"""The deadline of the oldest answer that waits for the high watermark."""
+"""The timer key for the oldest response that is waiting for the high watermark."""
 
 NO_TRANSACTION = (-1, -1, None)
 
 FEW = 16
-"""Answers that are given between two looks at the clock."""
+"""The number of responses to send between checks of the clock."""
 
 _RECORD_OVERHEAD_BYTES = 32
 _BATCH_OVERHEAD_BYTES = 61
 
 
 class State(IntEnum):
-    """Whether requests are taken."""
+    """The lifecycle state of a shard. Only an ACTIVE shard handles requests."""
 
     LOADING = 0
     ACTIVE = 1
@@ -59,7 +55,7 @@ class State(IntEnum):
 
 
 class RequestTicket(Ticket, Generic[R]):
-    """One request: its answer, or the future of it."""
+    """A ticket that holds the response to its request, or a future for the response."""
 
     __slots__ = ("_answered", "_future", "_refuse", "_response")
 
@@ -70,7 +66,7 @@ class RequestTicket(Ticket, Generic[R]):
         self._future: asyncio.Future[R] | None = None
 
     def answer(self, response: R) -> None:
-        """Answer the request, unless its connection is gone."""
+        """Complete the request. The response is dropped if the future was cancelled."""
         assert not self._answered, "a request is answered twice"
         self._answered = True
         if self._future is None:
@@ -79,12 +75,12 @@ class RequestTicket(Ticket, Generic[R]):
             self._future.set_result(response)
 
     def refuse(self, error: ErrorCode) -> None:
-        """Answer with an error code, unless there is an answer already."""
+        """Complete the request with an error, unless it already has a response."""
         if not self._answered:
             self.answer(self._refuse(client_error(error)))
 
     def reply(self) -> R | asyncio.Future[R]:
-        """The response if there is one by now, else a future of it."""
+        """Return the response if it is ready, or else a future for it."""
         if self._answered:
             assert self._response is not None
             return self._response
@@ -93,7 +89,7 @@ class RequestTicket(Ticket, Generic[R]):
 
 
 def client_error(error: ErrorCode) -> ErrorCode:
-    """What a client of the coordinator is told of a failed write: never an error it would not retry well."""
+    """Map a write error to an error code that coordinator clients handle correctly."""
     return _CLIENT_ERRORS.get(error, error)
 
 
@@ -108,12 +104,12 @@ _CLIENT_ERRORS = {
     ErrorCode.MESSAGE_TOO_LARGE: ErrorCode.UNKNOWN_SERVER_ERROR,
     ErrorCode.RECORD_LIST_TOO_LARGE: ErrorCode.UNKNOWN_SERVER_ERROR,
     ErrorCode.INVALID_FETCH_SIZE: ErrorCode.UNKNOWN_SERVER_ERROR,
-    ErrorCode.NETWORK_EXCEPTION: ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,  # between brokers: try again, here
+    ErrorCode.NETWORK_EXCEPTION: ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,  # Retry on this coordinator.
 }
 
 
 class ShardTimers:
-    """A machine's deadlines in the runtime's queue."""
+    """The timers of one shard, which are stored in the runtime's deadline queue."""
 
     __slots__ = ("_cancel", "_clock", "_deadlines", "_schedule")
 
@@ -132,7 +128,7 @@ class ShardTimers:
         due_ms = int(self._clock.elapsed() * 1000) + max(delay_ms, 0)
         deadline = self._deadlines.get(key)
         if deadline is not None and NEVER < deadline.queued_ms <= due_ms:
-            deadline.due_ms = due_ms  # as each heartbeat does
+            deadline.due_ms = due_ms  # Fast path for heartbeats.
         else:
             self._deadlines[key] = self._schedule(key, due_ms)
 
@@ -146,7 +142,7 @@ class ShardTimers:
         self._deadlines.clear()
 
     def expired(self, key: tuple[str, ...]) -> None:
-        """It is in the queue no more."""
+        """Drop the entry of a timer that has expired."""
         self._deadlines.pop(key, None)
 
 
@@ -157,15 +153,15 @@ class _Waiting(NamedTuple):
 
 
 class Shard(Generic[M]):
-    """A machine on its log.
+    """A state machine connected to its log.
 
     Args:
-        index: the partition.
-        log: where the records go.
-        machine: what decides.
-        timers: the machine's deadlines, and the one of the answers that wait.
-        write_timeout_ms: how long an answer waits for its records to be committed.
-        codec: how batches are compressed.
+        index: The partition index.
+        log: The partition's log.
+        machine: The state machine.
+        timers: The timers for the state machine and for write timeouts.
+        write_timeout_ms: How long a response waits for its records to be committed.
+        codec: The compression codec for batches.
     """
 
     def __init__(
@@ -188,27 +184,27 @@ class Shard(Generic[M]):
         self._write_timeout_ms = write_timeout_ms
         self._codec = codec
         self._written = 0
-        self._committed = 0  # the high watermark when somebody last had to know; it never goes back
+        self._committed = 0  # The last high watermark that was read. It never decreases.
         self._waiting: deque[_Waiting] = deque()
         self._to_call: deque[tuple[int, Callable[[], None]]] = deque()
         self._tickets: dict[RequestTicket[Any], None] = {}
         self._pace: Pace | None = None
 
     def activate(self) -> None:
-        """Everything in the log was replayed: take requests from now on."""
+        """Start handling requests after the whole log has been replayed."""
         self.state = State.ACTIVE
         self._written = self.log.log_end_offset
         self.log.watch(self.release)
         self.carry_out(self.machine.on_loaded(self._clock.time_ms()))
 
     def fail(self) -> None:
-        """What is in the log could not be replayed: take no requests."""
+        """Mark the shard as failed because its log could not be replayed."""
         self.state = State.FAILED
         self._timers.cancel_all()
 
     @property
     def is_settled(self) -> bool:
-        """Whether what the machine knows is committed: who asks about it need not wait."""
+        """Whether the shard is active and all its writes are committed, so that reads need not wait."""
         if self._committed < self._written:
             self._committed = self.log.high_watermark
         return self._written <= self._committed and self.state is State.ACTIVE
@@ -219,14 +215,14 @@ class Shard(Generic[M]):
         refuse: Callable[[ErrorCode], R],
         transaction: Transaction | None = None,
     ) -> R | asyncio.Future[R]:
-        """Let the machine decide about a request and carry that out, within a transaction if one is given."""
+        """Run a request on the state machine and execute the decision, in `transaction` if one is given."""
         assert self.state is State.ACTIVE
         ticket = RequestTicket(refuse)
         self.carry_out(decide(self.machine, ticket, self._clock.time_ms()), ticket, transaction)
         return self._reply(ticket)
 
     def end_transaction(self, markers: Markers) -> ErrorCode | asyncio.Future[ErrorCode]:
-        """Write the marker of a producer's transaction: what it has written here counts from now on, or never will."""
+        """Append a transaction marker, which commits or aborts the producer's records in this partition."""
         assert self.state is State.ACTIVE
         ticket: RequestTicket[ErrorCode] = RequestTicket(lambda error: error)
         now_ms = self._clock.time_ms()
@@ -250,7 +246,7 @@ class Shard(Generic[M]):
         return reply
 
     def expire(self, key: tuple[str, ...]) -> None:
-        """A deadline of this shard is due."""
+        """Handle an expired timer of this shard."""
         self._timers.expired(key)
         if key == COMMIT_KEY:
             self._give_up_waiting()
@@ -260,7 +256,7 @@ class Shard(Generic[M]):
     def carry_out(
         self, decision: Decision, ticket: RequestTicket[Any] | None = None, transaction: Transaction | None = None
     ) -> None:
-        """Append, replay, go on, and answer now or when committed. A failed append refuses all concerned."""
+        """Execute a decision: append, replay and respond. A failed append fails all of the decision's requests."""
         records, answers, settled, atomic, then, committed = decision
         if not records:
             assert then is None
@@ -278,7 +274,7 @@ class Shard(Generic[M]):
                 _ticket_of(answer).refuse(error)
             if ticket is not None:
                 ticket.refuse(error)
-            self.log.settle()  # an earlier part may have been written
+            self.log.settle()  # An earlier batch may have been written.
             return
         if then is not None:
             further = then()
@@ -293,7 +289,7 @@ class Shard(Generic[M]):
         self.release()
 
     def release(self) -> None:
-        """Go on with what is committed by now: calls first, since they may decide more, then answers."""
+        """Run the callbacks and then send the responses whose records are now committed."""
         while self._to_call and self._to_call[0][0] <= self.log.high_watermark:
             self._to_call.popleft()[1]()
         waiting = self._waiting
@@ -306,7 +302,7 @@ class Shard(Generic[M]):
             self._timers.cancel(COMMIT_KEY)
 
     def close(self, error: ErrorCode = ErrorCode.NOT_COORDINATOR) -> None:
-        """Leadership is lost, or the broker stops: refuse everybody, forget everything."""
+        """Close the shard and fail all pending requests, after a loss of leadership or at shutdown."""
         self.log.close()
         self._timers.cancel_all()
         self._to_call.clear()
@@ -336,7 +332,7 @@ class Shard(Generic[M]):
         return ErrorCode.NONE
 
     def _deliver(self, answers: Iterable[Answer]) -> None:
-        """Give few answers at once, those to a whole group in short turns."""
+        """Send a few responses immediately, or a larger number in time slices."""
         if isinstance(answers, list | tuple) and len(answers) <= FEW:
             for answer in answers:
                 _ticket_of(answer).answer(answer.response)
@@ -351,7 +347,7 @@ class Shard(Generic[M]):
             if number % FEW == 0:
                 yield
                 if self._pace is not pace:
-                    return  # closed meanwhile: everybody was refused
+                    return  # The shard was closed, which failed all pending requests.
 
     def _answer_when_committed(self, answers: Iterable[Answer]) -> None:
         if self.is_settled:
@@ -380,7 +376,7 @@ def _ticket_of(answer: Answer) -> RequestTicket[Any]:
 
 
 def _in_parts(records: Sequence[LogRecord], max_bytes: int) -> Iterator[Sequence[LogRecord]]:
-    """As many runs of records as it takes for each to fit into one batch."""
+    """Split records into chunks that each fit in one batch."""
     first, size = 0, _BATCH_OVERHEAD_BYTES
     for index, record in enumerate(records):
         record_size = len(record.key_bytes) + len(record.value_bytes or b"") + _RECORD_OVERHEAD_BYTES

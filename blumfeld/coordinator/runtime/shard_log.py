@@ -1,6 +1,6 @@
-"""What a shard needs of its partition, as a Protocol: machines are tested on a log made of a list.
+"""The interface through which a shard uses its partition's log.
 
-Owns the seam between the runtime and the data plane; `replica_log.py` is the real one.
+`ReplicaLog` is the real implementation. Tests use an in-memory one.
 """
 
 from __future__ import annotations
@@ -16,23 +16,23 @@ if TYPE_CHECKING:
 
 
 class Appended(NamedTuple):
-    """What became of a batch: where its records begin, or why there are none."""
+    """The result of an append: the batch's base offset, or an error code."""
 
     error: ErrorCode
     base_offset: int = -1
 
 
 class Transaction(NamedTuple):
-    """Whose transaction records are written in."""
+    """The transaction in which records are written."""
 
     producer_id: int
     producer_epoch: int
     verification: Verification | None = None
-    """What the log wants to see with the first write of a transaction, once its coordinator has confirmed (KIP-890)."""
+    """The proof that the coordinator has verified the transaction, required for its first write (KIP-890)."""
 
 
 class ShardLog(Protocol):
-    """The log of one partition that this broker leads. Nothing may be asked of it after `close`."""
+    """The log of one partition that this broker leads. The log must not be used after `close`."""
 
     @property
     def log_start_offset(self) -> int: ...
@@ -48,34 +48,37 @@ class ShardLog(Protocol):
 
     @property
     def max_batch_bytes(self) -> int:
-        """The largest batch that it takes."""
+        """The largest batch size that the log accepts."""
         ...
 
     def append(
         self, batch: Bytes, now_ms: int, *, verification: Verification | None = None, transaction_version: int = 0
     ) -> Appended:
-        """Append one batch as leader, to be committed by all in-sync replicas. `settle` has to follow.
+        """Append one batch as the leader, with acks=all. The caller must then call `notify_waiters`.
 
-        `verification`: with the first write of a transaction; `transaction_version`: of a marker's transaction.
+        `verification` is passed with the first write of a transaction, and `transaction_version` with a marker.
         """
         ...
 
     def settle(self) -> None:
-        """Let everyone know of the append; the high watermark may move within this call."""
+        """Wake the fetchers that wait for appends. The high watermark may advance during this call."""
         ...
 
     async def read(self, offset: int, max_bytes: int) -> Buffer:
-        """Whole batches from the one that holds `offset`, at least one; empty at the end. Raises OSError."""
+        """Read whole batches, starting with the one that contains `offset`. Raise OSError if the read fails.
+
+        The result has at least one batch, unless `offset` is the end of the log.
+        """
         ...
 
     def delete_before(self, offset: int) -> None:
-        """Let go of what lies before `offset`, if that is committed."""
+        """Delete the committed records below `offset`."""
         ...
 
     def watch(self, on_commit: Callable[[], None]) -> None:
-        """Call `on_commit` whenever the high watermark moves, until `close`."""
+        """Call `on_commit` whenever the high watermark advances, until `close` is called."""
         ...
 
     def close(self) -> None:
-        """Watch no more."""
+        """Stop watching the partition."""
         ...

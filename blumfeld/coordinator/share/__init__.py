@@ -1,5 +1,5 @@
 """The share coordinator, which stores the delivery state of share groups in `__share_group_state`.
 
-`share_coordinator.py` is the entry point, and `persister.py` is its client. `machine.py` decides without I/O,
-`state.py` and `batches.py` hold the state of one partition, and `records.py` has the log formats.
+`share_coordinator` is the entry point, and `persister` is its client. `machine` is the I/O-free state machine, `state`
+and `batches` hold the state of one share partition, and `records` has the record formats.
 """

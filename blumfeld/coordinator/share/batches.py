@@ -1,9 +1,9 @@
-"""Runs of records in the same state, and how newer ones are laid over older ones.
+"""State batches (offset ranges with the same delivery state) and the merging of newer batches into older ones.
 
-Owns the rule of which word counts where two runs speak of the same record: that of the later delivery, and of one
-delivery the state with the higher number, since records go from available to acknowledged or archived and not back.
+Where two batches overlap, the higher delivery count wins. For equal counts the higher state number wins, because
+records move from available to acknowledged or archived and never back.
 
-Invariant: the runs of a state are in order, do not overlap, and none begins below the start offset.
+Invariant: the batches of a state are sorted, do not overlap, and do not start below the start offset.
 """
 
 from __future__ import annotations
@@ -16,22 +16,22 @@ NO_OFFSET: Final = -1
 
 
 class StateBatch(NamedTuple):
-    """Records from `first` to `last` in one state after so many deliveries."""
+    """The offsets from `first` to `last` (inclusive), which share a delivery state and a delivery count."""
 
     first: int
     last: int
     state: int
-    """0 available, 2 acknowledged, 4 archived."""
+    """The delivery state: 0 is available, 2 is acknowledged and 4 is archived."""
     deliveries: int
 
     @property
     def rank(self) -> tuple[int, int]:
-        """The higher one counts."""
+        """The precedence of this batch where batches overlap. The higher rank wins."""
         return self.deliveries, self.state
 
 
 def overlay(older: Sequence[StateBatch], newer: Iterable[StateBatch], start_offset: int) -> list[StateBatch]:
-    """All runs in order, without overlaps and without what lies below `start_offset` (-1: nothing does)."""
+    """Merge newer batches into older ones and drop the offsets below `start_offset`, unless it is -1."""
     runs = list(older)
     for batch in newer:
         _lay(runs, batch)
@@ -41,7 +41,7 @@ def overlay(older: Sequence[StateBatch], newer: Iterable[StateBatch], start_offs
 
 
 def _lay(runs: list[StateBatch], batch: StateBatch) -> None:
-    """Put one run among others, and join it with neighbours of the same state."""
+    """Merge one batch into a sorted list in place, coalescing it with adjacent batches of equal rank."""
     low = bisect_left(runs, batch.first, key=_last)
     high = bisect_right(runs, batch.last, key=_first)
     if low and _follow(runs[low - 1], batch):
@@ -51,7 +51,7 @@ def _lay(runs: list[StateBatch], batch: StateBatch) -> None:
     merged: list[StateBatch] = []
     at = batch.first
     for run in runs[low:high]:
-        if run.first > at:  # a gap that only the new one fills
+        if run.first > at:  # Only the new batch covers this gap.
             _join(merged, batch._replace(first=at, last=min(run.first - 1, batch.last)))
         if run.rank >= batch.rank or run.last < batch.first or run.first > batch.last:
             _join(merged, run)
@@ -81,7 +81,7 @@ def _join(runs: list[StateBatch], run: StateBatch) -> None:
 
 
 def _follow(one: StateBatch, other: StateBatch) -> bool:
-    """Whether both are one run."""
+    """Return whether the second batch directly follows the first and has the same rank."""
     return one.last + 1 == other.first and one.rank == other.rank
 
 

@@ -1,4 +1,4 @@
-"""The options that share states obey, read once from the broker's configuration."""
+"""The share coordinator's settings, read once from the broker configuration."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ if TYPE_CHECKING:
 
 
 class ShareStateConfig(NamedTuple):
-    """Kafka's defaults."""
+    """The share coordinator's settings, with Apache Kafka's defaults."""
 
     updates_per_snapshot: int = 500
     prune_interval_ms: int = 300_000
     snapshot_interval_ms: int = 300_000
-    """How old the snapshot of a partition may become while others are written."""
+    """The age at which the snapshot of an idle share partition is rewritten."""
 
     @classmethod
     def of(cls, config: Config) -> ShareStateConfig:

@@ -1,16 +1,16 @@
-"""The machine of one partition of `__share_group_state`: every request about share states, deadlines, and replay.
+"""The state machine of one `__share_group_state` partition, which handles share state requests, timers and replay.
 
-Owns the states of the partition, and who may write them: leaders of the partition that a state is about, fenced by
-leader epoch, and administrators through the group's coordinator, who raise the state epoch. Pure: see
-`coordinator/runtime/decision.py`.
+Partition leaders write share state and are fenced by leader epoch. The group coordinator initializes and resets it and
+is fenced by state epoch. The machine does no I/O; see `coordinator.runtime.decision`.
 
-    initialize ──▶ snapshot ──write──▶ updates … ──▶ snapshot ──▶ …        delete, or the topic's end ──▶ tombstone
+Initialization writes a snapshot. Writes append updates, with a new snapshot at intervals. Deletion writes a tombstone.
+The topic is not compacted, so records before the oldest current snapshot are pruned periodically. Idle share partitions
+get new snapshots so that they do not block pruning.
 
-Law: loading a machine's log gives its `states` again. What lies before the oldest snapshot that counts is deleted now
-and then, as the topic is not compacted; partitions that are not written to get a new snapshot, so that they do not
-hold this up.
+Invariant: replaying the log reproduces `states`.
 
-Differences to Apache Kafka: a batch that ends before it begins is refused; a state that is begun twice goes on.
+Unlike Apache Kafka, the machine rejects a batch with an invalid offset range, and a repeated initialization keeps the
+existing state.
 """
 
 from __future__ import annotations
@@ -64,24 +64,24 @@ NEXT_TURN_MS = 10
 
 
 class Surroundings(Protocol):
-    """What a machine needs of the world."""
+    """The broker services that the share state machine uses."""
 
     def has_partition(self, topic_id: bytes, partition: int) -> bool:
-        """Whether the topic is there and has that partition."""
+        """Return whether the topic exists and has this partition."""
         ...
 
     def delete_before(self, offset: int) -> None:
-        """Have what lies before `offset` in this partition's log deleted."""
+        """Delete the records below `offset` in this shard's log."""
         ...
 
 
 class ShareMachine:
-    """All share states of one partition.
+    """The share states stored in one `__share_group_state` partition.
 
     Args:
-        timers: its deadlines.
-        config: the options that share states obey.
-        surroundings: see there.
+        timers: The timers of this shard.
+        config: The share coordinator's settings.
+        context: Access to topic metadata and log pruning.
     """
 
     def __init__(self, timers: Timers, config: ShareStateConfig, surroundings: Surroundings) -> None:
@@ -90,20 +90,20 @@ class ShareMachine:
         self._config = config
         self._surroundings = surroundings
         self._leader_epochs: dict[ShareKey, int] = {}
-        """The highest leader epoch that was heard of; a snapshot that an administrator caused begins at 0 again."""
+        """The highest leader epoch seen per share partition. Kept separately because a reset writes epoch 0."""
         self._updates: dict[ShareKey, int] = {}
-        """How many updates there were since a snapshot was due."""
+        """The number of updates since each share partition's last periodic snapshot."""
         self._snapshot_offsets: dict[ShareKey, int] = {}
         self._pruned = 0
         self._is_watching = False
-        """Whether deadlines run: where there are no states, none do."""
+        """Whether the periodic timers are running. They stop while there are no states."""
 
-    # --- requests --------------------------------------------------------------------------------------------------
+    # --- Requests ---
 
     def write(
         self, key: ShareKey, request: WriteShareGroupStateRequest.Topic.Partition, ticket: Ticket, now_ms: int
     ) -> Decision:
-        """WriteShareGroupState of one partition, by its leader."""
+        """Handle WriteShareGroupState for one partition."""
         found = self.states.get(key)
         error, message = self._why_not(key, found, request.leader_epoch)
         if not error and found is not None and NO_EPOCH != request.state_epoch < found.state_epoch:
@@ -116,12 +116,12 @@ class ShareMachine:
         if error:
             return _answer(ticket, refused(Written, key.partition, error, message))
         assert found is not None
-        start = max(request.start_offset, found.start_offset)  # what comes late does not bring back what is done with
+        start = max(request.start_offset, found.start_offset)  # A late write must not move the start offset back.
         record = self._change(key, found, start, request.delivery_complete_count, found.leader_epoch, batches, now_ms)
         return Decision([record], [Answer(ticket, Written(partition=key.partition, error_code=ErrorCode.NONE))])
 
     def read(self, key: ShareKey, leader_epoch: int, ticket: Ticket, now_ms: int) -> Decision:
-        """ReadShareGroupState of one partition: its leader begins, and those before it are fenced."""
+        """Handle ReadShareGroupState for one partition. A new leader epoch is persisted to fence earlier leaders."""
         found = self.states.get(key)
         error, message = self._why_not(key, found, leader_epoch)
         if error:
@@ -138,12 +138,12 @@ class ShareMachine:
             ],
         )
         if leader_epoch in (NO_EPOCH, self._leader_epochs.get(key)):
-            return Decision(answers=[Answer(ticket, response)], settled=True)  # those before it must stay fenced
+            return Decision(answers=[Answer(ticket, response)], settled=True)  # The epoch must be committed first.
         record = self._change(key, found, found.start_offset, found.complete_count, leader_epoch, (), now_ms)
         return Decision([record], [Answer(ticket, response)])
 
     def summarize(self, key: ShareKey, ticket: Ticket) -> Decision:
-        """ReadShareGroupStateSummary of one partition."""
+        """Handle ReadShareGroupStateSummary for one partition."""
         error, message = self._why_unknown(key)
         if error:
             return _answer(ticket, refused(Summary, key.partition, error, message))
@@ -161,7 +161,7 @@ class ShareMachine:
     def initialize(
         self, key: ShareKey, request: InitializeShareGroupStateRequest.Topic.Partition, ticket: Ticket, now_ms: int
     ) -> Decision:
-        """InitializeShareGroupState of one partition: the group begins there, or is to begin elsewhere."""
+        """Handle InitializeShareGroupState for one partition, which creates or resets its state."""
         found = self.states.get(key)
         error, message = self._why_unknown(key)
         if not error and found is not None and NO_EPOCH != request.state_epoch < found.state_epoch:
@@ -182,7 +182,7 @@ class ShareMachine:
         return Decision([records.snapshot(key, state)], [Answer(ticket, response)], then=self._watch)
 
     def delete(self, key: ShareKey, ticket: Ticket) -> Decision:
-        """DeleteShareGroupState of one partition; fine where there is nothing."""
+        """Handle DeleteShareGroupState for one partition. Missing state is not an error."""
         error, message = self._why_unknown(key)
         if error:
             return _answer(ticket, refused(Deleted, key.partition, error, message))
@@ -192,19 +192,19 @@ class ShareMachine:
         return Decision([records.tombstone(key)], [Answer(ticket, response)])
 
     def forget_topics(self, topic_ids: Collection[bytes]) -> Decision:
-        """Topics were deleted."""
+        """Delete the share state of deleted topics."""
         return Decision([records.tombstone(key) for key in self.states if key.topic_id in topic_ids], atomic=False)
 
-    # --- deadlines -------------------------------------------------------------------------------------------------
+    # --- Timers ---
 
     def on_loaded(self, now_ms: int) -> Decision:
-        """Deadlines start, where there is anything. Topics may have been deleted while nobody looked after this log."""
+        """Start the timers, and delete the state of topics that were deleted while the shard had no coordinator."""
         self._watch()
         topic_ids = {key.topic_id for key in self.states}
         return self.forget_topics({i for i in topic_ids if not self._surroundings.has_partition(i, 0)})
 
     def expire(self, key: tuple[str, ...], now_ms: int) -> Decision:
-        """A deadline is due: ("prune",) or ("snapshot",)."""
+        """Handle an expired "prune" or "snapshot" timer."""
         if not self.states:
             self._is_watching = False
             return NOTHING
@@ -222,7 +222,7 @@ class ShareMachine:
         return NOTHING
 
     def _prune(self) -> Decision:
-        """Delete what the snapshots make superfluous, once these are committed."""
+        """Delete the records before the oldest current snapshot, once all snapshots are committed."""
         oldest = min(self._snapshot_offsets.values())
         if oldest <= self._pruned:
             return NOTHING
@@ -230,7 +230,7 @@ class ShareMachine:
         return Decision(committed=lambda: self._surroundings.delete_before(oldest))
 
     def _renew_snapshots(self, now_ms: int) -> Decision:
-        """Write those anew that are old, unless nothing at all has been written since they were all renewed."""
+        """Rewrite old snapshots, unless every snapshot is already a rewrite of an idle share partition."""
         oldest_ms = now_ms - self._config.snapshot_interval_ms
         old: list[LogRecord] = []
         if any(state.created_ms == state.written_ms for state in self.states.values()):
@@ -244,14 +244,14 @@ class ShareMachine:
         self._timers.schedule(SNAPSHOT_KEY, self._config.snapshot_interval_ms if is_all else NEXT_TURN_MS)
         return Decision(old, atomic=False)
 
-    # --- replay ----------------------------------------------------------------------------------------------------
+    # --- Replay ---
 
     def decode(self, key: bytes, value: bytes | None) -> LogRecord | None:
-        """A record of the log; None for a type that is not known."""
+        """Decode a log record, or return None if its type is unknown."""
         return records.decode(key, value)
 
     def replay(self, record: LogRecord, offset: int, producer_id: int = -1) -> None:
-        """Let a record take effect, live or from the log."""
+        """Apply a record that was just written or was loaded from the log."""
         value = record.value
         key = ShareKey(record.key.group_id, record.key.topic_id, record.key.partition)
         if value is None:
@@ -288,9 +288,9 @@ class ShareMachine:
         )
 
     def replay_end_transaction(self, producer_id: int, *, committed: bool) -> None:
-        """This log has no transactions."""
+        """Do nothing, because this log has no transactions."""
 
-    # --- writing ---------------------------------------------------------------------------------------------------
+    # --- Records and validation ---
 
     def _change(
         self,
@@ -302,7 +302,7 @@ class ShareMachine:
         batches: Sequence[StateBatch],
         now_ms: int,
     ) -> LogRecord:
-        """An update, or a snapshot where there were enough of them."""
+        """Return an update record, or a snapshot record if enough updates have accumulated."""
         if self._updates.get(key, 0) < self._config.updates_per_snapshot:
             return records.update(
                 key,
@@ -326,7 +326,7 @@ class ShareMachine:
         return records.snapshot(key, state)
 
     def _why_not(self, key: ShareKey, found: ShareState | None, leader_epoch: int) -> tuple[ErrorCode, str | None]:
-        """Why a leader may neither read nor write, in Apache Kafka's order."""
+        """Validate a leader's read or write, checking in the same order as Apache Kafka."""
         if key.partition < 0:
             return self._why_unknown(key)
         if found is None:
@@ -343,10 +343,10 @@ class ShareMachine:
 
 
 def refused(kind: type[R], partition: int, error: ErrorCode, message: str | None = None) -> R:
-    """What is said of a partition in error."""
+    """Return the error result of the given type for one partition."""
     return kind(partition=partition, error_code=error, error_message=message or error.text, **_NOTHING_ELSE[kind])
 
 
 def _answer(ticket: Ticket, response: object) -> Decision:
-    """What is read from the log's state is told when that is committed."""
+    """Return a decision that sends a response once all earlier writes are committed."""
     return Decision(answers=[Answer(ticket, response)], settled=True)

@@ -1,9 +1,9 @@
-"""Share states, wherever they are kept: asked of the share coordinator here, or of another broker's.
+"""The client for share coordinators, which routes each request to the local or a remote coordinator and retries.
 
-Owns the way to the coordinator and the patience with it. Partitions' leaders read and write by it; group coordinators
-begin, move and forget states. Knows nothing of what is in a state.
+Partition leaders use the persister to read and write share state. Group coordinators use it to initialize, summarize
+and delete share state.
 
-Invariant: whoever asks is answered for each of the partitions, also where the coordinator is away.
+Invariant: the caller gets a result for every requested partition, even if the coordinator is unavailable.
 """
 
 from __future__ import annotations
@@ -51,11 +51,11 @@ NOT_YET: Final = frozenset(
         ErrorCode.NETWORK_EXCEPTION,
     }
 )
-"""Another attempt may find a coordinator."""
+"""The errors after which a retry may reach an available coordinator."""
 
 
 class _Question(NamedTuple, Generic[R]):
-    """One of the five APIs."""
+    """One of the five share state APIs: its request type, result type and local handler."""
 
     request: type[Any]
     answer: type[R]
@@ -70,14 +70,14 @@ _DELETE = _Question(DeleteShareGroupStateRequest, Deleted, ShareCoordinator.dele
 
 
 class ShareStates:
-    """Share states of the cluster, as one broker reaches them.
+    """One broker's access to the share state of the whole cluster (Kafka's Persister).
 
     Args:
-        env: the network and the clock.
-        config: request.timeout.ms is how long another coordinator may take.
-        replicas: who leads `__share_group_state`, and who we are.
-        coordinator: the share coordinator here.
-        listener: the name of the inter-broker listener.
+        env: The network and clock to use.
+        config: Provides request.timeout.ms for requests to remote coordinators.
+        replicas: The source of this node's ID and the leaders of `__share_group_state`.
+        coordinator: The local share coordinator.
+        listener: The name of the inter-broker listener.
     """
 
     def __init__(
@@ -91,12 +91,12 @@ class ShareStates:
         self._tasks: set[asyncio.Task[Any]] = set()
 
     def apply(self, delta: MetadataDelta) -> None:
-        """Metadata was applied: coordinators may have moved."""
+        """Close the connections to brokers that have moved or become unavailable."""
         if delta.cluster is not None:
             self._brokers.brokers_changed()
 
     async def stop(self) -> None:
-        """Ask nothing any more."""
+        """Cancel the pending requests and close the connections."""
         tasks = list(self._tasks)
         for task in tasks:
             task.cancel()
@@ -104,26 +104,26 @@ class ShareStates:
             await asyncio.wait(tasks)
         self._brokers.close()
 
-    # --- for leaders of partitions ---------------------------------------------------------------------------------
+    # --- For partition leaders ---
 
     def read(self, key: ShareKey, leader_epoch: int) -> Reply[Read]:
-        """The state of a partition, for its leader."""
+        """Read the state of a share partition."""
         asked = ReadShareGroupStateRequest.Topic.Partition(partition=key.partition, leader_epoch=leader_epoch)
         return self._ask(_READ, key, asked)
 
     def write(self, key: ShareKey, change: WriteShareGroupStateRequest.Topic.Partition) -> Reply[Written]:
-        """Have a change of the state kept."""
+        """Persist a change to the state of a share partition."""
         return self._ask(_WRITE, key, change)
 
-    # --- for coordinators of groups --------------------------------------------------------------------------------
+    # --- For group coordinators ---
 
     async def summarize(self, keys: list[ShareKey]) -> dict[ShareKey, Summary]:
-        """Where groups stand."""
+        """Read the state summary of each share partition."""
         asked = ReadShareGroupStateSummaryRequest.Topic.Partition
         return await self._ask_all(_SUMMARIZE, {k: asked(partition=k.partition, leader_epoch=-1) for k in keys})
 
     async def initialize(self, starts: Mapping[ShareKey, int], state_epoch: int) -> dict[ShareKey, Initialized]:
-        """Have groups begin in partitions: at an offset, or at -1 where their leaders are to find out."""
+        """Initialize share partitions at the given start offsets. With -1, the partition leader picks the offset."""
         asked = InitializeShareGroupStateRequest.Topic.Partition
         parts = {
             key: asked(partition=key.partition, state_epoch=state_epoch, start_offset=start)
@@ -132,14 +132,14 @@ class ShareStates:
         return await self._ask_all(_INITIALIZE, parts)
 
     async def delete(self, keys: list[ShareKey]) -> dict[ShareKey, Deleted]:
-        """Have states forgotten."""
+        """Delete the state of share partitions."""
         asked = DeleteShareGroupStateRequest.Topic.Partition
         return await self._ask_all(_DELETE, {key: asked(partition=key.partition) for key in keys})
 
-    # --- asking ----------------------------------------------------------------------------------------------------
+    # --- Routing and retries ---
 
     def _ask(self, question: _Question[R], key: ShareKey, part: Any) -> Reply[R]:
-        """Ask about one partition: at once where the coordinator is here and has it at hand."""
+        """Send a request for one partition. The result is immediate if the local coordinator can respond directly."""
         if self._leader_of(key) == self._replicas.membership.node_id:
             reply = question.ask_here(self._coordinator, key, part)
             if not isinstance(reply, asyncio.Future) and reply.error_code not in NOT_YET:
@@ -162,7 +162,7 @@ class ShareStates:
         return (await self._ask_all(question, {key: part}))[key]
 
     async def _ask_all(self, question: _Question[R], parts: Mapping[ShareKey, Any]) -> dict[ShareKey, R]:
-        """Ask about all partitions, again about those whose coordinator cannot answer yet, while patience lasts."""
+        """Send a request for all partitions, retrying unavailable coordinators for up to RETRY_TIMEOUT_S."""
         answers: dict[ShareKey, R] = {}
         left = dict(parts)
         ends, backoff = self._clock.monotonic() + PATIENCE_S, Backoff(FIRST_PAUSE_S, LONGEST_PAUSE_S)
@@ -178,7 +178,7 @@ class ShareStates:
         return answers
 
     async def _ask_once(self, question: _Question[R], parts: Mapping[ShareKey, Any]) -> list[Any]:
-        """One piece of work for each broker that has some of the states."""
+        """Return one coroutine for each broker that coordinates some of the partitions."""
         by_broker: dict[int, dict[ShareKey, Any]] = {}
         async for key, part in unhurried(parts.items(), budgets.SHARE_STATE_LOOKUPS):
             by_broker.setdefault(self._leader_of(key), {})[key] = part
@@ -219,7 +219,7 @@ class ShareStates:
         return answers
 
     def _leader_of(self, key: ShareKey) -> int:
-        """The broker that has the state; -1 where there is none."""
+        """Return the ID of the broker that coordinates a share partition, or -1 if there is none."""
         index = self._coordinator.partition_for(key)
         registration = self._replicas.image.topics.partition_by_name(SHARES_TOPIC, index)
         return -1 if registration is None else registration.leader

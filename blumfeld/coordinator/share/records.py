@@ -1,7 +1,7 @@
-"""The records of `__share_group_state`, built and decoded exactly as Apache Kafka 4.3 writes them.
+"""Build and decode `__share_group_state` records in the format of Apache Kafka 4.3.
 
-Snapshots tell all that is known of a partition in a group, updates what has changed since. A tombstone is one of the
-snapshot's key; updates have none.
+A snapshot holds the full state of a share partition, and an update holds a later change. Tombstones use the snapshot
+key; updates have no tombstones.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ VERSION = 0
 
 
 def decode(key: bytes, value: bytes | None) -> LogRecord | None:
-    """The record, None for a type that is not known. Raises ProtocolError."""
+    """Decode a record, or return None if its type is unknown. Raise ProtocolError if it is malformed."""
     decoded_key = RECORD_TYPES.decode_key(key)
     if decoded_key is None:
         return None
@@ -40,7 +40,7 @@ def decode(key: bytes, value: bytes | None) -> LogRecord | None:
 
 
 def snapshot(key: ShareKey, state: ShareState) -> LogRecord:
-    """All that is known."""
+    """Return the snapshot record of a share partition."""
     record_key = ShareSnapshotKey(group_id=key.group_id, topic_id=key.topic_id, partition=key.partition)
     value = ShareSnapshotValue(
         snapshot_epoch=state.snapshot_epoch,
@@ -69,7 +69,7 @@ def update(
     complete_count: int,
     batches: Sequence[StateBatch],
 ) -> LogRecord:
-    """What has changed since the snapshot of that epoch."""
+    """Return an update record that follows the snapshot with the given epoch."""
     record_key = ShareUpdateKey(group_id=key.group_id, topic_id=key.topic_id, partition=key.partition)
     value = ShareUpdateValue(
         snapshot_epoch=snapshot_epoch,
@@ -87,13 +87,13 @@ def update(
 
 
 def tombstone(key: ShareKey) -> LogRecord:
-    """The state is forgotten."""
+    """Return the tombstone that deletes the state of a share partition."""
     record_key = ShareSnapshotKey(group_id=key.group_id, topic_id=key.topic_id, partition=key.partition)
     return LogRecord(record_key, None, encode_key(record_key), None)
 
 
 def batches_of(value: ShareSnapshotValue | ShareUpdateValue | _Written) -> tuple[StateBatch, ...]:
-    """The runs in a record, or in what a leader writes."""
+    """Return the state batches of a record or of a WriteShareGroupState request."""
     return tuple(
         StateBatch(batch.first_offset, batch.last_offset, batch.delivery_state, batch.delivery_count)
         for batch in value.state_batches

@@ -1,8 +1,8 @@
-"""The share coordinator of one broker: where share groups stand in partitions, kept for these partitions' leaders.
+"""The share coordinator service of a broker, which persists the delivery state of share partitions.
 
-Owns the runtime over `__share_group_state`, and that topic's creation. It is made when a share group is first asked
-for, or when a partition of the topic is here: a broker without share groups imports none of this. Who is a member of
-such a group is the group coordinator's to know; who has which record for now, the partition's leader's.
+The service owns the runtime and the creation of `__share_group_state`. It is created, and its modules are imported,
+only when a share group is first used or the broker hosts a partition of that topic. Membership is handled by the group
+coordinator, and record acquisition by the partition leaders.
 """
 
 from __future__ import annotations
@@ -44,10 +44,13 @@ SHARES_TOPIC = "__share_group_state"
 
 
 class ShareCoordinator:
-    """Share states of the partitions of `__share_group_state` that this broker leads.
+    """The coordinator of the `__share_group_state` partitions that this broker leads.
 
-    Args: env: the clock. config: the broker's. replicas: the replicas here; the coordinator subscribes to their
-    leadership. controller: who creates the topic.
+    Args:
+        env: Provides the clock.
+        config: The broker configuration.
+        replicas: The local replicas. The coordinator subscribes to their leadership changes.
+        controller: The channel used to create the topic.
     """
 
     def __init__(self, env: Env, config: Config, replicas: ReplicaManager, controller: ControllerChannel) -> None:
@@ -74,14 +77,14 @@ class ShareCoordinator:
                 self.on_elected(partition)
 
     async def stop(self) -> None:
-        """Refuse all who wait; end what is under way."""
+        """Fail all pending requests and stop background work."""
         await self.topic.stop()
         await self.runtime.stop()
 
-    # --- what the broker tells -------------------------------------------------------------------------------------
+    # --- Broker events ---
 
     def apply(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """Metadata was applied to the replicas: the states of deleted topics go."""
+        """Apply a metadata change, deleting the share state of deleted topics."""
         if delta.topics is not None:
             self.topic.apply(image.topics)
             deleted = frozenset(topic.id for topic in delta.topics.deleted.values())
@@ -89,44 +92,44 @@ class ShareCoordinator:
                 self.runtime.tell_all(lambda machine, _: machine.forget_topics(deleted))
 
     def on_elected(self, partition: Partition) -> None:
-        """This broker leads a partition, perhaps as before."""
+        """Load a `__share_group_state` partition that this broker leads, unless it is already loaded."""
         if partition.topic == SHARES_TOPIC:
             self.runtime.elected(partition.index, ReplicaLog(self._replicas, partition, self._clock))
 
     def on_resigned(self, topic: str, index: int, leader_epoch: int | None) -> None:
-        """This broker leads it no more."""
+        """Unload the shard if this broker has stopped leading a `__share_group_state` partition."""
         if topic == SHARES_TOPIC:
             self.runtime.resigned(index)
 
-    # --- states ----------------------------------------------------------------------------------------------------
+    # --- Requests ---
 
     def partition_for(self, key: ShareKey) -> int:
-        """The partition of `__share_group_state` that the state belongs to."""
+        """Return the `__share_group_state` partition that stores a share partition's state."""
         return self.topic.partition_for(key.text)
 
     def write(self, key: ShareKey, request: WriteShareGroupStateRequest.Topic.Partition) -> Reply[Written]:
-        """WriteShareGroupState of one partition."""
+        """Handle WriteShareGroupState for one partition."""
         return self._ask(key, lambda machine, ticket, now_ms: machine.write(key, request, ticket, now_ms), Written)
 
     def read(self, key: ShareKey, request: ReadShareGroupStateRequest.Topic.Partition) -> Reply[Read]:
-        """ReadShareGroupState of one partition."""
+        """Handle ReadShareGroupState for one partition."""
         epoch = request.leader_epoch
         return self._ask(key, lambda machine, ticket, now_ms: machine.read(key, epoch, ticket, now_ms), Read)
 
     def summarize(self, key: ShareKey, request: ReadShareGroupStateSummaryRequest.Topic.Partition) -> Reply[Summary]:
-        """ReadShareGroupStateSummary of one partition."""
+        """Handle ReadShareGroupStateSummary for one partition."""
         return self._ask(key, lambda machine, ticket, _: machine.summarize(key, ticket), Summary)
 
     def initialize(
         self, key: ShareKey, request: InitializeShareGroupStateRequest.Topic.Partition
     ) -> Reply[Initialized]:
-        """InitializeShareGroupState of one partition."""
+        """Handle InitializeShareGroupState for one partition."""
         return self._ask(
             key, lambda machine, ticket, now_ms: machine.initialize(key, request, ticket, now_ms), Initialized
         )
 
     def delete(self, key: ShareKey, request: DeleteShareGroupStateRequest.Topic.Partition) -> Reply[Deleted]:
-        """DeleteShareGroupState of one partition."""
+        """Handle DeleteShareGroupState for one partition."""
         return self._ask(key, lambda machine, ticket, _: machine.delete(key, ticket), Deleted)
 
     def _ask(
@@ -136,7 +139,7 @@ class ShareCoordinator:
 
 
 class _Surroundings:
-    """What the machine of one partition needs of the world."""
+    """The broker services for the state machine of one shard."""
 
     def __init__(self, replicas: ReplicaManager, log: ShardLog) -> None:
         self._replicas = replicas
@@ -147,7 +150,7 @@ class _Surroundings:
 
 
 def _topic(config: Config, replicas: ReplicaManager, controller: ControllerChannel) -> InternalTopic:
-    """`__share_group_state`: what is not configured follows the brokers that there are, so that one is enough."""
+    """Define `__share_group_state`. Its default replication adapts to the cluster size, so one broker is enough."""
     return InternalTopic(
         SHARES_TOPIC,
         partitions=config.int("share.coordinator.state.topic.num.partitions"),

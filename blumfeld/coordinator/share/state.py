@@ -1,7 +1,4 @@
-"""What is known of one partition in one share group.
-
-Owns its values and what each record makes of them; nothing about who may write.
-"""
+"""The key and persisted state of a share partition, which is one topic partition in one share group."""
 
 from __future__ import annotations
 
@@ -14,7 +11,7 @@ UNKNOWN_COUNT: Final = -1
 
 
 class ShareKey(NamedTuple):
-    """One partition of a topic in one share group."""
+    """The identifier of a share partition."""
 
     group_id: str
     topic_id: bytes
@@ -22,22 +19,22 @@ class ShareKey(NamedTuple):
 
     @property
     def text(self) -> str:
-        """As coordinators are looked for: its hash says which partition of `__share_group_state` has it."""
+        """The key as used in FindCoordinator. Its hash selects the `__share_group_state` partition."""
         return f"{self.group_id}:{uuid_to_text(self.topic_id)}:{self.partition}"
 
 
 class ShareState(NamedTuple):
-    """Where the group stands, by its last records."""
+    """The state of a share partition, built from its last snapshot and the later updates."""
 
     snapshot_epoch: int
-    """Rises with each snapshot."""
+    """The epoch that increases with each snapshot."""
     state_epoch: int
-    """Rises when an administrator has the group begin elsewhere."""
+    """The epoch that the group coordinator sets when it initializes or resets the state."""
     leader_epoch: int = 0
     start_offset: int = NO_OFFSET
-    """All before it is done with; -1: nobody has read yet."""
+    """The offset below which delivery is complete, or -1 if the group has not consumed the partition yet."""
     complete_count: int = UNKNOWN_COUNT
-    """How many records from there on are done with."""
+    """The number of records at or after the start offset whose delivery is complete."""
     created_ms: int = 0
     written_ms: int = 0
     batches: tuple[StateBatch, ...] = ()

@@ -1,4 +1,4 @@
-"""The options that transactions obey, read once from the broker's configuration."""
+"""The transaction coordinator's settings, read once from the broker configuration."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ if TYPE_CHECKING:
     from blumfeld.config.sources import Config
 
 UNLIMITED_TIMEOUT_MS = 2**31 - 1
-"""The timeout of a transaction that another system decides about (KIP-939): it is never aborted for its age."""
+"""The timeout of a two-phase commit transaction (KIP-939), which is never aborted for its age."""
 
 
 class TransactionConfig(NamedTuple):
-    """Kafka's defaults."""
+    """The transaction coordinator's settings, with Apache Kafka's defaults."""
 
     max_timeout_ms: int = 900_000
     id_expiration_ms: int = 7 * 24 * 60 * 60 * 1000

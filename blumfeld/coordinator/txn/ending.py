@@ -1,10 +1,10 @@
-"""EndTxn: may this producer end its transaction so, has it done so already, or is it too late?
+"""Validate an EndTxn request and recognize retries.
 
-Owns the two tables of answers: with clients that keep their epoch, the state alone tells a retry; with those whose
-epoch each end raises (KIP-890), the epoch before tells it.
+For clients that keep their epoch, the transaction state identifies a retry. For clients whose epoch is bumped at the
+end of each transaction (KIP-890), a retry carries the previous epoch.
 
-Difference to Apache Kafka: where the last end left the epoch as it was, because an older client made it, nobody repeats
-it with the epoch before. There, a fenced producer that tries is told the epoch of the one that fenced it.
+If an older client ended the last transaction without a bump, a request with the previous epoch is not treated as a
+retry. Apache Kafka accepts such a request, and so gives a fenced producer the epoch of its successor.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ _OUTCOME = {TransactionState.COMPLETE_COMMIT: True, TransactionState.COMPLETE_AB
 def why_not_end(
     transaction: Transaction, producer_id: int, producer_epoch: int, *, committed: bool, client_version: int
 ) -> ErrorCode | None:
-    """None: go on and decide the outcome. NONE: it was decided so before. Else the refusal."""
+    """Return None if the transaction should be ended, NONE for a retry of a completed request, or an error code."""
     if client_version < EPOCH_RAISING_VERSION:
         return _with_lasting_epoch(transaction, producer_id, producer_epoch, committed=committed)
     return _with_rising_epoch(transaction, producer_id, producer_epoch, committed=committed)
@@ -39,9 +39,10 @@ def _with_lasting_epoch(
 def _with_rising_epoch(
     transaction: Transaction, producer_id: int, producer_epoch: int, *, committed: bool
 ) -> ErrorCode | None:
-    """An abort of what has not begun is taken: the client may not know whether a partition was added."""
+    """Validate a KIP-890 request. An abort is valid without an open transaction, as the client may not know the state."""
     if transaction.is_prepared:
-        return ErrorCode.CONCURRENT_TRANSACTIONS  # first: the producer may have the id that comes with the completion
+        # Checked first, because the producer may already use its next producer ID.
+        return ErrorCode.CONCURRENT_TRANSACTIONS
     has_new_id = (
         transaction.previous_producer_id == producer_id
         and producer_epoch == LAST_GIVEN_EPOCH

@@ -1,16 +1,13 @@
-"""The machine of one partition of `__transaction_state`: every request about transactional ids, deadlines, and replay.
+"""The state machine of one `__transaction_state` partition, which handles transaction requests, timers and replay.
 
-Owns the transactional ids of the partition and who may do what with them; `ending.py` judges ends, `state.py` makes the
-steps. Pure: see `coordinator/runtime/decision.py`. What it needs of the world is a `Surroundings`.
+The machine does no I/O; see `coordinator.runtime.decision`. EndTxn writes a PREPARE_* record. Once that record is
+committed, the markers are sent. When all markers are written, the machine writes a COMPLETE_* record.
 
-    EndTxn → PREPARE_* written → committed → markers sent → all there (`marked`) → COMPLETE_* written
-
-Law: loading a machine's log gives its `transactions` again. What is not in the log: markers under way (they are sent
-again after loading) and `_epochs_before`, by which a producer's repeated InitProducerId is recognised (KIP-360).
-
-Invariants
-- Markers are sent only when the outcome is committed: another coordinator could decide otherwise until then.
-- A transaction is complete only when the markers of this very end are there: `marked` is told which ones are.
+Invariants:
+- Replaying the log reproduces `transactions`. Pending markers are not persisted and are sent again after loading.
+  `_previous_epochs`, which identifies InitProducerId retries (KIP-360), is not persisted either.
+- Markers are sent only after the outcome is committed, because until then a new coordinator could decide differently.
+- A transaction completes only when the most recently sent set of its markers is written.
 """
 
 from __future__ import annotations
@@ -51,34 +48,34 @@ NEXT_TURN_MS = 10
 
 
 class Surroundings(Protocol):
-    """What a machine needs of the world."""
+    """The broker services that the transaction state machine uses."""
 
     @property
     def transaction_version(self) -> int:
-        """The cluster's level of that feature, now."""
+        """The current level of the `transaction.version` feature."""
         ...
 
     @property
     def coordinator_epoch(self) -> int:
-        """The leader epoch of this partition, now."""
+        """The current leader epoch of this shard's partition."""
         ...
 
     def take_producer_id(self) -> int | None:
-        """An id that nobody had before; None: there is none at hand."""
+        """Return an unused producer ID, or None if none is available yet."""
         ...
 
     def send(self, markers: Markers) -> None:
-        """Have the markers written; `machine.marked` is to be called when they all are."""
+        """Send transaction markers. `machine.on_markers_written` must be called once all of them are written."""
         ...
 
 
 class TransactionMachine:
-    """All transactional ids of one partition.
+    """The transactional IDs stored in one `__transaction_state` partition.
 
     Args:
-        timers: its deadlines.
-        config: the options that transactions obey.
-        surroundings: see there.
+        timers: The timers of this shard.
+        config: The transaction coordinator's settings.
+        context: Access to feature levels, producer IDs and the marker sender.
     """
 
     def __init__(self, timers: Timers, config: TransactionConfig, surroundings: Surroundings) -> None:
@@ -87,18 +84,18 @@ class TransactionMachine:
         self._config = config
         self._surroundings = surroundings
         self._open: set[str] = set()
-        """Those in the state ONGOING."""
+        """The transactional IDs whose state is ONGOING."""
         self._under_way: dict[str, Markers] = {}
         self._epochs_before: dict[str, int] = {}
         self._to_look_at: list[str] = []
 
-    # --- requests --------------------------------------------------------------------------------------------------
+    # --- Requests ---
 
     def initialize(self, request: InitProducerIdRequest, ticket: Ticket, now_ms: int) -> Decision:
-        """InitProducerId: the next epoch, so that whoever had one before is fenced.
+        """Handle InitProducerId by bumping the epoch, which fences earlier producers.
 
-        A transaction that is open is aborted first. With a producer id and epoch it is the same producer that wants
-        to go on after an error (KIP-360).
+        An open transaction is aborted first. A request with a producer ID and epoch comes from the current producer,
+        which is recovering from an error (KIP-360).
         """
         transactional_id = request.transactional_id
         assert transactional_id is not None
@@ -150,11 +147,11 @@ class TransactionMachine:
         ticket: Ticket,
         now_ms: int,
     ) -> Decision:
-        """AddPartitionsToTxn and AddOffsetsToTxn: the partitions take part from now on, all or none of them."""
+        """Handle AddPartitionsToTxn or AddOffsetsToTxn. Either all partitions are added or none."""
         found = self.transactions.get(transactional_id)
         error = _why_not_use(found, producer_id, producer_epoch)
         if found is not None and found.is_prepared:
-            error = ErrorCode.CONCURRENT_TRANSACTIONS  # the producer may have the id that comes with the completion
+            error = ErrorCode.CONCURRENT_TRANSACTIONS  # The producer may already use its next producer ID.
         if error is not ErrorCode.NONE:
             return _settled(ticket, dict.fromkeys(partitions, error))
         assert found is not None
@@ -174,7 +171,7 @@ class TransactionMachine:
         partitions: Collection[TopicPartition],
         ticket: Ticket,
     ) -> Decision:
-        """AddPartitionsToTxn of a leader that asks before it takes a transaction's first batch (KIP-890)."""
+        """Check that partitions are in the transaction, before their leader accepts its first batch (KIP-890)."""
         found = self.transactions.get(transactional_id)
         error = _why_not_use(found, producer_id, producer_epoch)
         if error is not ErrorCode.NONE:
@@ -186,7 +183,7 @@ class TransactionMachine:
         )
 
     def end(self, request: EndTxnRequest, client_version: int, ticket: Ticket, now_ms: int) -> Decision:
-        """EndTxn: the outcome is decided, and answered when that is committed; the markers follow."""
+        """Handle EndTxn. The response is sent once the outcome is committed, and the markers are written afterwards."""
         transactional_id, committed = request.transactional_id, request.committed
         found = self.transactions.get(transactional_id)
         if found is None:
@@ -211,24 +208,26 @@ class TransactionMachine:
         )
         return self._prepare(transactional_id, prepared, Answer(ticket, _ended(client_version, *prepared.following)))
 
-    # --- what is under way -----------------------------------------------------------------------------------------
+    # --- Markers and timers ---
 
     def marked(self, markers: Markers, now_ms: int) -> Decision:
-        """Every partition has its marker, or is deleted."""
+        """Complete a transaction after each of its partitions has received the marker or was deleted."""
         transactional_id = markers.transactional_id
         if self._under_way.get(transactional_id) is not markers:
             return NOTHING
         return self._complete(transactional_id, now_ms)
 
     def lead_on(self) -> Decision:
-        """It goes on in a new leader epoch: whoever has seen one in between refuses the markers of the last."""
+        """Resend the pending markers in a new leader epoch, because brokers may fence the old coordinator epoch."""
         for transactional_id in list(self._under_way):
             self._send_markers(transactional_id)
         return NOTHING
 
     def on_loaded(self, now_ms: int) -> Decision:
-        """Deadlines start; what has taken too long by now is aborted at once. Markers of the ends in the log are sent
-        again, once these ends are committed."""
+        """Start the timers, abort timed-out transactions, and resend the markers of prepared transactions.
+
+        The markers are sent only once the loaded PREPARE_* records are committed.
+        """
         if self._open:
             self._timers.schedule(ABORT_KEY, 0)
         if self.transactions:
@@ -244,7 +243,7 @@ class TransactionMachine:
         return Decision(committed=send_all)
 
     def expire(self, key: tuple[str, ...], now_ms: int) -> Decision:
-        """A deadline is due: to abort what took too long, to forget old ids, or to try a completion again."""
+        """Handle an expired timer: abort timed-out transactions, expire old IDs, or retry a completion."""
         if key == ABORT_KEY:
             return self._abort_abandoned(now_ms)
         if key == EXPIRE_KEY:
@@ -257,14 +256,14 @@ class TransactionMachine:
             return NOTHING
         return self._abort(key[1], found, now_ms)
 
-    # --- replay ----------------------------------------------------------------------------------------------------
+    # --- Replay ---
 
     def decode(self, key: bytes, value: bytes | None) -> LogRecord | None:
-        """A record of the log; None for a type that is not known."""
+        """Decode a log record, or return None if its type is unknown."""
         return records.decode(key, value)
 
     def replay(self, record: LogRecord, offset: int, producer_id: int = -1) -> None:
-        """Let a record take effect, live or from the log."""
+        """Apply a record that was just written or was loaded from the log."""
         transactional_id = record.key.transactional_id
         if record.value is None:
             self.transactions.pop(transactional_id, None)
@@ -278,12 +277,12 @@ class TransactionMachine:
             self._open.discard(transactional_id)
 
     def replay_end_transaction(self, producer_id: int, *, committed: bool) -> None:
-        """This log has no transactions of its own."""
+        """Do nothing, because this log has no transactional records."""
 
-    # --- ends ------------------------------------------------------------------------------------------------------
+    # --- Ending transactions ---
 
     def _abort(self, transactional_id: str, found: Transaction, now_ms: int, ticket: Ticket | None = None) -> Decision:
-        """End an open transaction from here. Its epoch rises, so that its producer is fenced."""
+        """Abort an open transaction on the coordinator's initiative, and bump the epoch to fence its producer."""
         version, next_id = self._surroundings.transaction_version, NO_ID
         if version < EPOCH_RAISING_VERSION:
             version = 0
@@ -334,7 +333,7 @@ class TransactionMachine:
         self._surroundings.send(markers)
 
     def _complete(self, transactional_id: str, now_ms: int) -> Decision:
-        """Write that a transaction is over; where that fails, the deadline tries again."""
+        """Write the COMPLETE_* record of a transaction. A timer retries the write if it fails."""
         key = (COMPLETE, transactional_id)
         self._timers.schedule(key, COMPLETION_RETRY_MS)
 
@@ -346,10 +345,10 @@ class TransactionMachine:
         completed = self.transactions[transactional_id].completed(now_ms)
         return Decision([self._record(transactional_id, completed)], then=finish)
 
-    # --- what nobody asks for --------------------------------------------------------------------------------------
+    # --- Timeouts and expiry ---
 
     def _abort_abandoned(self, now_ms: int) -> Decision:
-        """Have every transaction that took too long aborted, one decision each."""
+        """Schedule a separate abort for each transaction that has timed out."""
         if self._open:
             self._timers.schedule(ABORT_KEY, self._config.abort_interval_ms)
         for transactional_id in self._open:
@@ -365,7 +364,7 @@ class TransactionMachine:
         )
 
     def _forget_old(self, now_ms: int) -> Decision:
-        """One turn of the sweep: ids that nobody has used for transactional.id.expiration.ms go."""
+        """Run one slice of the sweep that deletes IDs unused for transactional.id.expiration.ms."""
         to_look_at = self._to_look_at or [*self.transactions]
         self._to_look_at = []
         if not to_look_at:
@@ -393,7 +392,7 @@ class TransactionMachine:
         return records.transaction_record(transactional_id, transaction, self._surroundings.transaction_version)
 
     def _epoch_before(self, transactional_id: str, found: Transaction) -> int:
-        """The epoch by which the producer may still repeat the request that gave it the present one."""
+        """Return the epoch with which the producer may retry the request that gave it the current epoch."""
         if found.client_version >= EPOCH_RAISING_VERSION and found.state is not TransactionState.EMPTY:
             return found.producer_epoch - 1 if found.producer_epoch else LAST_GIVEN_EPOCH
         return self._epochs_before.get(transactional_id, NO_EPOCH)
@@ -404,7 +403,7 @@ def _is_at_rest(transaction: Transaction) -> bool:
 
 
 def _may_go_on(found: Transaction, producer_id: int, producer_epoch: int) -> bool:
-    """Whether this may be the present producer, or one that did not hear of its new id."""
+    """Return whether the request is from the current producer, which may have missed its new producer ID."""
     has_new_id = producer_id == found.previous_producer_id and producer_epoch >= LAST_GIVEN_EPOCH
     return producer_id == found.producer_id or has_new_id
 
@@ -418,7 +417,7 @@ def _why_not_use(found: Transaction | None, producer_id: int, producer_epoch: in
 
 
 def _settled(ticket: Ticket, answer: object) -> Decision:
-    """What is read from the log's state is told when that is committed."""
+    """Return a decision that sends a response once all earlier writes are committed."""
     return Decision(answers=[Answer(ticket, answer)], settled=True)
 
 

@@ -1,21 +1,17 @@
-"""Gets the markers of decided transactions to every partition's leader, whoever leads by then.
+"""Deliver the markers of prepared transactions to the current leaders of their partitions.
 
-Owns what is still to be told to whom. Must never know what a transaction is to its coordinator: it is told of decided
-ones, and tells when their last partition has its marker.
+Markers for local partitions are written directly. The others are batched into WriteTxnMarkers requests, with one
+request in flight per broker. A failed marker is retried at the current leader after a backoff of up to one second, or
+as soon as the metadata changes.
 
-Partitions led here are written without a wire; the others are told in WriteTxnMarkers, one request at a time to each
-broker with all that has come together meanwhile. What fails is tried again, at the leader that the metadata name then:
-after a pause that grows to a second, or as soon as the metadata move.
+If a partition rejects a marker because its producer epoch is old, the partition already has a later marker and counts
+as done. In Apache Kafka, the transaction would stay prepared until its coordinator moves.
 
-Differences to Apache Kafka: a partition that refuses the marker's epoch as an old one has had it already, and the
-transaction goes on; there it would stay prepared until its coordinator moves.
-
-Invariants
-- `done` is called once, in a later turn of the loop than `send`; never after `forget`, nor where another `send` has
-  taken the transaction's place.
-- A partition counts as told when its leader says that all in-sync replicas have the marker, or when the metadata have
-  it no more.
-- Nothing is held but what the coordinator holds, too: its prepared transactions.
+Invariants:
+- `done` is called at most once, in a later loop iteration than `send`. It is not called after `cancel_partition`, or if
+  a later `send` has replaced the markers.
+- A partition is done when its leader reports that all in-sync replicas have the marker, or when it is deleted.
+- Memory is bounded by the coordinator's prepared transactions.
 """
 
 from __future__ import annotations
@@ -44,21 +40,21 @@ _log = logging.getLogger("blumfeld.coordinator.marking")
 FIRST_PAUSE_S: Final = 0.02
 LONGEST_PAUSE_S: Final = 1.0
 MOST_PARTITIONS: Final = 10_000
-"""In one request, unless a single transaction has more."""
+"""The maximum number of partitions per request, unless a single transaction has more."""
 
 SETTLED: Final = frozenset(
     {
         ErrorCode.NONE,
-        ErrorCode.INVALID_PRODUCER_EPOCH,  # a later marker was here
-        ErrorCode.UNSUPPORTED_FOR_MESSAGE_FORMAT,  # nor has it taken any data of a transaction
+        ErrorCode.INVALID_PRODUCER_EPOCH,  # The partition has a later marker.
+        ErrorCode.UNSUPPORTED_FOR_MESSAGE_FORMAT,  # The partition cannot hold transactional data.
         ErrorCode.UNSUPPORTED_VERSION,
     }
 )
-"""Answers after which a partition needs no marker any more."""
+"""The results after which a partition no longer needs a marker."""
 
 
 class _Ending:
-    """A decided transaction: the partitions that have no marker yet, and those of them that wait for another try."""
+    """The progress of one transaction's markers: the remaining partitions and those that are waiting for a retry."""
 
     __slots__ = ("backoff", "done", "left", "markers", "over", "resting", "timer")
 
@@ -72,7 +68,7 @@ class _Ending:
         self.over = False
 
     def end(self) -> None:
-        """Nothing more is sent, and nobody is told."""
+        """Stop sending these markers, without calling `done`."""
         self.over = True
         if self.timer is not None:
             self.timer.cancel()
@@ -83,15 +79,15 @@ _Batch = dict[_Ending, set["TopicPartition"]]
 
 
 class MarkerSender:
-    """The markers of all transactions that are coordinated here.
+    """The sender of markers for all transactions that this broker coordinates.
 
     Args:
-        env: the network.
-        config: request.timeout.ms is how long a leader may take.
-        replicas: who leads what, and who we are.
-        writer: writes into partitions led here.
-        listener: the name of the inter-broker listener.
-        partition_for: the partition of `__transaction_state` that a transactional id belongs to.
+        env: The network to use.
+        config: Provides request.timeout.ms for requests to partition leaders.
+        replicas: The source of this node's ID and the partition leaders.
+        writer: Writes markers to local partitions.
+        listener: The name of the inter-broker listener.
+        partition_for: Returns the `__transaction_state` partition of a transactional ID.
     """
 
     def __init__(
@@ -110,18 +106,18 @@ class MarkerSender:
         self._brokers = OtherBrokers(env, replicas.membership, listener, "txn-markers")
         self._endings: dict[str, _Ending] = {}
         self._queues: dict[int, _Batch] = {}
-        """Broker → what it is to be told next. There is one exactly while a task tells it."""
+        """The queued markers by broker ID. A queue exists exactly while a task is draining it."""
         self._tasks: dict[asyncio.Task[None], None] = {}
 
     def __len__(self) -> int:
-        """How many transactions wait for their markers."""
+        """Return the number of transactions that are waiting for their markers."""
         return len(self._endings)
 
     def send(self, markers: Markers, done: Callable[[], None]) -> None:
-        """Write the markers everywhere, then call `done`. What the transactional id had under way is void.
+        """Write markers to all their partitions, then call `done`. This replaces pending markers of the same ID.
 
-        Not now but in the next turn of the loop: the producer is answered first. Whoever knows of that answer, and then
-        asks for something here, finds the markers that are written here.
+        Sending starts in the next loop iteration, so that the producer's response goes out first. Any request that
+        arrives after that response still sees the markers in the local partitions.
         """
         before = self._endings.pop(markers.transactional_id, None)
         if before is not None:
@@ -130,12 +126,12 @@ class MarkerSender:
         asyncio.get_running_loop().call_soon(self._route, ending, markers.partitions)
 
     def forget(self, partition: int) -> None:
-        """That partition of `__transaction_state` is led here no more: its transactions are another's to end."""
+        """Drop the markers of a `__transaction_state` partition that this broker no longer leads."""
         for transactional_id in [known for known in self._endings if self._partition_for(known) == partition]:
             self._endings.pop(transactional_id).end()
 
     def apply(self, delta: MetadataDelta) -> None:
-        """Metadata was applied: what waits for a leader may have one."""
+        """Retry the waiting markers after a metadata change, because their partitions may have new leaders."""
         if delta.cluster is not None:
             self._brokers.brokers_changed()
         if delta.topics is not None or delta.cluster is not None:
@@ -144,7 +140,7 @@ class MarkerSender:
                     self._try_again(ending)
 
     async def stop(self) -> None:
-        """Send nothing any more. The coordinator that comes next does it all again."""
+        """Stop sending. The next coordinator resends all pending markers."""
         endings, self._endings = self._endings, {}
         for ending in endings.values():
             ending.end()
@@ -155,10 +151,10 @@ class MarkerSender:
             await asyncio.wait(tasks)
         self._brokers.close()
 
-    # --- where to ----------------------------------------------------------------------------------------------
+    # --- Routing ---
 
     def _route(self, ending: _Ending, partitions: Iterable[TopicPartition]) -> None:
-        """Hand each partition to whom the metadata name as its leader now."""
+        """Route each partition's marker to its current leader, or schedule a retry if there is no available leader."""
         if ending.over:
             return
         topics, own_id = self._replicas.image.topics, self._replicas.membership.node_id
@@ -166,7 +162,7 @@ class MarkerSender:
         for place in partitions:
             registration = topics.partition_by_name(*place)
             if registration is None:
-                ending.left.discard(place)  # deleted
+                ending.left.discard(place)  # The partition was deleted.
             elif registration.leader == own_id:
                 here.add(place)
             elif registration.leader < 0 or not self._brokers.is_there(registration.leader):
@@ -192,7 +188,7 @@ class MarkerSender:
         self._tasks[task] = None
         task.add_done_callback(self._tasks.pop)
 
-    # --- telling -----------------------------------------------------------------------------------------------
+    # --- Sending ---
 
     def _write(self, ending: _Ending, partitions: set[TopicPartition]) -> None:
         reply = self._writer.write(ending.markers._replace(partitions=frozenset(partitions)))
@@ -204,12 +200,12 @@ class MarkerSender:
     async def _written(self, ending: _Ending, partitions: set[TopicPartition], reply: Awaitable[Errors]) -> None:
         try:
             self._told(ending, await reply)
-        except Exception:  # noqa: BLE001  a defect of ours must not leave a transaction open for ever
+        except Exception:  # noqa: BLE001  - a bug must not leave a transaction open forever
             _log.exception("the markers of %r cannot be written", _id(ending))
             self._rest(ending, partitions & ending.left)
 
     async def _tell(self, broker_id: int, queue: _Batch) -> None:
-        """Tell a broker all that is queued for it, and what comes meanwhile."""
+        """Send requests to a broker until its queue is empty."""
         try:
             while queue:
                 batch = _take(queue)
@@ -221,7 +217,7 @@ class MarkerSender:
     async def _tell_once(self, broker_id: int, batch: _Batch) -> None:
         try:
             self._answered(batch, await self._brokers.ask(broker_id, _request(batch), self._timeout_ms))
-        except Exception as error:  # noqa: BLE001  of a defect of ours, too: see above
+        except Exception as error:  # noqa: BLE001  - a bug must not leave a transaction open forever
             is_defect = not isinstance(error, LinkError | ProtocolError)
             level = logging.ERROR if is_defect else logging.DEBUG
             text = "broker %d cannot be told how %d transactions ended: %s"
@@ -243,7 +239,7 @@ class MarkerSender:
             self._told(ending, answers)
 
     def _told(self, ending: _Ending, errors: Errors) -> None:
-        """Leaders have answered."""
+        """Process the per-partition results of a marker write."""
         if ending.over:
             return
         failed = set()
@@ -268,10 +264,10 @@ class MarkerSender:
             ending.end()
             ending.done()
 
-    # --- trying again ------------------------------------------------------------------------------------------
+    # --- Retries ---
 
     def _rest(self, ending: _Ending, partitions: set[TopicPartition]) -> None:
-        """Try these again in a while."""
+        """Schedule a retry for the given partitions, with exponential backoff."""
         if ending.over:
             return
         ending.resting |= partitions
@@ -291,7 +287,7 @@ def _id(ending: _Ending) -> str:
 
 
 def _take(queue: _Batch) -> _Batch:
-    """The next request's share of a queue: what is over is left out, and no producer is in it twice."""
+    """Remove the next request's markers from a queue, skipping cancelled ones and taking each producer only once."""
     batch: _Batch = {}
     producers: set[int] = set()
     size = 0

@@ -1,8 +1,7 @@
-"""Transaction markers, written into partitions that this broker leads.
+"""Write transaction markers to the partitions that this broker leads, and wait for their replication.
 
-Owns the way from a decided transaction to control batches that all in-sync replicas have. Used by the coordinator here,
-and by WriteTxnMarkers for those elsewhere and for administrators. Partitions of `__consumer_offsets` are their group
-coordinator's to write: offsets become visible with the marker.
+Both the local transaction coordinator and the WriteTxnMarkers handler use this module. Markers for `__consumer_offsets`
+go through the group coordinator, because they make pending offsets visible.
 """
 
 from __future__ import annotations
@@ -29,26 +28,26 @@ OFFSETS_TOPIC: Final = "__consumer_offsets"
 NOT_READY: Final = frozenset(
     {ErrorCode.COORDINATOR_NOT_AVAILABLE, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, ErrorCode.NOT_COORDINATOR}
 )
-"""What a group coordinator says that does not lead the partition yet; to a transaction coordinator it is no leader."""
+"""The group coordinator errors that are reported to the transaction coordinator as NOT_LEADER_OR_FOLLOWER."""
 
 
 class OffsetTransactions(Protocol):
-    """Whoever keeps offsets that are committed in transactions: the group coordinator."""
+    """The part of the group coordinator that completes transactional offset commits."""
 
     def end_transaction(self, partition: int, markers: Markers) -> ErrorCode | Awaitable[ErrorCode]:
-        """Write the marker into a partition of `__consumer_offsets`, and let its offsets count or not."""
+        """Write a marker to a `__consumer_offsets` partition, committing or aborting the pending offsets."""
         ...
 
 
 class MarkerWriter:
-    """Writes markers here.
+    """The writer of transaction markers to local partitions.
 
     Args:
-        replicas: the partitions here.
-        groups: the group coordinator.
-        purgatory: where replication is waited for.
-        clock: for the markers' time.
-        config: request.timeout.ms is how long replication may take.
+        replicas: The local replicas.
+        groups: The group coordinator.
+        purgatory: Used to wait for replication.
+        clock: Provides the markers' timestamps.
+        config: Provides request.timeout.ms, which limits the wait for replication.
     """
 
     def __init__(
@@ -66,7 +65,7 @@ class MarkerWriter:
         self._timeout_ms = config.int("request.timeout.ms")
 
     def write(self, markers: Markers) -> Errors | Awaitable[Errors]:
-        """Write the marker into each of the partitions; what became of it once all in-sync replicas have it, or not."""
+        """Write the marker to each partition and return the error codes once replication has finished or failed."""
         work = _Writing()
         batch = markers.batch(self._clock.time_ms())
         for place in markers.partitions:
@@ -80,7 +79,7 @@ class MarkerWriter:
         if not work.uncommitted and not work.flushes and not work.offsets:
             return work.errors
         keys = [partition.committed for partition, _ in work.uncommitted.values()]
-        # Now, not when the coroutine begins: what moves in between would be missed.
+        # Register the wait now, because the coroutine could start too late and miss a high watermark update.
         replicated = self._purgatory.wait(keys, self._timeout_ms, work.try_commit) if keys else None
         return asyncio.ensure_future(_finish(work, replicated))
 
@@ -116,11 +115,11 @@ class MarkerWriter:
 
 
 Errors: TypeAlias = "Mapping[TopicPartition, ErrorCode]"
-"""What became of the marker in each partition."""
+"""The result of the marker write in each partition."""
 
 
 class _Writing:
-    """One transaction's markers on their way."""
+    """The progress of one transaction's marker writes."""
 
     __slots__ = ("errors", "flushes", "offsets", "uncommitted")
 
@@ -131,7 +130,7 @@ class _Writing:
         self.offsets: dict[TopicPartition, Awaitable[ErrorCode]] = {}
 
     def try_commit(self, key: Hashable) -> bool | None:
-        """The purgatory's attempt: True once every append is committed, refused, or out of time."""
+        """Return True to the purgatory once every append is committed, has failed or has timed out."""
         for place, (partition, end) in list(self.uncommitted.items()):
             state = partition.commit_state(end)
             if state is None and key is EXPIRED:
@@ -150,7 +149,7 @@ async def _finish(work: _Writing, replicated: asyncio.Future[bool] | None) -> Er
         for place, flush in work.flushes.items():
             try:
                 await asyncio.wrap_future(flush)
-            except OSError:  # the directory is offline now
+            except OSError:  # The log directory is now offline.
                 work.errors[place] = ErrorCode.KAFKA_STORAGE_ERROR
         if replicated is not None:
             await replicated

@@ -1,4 +1,4 @@
-"""The end of a transaction, as leaders of its partitions are told it."""
+"""The transaction markers that a coordinator sends to partition leaders."""
 
 from __future__ import annotations
 
@@ -7,25 +7,25 @@ from typing import NamedTuple, TypeAlias
 from blumfeld.protocol.records import end_transaction_batch
 
 TopicPartition: TypeAlias = tuple[str, int]
-"""A topic's name and the partition's index."""
+"""A topic name and a partition index."""
 
 
 class Markers(NamedTuple):
-    """One transaction ended: each of its partitions gets a control record that says so."""
+    """The outcome of a transaction and the partitions that must receive a control record for it."""
 
     transactional_id: str
     producer_id: int
     producer_epoch: int
-    """The epoch that the marker carries."""
+    """The producer epoch to write in the marker."""
     coordinator_epoch: int
-    """The leader epoch of the coordinator's partition of `__transaction_state`."""
+    """The leader epoch of the coordinator's `__transaction_state` partition."""
     committed: bool
     transaction_version: int
-    """The client's: decides how the partitions' leaders check the epoch (KIP-890)."""
+    """The client's transaction version, which determines how partition leaders validate the epoch (KIP-890)."""
     partitions: frozenset[TopicPartition]
 
     def batch(self, now_ms: int, leader_epoch: int = 0) -> bytes:
-        """The marker for one partition; its leader's epoch is set where it is appended, unless it is said."""
+        """Encode the marker as a control batch. The append normally sets the leader epoch."""
         return end_transaction_batch(
             commit=self.committed,
             base_offset=0,

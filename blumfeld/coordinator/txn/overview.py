@@ -1,4 +1,4 @@
-"""DescribeTransactions and ListTransactions (KIP-664, KIP-994, KIP-1152): what tools see of transactional ids."""
+"""Build DescribeTransactions and ListTransactions results (KIP-664, KIP-994, KIP-1152)."""
 
 from __future__ import annotations
 
@@ -20,17 +20,17 @@ STATES = {state.title: state for state in TransactionState}
 
 
 class Filters(NamedTuple):
-    """What is asked for; empty: everything."""
+    """The filters of a ListTransactions request. The defaults match every transaction."""
 
     states: Collection[TransactionState] | None = None
-    """None: any. (Names that nobody knows leave an empty collection, which nothing is in.)"""
+    """The states to match, or None for any. A filter with only unknown state names is empty and matches nothing."""
     producer_ids: Collection[int] = ()
     longer_than_ms: int = -1
-    """Only those that began longer ago; -1: any."""
+    """The duration that a transaction must exceed, or -1 for any duration."""
 
 
 def describe(transactional_id: str, transaction: Transaction | None) -> State:
-    """One transactional id, with the partitions of the transaction that is open or being ended."""
+    """Describe a transactional ID, including the partitions of its open or prepared transaction."""
     if transaction is None:
         return undescribed(transactional_id, ErrorCode.TRANSACTIONAL_ID_NOT_FOUND)
     by_topic: dict[str, list[int]] = {}
@@ -49,7 +49,7 @@ def describe(transactional_id: str, transaction: Transaction | None) -> State:
 
 
 def undescribed(transactional_id: str, error: ErrorCode) -> State:
-    """A transactional id that cannot be described."""
+    """Return the DescribeTransactions error result for one transactional ID."""
     return State(
         error_code=error,
         transactional_id=transactional_id,
@@ -65,7 +65,7 @@ def undescribed(transactional_id: str, error: ErrorCode) -> State:
 def listed(
     transactions: Mapping[str, Transaction], filters: Filters, now_ms: int
 ) -> Iterator[ListTransactionsResponse.TransactionState]:
-    """The transactional ids that pass the filters."""
+    """Yield the transactions that match the filters."""
     states, producer_ids, longer_than_ms = filters
     for transactional_id, transaction in transactions.items():
         if states is not None and transaction.state not in states:

@@ -1,13 +1,12 @@
-"""Asks a transaction's coordinator whether a partition belongs to it, before its first records are written (KIP-890).
+"""Verify with the transaction coordinator that a partition is in a transaction before writing to it (KIP-890).
 
-Owns the way to the coordinator: a call where it is here, else AddPartitionsToTxn with all that has come together for
-that broker meanwhile, one request at a time. Knows nothing of records, nor of what clients are told.
+A local coordinator is called directly. Checks for a remote coordinator are batched into AddPartitionsToTxn requests,
+with one request in flight per broker. For newer clients the request adds the partitions; for older clients it only
+verifies them.
 
-Newer clients have their partitions added by this question; of older ones it is only asked whether they have done it.
-
-Invariants
-- Whoever asks is answered for each of the partitions, also where the coordinator is away.
-- A transaction is in a request once at most: what it asks meanwhile goes with the next one.
+Invariants:
+- The caller gets a result for every partition, even if the coordinator is unavailable.
+- A request contains each transactional ID at most once. Further checks for that ID wait for the next request.
 """
 
 from __future__ import annotations
@@ -41,18 +40,18 @@ Errors: TypeAlias = "Mapping[TopicPartition, ErrorCode]"
 
 TRANSACTIONS_TOPIC: Final = "__transaction_state"
 NEWEST: Final = 5
-"""Of AddPartitionsToTxn: it may answer TRANSACTION_ABORTABLE."""
+"""The AddPartitionsToTxn version used for local calls, which allows TRANSACTION_ABORTABLE."""
 FIRST_PAUSE_S: Final = 0.002
 PATIENCE_S: Final = 0.1
-"""For a transaction that is still ending while its producer writes the next one: mostly a few milliseconds."""
+"""How long to retry while the producer's previous transaction is completing, which usually takes a few ms."""
 UNSAID: Final = ErrorCode.NETWORK_EXCEPTION
 
 
 class Coordinator(Protocol):
-    """The transaction coordinator of this broker, as far as it is asked here."""
+    """The part of the local transaction coordinator that the verifier uses."""
 
     def partition_for(self, transactional_id: str) -> int:
-        """The partition of `__transaction_state` that the id belongs to."""
+        """Return the `__transaction_state` partition of a transactional ID."""
         ...
 
     def add_partitions(
@@ -65,7 +64,7 @@ class Coordinator(Protocol):
         verify_only: bool,
         version: int,
     ) -> Mapping[TopicPartition, ErrorCode] | Awaitable[Mapping[TopicPartition, ErrorCode]]:
-        """Add partitions to the transaction, or say whether they belong to it."""
+        """Add partitions to a transaction or, with `verify_only`, check that they are part of it."""
         ...
 
 
@@ -83,14 +82,14 @@ class _Question(NamedTuple):
 
 
 class TransactionVerifier:
-    """The questions of one broker.
+    """The transaction verifier of one broker (Kafka's AddPartitionsToTxnManager).
 
     Args:
-        env: the network and the clock.
-        config: request.timeout.ms is how long another coordinator may take.
-        replicas: who leads `__transaction_state`, and who we are.
-        transactions: the coordinator here.
-        listener: the name of the inter-broker listener.
+        env: The network and clock to use.
+        config: Provides request.timeout.ms for requests to remote coordinators.
+        replicas: The source of this node's ID and the leaders of `__transaction_state`.
+        transactions: The local transaction coordinator.
+        listener: The name of the inter-broker listener.
     """
 
     def __init__(
@@ -102,7 +101,7 @@ class TransactionVerifier:
         self._transactions = transactions
         self._brokers = OtherBrokers(env, replicas.membership, listener, "txn-verification")
         self._queues: dict[int, list[_Question]] = {}
-        """Broker → what it is to be asked next. There is one exactly while a task asks it."""
+        """The queued verifications by broker ID. A queue exists exactly while a task is draining it."""
         self._tasks: dict[asyncio.Task[None], None] = {}
         self._is_stopped = False
 
@@ -115,14 +114,13 @@ class TransactionVerifier:
         *,
         add: bool,
     ) -> Errors | Awaitable[Errors]:
-        """Whether the transaction has these partitions: NONE, or why not, as its coordinator says.
+        """Return the coordinator's error code for each partition; NONE means that it is in the transaction.
 
-        At once where that is here and need not wait for anything.
-
-        PRODUCER_FENCED becomes INVALID_PRODUCER_EPOCH, which is what those who write expect.
+        The result is immediate if the coordinator is local and need not wait. PRODUCER_FENCED is mapped to
+        INVALID_PRODUCER_EPOCH, which producers expect.
 
         Args:
-            add: the client leaves it to us to add partitions to its transaction; else they are only verified.
+            add: Add the partitions to the transaction instead of only verifying them.
         """
         question = transactional_id, producer_id, producer_epoch, frozenset(partitions), add
         reply = self._ask(*question)
@@ -143,12 +141,12 @@ class TransactionVerifier:
             reply = self._ask(*question)
 
     def apply(self, delta: MetadataDelta) -> None:
-        """Metadata was applied: coordinators may have moved."""
+        """Close the connections to brokers that have moved or become unavailable."""
         if delta.cluster is not None:
             self._brokers.brokers_changed()
 
     async def stop(self) -> None:
-        """Ask nothing any more; who waits, or still comes, is told to try again."""
+        """Stop the verifier. Pending and later verifications fail with a retriable error."""
         self._is_stopped = True
         tasks = list(self._tasks)
         for task in tasks:
@@ -183,7 +181,7 @@ class TransactionVerifier:
         return queue
 
     async def _serve(self, broker_id: int, queue: list[_Question]) -> None:
-        """Ask a broker all that is queued for it, and what comes meanwhile."""
+        """Send requests to a broker until its queue is empty."""
         batch: dict[str, _Question] = {}
         try:
             while queue:
@@ -205,7 +203,7 @@ class TransactionVerifier:
             _log.debug("broker %d cannot be asked about %d transactions: %s", broker_id, len(batch), failure)
             error = ErrorCode.NETWORK_EXCEPTION
         if error is not ErrorCode.NONE:
-            refused = error is ErrorCode.CLUSTER_AUTHORIZATION_FAILED  # which is no matter of the client's
+            refused = error is ErrorCode.CLUSTER_AUTHORIZATION_FAILED  # This error is not the client's fault.
             for question in batch.values():
                 question.answer_all(ErrorCode.INVALID_TXN_STATE if refused else error)
             return

@@ -1,4 +1,4 @@
-"""A producer id at hand, so that deciding about a transactional id need not wait for the controller."""
+"""Prefetch a producer ID, so that the transaction state machine never waits for the controller."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 class SpareProducerId:
-    """One id that nobody had before. Invariant: it is taken once."""
+    """A holder of one unused producer ID. Invariant: each ID is handed out only once."""
 
     def __init__(self, controller: ControllerChannel) -> None:
         self._controller = controller
@@ -25,18 +25,18 @@ class SpareProducerId:
         return self._spare is not None
 
     def take(self) -> int | None:
-        """The id; None where there is none yet: another one is fetched then."""
+        """Take the spare ID. If there is none, start fetching one and return None."""
         taken, self._spare = self._spare, None
         if taken is None:
             self._start_refill()
         return taken
 
     async def fetch(self) -> None:
-        """Have one at hand, if the controller gives one."""
+        """Wait until a spare ID is available or the request to the controller has failed."""
         await asyncio.shield(self._start_refill())
 
     async def stop(self) -> None:
-        """Fetch nothing any more."""
+        """Cancel any request in progress."""
         if self._refill is not None:
             self._refill.cancel()
             await asyncio.wait([self._refill])

@@ -1,9 +1,9 @@
-"""The records of `__transaction_state`, built and decoded exactly as Apache Kafka 4.3 writes them.
+"""Build and decode `__transaction_state` records in the format of Apache Kafka 4.3.
 
-Owns which version of the value is written: 0 where transaction.version is 0, else 1, which has the ids around a change
-of producer id and the client's version as tagged fields. (1 also for a client that began at level 2 and ends after it
-was lowered to 0: version 0 could not hold its next id.) Both are read, so a partition may move between its brokers and
-ours.
+Values are written as version 0 if transaction.version is 0, and otherwise as version 1, whose tagged fields hold the
+previous and next producer IDs and the client's transaction version. Version 1 is also used for a transaction that
+started before the feature was lowered to 0, because version 0 cannot hold the next producer ID. Both versions are read,
+so a partition can move between Kafka and Blumfeld brokers.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from blumfeld.protocol.messages.transactions_log import RECORD_TYPES, Transactio
 
 
 def decode(key: bytes, value: bytes | None) -> LogRecord | None:
-    """The record, None for a type that is not known. Raises ProtocolError."""
+    """Decode a record, or return None if its type is unknown. Raise ProtocolError if it is malformed."""
     decoded_key = RECORD_TYPES.decode_key(key)
     if decoded_key is None:
         return None
@@ -24,7 +24,7 @@ def decode(key: bytes, value: bytes | None) -> LogRecord | None:
 
 
 def transaction_record(transactional_id: str, transaction: Transaction, transaction_version: int) -> LogRecord:
-    """The state of a transactional id, written at the cluster's transaction.version."""
+    """Return the state record of a transactional ID, in the format for the cluster's transaction.version."""
     by_topic: dict[str, list[int]] = {}
     for topic, partition in sorted(transaction.partitions):
         by_topic.setdefault(topic, []).append(partition)
@@ -49,13 +49,13 @@ def transaction_record(transactional_id: str, transaction: Transaction, transact
 
 
 def tombstone(transactional_id: str) -> LogRecord:
-    """The transactional id is forgotten."""
+    """Return the tombstone that deletes a transactional ID."""
     key = TransactionLogKey(transactional_id=transactional_id)
     return LogRecord(key, None, encode_key(key), None)
 
 
 def transaction_of(value: TransactionLogValue) -> Transaction:
-    """What a record tells."""
+    """Convert a record value to a `Transaction`."""
     return Transaction(
         producer_id=value.producer_id,
         previous_producer_id=value.previous_producer_id,

@@ -1,17 +1,14 @@
-"""What is known of one transactional id, and how that changes (KIP-98, KIP-360, KIP-890).
+"""The state of a transactional ID and its transitions (KIP-98, KIP-360, KIP-890).
 
-Owns the states, what each step makes of epoch, ids and partitions, and nothing about who may ask for it.
+- EMPTY or COMPLETE_* to ONGOING: partitions are added.
+- ONGOING to PREPARE_COMMIT or PREPARE_ABORT: the transaction is ended.
+- PREPARE_* to the matching COMPLETE_*: all markers are written.
+- EMPTY or COMPLETE_* to EMPTY: a producer initializes.
+- EMPTY or COMPLETE_* to PREPARE_ABORT: a KIP-890 client aborts without an open transaction.
 
-    EMPTY ──partitions──▶ ONGOING ──commit──▶ PREPARE_COMMIT ──markers──▶ COMPLETE_COMMIT
-                            │                                                  │
-                            └───abort───▶ PREPARE_ABORT ───markers───▶ COMPLETE_ABORT
-    COMPLETE_* ──partitions──▶ ONGOING        COMPLETE_*, EMPTY ──new producer──▶ EMPTY
-    COMPLETE_*, EMPTY ──abort of nothing, where each end raises the epoch──▶ PREPARE_ABORT
-
-Invariants
-- The outcome is decided when PREPARE_* is committed; nothing turns it round afterwards.
-- An epoch is never given out twice with the same producer id. The last one but one is the last that a producer gets:
-  there is always one left to fence it with.
+Invariants:
+- The outcome is final once the PREPARE_* record is committed.
+- An epoch is never issued twice for the same producer ID. The highest epoch is reserved for fencing.
 """
 
 from __future__ import annotations
@@ -31,11 +28,11 @@ LAST_EPOCH = 2**15 - 1
 LAST_GIVEN_EPOCH = LAST_EPOCH - 1
 
 EPOCH_RAISING_VERSION = 2
-"""The transaction.version from which on each end of a transaction raises the epoch."""
+"""The transaction.version level from which the end of each transaction bumps the producer epoch."""
 
 
 class TransactionState(IntEnum):
-    """Numbers as in the log; `title` as tools see it."""
+    """The state of a transaction. The values are those in the log, and `title` is the name that clients see."""
 
     EMPTY = 0
     ONGOING = 1
@@ -55,13 +52,13 @@ PREPARED = (TransactionState.PREPARE_COMMIT, TransactionState.PREPARE_ABORT)
 
 
 class Transaction(NamedTuple):
-    """One transactional id, as its last record tells."""
+    """The persisted state of one transactional ID."""
 
     producer_id: int
     previous_producer_id: int = NO_ID
-    """The producer id before the last step."""
+    """The producer ID before the last transition."""
     next_producer_id: int = NO_ID
-    """The id that takes over when the transaction is complete, since the epochs of this one are used up."""
+    """The producer ID to use once the transaction completes, if the epochs of the current ID are exhausted."""
     producer_epoch: int = NO_EPOCH
     timeout_ms: int = 0
     state: TransactionState = TransactionState.EMPTY
@@ -69,20 +66,20 @@ class Transaction(NamedTuple):
     updated_ms: int = NO_TIME
     started_ms: int = NO_TIME
     client_version: int = 0
-    """The transaction.version that the client spoke when it last took a step."""
+    """The transaction version that the client used for its last transition."""
 
     @property
     def is_exhausted(self) -> bool:
-        """Whether a producer can get no further epoch with this id."""
+        """Whether the producer ID has no further epoch to give to a producer."""
         return self.producer_epoch >= LAST_GIVEN_EPOCH
 
     @property
     def is_prepared(self) -> bool:
-        """Whether the outcome is decided and markers are under way."""
+        """Whether the outcome is decided but the markers are not all written yet."""
         return self.state in PREPARED
 
     def initialized(self, producer_id: int, producer_epoch: int, timeout_ms: int, now_ms: int) -> Transaction:
-        """A producer begins, or begins again after an error."""
+        """Return the state after InitProducerId."""
         return self._next(
             TransactionState.EMPTY,
             now_ms,
@@ -94,7 +91,7 @@ class Transaction(NamedTuple):
         )
 
     def with_partitions(self, added: Iterable[TopicPartition], client_version: int, now_ms: int) -> Transaction:
-        """More partitions take part; the first ones open the transaction."""
+        """Return the state after adding partitions. The first partitions start the transaction."""
         return self._next(
             TransactionState.ONGOING,
             now_ms,
@@ -106,7 +103,7 @@ class Transaction(NamedTuple):
     def prepared(
         self, *, committed: bool, epoch: int, next_producer_id: int, client_version: int, now_ms: int
     ) -> Transaction:
-        """The outcome is decided. An abort where nothing had begun begins now."""
+        """Return the state after deciding to commit or abort. If no transaction was open, its start time is now."""
         return self._next(
             TransactionState.PREPARE_COMMIT if committed else TransactionState.PREPARE_ABORT,
             now_ms,
@@ -117,7 +114,7 @@ class Transaction(NamedTuple):
         )
 
     def completed(self, now_ms: int) -> Transaction:
-        """Every partition has its marker."""
+        """Return the state after all markers are written."""
         committed = self.state is TransactionState.PREPARE_COMMIT
         state = TransactionState.COMPLETE_COMMIT if committed else TransactionState.COMPLETE_ABORT
         producer_id, epoch = self.following
@@ -132,11 +129,11 @@ class Transaction(NamedTuple):
 
     @property
     def following(self) -> tuple[int, int]:
-        """Producer id and epoch of the next transaction, where this one is prepared."""
+        """The producer ID and epoch for the transaction that follows this prepared one."""
         if self.client_version >= EPOCH_RAISING_VERSION and self.next_producer_id != NO_ID:
             return self.next_producer_id, 0
         return self.producer_id, self.producer_epoch
 
     def _next(self, state: TransactionState, now_ms: int, **changes: object) -> Transaction:
         changed = {"state": state, "previous_producer_id": self.producer_id, "updated_ms": now_ms, **changes}
-        return self._replace(**changed)  # type: ignore[arg-type]  # a NamedTuple checks no keywords
+        return self._replace(**changed)  # type: ignore[arg-type]  # The keyword arguments cannot be type-checked.

@@ -1,10 +1,8 @@
-"""The transaction coordinator of one broker: what handlers ask, and what leadership and metadata tell it.
+"""The transaction coordinator service of a broker, which connects API handlers to the transaction state machines.
 
-Owns the runtime over `__transaction_state`, that topic's creation, and what belongs to transactions on this broker:
-the markers' way to the partitions' leaders, and the leaders' questions to coordinators. It is made when a transactional
-id is first asked for, or when a partition of the topic is here: a broker without transactions imports none of this.
-
-Must never know connections or versions' shapes: handlers do.
+The service owns the runtime and the creation of `__transaction_state`, the marker sender and writer, and the
+transaction verifier. It is created, and its modules are imported, only when a transactional ID is first used or the
+broker hosts a partition of that topic.
 """
 
 from __future__ import annotations
@@ -59,23 +57,30 @@ Errors: TypeAlias = "Mapping[TopicPartition, ErrorCode]"
 TRANSACTIONS_TOPIC = "__transaction_state"
 
 FIRST_RAISING_ADDITION = 4
-"""From this version on AddPartitionsToTxn comes from brokers, for clients whose epoch rises with each transaction."""
+"""The first AddPartitionsToTxn version that brokers send on behalf of transaction version 2 clients."""
 FIRST_RAISING_END = 5
-"""From this version on EndTxn comes from such clients."""
+"""The first EndTxn version that indicates a transaction version 2 client."""
 
 PATIENCE_S = 0.1
-"""So long a request may wait for markers that are under way. They take a few milliseconds, and clients that are told
-CONCURRENT_TRANSACTIONS ask again after 20 to 100."""
+"""How long a request waits for the markers of the previous transaction.
+
+Markers take a few milliseconds, while a client that gets CONCURRENT_TRANSACTIONS backs off for 20 to 100 ms.
+"""
 BATCH_PATIENCE_S = 0.02
-"""The same for brokers, whose requests are about several transactions."""
+"""The shorter marker wait for requests from brokers, which batch several transactions."""
 
 
 class TransactionCoordinator:
-    """Transactional ids of the partitions of `__transaction_state` that this broker leads.
+    """The coordinator of the transactional IDs whose `__transaction_state` partitions this broker leads.
 
-    Args: env: clock and network. config: the broker's. replicas: the replicas here; the coordinator subscribes to
-    their leadership. controller: who creates the topic and gives producer ids. groups: whose offsets take part.
-    purgatory: where markers wait for replicas. listener: the name of the inter-broker listener.
+    Args:
+        env: The clock and network to use.
+        config: The broker configuration.
+        replicas: The local replicas. The coordinator subscribes to their leadership changes.
+        controller: The channel used to create the topic and to allocate producer IDs.
+        groups: The group coordinator, which completes transactional offset commits.
+        purgatory: Used to wait for the replication of markers.
+        listener: The name of the inter-broker listener.
     """
 
     def __init__(
@@ -108,7 +113,7 @@ class TransactionCoordinator:
         self._sender = MarkerSender(env, config, replicas, self.marker_writer, listener, self.partition_for)
         self.verifier = TransactionVerifier(env, config, replicas, self, listener)
         self._endings: dict[str, asyncio.Future[None]] = {}
-        """Those whose markers somebody waits for."""
+        """A future for each transactional ID that has requests waiting for its markers."""
         self.topic.apply(replicas.image.topics)
         replicas.subscribe(self)
         for partition in replicas.partitions_of(TRANSACTIONS_TOPIC).values():
@@ -116,30 +121,30 @@ class TransactionCoordinator:
                 self.on_elected(partition)
 
     async def stop(self) -> None:
-        """Refuse all who wait; end what is under way. Another coordinator goes on with it."""
+        """Fail all pending requests and stop background work. The next coordinator completes prepared transactions."""
         await self.topic.stop()
         await self.producer_ids.stop()
         await self.verifier.stop()
         await self._sender.stop()
         await self.runtime.stop()
 
-    # --- what the broker tells -------------------------------------------------------------------------------------
+    # --- Broker events ---
 
     def apply(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        """Metadata was applied to the replicas."""
+        """Pass a metadata change to the internal topic, the marker sender and the verifier."""
         if delta.topics is not None:
             self.topic.apply(image.topics)
         self._sender.apply(delta)
         self.verifier.apply(delta)
 
     def on_elected(self, partition: Partition) -> None:
-        """This broker leads a partition, perhaps as before."""
+        """Load a `__transaction_state` partition that this broker leads, or resend its markers in the new epoch."""
         if partition.topic == TRANSACTIONS_TOPIC:
             self.runtime.elected(partition.index, ReplicaLog(self._replicas, partition, self._clock))
             self.runtime.tell(partition.index, lambda machine, now_ms: machine.lead_on())
 
     def on_resigned(self, topic: str, index: int, leader_epoch: int | None) -> None:
-        """This broker leads it no more: its transactions are another's to end."""
+        """Unload a `__transaction_state` partition that this broker no longer leads, and drop its pending markers."""
         if topic == TRANSACTIONS_TOPIC:
             self.runtime.resigned(index)
             self._sender.forget(index)
@@ -148,17 +153,17 @@ class TransactionCoordinator:
 
     @property
     def transaction_version(self) -> int:
-        """The cluster's level of that feature."""
+        """The cluster's level of the `transaction.version` feature."""
         return self._replicas.image.features.level(TRANSACTION_VERSION)
 
-    # --- producers -------------------------------------------------------------------------------------------------
+    # --- Producer requests ---
 
     def partition_for(self, transactional_id: str) -> int:
-        """The partition of `__transaction_state` that the transactional id belongs to."""
+        """Return the `__transaction_state` partition of a transactional ID."""
         return self.topic.partition_for(transactional_id)
 
     def init_producer_id(self, request: InitProducerIdRequest) -> Reply[InitProducerIdResponse]:
-        """InitProducerId with a transactional id."""
+        """Handle InitProducerId for a transactional producer."""
         if not request.transactional_id:
             return _refused_producer(ErrorCode.INVALID_REQUEST)
         if not 0 < request.transaction_timeout_ms <= self.config.max_timeout_ms:
@@ -184,10 +189,10 @@ class TransactionCoordinator:
         verify_only: bool,
         version: int,
     ) -> Reply[Errors]:
-        """Add partitions to a transaction, all or none, or say whether they belong to it.
+        """Add partitions to a transaction atomically or, with `verify_only`, check that they are part of it.
 
         Args:
-            version: of AddPartitionsToTxn; AddOffsetsToTxn is like version 3.
+            version: The AddPartitionsToTxn version. AddOffsetsToTxn is handled like version 3.
         """
 
         def refuse(error: ErrorCode) -> Errors:
@@ -210,7 +215,7 @@ class TransactionCoordinator:
         return self._after_ending(transactional_id, patience_s, lambda: self.runtime.request(index, decide, refuse))
 
     def end(self, request: EndTxnRequest, version: int) -> Reply[EndTxnResponse]:
-        """EndTxn: answered when the outcome is decided."""
+        """Handle EndTxn. The response is sent once the outcome is committed."""
         if not request.transactional_id:
             return _refused_end(ErrorCode.INVALID_REQUEST)
         client_version = EPOCH_RAISING_VERSION if version >= FIRST_RAISING_END else 0
@@ -220,10 +225,10 @@ class TransactionCoordinator:
             _refused_end,
         )
 
-    # --- overview --------------------------------------------------------------------------------------------------
+    # --- Administration ---
 
     def describe(self, transactional_id: str) -> DescribeTransactionsResponse.TransactionState:
-        """DescribeTransactions of one."""
+        """Return the DescribeTransactions result for one transactional ID."""
         if not transactional_id:
             return undescribed(transactional_id, ErrorCode.INVALID_REQUEST)
         return self.runtime.look(
@@ -233,7 +238,7 @@ class TransactionCoordinator:
         )
 
     def list(self, request: ListTransactionsRequest) -> ListTransactionsResponse:
-        """ListTransactions of the partitions led here; refused while one of them is being loaded."""
+        """Handle ListTransactions. Return COORDINATOR_LOAD_IN_PROGRESS while any shard is loading."""
         response = ListTransactionsResponse(error_code=ErrorCode.NONE, unknown_state_filters=[], transaction_states=[])
         if self.runtime.is_loading:
             response.error_code = ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
@@ -258,7 +263,7 @@ class TransactionCoordinator:
         ]
         return response
 
-    # --- the way into the runtime ----------------------------------------------------------------------------------
+    # --- Access to the runtime ---
 
     def _ask_with_producer_id(
         self,
@@ -266,7 +271,7 @@ class TransactionCoordinator:
         decide: Callable[[TransactionMachine, RequestTicket[R], int], Decision],
         refuse: Callable[[ErrorCode], R],
     ) -> R | Awaitable[R]:
-        """Ask when there is an id at hand that the answer may need."""
+        """Run a request that may need a new producer ID, after fetching a spare ID if there is none."""
         if self.producer_ids.is_there:
             return self.runtime.request(self.partition_for(transactional_id), decide, refuse)
 
@@ -278,7 +283,7 @@ class TransactionCoordinator:
         return Later(ask_later)
 
     def _after_ending(self, transactional_id: str, patience_s: float, ask: Callable[[], Reply[R]]) -> Reply[R]:
-        """Ask at once, or when the transaction before has its markers, if that takes but a moment."""
+        """Run a request, first waiting up to `timeout_s` if the previous transaction is still completing."""
 
         def is_ending(machine: TransactionMachine) -> bool:
             found = machine.transactions.get(transactional_id)
@@ -296,7 +301,7 @@ class TransactionCoordinator:
         return Later(ask_later)
 
     def send_markers(self, markers: Markers) -> None:
-        """Have the end of a transaction written into its partitions, and the transaction completed then."""
+        """Send a transaction's markers, and complete the transaction once they are written."""
         transactional_id = markers.transactional_id
         index = self.partition_for(transactional_id)
 
@@ -310,7 +315,7 @@ class TransactionCoordinator:
 
 
 class _Surroundings:
-    """What the machine of one partition needs of the world."""
+    """The broker services for the state machine of one shard."""
 
     def __init__(self, coordinator: TransactionCoordinator, log: ShardLog) -> None:
         self._coordinator = coordinator
@@ -328,7 +333,7 @@ class _Surroundings:
 
 
 def _topic(config: Config, replicas: ReplicaManager, controller: ControllerChannel) -> InternalTopic:
-    """`__transaction_state`: what is not configured follows the brokers that there are, so that one is enough."""
+    """Define `__transaction_state`. Its default replication adapts to the cluster size, so one broker is enough."""
     return InternalTopic(
         TRANSACTIONS_TOPIC,
         partitions=config.int("transaction.state.log.num.partitions"),

@@ -1,4 +1,4 @@
-"""StreamsGroupHeartbeat requests that no group could answer, whatever its state."""
+"""Validation of StreamsGroupHeartbeat requests that does not depend on the group's state."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def check(request: StreamsGroupHeartbeatRequest) -> None:
-    """Raise Refused."""
+    """Raise RequestRejected if the request is invalid."""
     _check_topic_names(request)
     _check_unserved(request)
     for name, text in (("MemberId", request.member_id), ("GroupId", request.group_id), ("RackId", request.rack_id)):
@@ -57,7 +57,7 @@ def _topics(request: StreamsGroupHeartbeatRequest) -> Iterator[str]:
 
 
 def _check_unserved(request: StreamsGroupHeartbeatRequest) -> None:
-    """What Apache Kafka 4.3 declares and does not serve either."""
+    """Reject features that the protocol defines but Apache Kafka 4.3 does not support either."""
     if request.instance_id is not None or request.member_epoch == STATIC_LEAVING_EPOCH:
         raise _invalid("Streams groups have no static members yet (InstanceId).")
     if request.task_offsets is not None or request.task_end_offsets is not None:

@@ -1,4 +1,4 @@
-"""What a heartbeat's answer tells of the group besides tasks: why they are missing, or that all is to end."""
+"""The statuses in a StreamsGroupHeartbeat response, which explain a missing assignment or request a shutdown."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ NAMES_SHOWN = 3
 
 
 class StatusCode(IntEnum):
-    """Kafka's numbers."""
+    """A heartbeat status code, with Kafka's numeric values."""
 
     STALE_TOPOLOGY = 0
     MISSING_SOURCE_TOPICS = 1
@@ -27,7 +27,7 @@ class StatusCode(IntEnum):
 
 
 class Problem(NamedTuple):
-    """Why something is missing: what is kept of it, and told again and again."""
+    """The reason why a topology is not ready. Every heartbeat response repeats it until it is resolved."""
 
     code: StatusCode
     detail: str
@@ -38,7 +38,7 @@ def status(code: StatusCode, detail: str) -> Status:
 
 
 def listed(names: Iterable[str]) -> str:
-    """The first names, and how many more there are."""
+    """Format the first few names in sorted order, followed by the number of omitted names."""
     known = sorted(names)
     more = f" and {len(known) - NAMES_SHOWN} more" if len(known) > NAMES_SHOWN else ""
     return ", ".join(known[:NAMES_SHOWN]) + more

@@ -1,8 +1,8 @@
-"""Tasks by sub-topology, in a form that compares: sub-topologies in the order of their names, partitions ascending.
+"""Sets of streams tasks in a comparable form: sorted by subtopology ID, with sorted partitions.
 
-A member has active tasks, which process; standby tasks, which keep a copy of the state; and warm-up tasks, which Apache
-Kafka 4.3 declares and never assigns. Active tasks have the epoch in which the member got them: who commits in an
-earlier one is no longer, or not yet, their owner.
+Active tasks process records, and standby tasks keep a replica of the state. Apache Kafka 4.3 defines warm-up tasks but
+never assigns them. Each active task has the epoch in which it was assigned, so that offset commits from earlier epochs
+can be fenced.
 """
 
 from __future__ import annotations
@@ -11,23 +11,23 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple, Protocol, TypeAlias
 
 Tasks: TypeAlias = Mapping[str, tuple[int, ...]]
-"""No sub-topology without partitions."""
+"""Partitions by subtopology ID. Subtopologies without partitions are omitted."""
 ActiveTasks: TypeAlias = Mapping[str, Mapping[int, int]]
-"""Partitions with their epochs."""
+"""The assignment epoch of each partition, by subtopology ID."""
 
 NO_TASKS: Tasks = {}
 NO_ACTIVE_TASKS: ActiveTasks = {}
 
 
 class Target(NamedTuple):
-    """What a member is to have, or says that it has."""
+    """Tasks by role, without epochs: a target assignment, or the tasks that a member reports."""
 
     active: Tasks = NO_TASKS
     standby: Tasks = NO_TASKS
     warmup: Tasks = NO_TASKS
 
     def has_any_of(self, owned: Owned) -> bool:
-        """Whether a task of `owned` is among these, in the same role."""
+        """Return whether any task of `owned` is also in this set with the same role."""
         return (
             _overlap(self.active, owned.active)
             or _overlap(self.standby, owned.standby)
@@ -39,7 +39,7 @@ NOTHING = Target()
 
 
 class Owned(NamedTuple):
-    """What a member has."""
+    """A member's current tasks by role, with the assignment epochs of the active tasks."""
 
     active: ActiveTasks = NO_ACTIVE_TASKS
     standby: Tasks = NO_TASKS
@@ -50,7 +50,7 @@ class Owned(NamedTuple):
         return not (self.active or self.standby or self.warmup)
 
     def without_epochs(self) -> Target:
-        """The same tasks, as they are told."""
+        """Return the same tasks without their assignment epochs."""
         return Target({name: tuple(epochs) for name, epochs in self.active.items()}, self.standby, self.warmup)
 
 
@@ -58,19 +58,19 @@ NOTHING_OWNED = Owned()
 
 
 class TaskIds(Protocol):
-    """As requests and records have them."""
+    """The tasks of one subtopology, as they appear in requests and records."""
 
     subtopology_id: str
     partitions: list[int]
 
 
 def tasks(ids: Iterable[TaskIds]) -> Tasks:
-    """Tasks of a request or record."""
+    """Convert the tasks of a request or record to the comparable form."""
     return ordered({found.subtopology_id: found.partitions for found in ids})
 
 
 def ordered(partitions: Mapping[str, Iterable[int]]) -> Tasks:
-    """The form in which tasks compare."""
+    """Sort tasks, and remove duplicates and empty subtopologies."""
     found = ((name, tuple(sorted(set(partitions[name])))) for name in sorted(partitions))
     return {name: some for name, some in found if some}
 

@@ -1,7 +1,8 @@
-"""What a topology makes of the cluster's topics: how many tasks there are, and which internal topics are to be made.
+"""Match a topology against the cluster's topics to find its task counts and missing internal topics.
 
-Owns how many partitions repartition and changelog topics get. These are Apache Kafka's decisions, to the last quirk: a
-group may have been begun by its brokers, and topics of another size would stop it. Pure: from a topology and metadata.
+The partition counts of repartition and changelog topics must equal Apache Kafka's exactly, including its quirks. A
+group may have been created on Kafka brokers, and different counts would make its topics invalid. The module does no
+I/O.
 """
 
 from __future__ import annotations
@@ -24,29 +25,29 @@ NewTopic = CreateTopicsRequest.Topic
 
 
 class Configured(NamedTuple):
-    """A topology as it is with the cluster's topics."""
+    """A topology matched against the cluster's topics (Kafka's ConfiguredTopology)."""
 
     task_counts: Mapping[str, int] = {}
-    """By sub-topology, in the order of their names; none where that cannot be said."""
+    """The task count of each subtopology, sorted by ID. Empty if the counts cannot be determined."""
     stateful: frozenset[str] = frozenset()
-    """Sub-topologies with changelogs."""
+    """The IDs of the subtopologies that have changelog topics."""
     internal_topics: Mapping[str, int] = {}
-    """How many partitions they have, or are to have."""
+    """The required partition count of each internal topic."""
     missing: Sequence[NewTopic] = ()
     problem: Problem | None = None
 
     @property
     def is_ready(self) -> bool:
-        """Whether every topic is there, as it must be: nothing is assigned before."""
+        """Whether all topics exist with the right partition counts. No task is assigned until they do."""
         return self.problem is None
 
 
 class _Unfit(Exception):
-    """Topics that exist are not as the topology needs them."""
+    """Existing topics do not have the partition counts that the topology requires."""
 
 
 def configure(topology: Topology, metadata: Metadata) -> Configured:
-    """Look at all topics of the topology. Refused for one that no topics could satisfy."""
+    """Match a topology against the cluster's topics. Raise RequestRejected if the topology itself is invalid."""
     missing = {
         name
         for found in topology.subtopologies.values()
@@ -63,14 +64,14 @@ def configure(topology: Topology, metadata: Metadata) -> Configured:
 
 
 class _Counts:
-    """Numbers of partitions, as far as they are known."""
+    """The computation of partition counts for one topology."""
 
     def __init__(self, topology: Topology, metadata: Metadata) -> None:
         self._topology = topology
         self._metadata = metadata
         self._subtopologies = topology.in_kafkas_order()
         self._decided: dict[str, int] = {}
-        """Of internal topics."""
+        """The partition counts computed so far for internal topics."""
 
     def decide(self) -> Configured:
         self._count_repartition_topics()
@@ -88,7 +89,7 @@ class _Counts:
         return Configured(dict(sorted(task_counts.items())), stateful, self._decided, missing, problem)
 
     def _of(self, topic: str) -> int:
-        """The topic's partitions: those that it has count, even where others were decided."""
+        """Return a topic's partition count. The count of an existing topic overrides a computed count."""
         known = self._metadata.topic(topic)
         if known is not None:
             return known.partition_count
@@ -98,17 +99,17 @@ class _Counts:
         return count
 
     def _task_count(self, subtopology: Subtopology) -> int:
-        """One for each partition of the largest topic that is read."""
+        """Return a subtopology's task count, which is the partition count of its largest source topic."""
         counts = [self._of(name) for name in _sources(subtopology)]
         if not counts:
             raise _invalid(f"Sub-topology {subtopology.subtopology_id} has no source topic.")
         return max(counts)
 
     def _count_repartition_topics(self) -> None:
-        """Where the topology does not say it, as many partitions as the largest source of who writes them.
+        """Give each repartition topic without a fixed size the partition count of its writer's largest source topic.
 
-        Apache Kafka goes through the sub-topologies again and again, and takes what is known of the sources when it
-        comes by. This visits each once, in the same order.
+        Apache Kafka loops over the subtopologies until all counts are known, using the source counts known at each
+        visit. This method visits each subtopology once, in an order that gives the same result.
         """
         counts = self._decided
         readers: dict[str, list[int]] = {}
@@ -144,7 +145,7 @@ class _Counts:
                 raise _invalid("A repartition topic is read, and no sub-topology writes it.")
 
     def _count_copartitioned_topics(self) -> None:
-        """Topics that are joined have to have as many partitions as each other; repartition topics adapt."""
+        """Enforce equal partition counts for co-partitioned topics, adjusting repartition topics where allowed."""
         is_fixed = {
             info.name: info.partitions != 0 for found in self._subtopologies for info in found.repartition_source_topics
         }
@@ -155,7 +156,7 @@ class _Counts:
                 others = {name: self._of(name) for name in names if name not in is_fixed}
                 if others:
                     count = _same(others)
-                elif fixed:  # wherever they are in the topology
+                elif fixed:  # This uses the fixed-size topics of the whole topology.
                     count = _same({name: self._of(name) for name in fixed})
                 else:
                     count = max(repartition.values())
@@ -168,7 +169,7 @@ class _Counts:
                     self._decided[name] = count
 
     def _missing(self) -> Iterator[NewTopic]:
-        """Internal topics to be made. Those that are there have to have as many partitions as was decided."""
+        """Yield the internal topics to create, and check the partition counts of those that exist."""
         wanted = {
             info.name: info
             for found in self._subtopologies
@@ -194,7 +195,7 @@ def _sources(subtopology: Subtopology) -> list[str]:
 
 
 def _copartition_groups(subtopology: Subtopology) -> Iterator[Collection[str]]:
-    """Names of topics that are joined; the topology has their places."""
+    """Yield the topic names of each co-partition group. The topology refers to the topics by index."""
     repartition = [info.name for info in subtopology.repartition_source_topics]
     for group in subtopology.copartition_groups:
         names = set()
@@ -210,7 +211,7 @@ def _copartition_groups(subtopology: Subtopology) -> Iterator[Collection[str]]:
 
 
 def _same(counts: Mapping[str, int]) -> int:
-    """The number of partitions that all these topics have."""
+    """Return the partition count that the given topics share. Raise an error if their counts differ."""
     count = next(iter(counts.values()))
     if any(other != count for other in counts.values()):
         shown = ", ".join(f"{name} {counts[name]}" for name in sorted(counts))

@@ -1,7 +1,4 @@
-"""A topology, as a member gave it when it joined, and as its record keeps it.
-
-Owns what can be said of it without looking at the cluster: its sub-topologies, and which topics they read and need.
-"""
+"""The topology of a streams group, as sent by a joining member and stored in the group's record."""
 
 from __future__ import annotations
 
@@ -20,31 +17,31 @@ _TopicInfo = Subtopology.TopicInfo
 
 
 class Topology:
-    """What the record says, with what is looked up in it."""
+    """A topology record with indexes of its subtopologies and topics."""
 
     def __init__(self, value: StreamsGroupTopologyValue) -> None:
         self.value = value
         self.epoch = value.epoch
         self.subtopologies = {found.subtopology_id: found for found in value.subtopologies}
         self.readers: dict[str, str] = {}
-        """Which sub-topology reads a topic."""
+        """The ID of the subtopology that reads each source or repartition topic."""
         changelogs = []
         for name, found in self.subtopologies.items():
             for topic in (*found.source_topics, *(info.name for info in found.repartition_source_topics)):
                 self.readers[topic] = name
             changelogs += [info.name for info in found.state_changelog_topics]
         self.topics = frozenset((*self.readers, *changelogs))
-        """All that have to be there."""
+        """All topics that the topology requires."""
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Topology) and self.epoch == other.epoch and self.subtopologies == other.subtopologies
 
-    __hash__ = None  # type: ignore[assignment]  # compares by what may change
+    __hash__ = None  # type: ignore[assignment]  # Equality depends on mutable data.
 
     def in_kafkas_order(self) -> list[Subtopology]:
-        """The sub-topologies as Apache Kafka goes through them, which may decide how many partitions topics get.
+        """Return the subtopologies in Apache Kafka's iteration order, which can affect partition counts.
 
-        It keeps them in a hash table, which is gone through place by place.
+        Kafka keeps them in a Java HashMap, which iterates by bucket.
         """
         size = 16
         while len(self.subtopologies) > size * 3 // 4:
@@ -58,7 +55,7 @@ class Topology:
 
     @classmethod
     def of_request(cls, topology: StreamsGroupHeartbeatRequest.Topology) -> Topology:
-        """What a member says when it joins."""
+        """Create a topology from a joining member's heartbeat."""
         return cls(
             StreamsGroupTopologyValue(
                 epoch=topology.epoch,
