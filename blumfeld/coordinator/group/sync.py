@@ -124,7 +124,7 @@ class Syncing:
         left = members_before - len(group.members) if group is not None else 0
         if group is None or (not left and group.state is not GroupState.PREPARING_REBALANCE):
             return Decision(answers=answers)
-        return self._rebalances.prepare_or_complete(group, now_ms, answers, f"{left} members left")
+        return self._rebalances.prepare_or_complete(group, now_ms, answers, f"{left} member(s) left the group")
 
     def _let_go(self, group: ClassicGroup, leaver: LeaveGroupRequest.Member, answers: list[Answer]) -> ErrorCode:
         member_id = leaver.member_id

@@ -244,7 +244,7 @@ class CoordinatorRuntime(Generic[M]):
                 except Exception as error:  # noqa: BLE001  - even a bug must not stop the other shards from loading
                     if self._shards.get(index) is shard:
                         is_defect = not isinstance(error, ProtocolError | OSError)
-                        text = "%s-%d cannot be loaded and is not served: %s"
+                        text = "Failed to load %s-%d, so its coordinator is unavailable: %s"
                         _log.error(text, self._topic, index, error, exc_info=is_defect)
                     shard.fail()
                 if self._to_load.get(index) is shard:
@@ -259,7 +259,7 @@ class CoordinatorRuntime(Generic[M]):
             if offset >= shard.log.log_end_offset:
                 shard.activate()
                 _log.info(
-                    "%s-%d is loaded: %d offsets in %.0f ms",
+                    "Loaded %s-%d: %d offsets in %.0f ms",
                     self._topic,
                     shard.index,
                     offset - shard.log.log_start_offset,
@@ -270,7 +270,9 @@ class CoordinatorRuntime(Generic[M]):
             if self._shards.get(shard.index) is not shard:
                 return  # The shard was unloaded during the read.
             if not len(records):
-                raise OSError(f"the log ends at {offset}, before its end offset {shard.log.log_end_offset}")
+                raise OSError(
+                    f"no records found at offset {offset}, although the log end offset is {shard.log.log_end_offset}"
+                )
             offset = await self._replay(shard, records, offset)
 
     async def _replay(self, shard: Shard[M], records: Buffer, offset: int) -> int:

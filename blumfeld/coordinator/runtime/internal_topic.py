@@ -192,6 +192,6 @@ class InternalTopic:
 
     def _failed(self, obstacle: str) -> bool:
         if obstacle != self._obstacle:
-            _log.warning("%s cannot be created: %s", self.name, obstacle)
+            _log.warning("Failed to create internal topic %s: %s", self.name, obstacle)
         self._obstacle = obstacle
         return False

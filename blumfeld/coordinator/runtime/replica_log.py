@@ -83,7 +83,7 @@ class ReplicaLog:
     async def read(self, offset: int, max_bytes: int) -> Buffer:
         partition = self._find()
         if partition is None:
-            raise OSError("the replica is gone")
+            raise OSError("the replica was removed")
         result = partition.log.read(offset, max_bytes)
         if result.cold is not None:
             result = await run_in_thread(result.cold)

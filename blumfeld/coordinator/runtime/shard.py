@@ -67,7 +67,7 @@ class RequestTicket(Ticket, Generic[R]):
 
     def answer(self, response: R) -> None:
         """Complete the request. The response is dropped if the future was cancelled."""
-        assert not self._answered, "a request is answered twice"
+        assert not self._answered, "a request received two responses"
         self._answered = True
         if self._future is None:
             self._response = response

@@ -112,7 +112,7 @@ class ShareMachine:
             StateBatch(b.first_offset, b.last_offset, b.delivery_state, b.delivery_count) for b in request.state_batches
         ]
         if not error and any(not 0 <= batch.first <= batch.last for batch in batches):
-            error, message = ErrorCode.INVALID_REQUEST, "A batch ends before it begins."
+            error, message = ErrorCode.INVALID_REQUEST, "A state batch has an invalid offset range."
         if error:
             return _answer(ticket, refused(Written, key.partition, error, message))
         assert found is not None

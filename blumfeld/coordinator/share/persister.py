@@ -209,7 +209,7 @@ class ShareStates:
             try:
                 response = await self._brokers.ask(broker, request, self._timeout_ms)
             except (LinkError, ProtocolError) as failure:
-                _log.debug("broker %d cannot be asked about %d share states: %s", broker, len(parts), failure)
+                _log.debug("Request to broker %d for %d share partition(s) failed: %s", broker, len(parts), failure)
                 continue
             for topic in response.results:
                 for answer in topic.partitions:

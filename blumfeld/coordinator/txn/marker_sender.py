@@ -201,7 +201,7 @@ class MarkerSender:
         try:
             self._told(ending, await reply)
         except Exception:  # noqa: BLE001  - a bug must not leave a transaction open forever
-            _log.exception("the markers of %r cannot be written", _id(ending))
+            _log.exception("Failed to write the transaction markers of %r", _id(ending))
             self._rest(ending, partitions & ending.left)
 
     async def _tell(self, broker_id: int, queue: _Batch) -> None:
@@ -220,7 +220,7 @@ class MarkerSender:
         except Exception as error:  # noqa: BLE001  - a bug must not leave a transaction open forever
             is_defect = not isinstance(error, LinkError | ProtocolError)
             level = logging.ERROR if is_defect else logging.DEBUG
-            text = "broker %d cannot be told how %d transactions ended: %s"
+            text = "Failed to send markers to broker %d for %d transaction(s): %s"
             _log.log(level, text, broker_id, len(batch), error, exc_info=is_defect)
             for ending, partitions in batch.items():
                 self._rest(ending, partitions & ending.left)
@@ -247,12 +247,14 @@ class MarkerSender:
             if error in SETTLED:
                 ending.left.discard(place)
             elif error is ErrorCode.TRANSACTION_COORDINATOR_FENCED:
-                _log.info("%s-%d has heard of the end of %r from a later coordinator", *place, _id(ending))
+                _log.info(
+                    "%s-%d rejected the marker of %r because a newer coordinator has taken over", *place, _id(ending)
+                )
                 del self._endings[_id(ending)]
                 ending.end()
                 return
             else:
-                _log.debug("%s-%d did not take the marker of %r: %s", *place, _id(ending), error.name)
+                _log.debug("%s-%d rejected the marker of %r: %s", *place, _id(ending), error.name)
                 failed.add(place)
         if failed:
             self._rest(ending, failed)

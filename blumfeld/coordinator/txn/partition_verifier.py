@@ -200,7 +200,9 @@ class TransactionVerifier:
             response: AddPartitionsToTxnResponse = await self._brokers.ask(broker_id, _request(batch), self._timeout_ms)
             error = ErrorCode(response.error_code)
         except (LinkError, ProtocolError) as failure:
-            _log.debug("broker %d cannot be asked about %d transactions: %s", broker_id, len(batch), failure)
+            _log.debug(
+                "Verification request to broker %d for %d transaction(s) failed: %s", broker_id, len(batch), failure
+            )
             error = ErrorCode.NETWORK_EXCEPTION
         if error is not ErrorCode.NONE:
             refused = error is ErrorCode.CLUSTER_AUTHORIZATION_FAILED  # This error is not the client's fault.

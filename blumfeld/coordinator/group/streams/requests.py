@@ -21,31 +21,31 @@ def check(request: StreamsGroupHeartbeatRequest) -> None:
     _check_unserved(request)
     for name, text in (("MemberId", request.member_id), ("GroupId", request.group_id), ("RackId", request.rack_id)):
         if text is not None and not text.strip():
-            raise _invalid(f"{name} is empty.")
+            raise _invalid(f"{name} must not be empty.")
     tasks = (request.active_tasks, request.standby_tasks, request.warmup_tasks)
     if request.member_epoch == JOINING_EPOCH:
         if request.rebalance_timeout_ms == -1:
-            raise _invalid("Who joins has to say how long it may take to give tasks up (RebalanceTimeoutMs).")
+            raise _invalid("RebalanceTimeoutMs must be set when a member joins.")
         if any(tasks):
-            raise _invalid("Who joins has no tasks yet: ActiveTasks, StandbyTasks and WarmupTasks have to be empty.")
+            raise _invalid("ActiveTasks, StandbyTasks and WarmupTasks must be empty when a member joins.")
         if request.topology is None:
-            raise _invalid("Who joins has to say what it runs: Topology is null.")
+            raise _invalid("Topology must be set when a member joins.")
         _check_changelogs(request.topology)
     elif request.topology is not None:
-        raise _invalid("Only who joins may send a Topology.")
+        raise _invalid("Topology may only be set when a member joins.")
     elif request.member_epoch < STATIC_LEAVING_EPOCH:
-        raise _invalid(f"There is no MemberEpoch {request.member_epoch}.")
+        raise _invalid(f"MemberEpoch {request.member_epoch} is invalid.")
     if None in tasks and tasks != (None, None, None):
-        raise _invalid("ActiveTasks, StandbyTasks and WarmupTasks are either all null or none of them.")
+        raise _invalid("ActiveTasks, StandbyTasks and WarmupTasks must be either all null or all non-null.")
 
 
 def _check_topic_names(request: StreamsGroupHeartbeatRequest) -> None:
     for name in sorted(set(_topics(request))):
         if is_internal_topic(name):
-            raise _invalid_topology(f"An application cannot use the internal topic {name}.")
+            raise _invalid_topology(f"A topology cannot use Kafka's internal topic {name}.")
         reason = invalid_topic_name(name)
         if reason is not None:
-            raise _invalid_topology(f"The topology names a topic {name!r}: {reason}")
+            raise _invalid_topology(f"The topology has an invalid topic name {name!r}: {reason}")
 
 
 def _topics(request: StreamsGroupHeartbeatRequest) -> Iterator[str]:
@@ -59,20 +59,25 @@ def _topics(request: StreamsGroupHeartbeatRequest) -> Iterator[str]:
 def _check_unserved(request: StreamsGroupHeartbeatRequest) -> None:
     """Reject features that the protocol defines but Apache Kafka 4.3 does not support either."""
     if request.instance_id is not None or request.member_epoch == STATIC_LEAVING_EPOCH:
-        raise _invalid("Streams groups have no static members yet (InstanceId).")
+        raise _invalid("Streams groups do not support static members (InstanceId).")
     if request.task_offsets is not None or request.task_end_offsets is not None:
-        raise _invalid("Streams groups do not take TaskOffsets and TaskEndOffsets yet.")
+        raise _invalid("Streams groups do not support TaskOffsets and TaskEndOffsets.")
     if request.warmup_tasks:
-        raise _invalid("Streams groups have no WarmupTasks yet.")
+        raise _invalid("Streams groups do not support WarmupTasks.")
     if request.topology is not None and any(found.source_topic_regex for found in request.topology.subtopologies):
-        raise _invalid("Streams groups cannot read topics by regular expression yet: use the classic protocol.")
+        raise _invalid(
+            "Streams groups do not support regular expressions for source topics. Use the classic protocol instead."
+        )
 
 
 def _check_changelogs(topology: StreamsGroupHeartbeatRequest.Topology) -> None:
     for found in topology.subtopologies:
         for info in found.state_changelog_topics:
             if info.partitions:
-                raise _invalid_topology(f"Changelog topic {info.name} gets as many partitions as there are tasks.")
+                raise _invalid_topology(
+                    f"Changelog topic {info.name} must not set a partition count, because it gets one partition "
+                    "per task."
+                )
 
 
 def _invalid(message: str) -> Refused:

@@ -95,14 +95,14 @@ class _Counts:
             return known.partition_count
         count = self._decided.get(topic)
         if count is None:
-            raise _invalid(f"Nothing says how many partitions {topic} has.")
+            raise _invalid(f"Cannot determine the partition count of topic {topic}.")
         return count
 
     def _task_count(self, subtopology: Subtopology) -> int:
         """Return a subtopology's task count, which is the partition count of its largest source topic."""
         counts = [self._of(name) for name in _sources(subtopology)]
         if not counts:
-            raise _invalid(f"Sub-topology {subtopology.subtopology_id} has no source topic.")
+            raise _invalid(f"Subtopology {subtopology.subtopology_id} has no source topic.")
         return max(counts)
 
     def _count_repartition_topics(self) -> None:
@@ -140,9 +140,11 @@ class _Counts:
                         heapq.heappush(to_visit, (turn if reader > place else turn + 1, reader))
         for found in self._subtopologies:
             if any(name not in counts for name in found.repartition_sink_topics):
-                raise _invalid("Repartition topics have no number of partitions: sub-topologies read from each other.")
+                raise _invalid(
+                    "Cannot determine the partition counts of the repartition topics: the subtopologies form a cycle."
+                )
             if any(info.name not in counts for info in found.repartition_source_topics):
-                raise _invalid("A repartition topic is read, and no sub-topology writes it.")
+                raise _invalid("A repartition topic is used as a source, but no subtopology writes to it.")
 
     def _count_copartitioned_topics(self) -> None:
         """Enforce equal partition counts for co-partitioned topics, adjusting repartition topics where allowed."""
@@ -163,8 +165,8 @@ class _Counts:
                 for name, has in repartition.items():
                     if is_fixed[name] and has != count:
                         raise _Unfit(
-                            f"Repartition topic {name} has {has} partitions by the topology, and is joined with topics"
-                            f" that have {count}."
+                            f"The topology sets {has} partitions for repartition topic {name}, but its "
+                            f"co-partitioned topics have {count}."
                         )
                     self._decided[name] = count
 
@@ -187,7 +189,7 @@ class _Counts:
                     configs=[NewTopic.Config(name=config.key, value=config.value) for config in info.topic_configs],
                 )
             elif known.partition_count != count:
-                raise _Unfit(f"Topic {name} has {known.partition_count} partitions, and has to have {count}.")
+                raise _Unfit(f"Topic {name} has {known.partition_count} partitions, but the topology requires {count}.")
 
 
 def _sources(subtopology: Subtopology) -> list[str]:
@@ -204,7 +206,9 @@ def _copartition_groups(subtopology: Subtopology) -> Iterator[Collection[str]]:
             (group.repartition_source_topics, repartition),
         ):
             if any(not 0 <= place < len(known) for place in places):
-                raise _invalid(f"Sub-topology {subtopology.subtopology_id} joins a topic that it does not have.")
+                raise _invalid(
+                    f"A co-partition group of subtopology {subtopology.subtopology_id} has an invalid topic index."
+                )
             names |= {known[place] for place in places}
         if names:
             yield names
@@ -215,7 +219,7 @@ def _same(counts: Mapping[str, int]) -> int:
     count = next(iter(counts.values()))
     if any(other != count for other in counts.values()):
         shown = ", ".join(f"{name} {counts[name]}" for name in sorted(counts))
-        raise _Unfit(f"Topics that are joined have different numbers of partitions: {shown}.")
+        raise _Unfit(f"Co-partitioned topics have different partition counts: {shown}.")
     return count
 
 
