@@ -39,7 +39,7 @@ def _with_lasting_epoch(
 def _with_rising_epoch(
     transaction: Transaction, producer_id: int, producer_epoch: int, *, committed: bool
 ) -> ErrorCode | None:
-    """Validate a KIP-890 request. An abort is valid without an open transaction, as the client may not know the state."""
+    """Validate a KIP-890 request. An abort is valid even without an open transaction, which a client cannot know."""
     if transaction.is_prepared:
         # Checked first, because the producer may already use its next producer ID.
         return ErrorCode.CONCURRENT_TRANSACTIONS
