@@ -327,7 +327,7 @@ class Replication:
             self._session.add(partition)
 
     def _diverged(self, partition: Partition, epoch: int, end_offset: int, now: float) -> bool:
-        """Truncate a diverging log, given that `epoch` ends at `end_offset` on the leader. Return whether it succeeded."""
+        """Truncate a diverging log, given the leader's `end_offset` of `epoch`. Return whether it was truncated."""
         ours = partition.log.end_offset_for_epoch(epoch)
         keep = min(end_offset, partition.log_end_offset)
         if ours[0] >= 0:

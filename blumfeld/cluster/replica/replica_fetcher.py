@@ -424,7 +424,7 @@ class Fetchers:
                 fetcher.resume()
 
     def drop_idle(self) -> None:
-        """Close the fetchers that have no partitions, and make the others fetch soon. Called after each metadata delta."""
+        """Close the fetchers without partitions, and make the others fetch soon. Called after each metadata delta."""
         for fetcher in self._fetchers.values():
             fetcher.all_told()
         for leader in [leader for leader, fetcher in self._fetchers.items() if not len(fetcher)]:
