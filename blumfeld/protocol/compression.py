@@ -1,10 +1,10 @@
-"""The four codecs of record batches, and a bound on what they may unpack to.
+"""Compression and size-limited decompression of record batches with gzip, snappy, lz4 and zstd.
 
-Owns the choice of framing: gzip; snappy in the Java client's blocks (xerial's; raw snappy is read too); lz4
-frames; zstd frames. cramjam is imported when the first compressed batch is opened.
+Snappy is written in the Java client's block format (xerial), and raw snappy is also accepted. lz4 and zstd use their
+frame formats. cramjam is imported on first use.
 
-Invariant: unpacking stops at the limit: a small batch that would unpack to gigabytes costs the limit and no
-more. Nothing is unpacked into memory that grows by itself: the target has a size before it starts.
+Invariant: decompression stops at the size limit, so a small batch cannot expand to gigabytes. Every output buffer is
+allocated with a fixed size before decompression starts.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from blumfeld.protocol.primitives import Buffer
 
 
 class Codec(IntEnum):
-    """The codec's number in a batch's attributes; its name in lower case is `compression.type`'s value."""
+    """A compression codec, with the id used in batch attributes. The lower-case name is its `compression.type` value."""
 
     NONE = 0
     GZIP = 1
@@ -29,38 +29,41 @@ class Codec(IntEnum):
 
 
 class CorruptCompression(ProtocolError):
-    """Compressed data that is damaged, or that unpacks to more than is allowed."""
+    """The compressed data is corrupt, or it exceeds the size limit when decompressed."""
 
 
 _SNAPPY_MAGIC: Final = b"\x82SNAPPY\x00"
 _SNAPPY_HEADER: Final = _SNAPPY_MAGIC + Struct(">ii").pack(1, 1)
-"""Magic, version of the writer, oldest version of a reader."""
+"""The xerial header: the magic bytes, the writer's version and the oldest compatible reader version."""
 _SNAPPY_BLOCK: Final = 32 * 1024
 _SIZE: Final = Struct(">i")
 _LITTLE_SIZE: Final = Struct("<I")
 
 _GREATEST_RATIO: Final = {Codec.GZIP: 1040, Codec.LZ4: 256, Codec.ZSTD: 65536}
-"""What a byte can unpack to at most (of zstd: what a sane encoder makes of zeros)."""
+"""The maximum compression ratio of each codec. For zstd, this is the ratio that a normal encoder reaches on zeros."""
 _SLACK: Final = 64 * 1024
 _FIRST_GUESS: Final = 4
 _GROWTH: Final = 4
 _LARGE: Final = 2 << 20
-"""What does not fit into so much gets all that is allowed. Targets of some tens of megabytes would be kept: the C
-library keeps twice the largest piece below 32 MiB that it had to map."""
+"""The buffer size beyond which the next attempt allocates the full limit at once.
+
+Intermediate buffers of tens of megabytes would stay allocated, because glibc retains twice the largest block under 32
+MiB that it has mapped.
+"""
 
 
 _DEFAULT_LEVELS: Final = {Codec.GZIP: -1, Codec.LZ4: 9, Codec.ZSTD: 3}
-"""Apache Kafka's."""
+"""Apache Kafka's default compression levels."""
 _GZIP_DEFAULT: Final = 6
 _LZ4_FAST: Final = 1
 _LZ4_THOROUGH: Final = 3
-"""From this level on the library looks for more than the nearest match."""
+"""The lowest lz4 level at which the library uses its high-compression mode."""
 
 
 def compress(codec: int, data: Buffer, level: int | None = None) -> bytes:
-    """`data` in the codec's framing. ValueError for a codec that does not exist.
+    """Compress `data` in the codec's framing. Raises ValueError for an unknown codec.
 
-    level: as `compression.gzip.level` and its relatives number them (KIP-390); None for the default.
+    `level` has the meaning of `compression.gzip.level` and the related properties (KIP-390); None selects the default.
     """
     codec = Codec(codec)
     if codec is Codec.NONE:
@@ -68,7 +71,7 @@ def compress(codec: int, data: Buffer, level: int | None = None) -> bytes:
     if codec is Codec.SNAPPY:
         return b"".join(_snappy_pieces(data))
     if codec is Codec.LZ4:
-        # Kafka's Java reader refuses linked blocks.
+        # Kafka's Java reader rejects linked blocks.
         compressor = _library(codec).Compressor(level=_library_level(codec, level), block_linked=False)
         compressor.compress(data)
         return bytes(compressor.finish())
@@ -80,13 +83,13 @@ def _library_level(codec: Codec, level: int | None) -> int:
         level = _DEFAULT_LEVELS[codec]
     if codec is Codec.GZIP:
         return _GZIP_DEFAULT if level == -1 else level
-    if codec is Codec.LZ4:  # the default is the fast way, every other level the thorough one
+    if codec is Codec.LZ4:  # the default level selects the fast mode, and all others select high compression
         return _LZ4_FAST if level == _DEFAULT_LEVELS[codec] else max(level, _LZ4_THOROUGH)
     return level
 
 
 def decompress(codec: int, data: Buffer, max_bytes: int) -> Buffer:
-    """What was compressed. CorruptCompression where it is damaged, unknown, or more than `max_bytes`."""
+    """Decompress `data`. Raises CorruptCompression for corrupt data, an unknown codec or output over `max_bytes`."""
     try:
         codec = Codec(codec)
     except ValueError:
@@ -111,7 +114,7 @@ def _too_much(max_bytes: int) -> CorruptCompression:
 
 
 def _unpack(codec: Codec, data: Buffer, max_bytes: int) -> Buffer:
-    """Into a target of the likely size; into larger ones if it does not fit, up to what may be in it."""
+    """Decompress into a buffer of the estimated size, and retry with larger buffers up to the size limit."""
     from cramjam import DecompressionError
 
     library = _library(codec)
@@ -122,7 +125,7 @@ def _unpack(codec: Codec, data: Buffer, max_bytes: int) -> Buffer:
         try:
             written: int = library.decompress_into(data, target)
         except DecompressionError as error:
-            # The library does not say whether the target was too small or the data is damaged.
+            # The library raises the same error for a buffer that is too small and for corrupt data.
             if size >= ceiling:
                 raise CorruptCompression(
                     f"{codec.name.lower()}: {error} (at most {max_bytes} bytes may be unpacked)"
@@ -133,7 +136,7 @@ def _unpack(codec: Codec, data: Buffer, max_bytes: int) -> Buffer:
 
 
 def _likely_size(codec: Codec, data: Buffer) -> int:
-    """What the frame says, or a guess. Never trusted: only where to start."""
+    """Estimate the decompressed size from the gzip trailer or the input size. This is only the first buffer size."""
     if codec is Codec.GZIP and len(data) >= 18:
         size: int = _LITTLE_SIZE.unpack_from(data, len(data) - 4)[0]
         return size

@@ -1,13 +1,12 @@
-"""The generator of decoders: one function per message and version, from bytes to objects.
+"""Generates one decoder function for each message and version.
 
-Owns the shape of the generated source. `b` is the data, `p` the position, `end` where the data ends; a
-struct's fields are assigned where they are read.
+In the generated code, `b` is the data, `p` is the read position and `end` is the data's length. Each field is assigned
+as soon as it is read.
 
-Invariants: a decoder raises ProtocolError and nothing else, whatever the bytes are. What makes that cheap:
-a length past the end leads `p` past the end, where the next read fails, or else the last check (`p` is `end`)
-does; slices never overrun; only counts are checked beforehand, since memory is made by them (`room` is what
-is left of it). Lengths below −1, nulls where none may be and tagged fields that are not as long as they say
-are refused on the spot.
+Invariant: a decoder raises only ProtocolError, whatever the input is. This needs few checks. A length that is too large
+moves `p` beyond `end`, so the next read or the final position check fails, and slices cannot overrun. Only element
+counts are checked in advance, because they determine memory use (`room` is the remaining budget). Lengths below -1,
+nulls in non-nullable fields and tagged fields with a wrong size are rejected immediately.
 """
 
 from __future__ import annotations
@@ -26,20 +25,22 @@ if TYPE_CHECKING:
     from blumfeld.protocol.schema import Decoder, Message, StructMeta
 
 MAX_ELEMENTS: Final = 1_000_000
-"""Structs, strings and tagged fields that one message may have. An element of two bytes becomes an object of
-sixty and more; without a limit, a frame of 100 MiB would become one of gigabytes."""
+"""The maximum number of structs, strings and tagged fields in one message.
+
+A two-byte element becomes an object of at least 60 bytes, so without a limit a 100 MiB request could take gigabytes.
+"""
 _MAX_STRING: Final = 32767
 
 
 def make_decoder(message: type[Message], version: int) -> Decoder:
-    """The decoder of one version. ProtocolError where there is no such version."""
+    """Generate the decoder for one version of a message. Raises ProtocolError if the version does not exist."""
     if version not in message.VERSIONS:
         raise ProtocolError(f"{message.__name__} has no version {version}, only {message.VERSIONS}")
     return _DecoderSource(message, version).compile()
 
 
 class _Unpackers(dict[int, Any]):
-    """Functions that unpack arrays of so many numbers, made when first needed; short ones are kept."""
+    """Functions that unpack numeric arrays, by element count. They are created on demand and cached for short arrays."""
 
     def __init__(self, code: str) -> None:
         super().__init__()
@@ -98,7 +99,7 @@ class _DecoderSource:
         decoder: Decoder = source.function("decode", f"{self._title}, decode")
         return decoder
 
-    # Fixed-width reads wait in `_pending` until something else has to be read.
+    # Fixed-width reads are collected in `_pending` and emitted as one `struct` call before the next other read.
 
     def _read(self, code: str, target: str) -> None:
         self._pending.append((code, target))
@@ -117,7 +118,7 @@ class _DecoderSource:
         self._source.add(f"p += {calcsize('>' + codes)}")
 
     def _struct(self, struct: StructMeta, x: str) -> None:
-        """Statements that make `x` of what is at `p`; may leave reads pending."""
+        """Emit the statements that decode a struct at `p` into the variable `x`. Reads may remain pending."""
         source = self._source
         layout = layout_of(struct, self._dialect.version)
         source.add(f"{x} = new({source.constant(struct.__name__ + '_', struct)})")
@@ -160,7 +161,7 @@ class _DecoderSource:
                     source.add(f'raise bad(f"tagged field {{{tag}}} is not {{{size}}} bytes long")')
 
     def _long_varint(self, name: str, at_most: int | None = None) -> None:
-        """The rest of a varint whose first byte was read into `name`."""
+        """Emit the code that reads the rest of a varint whose first byte is already in the variable `name`."""
         with self._source.block(f"if {name} > 127:"):
             self._source.add("q = b[p]")
             self._source.add("p += 1")
@@ -173,7 +174,7 @@ class _DecoderSource:
                     self._source.add('raise bad("a string is longer than 32767 bytes")')
 
     def _take_room(self, count: str, name: str) -> None:
-        """Elements take at least a byte each, and a message may have so many of them altogether."""
+        """Emit a check of `count` against the element budget, which is one per input byte and at most MAX_ELEMENTS."""
         self._source.add(f"room -= {count}")
         with self._source.block("if room < 0:"):
             self._source.add(f'raise bad(f"{name}: {{{count}}} elements, where {{room + {count}}} are possible")')
@@ -209,7 +210,7 @@ class _DecoderSource:
             source.add(f"{target} = {inner}")
 
     def _sized(self, primitive: str, compact: bool, nullable: bool, target: str, name: str) -> None:
-        """A string, bytes or records: a length and that many bytes."""
+        """Emit the code that decodes a length-prefixed string, bytes or records field."""
         source = self._source
         size = source.name("n")
         self._read("B" if compact else "h" if primitive == "String" else "i", size)

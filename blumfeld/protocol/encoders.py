@@ -1,11 +1,13 @@
-"""The generator of encoders: one function per message and version, from objects to bytes.
+"""Generates one encoder function for each message and version.
 
-Owns the shape of the generated source. `out` collects pieces that are joined at the end, `w` appends to it;
-Records above a few KiB are not joined: they stay parts of their own, uncopied.
+In the generated code, `out` collects pieces that are joined at the end. Records larger than a few KiB are not copied
+and become separate parts of the result.
 
-Invariants: what a version cannot express is never dropped in silence (unless declared ignorable), nor is a
-null written where none may be: UnsupportedFieldError. Tagged fields are written in ascending order, and left
-out when they have their defaults; unknown ones that were read are written again.
+Invariants:
+- A non-default value that the version cannot represent raises UnsupportedFieldError, unless the field is ignorable. So
+  does a null in a non-nullable field.
+- Tagged fields are written in ascending tag order and omitted if they have their default value. Unknown tagged fields
+  that were decoded are written back.
 """
 
 from __future__ import annotations
@@ -22,21 +24,21 @@ if TYPE_CHECKING:
     from blumfeld.protocol.schema import Encoder, Message, StructMeta
 
 LARGE_RECORDS: Final = 4096
-"""From this size on, Records are not copied into the message."""
+"""The size above which records are returned as a separate part instead of being copied."""
 MANY_PIECES: Final = 4096
-"""So many pieces are joined to one part, between two elements of an outermost array: a long join holds everybody up."""
+"""The number of pieces after which an outermost array's output is joined early, because one long join would block."""
 _MAX_STRING: Final = 32767
 
 
 def make_encoder(message: type[Message], version: int) -> Encoder:
-    """The encoder of one version. UnsupportedFieldError where there is no such version."""
+    """Generate the encoder for one version of a message. Raises UnsupportedFieldError if the version does not exist."""
     if version not in message.VERSIONS:
         raise UnsupportedFieldError(f"{message.__name__} has no version {version}, only {message.VERSIONS}")
     return _EncoderSource(message, version).compile()
 
 
 class _Lengths(dict[int, bytes]):
-    """Varints by their values; those of up to two bytes are kept."""
+    """Encoded unsigned varints by value. Those of up to two bytes are cached."""
 
     def __missing__(self, value: int) -> bytes:
         encoded = encode_unsigned_varint(value)
@@ -46,7 +48,7 @@ class _Lengths(dict[int, bytes]):
 
 
 class _Packers(dict[int, Any]):
-    """Functions that pack a count's prefix and so many numbers or UUIDs; those of short arrays are kept."""
+    """Functions that pack a length prefix and an array of numbers or UUIDs, by element count; cached for short arrays."""
 
     def __init__(self, compact: bool, code: str) -> None:
         super().__init__()
@@ -73,7 +75,7 @@ _PACKERS: Final = {(compact, code): _Packers(compact, code) for compact in (True
 
 
 def _tagged_section(known: dict[int, bytes], unknown: dict[int, bytes] | None) -> bytes:
-    """All tagged fields of a struct, after the count of them. `known`: by ascending tag."""
+    """Encode a struct's tagged fields, preceded by their count. `known` must be in ascending tag order."""
     fields = dict(sorted({**unknown, **known}.items())) if unknown else known
     pieces = [_LENGTHS[len(fields)]]
     for tag, value in fields.items():
@@ -88,9 +90,9 @@ class _EncoderSource:
         self._title = f"{message.__qualname__} v{version}"
         self._source = Source()
         self._pending: list[tuple[str, str]] = []
-        self._arrays = 0  # that we are in
+        self._arrays = 0  # the current array nesting depth
         self._out = "out"
-        self._is_one_piece = False  # `_out` is a variable for the next piece, no list
+        self._is_one_piece = False  # whether `_out` is assigned a single piece instead of being a list
         self._source.globals.update(
             lengths=_LENGTHS,
             tagged_section=_tagged_section,
@@ -121,7 +123,7 @@ class _EncoderSource:
         encoder: Encoder = source.function("encode", f"{self._title}, encode")
         return encoder
 
-    # Fixed-width writes wait in `_pending` until something else has to be written.
+    # Fixed-width writes are collected in `_pending` and emitted as one `struct` call before the next other write.
 
     def _write(self, code: str, value: str) -> None:
         self._pending.append((code, value))
@@ -141,7 +143,7 @@ class _EncoderSource:
         return f"{pack}({', '.join(value for _, value in pending)})"
 
     def _flush_with_length(self, length: str, compact: bool, code: str) -> None:
-        """Everything pending, and a length: in one call where it fits into a byte."""
+        """Emit the pending writes and a length prefix, in one `struct` call if the length is fixed-width or one byte."""
         if not compact:
             self._write(code, length)
             self._flush()
@@ -155,7 +157,7 @@ class _EncoderSource:
                 self._append(f"lengths[{length}]")
 
     def _struct(self, struct: StructMeta, x: str) -> None:
-        """Statements that write `x`; may leave writes pending."""
+        """Emit the statements that encode the struct in the variable `x`. Writes may remain pending."""
         layout = layout_of(struct, self._dialect.version)
         for field in layout.absent:
             if not field.ignorable:
@@ -167,7 +169,7 @@ class _EncoderSource:
             self._tagged_fields(layout.tagged, x)
 
     def _differs(self, field: Field, value: str) -> str:
-        """An expression: whether the field has another value than its default."""
+        """Return an expression that tests whether `value` differs from the field's default."""
         default = default_of(field)
         if default is None:
             return f"{value} is not None"
@@ -201,7 +203,7 @@ class _EncoderSource:
             self._flush()
 
     def _tagged_field(self, field: Field, value: str, tags: str) -> None:
-        """The field's bytes into the dict `tags`: its size goes before it."""
+        """Emit the code that encodes a tagged field into the dict `tags`, so that its size can be written first."""
         source = self._source
         saved = self._out, self._pending
         self._pending = []
@@ -245,7 +247,7 @@ class _EncoderSource:
             self._flush()
 
     def _sized(self, primitive: str, compact: bool, nullable: bool, value: str, name: str) -> None:
-        """A string, bytes or records: a length and that many bytes."""
+        """Emit the code that encodes a length-prefixed string, bytes or records field."""
         source = self._source
         raw, size = source.name("raw"), source.name("n")
         encoded = f"{value}.encode()" if primitive == "String" else value
@@ -304,7 +306,7 @@ class _EncoderSource:
         self._arrays -= 1
 
     def _numbers(self, primitive: str, compact: bool, nullable: bool, items: str) -> None:
-        """An array of numbers or UUIDs: the count and all of them in one call."""
+        """Emit the code that encodes an array of numbers or UUIDs, including its length, in one call."""
         source = self._source
         code = FIXED[primitive]
         packers = f"packers_{'compact' if compact else 'plain'}_{code.replace('?', 't')}"

@@ -1,8 +1,7 @@
-"""Kafka's error codes, and the exception for a peer that broke the protocol.
+"""Kafka's error codes, and the exception for protocol violations.
 
-Owns one table: code, name, text in our own words, whether a client may simply try again. A refusal is an
-`ErrorCode` returned as data. `ProtocolError` means that the peer sent what cannot be understood; its
-connection closes.
+Each error code has a message and a flag for whether it is retriable. A rejected request returns an `ErrorCode` as data.
+`ProtocolError` means that the peer sent data that cannot be parsed, and its connection is closed.
 """
 
 from __future__ import annotations
@@ -11,16 +10,16 @@ from enum import IntEnum
 
 
 class ProtocolError(Exception):
-    """The peer's bytes, or bytes read from a log, do not follow the protocol."""
+    """Data from a peer or from a log violates the Kafka protocol."""
 
 
 class ErrorCode(IntEnum):
-    """Every error code of Apache Kafka up to 4.4, by Kafka's names. An int wherever a field wants one."""
+    """The error codes of Apache Kafka up to 4.4, with Kafka's names. Members can be used directly as integer fields."""
 
     text: str
-    """What the error means, for a client that shows it."""
+    """A description of the error for users."""
     retriable: bool
-    """Whether the same request may succeed later, perhaps at another broker or after new metadata."""
+    """Whether the same request may succeed on a retry, possibly at another broker or after a metadata refresh."""
 
     def __new__(cls, code: int, text: str = "", retriable: bool = False) -> ErrorCode:
         member = int.__new__(cls, code)

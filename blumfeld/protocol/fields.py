@@ -1,7 +1,6 @@
-"""One field of a declaration: what `field(…)` is given, and what that means.
+"""Field declarations for protocol messages: version ranges, nullability, tags and default values.
 
-Owns version ranges in Kafka's notation, defaults and their rules. Knows nothing of classes or bytes;
-declarations import `field` from `schema.py`.
+Message modules import `field` from `schema.py`.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ class UnsupportedFieldError(ValueError):
 
 
 class VersionRange(NamedTuple):
-    """Versions `low` to `high`, both included. `version in range` tests for them."""
+    """An inclusive range of API versions, which supports the `in` operator."""
 
     low: int
     high: int
@@ -45,7 +44,7 @@ NO_VERSIONS = VersionRange(0, -1)
 
 
 def parse_versions(text: str) -> VersionRange:
-    """Kafka's notation: "3", "3-13", "9+", "none"."""
+    """Parse a version range in Kafka's notation, such as "3", "3-13", "9+" or "none"."""
     if text == "none":
         return NO_VERSIONS
     if text.endswith("+"):
@@ -68,11 +67,11 @@ ZERO_VALUES: dict[str, object] = {
     "Uuid": ZERO_UUID,
     "Records": b"",
 }
-"""Every primitive by its name in annotations, with the value that a field has when nothing is said."""
+"""The implicit default value of each primitive type, by the type's name in annotations."""
 
 
 class Declared(NamedTuple):
-    """What `field(…)` was given, until the class is first used."""
+    """The arguments of a `field(…)` call, kept unparsed until the class is first used."""
 
     versions: str | None = None
     nullable: str | None = None
@@ -126,15 +125,17 @@ def field(
     ignorable: bool = False,
     flexible: str | None = None,
 ) -> Any:
-    """Say more of a field than its type. Version ranges are in Kafka's notation ("3-7", "9+", "none").
+    """Declare a message field's versions and options. Version ranges use Kafka's notation ("3-7", "9+", "none").
 
-    default: Kafka's `default`; [] is a fresh list per instance.
-    default_factory: makes a fresh value of anything else (`lambda: Message.Inner()`).
-    versions: those that have the field; all, where not given.
-    nullable: those in which it may be None; all, where the annotation says `| None` and this is not given.
-    tag, tagged: KIP-482; the field is tagged in the versions `tagged`, or wherever it is.
-    ignorable: a version without the field may drop a value silently; else UnsupportedFieldError.
-    flexible: versions in which lengths are compact, where they are not the message's ("none").
+    Args:
+        default: the default value. `[]` gives each instance a new list.
+        default_factory: creates the default for any other mutable value, such as `lambda: Message.Inner()`.
+        versions: the versions that have the field; by default all.
+        nullable: the versions in which the field may be None; by default all, if the annotation has `| None`.
+        tag: the tag of a tagged field (KIP-482).
+        tagged: the versions in which the field is tagged; by default all versions that have it.
+        ignorable: whether versions without the field drop its value instead of raising UnsupportedFieldError.
+        flexible: the versions in which the field uses compact lengths, if they differ from the message's.
     """
     value = default_factory if default is MISSING else default
     return Declared(versions, nullable, tag, tagged, value, ignorable, flexible)
@@ -144,7 +145,7 @@ _ANNOTATION = re.compile(r"(?:Array\[(?P<array>[\w.]+)\]|(?P<plain>[\w.]+))(?P<n
 
 
 class Field:
-    """One field as declared: its name, what may be in it, and in which versions it is where."""
+    """A parsed field declaration: its name, type, default value and version ranges."""
 
     __slots__ = (
         "default",
@@ -161,21 +162,21 @@ class Field:
 
     name: str
     type: str | StructMeta
-    """A primitive's name, or the Struct; of an array, that of its elements."""
+    """The name of a primitive type, or a Struct class. For an array, this is the element type."""
     is_array: bool
     versions: VersionRange
     """The versions that have the field."""
     nullable: VersionRange
-    """The versions in which it may be None."""
+    """The versions in which the field may be None."""
     tag: int | None
     tagged: VersionRange
-    """The versions in which it is a tagged field; in the others it has its place in the sequence."""
+    """The versions in which the field is tagged. In other versions it is encoded in declaration order."""
     flexible: VersionRange | None
-    """Where the field has flexible versions other than its message's (RequestHeader's client id)."""
+    """The field's flexible versions if they differ from the message's, as for the client id in RequestHeader."""
     ignorable: bool
-    """Whether a value may be dropped silently by a version without the field."""
+    """Whether encoding may silently drop the value in a version that lacks the field."""
     default: Any
-    """Kafka's default; a callable makes a fresh one."""
+    """The default value, or a callable that creates it."""
 
     def __init__(self, name: str, annotation: str, declared: object, find_struct: Callable[[str], StructMeta]) -> None:
         given = declared if isinstance(declared, Declared) else Declared(default=declared)

@@ -1,10 +1,10 @@
-"""Bytes in, frames out: sizes, headers, correlation. No sockets.
+"""Framing of requests and responses: size prefixes, headers and correlation ids.
 
-Owns which header version goes with which message (KIP-482), and the size prefix. Everything after the header
-is the message's own.
+This module selects the header version for each message (KIP-482). It performs no I/O.
 
-Invariants: headers are read and written here by hand, since every request has one; they are the same bytes
-as those of `messages/header.py` (a test compares them). Whatever is wrong with a frame is a ProtocolError.
+Invariants:
+- Headers are encoded and decoded by hand for speed. A test checks that the bytes match `messages/header.py`.
+- Every malformed frame raises ProtocolError.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from blumfeld.protocol.primitives import Buffer, decode_unsigned_varint, read_ta
 from blumfeld.protocol.schema import Message, Request, Response
 
 SIZE: Final = Struct(">i")
-"""The prefix of every frame: the size of what follows it."""
+"""The size prefix of a frame, which counts the bytes that follow it."""
 
 _REQUEST_HEADER: Final = Struct(">hhih")
 _REQUEST_START: Final = Struct(">ihhih")
@@ -30,16 +30,16 @@ _FLEXIBLE_RESPONSE_START: Final = Struct(">iib")
 _NEVER: Final = 32768
 _API_VERSIONS: Final = ApiKey.API_VERSIONS
 _COPIED_BYTES: Final = 4096
-"""Up to here a copy of a message behind its header costs less than one more part to write."""
+"""The message size up to which appending it to its header is cheaper than writing a separate part."""
 _MAX_HEADER_TAGS: Final = 64
-"""Tagged fields that a header may have. Kafka has defined none so far."""
+"""The maximum number of tagged fields in a header. Kafka currently defines none."""
 
 _flexible_from: dict[int, int] = {}
-"""By API key, the first version with a flexible request: filled as keys are met."""
+"""A cache of the first flexible request version of each API key."""
 
 
 def request_header_version(key: int, version: int) -> int:
-    """2 where the request is flexible, else 1. LookupError for a key without messages."""
+    """Return the request header version: 2 for a flexible request, otherwise 1. Raises LookupError for unknown keys."""
     try:
         return 2 if version >= _flexible_from[key] else 1
     except KeyError:
@@ -48,7 +48,10 @@ def request_header_version(key: int, version: int) -> int:
 
 
 def response_header_version(key: int, version: int) -> int:
-    """1 where the response is flexible, else 0; ApiVersions' is always 0, so that any client can read it."""
+    """Return the response header version: 1 for a flexible response, otherwise 0.
+
+    ApiVersions always uses version 0, so that any client can read it.
+    """
     api_key = _api_key(key)
     return int(api_key is not ApiKey.API_VERSIONS and version >= _first_flexible(response_class(api_key)))
 
@@ -65,10 +68,10 @@ def _api_key(key: int) -> ApiKey:
 
 
 def decode_request_header(frame: Buffer) -> tuple[RequestHeader, memoryview]:
-    """The header of a request's frame (its size prefix taken off) and the body, uncopied.
+    """Decode the header of a request frame without its size prefix, and return it with a view of the body.
 
-    The version need not be one that is served, or known: a flexible API stays flexible. ProtocolError for a
-    key without messages, and for a header that makes no sense.
+    The API version may be unsupported or unknown, because later versions of a flexible API are also flexible. Raises
+    ProtocolError for an unknown API key or a malformed header.
     """
     view = memoryview(frame)
     header = object.__new__(RequestHeader)
@@ -104,7 +107,7 @@ def _read_tags(view: memoryview, position: int) -> tuple[dict[int, bytes], int]:
 
 
 class EncodedResponse:
-    """A response in the bytes of one version, for many who ask the same. Never changes."""
+    """An immutable response that is encoded once for one API version and can be sent to many clients."""
 
     __slots__ = ("FLEXIBLE", "KEY", "_parts", "size")
 
@@ -115,11 +118,11 @@ class EncodedResponse:
         self.size = sum(map(len, self._parts))
 
     def encode_parts(self, version: int) -> list[Buffer]:
-        """What `Response.encode_parts` gives; the list is the caller's."""
+        """Return the encoded parts like `Response.encode_parts`, in a new list that the caller may modify."""
         return self._parts.copy()
 
     def throttled(self, version: int, throttle_time_ms: int) -> EncodedResponse:
-        """The same with another throttle time, where it begins with one; that is so in most versions of most."""
+        """Return a copy with another throttle time, or this response if its first field is not the throttle time."""
         first = response_class(self.KEY).fields[0]
         if first.name != "throttle_time_ms" or version not in first.versions:
             return self
@@ -131,7 +134,7 @@ class EncodedResponse:
 def encode_request(
     key: ApiKey, version: int, correlation_id: int, client_id: str | None, request: Request
 ) -> list[Buffer]:
-    """A whole frame, size first, in parts to be written in order."""
+    """Encode a request frame, including its size prefix, as a list of buffers to write in order."""
     parts = request.encode_parts(version)
     encoded_id = b"" if client_id is None else client_id.encode()
     id_size = -1 if client_id is None else len(encoded_id)
@@ -143,7 +146,7 @@ def encode_request(
 
 
 def encode_response(correlation_id: int, version: int, response: Response | EncodedResponse) -> list[Buffer]:
-    """A whole frame, size first, in parts to be written in order."""
+    """Encode a response frame, including its size prefix, as a list of buffers to write in order."""
     parts = response.encode_parts(version)
     first = parts[0]
     size = len(first) if len(parts) == 1 else sum(map(len, parts))
@@ -160,7 +163,7 @@ def encode_response(correlation_id: int, version: int, response: Response | Enco
 
 
 def decode_response(frame: Buffer, key: ApiKey, version: int) -> tuple[int, Response]:
-    """Correlation id and response of a frame (its size prefix taken off)."""
+    """Decode a response frame without its size prefix, and return the correlation id and the response."""
     view = memoryview(frame)
     try:
         correlation_id: int = SIZE.unpack_from(view, 0)[0]
@@ -173,20 +176,20 @@ def decode_response(frame: Buffer, key: ApiKey, version: int) -> tuple[int, Resp
 
 
 class FrameReader:
-    """Cuts a stream of bytes into frames: feed it, and take what is complete. For links and tools."""
+    """An incremental parser that splits a byte stream into frames, for outgoing connections and tools."""
 
     __slots__ = ("_buffer", "limit")
 
     def __init__(self, limit: int) -> None:
         self.limit = limit
-        """The largest size that a frame may announce."""
+        """The maximum frame size in bytes."""
         self._buffer = bytearray()
 
     def feed(self, data: Buffer) -> list[bytes]:
-        """The frames that `data` completes, without their size prefixes.
+        """Add `data` to the buffer and return the completed frames without their size prefixes.
 
-        Raises ProtocolError as soon as a size is known to be negative or over the limit; the reader is of no
-        use after that.
+        Raises ProtocolError as soon as a size prefix is negative or over the limit. The reader cannot be used after
+        that.
         """
         buffer = self._buffer
         buffer += data

@@ -1,8 +1,8 @@
-"""The table of contents: every API by its key, and where its messages are declared.
+"""Kafka's API keys, and the lookup of each API's request and response classes.
 
-Owns the numbers and the naming rule: `LIST_OFFSETS` is declared in `messages/list_offsets.py` as
-`ListOffsetsRequest` and `ListOffsetsResponse`. A message module is imported when its first message is asked
-for. Keys 4 to 7 belonged to the controllers of ZooKeeper's days: the numbers stay taken, without messages.
+The classes are found by name: `LIST_OFFSETS` is declared in `messages/list_offsets.py` as `ListOffsetsRequest` and
+`ListOffsetsResponse`. Each message module is imported on first use. Keys 4 to 7 were used by ZooKeeper-based
+controllers; they stay reserved and have no messages.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 class ApiKey(IntEnum):
-    """Kafka's API keys, in number order, by Kafka's names."""
+    """Kafka's API keys, with Kafka's names."""
 
     PRODUCE = 0
     FETCH = 1
@@ -122,7 +122,7 @@ class ApiKey(IntEnum):
 
     @property
     def title(self) -> str:
-        """The API's name as Kafka writes it: `ListOffsets`."""
+        """The API's name in Kafka's spelling, such as `ListOffsets`."""
         return "".join(word.capitalize() for word in self.name.split("_"))
 
 
@@ -131,14 +131,14 @@ DEAD_KEYS = frozenset({ApiKey.LEADER_AND_ISR, ApiKey.STOP_REPLICA, ApiKey.UPDATE
 
 @cache
 def request_class(key: ApiKey) -> type[Request]:
-    """The declaration of an API's request; LookupError where we have none."""
+    """Return the request class of an API. Raises LookupError if the API has none."""
     found: type[Request] = _declaration(key, "Request")
     return found
 
 
 @cache
 def response_class(key: ApiKey) -> type[Response]:
-    """The declaration of an API's response; LookupError where we have none."""
+    """Return the response class of an API. Raises LookupError if the API has none."""
     found: type[Response] = _declaration(key, "Response")
     return found
 

@@ -1,6 +1,6 @@
-"""Which partition of an internal topic a group or transactional id belongs to: Java's string hash, as in Apache Kafka.
+"""Maps a group id or transactional id to a partition of an internal topic, using Java's string hash.
 
-Apache Kafka brokers, other brokers of ours and clients' tools must all come to the same partition.
+The mapping must match Apache Kafka's, so that all brokers and tools agree on the partition.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ _LONGEST_KNOWN = 249
 
 
 def java_hash(text: str) -> int:
-    """`String.hashCode()`: over UTF-16 code units, wrapped to a signed 32-bit number."""
+    """Compute Java's `String.hashCode()`, which hashes UTF-16 code units into a signed 32-bit integer."""
     value = 0
     if text.isascii():
         for code in text.encode():
@@ -26,10 +26,10 @@ def java_hash(text: str) -> int:
 
 
 _hash_of_known = lru_cache(_KNOWN)(java_hash)
-"""Members name their group every few seconds."""
+"""A cached `java_hash`, because members send the same group id every few seconds."""
 
 
 def partition_for(key: str, partitions: int) -> int:
-    """The partition of `key`; |MIN_VALUE| is 0, as in Kafka's `Utils.abs`."""
+    """Return the partition for `key`. As in Kafka's `Utils.abs`, the absolute value of Integer.MIN_VALUE is 0."""
     value = _hash_of_known(key) if len(key) <= _LONGEST_KNOWN else java_hash(key)
     return 0 if value == _INT32_MIN else abs(value) % partitions

@@ -1,10 +1,10 @@
-"""The wire's primitive types, as the declarations name them.
+"""The primitive types of the Kafka protocol, varint encoding and the text form of UUIDs.
 
-Owns the vocabulary of field types (each an alias of the Python type that holds the value), the varints
-that are not generated inline, and the text form of UUIDs. Knows nothing of messages.
+Each field type is an alias of the Python type that holds its value.
 
-Invariants: a `Uuid` is 16 raw bytes, so that it is hashable and needs no conversion between wire, log and
-image; `Records` are never copied, so they are whatever buffer they came in.
+Invariants:
+- A `Uuid` is 16 raw bytes, so it is hashable and needs no conversion between the wire, the log and the metadata image.
+- `Records` are never copied, so they keep the buffer type in which they arrived.
 """
 
 from __future__ import annotations
@@ -31,16 +31,16 @@ Records: TypeAlias = Buffer
 Array = list
 
 ZERO_UUID: Uuid = bytes(16)
-"""The absent UUID. Kafka calls it `Uuid.ZERO_UUID`."""
+"""The UUID that means "no id", like Kafka's `Uuid.ZERO_UUID`."""
 
 
 def uuid_to_text(uuid: Uuid) -> str:
-    """The 22 characters of URL-safe base64 in which Kafka writes a UUID."""
+    """Format a UUID as Kafka does, in 22 characters of URL-safe base64."""
     return urlsafe_b64encode(uuid)[:22].decode("ascii")
 
 
 def uuid_from_text(text: str) -> Uuid:
-    """The 16 bytes of a UUID written by `uuid_to_text`; ValueError where it is not one."""
+    """Parse a UUID in the format of `uuid_to_text`. Raises ValueError if the text is malformed."""
     if len(text) != 22:
         raise ValueError(f"not a UUID in base64: {text!r} has {len(text)} characters, 22 are needed")
     try:
@@ -53,7 +53,7 @@ def uuid_from_text(text: str) -> Uuid:
 
 
 def encode_unsigned_varint(value: int) -> bytes:
-    """Seven bits a byte, low bits first; value is 0 … 2³²−1 (KIP-482)."""
+    """Encode an unsigned 32-bit integer as a varint: seven bits per byte, least significant first (KIP-482)."""
     if value < 0x80:
         return bytes((value,))
     encoded = bytearray()
@@ -65,7 +65,10 @@ def encode_unsigned_varint(value: int) -> bytes:
 
 
 def decode_unsigned_varint(buffer: Buffer, position: int) -> tuple[int, int]:
-    """The value at `position` and the position after it. ProtocolError past 32 bits or the buffer's end."""
+    """Decode the unsigned varint at `position`, and return it with the next position.
+
+    Raises ProtocolError if the varint is truncated or exceeds 32 bits.
+    """
     value = 0
     try:
         for shift in (0, 7, 14, 21, 28):
@@ -82,7 +85,7 @@ def decode_unsigned_varint(buffer: Buffer, position: int) -> tuple[int, int]:
 
 
 def encode_varint(value: int) -> bytes:
-    """A signed number of up to 64 bits, zigzag: small magnitudes are short (records use it)."""
+    """Encode a signed integer of up to 64 bits as a zigzag varint, the format that records use."""
     value = (value << 1) ^ (value >> 63)
     if value < 0x80:
         return bytes((value,))
@@ -95,7 +98,7 @@ def encode_varint(value: int) -> bytes:
 
 
 def decode_varint(buffer: Buffer, position: int) -> tuple[int, int]:
-    """A zigzag number of at most 32 bits and the position after it."""
+    """Decode the 32-bit zigzag varint at `position`, and return it with the next position."""
     try:
         raw = buffer[position]
         if raw < 0x80:
@@ -113,7 +116,7 @@ def decode_varint(buffer: Buffer, position: int) -> tuple[int, int]:
 
 
 def decode_varlong(buffer: Buffer, position: int) -> tuple[int, int]:
-    """A zigzag number of at most 64 bits and the position after it."""
+    """Decode the 64-bit zigzag varint at `position`, and return it with the next position."""
     value = 0
     try:
         for shift in range(0, 70, 7):
@@ -130,9 +133,9 @@ def decode_varlong(buffer: Buffer, position: int) -> tuple[int, int]:
 
 
 def read_tagged_fields(data: Buffer, position: int, count: int) -> tuple[dict[int, bytes], int]:
-    """`count` tagged fields as they are, by tag, and the position after them (KIP-482).
+    """Read `count` tagged fields (KIP-482), and return their raw bytes by tag with the next position.
 
-    The last one may be cut off: the position is past the end then, which the caller checks.
+    If the last field is truncated, the returned position is beyond the end of the data. The caller must check for that.
     """
     fields = {}
     for _ in range(count):

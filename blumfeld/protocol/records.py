@@ -1,10 +1,9 @@
-"""Records opened and built: for coordinators, the metadata log, compaction, tools and tests.
+"""Decodes and builds the individual records of a batch (KIP-98), including control records.
 
-Owns the format of the records inside a batch (KIP-98) and of control records' keys. The produce and fetch
-paths must not import this module: there, records stay bytes.
+Coordinators, the metadata log, compaction and tools use this module. The produce and fetch paths must not import it,
+because they keep records as bytes.
 
-Invariants: whatever a batch holds, reading it ends, in memory bounded by `max_bytes`, and fails with
-CorruptBatch alone.
+Invariant: for any input, reading a batch terminates, uses memory bounded by `max_bytes`, and raises only CorruptBatch.
 """
 
 from __future__ import annotations
@@ -38,7 +37,7 @@ from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.primitives import decode_varint, decode_varlong, encode_varint
 
 DEFAULT_MAX_BYTES: Final = 128 * 1024 * 1024
-"""How much one batch may unpack to, where the caller does not say."""
+"""The default limit on the decompressed size of one batch."""
 
 _CONTROL_KEY: Final = Struct(">hh")
 _END_MARKER: Final = Struct(">hi")
@@ -47,15 +46,15 @@ _LENGTH: Final = Struct(">i")
 _LENGTH_AT: Final = 8
 _ATTRIBUTES: Final = Struct(">h")
 _NULL: Final = 1
-"""The length −1 as a varint."""
+"""The zigzag varint encoding of the length -1, which means null."""
 _new = tuple.__new__
-"""Makes a Record of a tuple: its own `__new__` takes twice as long."""
+"""A fast constructor for `Record`, whose own `__new__` takes twice as long."""
 
 
 class Header(NamedTuple):
-    """A record's header: a name and any bytes.
+    """A record header, with a string key and a bytes value.
 
-    A name may be any bytes too: what is no UTF-8 in it is read as U+FFFD, as by Java's clients.
+    As in the Java client, invalid UTF-8 in a key is decoded as U+FFFD.
     """
 
     key: str
@@ -63,7 +62,7 @@ class Header(NamedTuple):
 
 
 class Record(NamedTuple):
-    """One record. Offset and timestamp (ms) are absolute."""
+    """One record, with its absolute offset and its absolute timestamp in milliseconds."""
 
     offset: int
     timestamp: int
@@ -73,7 +72,7 @@ class Record(NamedTuple):
 
 
 class ControlType(IntEnum):
-    """The types of control records, as their keys number them."""
+    """The type of a control record, as stored in its key."""
 
     ABORT = 0
     COMMIT = 1
@@ -87,17 +86,18 @@ class ControlType(IntEnum):
 def read_records(
     batch: RecordBatch, max_bytes: int = DEFAULT_MAX_BYTES, max_records: int | None = None
 ) -> Iterator[Record]:
-    """The batch's records in order, unpacked first if they are compressed.
+    """Yield the records of a batch in order, decompressing the batch first if needed.
 
-    Raises CorruptBatch, when it comes to it: damaged, more than `max_bytes` when unpacked, or more than `max_records`.
+    Raises CorruptBatch during iteration if the batch is corrupt, decompresses to more than `max_bytes`, or has more
+    than `max_records` records.
     """
     data = _unpacked(batch, max_bytes, max_records)
     base_offset, base_timestamp = batch.base_offset, batch.base_timestamp
     append_time = batch.max_timestamp if batch.timestamp_type else None
     position, limit = 0, len(data)
     headers: tuple[Header, ...]
-    # Numbers are zigzag varints; those of one byte that are not negative (its bits 0 and 7 are clear) are read in
-    # place, others by a call. A length that leads out of the record is noticed at the record's end.
+    # Integers are zigzag varints. Non-negative single-byte values (bits 0 and 7 clear) are decoded inline for speed. A
+    # length that overruns the record is detected at the record's end.
     try:
         for _ in range(batch.record_count):
             size = data[position]
@@ -146,7 +146,7 @@ def read_records(
 def read_times(
     batch: RecordBatch, max_bytes: int = DEFAULT_MAX_BYTES, max_records: int | None = None
 ) -> Iterator[tuple[int, int]]:
-    """As `read_records`, but only the offset and the timestamp of each: a third of the work, or less."""
+    """Yield only the offset and timestamp of each record, which is at least three times faster than `read_records`."""
     data = _unpacked(batch, max_bytes, max_records)
     base_offset, base_timestamp = batch.base_offset, batch.base_timestamp
     append_time = batch.max_timestamp if batch.timestamp_type else None
@@ -174,7 +174,7 @@ def read_times(
 
 
 def _unpacked(batch: RecordBatch, max_bytes: int, max_records: int | None) -> bytes:
-    """The bytes of its records."""
+    """Return the decompressed record bytes of a batch, after checking its record count."""
     if max_records is not None and batch.record_count > max_records:
         raise CorruptBatch(f"{batch.record_count} records, where {max_records} may be opened")
     try:
@@ -233,12 +233,12 @@ def build_batch(
     delete_horizon: int | None = None,
     last_offset: int | None = None,
 ) -> bytes:
-    """One batch of `records`, whose offsets lie at or above `base_offset` in ascending order.
+    """Build a record batch from `records`, whose offsets must be ascending and at or above `base_offset`.
 
-    max_timestamp: where it is not the records' largest: the broker's time of a batch of timestamp type 1,
-        the original's of a batch that compaction has emptied.
-    delete_horizon: KIP-534's flag and time.
-    last_offset: where it is beyond the last record's, as compaction leaves it.
+    Args:
+        max_timestamp: overrides the largest record timestamp, for LogAppendTime or a batch that compaction has emptied.
+        delete_horizon: the delete horizon in milliseconds, which also sets the batch's flag (KIP-534).
+        last_offset: overrides the last record's offset, for a batch whose last records were compacted away.
     """
     if not records and (last_offset is None or max_timestamp is None):
         raise ValueError("a batch without records needs its last offset and its timestamp")
@@ -273,8 +273,10 @@ def build_batch(
 
 
 def repack(batch: RecordBatch, codec: int, max_bytes: int = DEFAULT_MAX_BYTES, *, level: int | None = None) -> bytes:
-    """The batch with its records compressed by another codec, unopened. Raises CorruptBatch where they can't be
-    unpacked, or are more than `max_bytes` then."""
+    """Recompress a batch with another codec without decoding its records.
+
+    Raises CorruptBatch if the records cannot be decompressed or exceed `max_bytes`.
+    """
     try:
         payload = compress(codec, bytes(decompress(batch.codec, batch.payload, max_bytes)), level)
     except CorruptBatch:
@@ -293,7 +295,7 @@ def _first_timestamp(records: Sequence[Record], otherwise: int) -> int:
 
 
 class _Varints(dict[int, bytes]):
-    """Zigzag varints by their values; those of up to two bytes are kept."""
+    """Encoded zigzag varints by value. Those of up to two bytes are cached."""
 
     def __missing__(self, value: int) -> bytes:
         encoded = encode_varint(value)
@@ -344,7 +346,7 @@ def control_batch(
     producer_epoch: int = -1,
     transactional: bool = False,
 ) -> bytes:
-    """One batch of control records: the type, and the value as `messages/control_records.py` encodes it."""
+    """Build a control batch from (type, value) pairs, whose values are encoded by `messages/control_records.py`."""
     return build_batch(
         [
             Record(base_offset + index, timestamp, _CONTROL_KEY.pack(0, kind), value)
@@ -369,7 +371,7 @@ def end_transaction_batch(
     producer_epoch: int,
     coordinator_epoch: int,
 ) -> bytes:
-    """The marker that ends a producer's transaction on a partition (KIP-98)."""
+    """Build the batch with the marker that commits or aborts a producer's transaction in a partition (KIP-98)."""
     return control_batch(
         [(ControlType.COMMIT if commit else ControlType.ABORT, _END_MARKER.pack(0, coordinator_epoch))],
         base_offset=base_offset,
@@ -382,7 +384,7 @@ def end_transaction_batch(
 
 
 def control_type_of(record: Record) -> ControlType | None:
-    """What kind of control record it is; None for a kind that is not known (readers skip those)."""
+    """Return the type of a control record, or None for an unknown type, which readers must skip."""
     try:
         return ControlType(_CONTROL_KEY.unpack_from(record.key or b"")[1])
     except struct_error:
@@ -392,12 +394,12 @@ def control_type_of(record: Record) -> ControlType | None:
 
 
 def control_type(batch: RecordBatch) -> ControlType | None:
-    """The kind of a control batch's first record; None where it is not known, or has been compacted away."""
+    """Return the type of a control batch's first record, or None if it is unknown or was compacted away."""
     for record in read_records(batch):
         return control_type_of(record)
     return None
 
 
 def read_control_records(batch: RecordBatch) -> list[tuple[Record, ControlType | None]]:
-    """A control batch's records, each with its kind."""
+    """Return the records of a control batch, each with its type."""
     return [(record, control_type_of(record)) for record in read_records(batch)]

@@ -107,13 +107,16 @@ _LOWERED: Final[dict[str, dict[ApiKey, int]]] = {
     "3.1": {ApiKey.LEAVE_GROUP: 4, ApiKey.DESCRIBE_LOG_DIRS: 2, ApiKey.JOIN_GROUP: 7},
     "3.0": {ApiKey.METADATA: 11, ApiKey.FETCH: 12},
 }
-"""Newest release first. Each row lists the APIs that end lower than in the row above (the first: than in Blumfeld)."""
+"""The API version limits of each release, newest first.
+
+Each row lists the APIs whose highest version is lower than in the row above, or for the first row, than in Blumfeld.
+"""
 
 RELEASES: Final = tuple(reversed(_LOWERED))
 
 
 def version_limits(release: str) -> dict[ApiKey, int]:
-    """Return the highest version, or `ABSENT`, of each API of which the release serves less than Blumfeld does."""
+    """Return the highest version, or `ABSENT`, of each API for which the release supports fewer versions than Blumfeld."""
     limits: dict[ApiKey, int] = {}
     for name in reversed(RELEASES[RELEASES.index(release) :]):
         limits |= _LOWERED[name]

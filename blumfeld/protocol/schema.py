@@ -1,8 +1,7 @@
-"""The vocabulary in which a message is declared: one class per message, all its versions.
+"""The base classes for declaring protocol messages, with one class for all versions of a message.
 
-Owns the declarations' meaning: which fields a class has, their types, versions and defaults. The bytes are
-`compile.py`'s business. A declaration is an ordinary annotated class whose annotations are strings
-(`from __future__ import annotations` is required):
+A declaration is an annotated class whose annotations are strings (`from __future__ import annotations` is required).
+`encoders.py` and `decoders.py` generate the code that serializes it.
 
     class ProduceRequest(Request, key=ApiKey.PRODUCE, versions="3-13", flexible="9+"):
         transactional_id: String | None = None
@@ -13,17 +12,17 @@ Owns the declarations' meaning: which fields a class has, their types, versions 
             name: String = field(versions="0-12", default="")
             topic_id: Uuid = field(versions="13+", default=ZERO_UUID)
 
-Annotations: a primitive of `primitives.py`, the name of a Struct (declared in the class body, before or
-after its use, or in the module), `Array[…]` of either, and any of them `| None`. A value in the class body
-is the field's default; `field(…)` says more.
+An annotation is a type from `primitives.py`, the name of a Struct (declared anywhere in the class body or the module),
+or `Array[…]` of either, optionally followed by `| None`. An assigned value is the field's default, and `field(…)`
+declares versions, tags and other options.
 
-Defaults are Kafka's: zero, empty, or what the declaration says. `| None` alone does not make None the
-default (in Kafka's definitions it is "null" only where they say so). An array's default is a fresh list; a
-struct's is an instance shared by all, which refuses assignments: to change it, assign a new one. `__init__`
-takes every field by keyword and may omit each of them; the type checker wants those without a default.
+As in Kafka, the implicit default is zero or empty, and `| None` alone does not make None the default. An array's
+default is a new list. A struct's default is a shared, immutable instance, so assign a new instance to change it.
+`__init__` takes keyword arguments that are all optional at runtime, but the type checker requires those without a
+declared default.
 
-Invariants: creating a class is cheap (there are hundreds, and start-up is a feature): the metaclass only
-notes the annotations. The rest is worked out when the class is first constructed, decoded or encoded.
+Invariant: defining a class is cheap, because hundreds of them affect startup time. The metaclass only records the
+annotations, which are parsed when the class is first constructed, decoded or encoded.
 """
 
 from __future__ import annotations
@@ -59,7 +58,7 @@ Decoder = Callable[[Buffer, int], Any]
 
 @dataclass_transform(kw_only_default=True, eq_default=True, field_specifiers=(field,))
 class StructMeta(type):
-    """Makes slots of annotations. What it notes is opened when the class is first used."""
+    """The metaclass of structs, which turns annotations into slots and defers parsing them until first use."""
 
     _declared: dict[str, tuple[str, object]]
     _outer: StructMeta | None
@@ -101,7 +100,7 @@ class StructMeta(type):
 
     @property
     def fields(cls) -> tuple[Field, ...]:
-        """The fields in the order of the wire."""
+        """The fields of the struct, in wire order."""
         if cls._fields is None:
             find = partial(_find_struct, cls)
             cls._fields = tuple(Field(name, *noted, find) for name, noted in cls._declared.items())
@@ -128,7 +127,7 @@ def _describe_message(message: type[Message], key: int | None, versions: str, fl
 
 
 def _find_struct(owner: StructMeta, name: str) -> StructMeta:
-    """What the annotation means: sought in the class, then in those around it, then in the module."""
+    """Resolve a struct name in an annotation by searching the class, its enclosing classes and then the module."""
     first, *rest = name.split(".")
     scope: StructMeta | None = owner
     found: Any = None
@@ -144,10 +143,10 @@ def _find_struct(owner: StructMeta, name: str) -> StructMeta:
 
 
 class Struct(metaclass=StructMeta):
-    """A group of fields inside a message. Equal when all fields are; mutable, so not hashable."""
+    """A group of fields inside a message. Structs compare by value and are mutable, so they are not hashable."""
 
     unknown_tagged_fields: dict[int, bytes] | None = field(default=None)
-    """Tagged fields that the declaration does not know, by tag: kept, and written again."""
+    """The raw tagged fields that the declaration does not know, by tag. They are written back when encoding."""
 
     if not TYPE_CHECKING:
 
@@ -178,31 +177,32 @@ def _names(struct: Struct) -> Iterable[str]:
 
 
 def _brief(value: object) -> str:
-    """Payloads are shown by their size: a message must not fill the log."""
+    """Return a value's repr, abbreviating long byte strings to their size to keep log lines short."""
     if isinstance(value, bytes | bytearray | memoryview) and len(value) > 32:
         return f"<{len(value)} bytes>"
     return repr(value)
 
 
 class Message(Struct):
-    """What has versions and is sent or stored: decode and encode."""
+    """A versioned top-level struct that can be encoded and decoded."""
 
     VERSIONS: ClassVar[VersionRange]
     FLEXIBLE: ClassVar[int | None]
-    """The first version with compact lengths and tagged fields (KIP-482); None where there is none."""
+    """The first version with compact lengths and tagged fields (KIP-482), or None if there is none."""
     KEY: ClassVar[Any] = None
     MAY_BE_FOLLOWED: ClassVar[bool] = False
-    """Whether bytes behind the last field are ignored, or an error."""
+    """Whether trailing bytes after the last field are ignored instead of raising ProtocolError."""
     _decoders: ClassVar[dict[int, Decoder]]
     _encoders: ClassVar[dict[int, Encoder]]
 
     @classmethod
     def decode(cls, buffer: Buffer, version: int, position: int = 0) -> Self:
-        """The message that fills `buffer` exactly from `position` on (a request may be followed by more).
+        """Decode the message that starts at `position` and, unless trailing bytes are allowed, fills the rest of
+        `buffer`.
 
-        Records stay slices of the buffer; everything else is copied out of it.
-        Raises ProtocolError for whatever is wrong with it: cut short, too long, absurd counts, not UTF-8,
-        a null where none may be, a version that does not exist.
+        Records remain slices of the buffer, and all other values are copied. Raises ProtocolError for any malformed
+        input, such as truncation, trailing bytes, impossible counts, invalid UTF-8, an illegal null or an unknown
+        version.
         """
         try:
             decoder = cls._decoders[version]
@@ -213,7 +213,7 @@ class Message(Struct):
 
     @classmethod
     def decoder(cls, version: int) -> Decoder:
-        """What `decode` calls for this version: made when it is first needed."""
+        """Return the decoder function for a version, generating it on first use."""
         if version not in cls._decoders:
             from blumfeld.protocol.decoders import make_decoder
 
@@ -221,12 +221,12 @@ class Message(Struct):
         return cls._decoders[version]
 
     def encode(self, version: int) -> bytes:
-        """The message's bytes. UnsupportedFieldError where `version` cannot express it."""
+        """Encode the message. Raises UnsupportedFieldError if `version` cannot represent it."""
         parts = self.encode_parts(version)
         return bytes(parts[0]) if len(parts) == 1 else b"".join(parts)
 
     def encode_parts(self, version: int) -> list[Buffer]:
-        """The same bytes in pieces, for writing without a copy: large Records stay the buffers they are."""
+        """Encode the message as a list of buffers, in which large records are included without being copied."""
         try:
             encoder = self._encoders[version]
         except KeyError:
@@ -237,26 +237,26 @@ class Message(Struct):
 
 
 class Request(Message):
-    """`class XRequest(Request, key=ApiKey.X, versions="0-3", flexible="2+")`, beside its response."""
+    """The base class of requests. Declare each request in the same module as its response."""
 
     KEY: ClassVar[ApiKey]
     RESPONSE: ClassVar[type[Response]]
-    """Set by the metaclass: `XResponse` of the same module."""
+    """The matching response class, which the metaclass finds by name in the same module."""
     MAY_BE_FOLLOWED: ClassVar[bool] = True
-    """As in Kafka, and librdkafka 2.16 needs it: its Metadata v13 for all topics ends three bytes later."""
+    """Requests may have trailing bytes, as in Kafka. librdkafka 2.16 sends three after Metadata v13 for all topics."""
 
 
 class Response(Message):
-    """`class XResponse(Response, key=ApiKey.X, versions="0-3", flexible="2+")`."""
+    """The base class of responses."""
 
     KEY: ClassVar[ApiKey]
 
 
 class Record(Message):
-    """A record of an internal topic: `key` is its type number, where it has one."""
+    """The base class of the records of internal topics. `KEY` is the record's type number, if it has one."""
 
     KEY: ClassVar[int | None] = None
 
 
 class Data(Message):
-    """What is framed or stored without a key: headers, control records, clients' embedded data."""
+    """The base class of messages without an API key, such as headers, control records and embedded consumer data."""

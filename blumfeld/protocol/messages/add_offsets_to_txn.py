@@ -1,4 +1,4 @@
-"""AddOffsetsToTxn (key 25): a group's offsets become part of a transaction (KIP-98)."""
+"""AddOffsetsToTxn (key 25): add a group's offsets to a transaction (KIP-98)."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from blumfeld.protocol.schema import Request, Response
 
 
 class AddOffsetsToTxnRequest(Request, key=ApiKey.ADD_OFFSETS_TO_TXN, versions="0-4", flexible="3+"):
-    """Adds the group's partition of the offsets topic to the transaction.
+    """A request to add the group's partition of the offsets topic to a transaction.
 
-    Versions: 2 PRODUCER_FENCED (KIP-588); 4 TRANSACTION_ABORTABLE (KIP-890).
+    Version 2 can return PRODUCER_FENCED (KIP-588). Version 4 can return TRANSACTION_ABORTABLE (KIP-890).
     """
 
     transactional_id: String
@@ -20,7 +20,5 @@ class AddOffsetsToTxnRequest(Request, key=ApiKey.ADD_OFFSETS_TO_TXN, versions="0
 
 
 class AddOffsetsToTxnResponse(Response, key=ApiKey.ADD_OFFSETS_TO_TXN, versions="0-4", flexible="3+"):
-    """Whether the group may commit within the transaction."""
-
     throttle_time_ms: Int32 = 0
     error_code: Int16

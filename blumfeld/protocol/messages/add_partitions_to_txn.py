@@ -1,4 +1,4 @@
-"""AddPartitionsToTxn (key 24): partitions become part of a transaction (KIP-98)."""
+"""AddPartitionsToTxn (key 24): add partitions to a transaction (KIP-98)."""
 
 from __future__ import annotations
 
@@ -13,11 +13,13 @@ class AddPartitionsToTxnTopic(Struct):
 
 
 class AddPartitionsToTxnRequest(Request, key=ApiKey.ADD_PARTITIONS_TO_TXN, versions="0-5", flexible="3+"):
-    """Up to version 3 one transaction, from a client.
+    """A request to add partitions to transactions.
 
-    From version 4 on a batch from a broker, to add or only to verify.
+    Up to version 3, a client sends one transaction. From version 4, a broker sends several, possibly only to verify
+    them.
 
-    Versions: 2 PRODUCER_FENCED (KIP-588); 4 batches and verification; 5 TRANSACTION_ABORTABLE (KIP-890).
+    Version 2 can return PRODUCER_FENCED (KIP-588). Version 4 adds batching and verification (KIP-890). Version 5 can
+    return TRANSACTION_ABORTABLE (KIP-890).
     """
 
     transactions: Array[Transaction] = field(versions="4+", default=[])
@@ -44,9 +46,9 @@ class AddPartitionsToTxnTopicResult(Struct):
 
 
 class AddPartitionsToTxnResponse(Response, key=ApiKey.ADD_PARTITIONS_TO_TXN, versions="0-5", flexible="3+"):
-    """Results per partition: of one transaction up to version 3, of several from version 4 on.
+    """The result for each partition, grouped by transaction from version 4.
 
-    Versions: 4 batches and a top-level error; 5 TRANSACTION_ABORTABLE (KIP-890).
+    Version 4 adds batching and a top-level error. Version 5 can return TRANSACTION_ABORTABLE (KIP-890).
     """
 
     throttle_time_ms: Int32 = 0

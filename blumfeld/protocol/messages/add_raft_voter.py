@@ -1,4 +1,4 @@
-"""AddRaftVoter (key 80): a replica becomes a voter (KIP-853)."""
+"""AddRaftVoter (key 80): add a voter to the metadata quorum (KIP-853)."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class AddRaftVoterRequest(Request, key=ApiKey.ADD_RAFT_VOTER, versions="0-1", flexible="0+"):
-    """The new voter's id, directory and listeners.
+    """A request with the new voter's node id, directory id and listeners.
 
-    Versions: 1 answer when the change is written or only when it is committed (KIP-1186).
+    Version 1 adds `ack_when_committed` (KIP-1186).
     """
 
     cluster_id: String | None
@@ -27,8 +27,6 @@ class AddRaftVoterRequest(Request, key=ApiKey.ADD_RAFT_VOTER, versions="0-1", fl
 
 
 class AddRaftVoterResponse(Response, key=ApiKey.ADD_RAFT_VOTER, versions="0-1", flexible="0+"):
-    """Done, or why not."""
-
     throttle_time_ms: Int32 = 0
     error_code: Int16
     error_message: String | None

@@ -1,4 +1,4 @@
-"""AllocateProducerIds (key 67): a block of producer ids for a broker (KIP-730)."""
+"""AllocateProducerIds (key 67): allocate a block of producer ids to a broker (KIP-730)."""
 
 from __future__ import annotations
 
@@ -8,16 +8,14 @@ from blumfeld.protocol.schema import Request, Response
 
 
 class AllocateProducerIdsRequest(Request, key=ApiKey.ALLOCATE_PRODUCER_IDS, versions="0", flexible="0+"):
-    """Who asks."""
-
     broker_id: Int32
     broker_epoch: Int64 = -1
 
 
 class AllocateProducerIdsResponse(Response, key=ApiKey.ALLOCATE_PRODUCER_IDS, versions="0", flexible="0+"):
-    """The block: a first id and a length."""
+    """The allocated block of producer ids, as its first id and its length."""
 
     throttle_time_ms: Int32 = 0
     error_code: Int16
     producer_id_start: Int64
-    producer_id_len: Int32  # how many
+    producer_id_len: Int32

@@ -8,7 +8,7 @@ from blumfeld.protocol.schema import Request, Response, Struct
 
 
 class AlterClientQuotasRequest(Request, key=ApiKey.ALTER_CLIENT_QUOTAS, versions="0-1", flexible="1+"):
-    """Entities, each with its changes. A null entity name is the default of its type."""
+    """The quota changes for each entity. A null entity name means the default entity of its type."""
 
     entries: Array[Entry]
     validate_only: Bool
@@ -28,8 +28,6 @@ class AlterClientQuotasRequest(Request, key=ApiKey.ALTER_CLIENT_QUOTAS, versions
 
 
 class AlterClientQuotasResponse(Response, key=ApiKey.ALTER_CLIENT_QUOTAS, versions="0-1", flexible="1+"):
-    """A result for each entity."""
-
     throttle_time_ms: Int32 = 0
     entries: Array[Entry]
 

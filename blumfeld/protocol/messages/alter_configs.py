@@ -8,9 +8,9 @@ from blumfeld.protocol.schema import Request, Response, Struct
 
 
 class AlterConfigsRequest(Request, key=ApiKey.ALTER_CONFIGS, versions="0-2", flexible="2+"):
-    """All dynamic properties of each resource.
+    """The complete dynamic configuration of each resource.
 
-    What is not named is reset. IncrementalAlterConfigs is the better choice.
+    Properties that are omitted are reset to their defaults, so IncrementalAlterConfigs is usually preferable.
     """
 
     resources: Array[Resource]
@@ -27,8 +27,6 @@ class AlterConfigsRequest(Request, key=ApiKey.ALTER_CONFIGS, versions="0-2", fle
 
 
 class AlterConfigsResponse(Response, key=ApiKey.ALTER_CONFIGS, versions="0-2", flexible="2+"):
-    """A result for each resource."""
-
     throttle_time_ms: Int32 = 0
     responses: Array[Resource]
 

@@ -8,9 +8,9 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class AlterPartitionRequest(Request, key=ApiKey.ALTER_PARTITION, versions="2-3", flexible="0+"):
-    """The ISR with the epochs on which the proposal rests. Sent to the controller.
+    """A leader's proposed ISR changes, with the leader and partition epochs that they are based on.
 
-    Versions: 2 topic ids (KIP-841); 3 broker epoch of each ISR member (KIP-903).
+    Version 2 adds topic ids (KIP-841). Version 3 adds the broker epoch of each ISR member (KIP-903).
     """
 
     broker_id: Int32
@@ -35,7 +35,7 @@ class AlterPartitionRequest(Request, key=ApiKey.ALTER_PARTITION, versions="2-3",
 
 
 class AlterPartitionResponse(Response, key=ApiKey.ALTER_PARTITION, versions="2-3", flexible="0+"):
-    """The state the controller committed."""
+    """The partition states that the controller committed."""
 
     throttle_time_ms: Int32 = 0
     error_code: Int16

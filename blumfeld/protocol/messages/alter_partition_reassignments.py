@@ -10,9 +10,9 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 class AlterPartitionReassignmentsRequest(
     Request, key=ApiKey.ALTER_PARTITION_REASSIGNMENTS, versions="0-1", flexible="0+"
 ):
-    """New replicas for each partition; null cancels what is under way.
+    """The target replicas of each partition. Null cancels a reassignment in progress.
 
-    Versions: 1 whether the replication factor may change (KIP-860).
+    Version 1 adds `allow_replication_factor_change` (KIP-860).
     """
 
     timeout_ms: Int32 = 60000
@@ -31,9 +31,9 @@ class AlterPartitionReassignmentsRequest(
 class AlterPartitionReassignmentsResponse(
     Response, key=ApiKey.ALTER_PARTITION_REASSIGNMENTS, versions="0-1", flexible="0+"
 ):
-    """A result for each partition.
+    """The result of the reassignment request for each partition.
 
-    Versions: 1 the choice made about the replication factor (KIP-860).
+    Version 1 adds `allow_replication_factor_change` (KIP-860).
     """
 
     throttle_time_ms: Int32 = 0

@@ -8,7 +8,7 @@ from blumfeld.protocol.schema import Request, Response, Struct
 
 
 class AlterReplicaLogDirsRequest(Request, key=ApiKey.ALTER_REPLICA_LOG_DIRS, versions="1-2", flexible="2+"):
-    """For each directory the replicas that shall live there."""
+    """The replicas to move to each log directory."""
 
     dirs: Array[Dir]
 
@@ -22,8 +22,6 @@ class AlterReplicaLogDirsRequest(Request, key=ApiKey.ALTER_REPLICA_LOG_DIRS, ver
 
 
 class AlterReplicaLogDirsResponse(Response, key=ApiKey.ALTER_REPLICA_LOG_DIRS, versions="1-2", flexible="2+"):
-    """A result for each replica."""
-
     throttle_time_ms: Int32 = 0
     results: Array[Result]
 

@@ -1,4 +1,4 @@
-"""AlterShareGroupOffsets (key 91): have an empty share group begin elsewhere (KIP-932)."""
+"""AlterShareGroupOffsets (key 91): reset the start offsets of an empty share group (KIP-932)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from blumfeld.protocol.schema import Request, Response, Struct
 
 
 class AlterShareGroupOffsetsRequest(Request, key=ApiKey.ALTER_SHARE_GROUP_OFFSETS, versions="0", flexible="0+"):
-    """Where the group is to begin in each partition."""
+    """The share group's new start offset for each partition."""
 
     group_id: String
     topics: Array[Topic]
@@ -23,8 +23,6 @@ class AlterShareGroupOffsetsRequest(Request, key=ApiKey.ALTER_SHARE_GROUP_OFFSET
 
 
 class AlterShareGroupOffsetsResponse(Response, key=ApiKey.ALTER_SHARE_GROUP_OFFSETS, versions="0", flexible="0+"):
-    """Whether it does."""
-
     throttle_time_ms: Int32 = 0
     error_code: Int16
     error_message: String | None = None

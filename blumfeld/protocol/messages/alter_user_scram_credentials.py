@@ -8,7 +8,7 @@ from blumfeld.protocol.schema import Request, Response, Struct
 
 
 class AlterUserScramCredentialsRequest(Request, key=ApiKey.ALTER_USER_SCRAM_CREDENTIALS, versions="0", flexible="0+"):
-    """Credentials to remove, and to insert or replace."""
+    """The SCRAM credentials to delete, and those to create or replace."""
 
     deletions: Array[Deletion]
     upsertions: Array[Upsertion]
@@ -26,8 +26,6 @@ class AlterUserScramCredentialsRequest(Request, key=ApiKey.ALTER_USER_SCRAM_CRED
 
 
 class AlterUserScramCredentialsResponse(Response, key=ApiKey.ALTER_USER_SCRAM_CREDENTIALS, versions="0", flexible="0+"):
-    """A result for each user."""
-
     throttle_time_ms: Int32 = 0
     results: Array[Result]
 

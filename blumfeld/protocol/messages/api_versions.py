@@ -1,4 +1,4 @@
-"""ApiVersions (key 18): which APIs and features this node serves."""
+"""ApiVersions (key 18): list the API versions and features that a node supports."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class ApiVersionsRequest(Request, key=ApiKey.API_VERSIONS, versions="0-5", flexible="3+"):
-    """Asked first on a connection. An unsupported version is answered with a version-0 body.
+    """The first request on a connection. A request with an unsupported version receives a version 0 response.
 
-    Versions: 3 client software (KIP-511); 4 features whose range starts at 0 (KAFKA-17011); 5 the cluster
-    and node the client means to reach (KIP-1242).
+    Version 3 adds the client software name and version (KIP-511). Version 4 supports features whose minimum level is 0
+    (KAFKA-17011). Version 5 adds the expected cluster id and node id (KIP-1242).
     """
 
     client_software_name: String = field(versions="3+", default="", ignorable=True)
@@ -21,10 +21,10 @@ class ApiVersionsRequest(Request, key=ApiKey.API_VERSIONS, versions="0-5", flexi
 
 
 class ApiVersionsResponse(Response, key=ApiKey.API_VERSIONS, versions="0-5", flexible="3+"):
-    """Version ranges of APIs, and of features supported and finalized. Its header is always version 0.
+    """The supported API versions and the supported and finalized features. The response header is always version 0.
 
-    Versions: 1 throttle time; 3 features as tagged fields (KIP-584); 4 features whose range starts at 0 are
-    no longer left out (KAFKA-17011); 5 REBOOTSTRAP_REQUIRED (KIP-1242).
+    Version 1 adds the throttle time. Version 3 adds features as tagged fields (KIP-584). Version 4 includes features
+    whose minimum level is 0 (KAFKA-17011). Version 5 can return REBOOTSTRAP_REQUIRED (KIP-1242).
     """
 
     error_code: Int16

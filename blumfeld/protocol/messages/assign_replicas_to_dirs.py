@@ -1,4 +1,4 @@
-"""AssignReplicasToDirs (key 73): a broker tells in which directory its replicas lie (KIP-858)."""
+"""AssignReplicasToDirs (key 73): report the log directories of a broker's replicas to the controller (KIP-858)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from blumfeld.protocol.schema import Request, Response, Struct
 
 
 class AssignReplicasToDirsRequest(Request, key=ApiKey.ASSIGN_REPLICAS_TO_DIRS, versions="0", flexible="0+"):
-    """Directory ids with partitions."""
+    """The partitions that are stored in each of a broker's log directories."""
 
     broker_id: Int32
     broker_epoch: Int64 = -1
@@ -27,8 +27,6 @@ class AssignReplicasToDirsRequest(Request, key=ApiKey.ASSIGN_REPLICAS_TO_DIRS, v
 
 
 class AssignReplicasToDirsResponse(Response, key=ApiKey.ASSIGN_REPLICAS_TO_DIRS, versions="0", flexible="0+"):
-    """A result for each partition."""
-
     throttle_time_ms: Int32 = 0
     error_code: Int16
     directories: Array[Directory]

@@ -1,4 +1,4 @@
-"""BeginQuorumEpoch (key 53): a new raft leader tells the voters of itself (KIP-595)."""
+"""BeginQuorumEpoch (key 53): announce a newly elected Raft leader to the voters (KIP-595)."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class BeginQuorumEpochRequest(Request, key=ApiKey.BEGIN_QUORUM_EPOCH, versions="0-1", flexible="1+"):
-    """Sent until each voter has acknowledged.
+    """A leader's announcement of its epoch, which is resent until the voter acknowledges it.
 
-    Versions: 1 voter key and the leader's endpoints (KIP-853).
+    Version 1 adds the voter key and the leader's endpoints (KIP-853).
     """
 
     cluster_id: String | None = None
@@ -35,9 +35,9 @@ class BeginQuorumEpochRequest(Request, key=ApiKey.BEGIN_QUORUM_EPOCH, versions="
 
 
 class BeginQuorumEpochResponse(Response, key=ApiKey.BEGIN_QUORUM_EPOCH, versions="0-1", flexible="1+"):
-    """The leader and epoch the voter knows.
+    """The leader and epoch that the voter knows.
 
-    Versions: 1 node endpoints (KIP-853).
+    Version 1 adds node endpoints (KIP-853).
     """
 
     error_code: Int16

@@ -1,4 +1,4 @@
-"""BrokerHeartbeat (key 63): a broker is alive, and says how far it has read the metadata (KIP-631)."""
+"""BrokerHeartbeat (key 63): keep a broker's session alive and report its metadata offset (KIP-631)."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from blumfeld.protocol.schema import Request, Response, field
 
 
 class BrokerHeartbeatRequest(Request, key=ApiKey.BROKER_HEARTBEAT, versions="0-2", flexible="0+"):
-    """Also how a broker asks to be unfenced or to shut down.
+    """A broker's heartbeat, with which it also asks to be unfenced or to shut down.
 
-    Versions: 1 directories that failed (KIP-858); 2 directories that take no new replicas (KIP-1066).
+    Version 1 adds offline log directories (KIP-858). Version 2 adds cordoned log directories (KIP-1066).
     """
 
     broker_id: Int32
@@ -23,7 +23,7 @@ class BrokerHeartbeatRequest(Request, key=ApiKey.BROKER_HEARTBEAT, versions="0-2
 
 
 class BrokerHeartbeatResponse(Response, key=ApiKey.BROKER_HEARTBEAT, versions="0-2", flexible="0+"):
-    """The controller's view: caught up, fenced, may shut down."""
+    """The controller's decision on whether the broker is caught up, is fenced and may shut down."""
 
     throttle_time_ms: Int32 = 0
     error_code: Int16

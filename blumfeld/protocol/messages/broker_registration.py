@@ -1,4 +1,4 @@
-"""BrokerRegistration (key 62): a starting broker makes itself known to the controller (KIP-631)."""
+"""BrokerRegistration (key 62): register a broker with the controller (KIP-631)."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class BrokerRegistrationRequest(Request, key=ApiKey.BROKER_REGISTRATION, versions="0-4", flexible="0+"):
-    """Incarnation, listeners, features and directories.
+    """A broker's incarnation id, listeners, supported features and log directories.
 
-    Versions: 1 whether it migrates from ZooKeeper (KIP-866); 2 directory ids (KIP-858); 3 epoch of the
-    previous clean shutdown (KIP-966); 4 features whose range starts at 0 (KAFKA-17011).
+    Version 1 adds the ZooKeeper migration flag (KIP-866). Version 2 adds directory ids (KIP-858). Version 3 adds the
+    broker epoch before a clean shutdown (KIP-966). Version 4 supports features whose minimum level is 0 (KAFKA-17011).
     """
 
     broker_id: Int32
@@ -37,7 +37,7 @@ class BrokerRegistrationRequest(Request, key=ApiKey.BROKER_REGISTRATION, version
 
 
 class BrokerRegistrationResponse(Response, key=ApiKey.BROKER_REGISTRATION, versions="0-4", flexible="0+"):
-    """The broker epoch under which it is known from now on."""
+    """The broker epoch that the controller assigned to the registration."""
 
     throttle_time_ms: Int32 = 0
     error_code: Int16

@@ -1,4 +1,4 @@
-"""ConsumerGroupDescribe (key 69): state and members of consumer groups (KIP-848)."""
+"""ConsumerGroupDescribe (key 69): describe the state and members of consumer groups (KIP-848)."""
 
 from __future__ import annotations
 
@@ -8,16 +8,14 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class ConsumerGroupDescribeRequest(Request, key=ApiKey.CONSUMER_GROUP_DESCRIBE, versions="0-1", flexible="0+"):
-    """Groups to describe."""
-
     group_ids: Array[String]
     include_authorized_operations: Bool
 
 
 class ConsumerGroupDescribeResponse(Response, key=ApiKey.CONSUMER_GROUP_DESCRIBE, versions="0-1", flexible="0+"):
-    """Groups with current and target assignments.
+    """The described groups, with each member's current and target assignment.
 
-    Versions: 1 type of each member (KIP-1099).
+    Version 1 adds the member type (KIP-1099).
     """
 
     throttle_time_ms: Int32 = 0
@@ -32,7 +30,7 @@ class ConsumerGroupDescribeResponse(Response, key=ApiKey.CONSUMER_GROUP_DESCRIBE
         assignment_epoch: Int32
         assignor_name: String
         members: Array[Member]
-        authorized_operations: Int32 = -(2**31)  # nobody asked
+        authorized_operations: Int32 = -(2**31)  # not requested
 
         class Member(Struct):
             member_id: String

@@ -1,4 +1,4 @@
-"""ConsumerGroupHeartbeat (key 68): the one call of a member of a consumer group (KIP-848)."""
+"""ConsumerGroupHeartbeat (key 68): join, stay in or leave a consumer group (KIP-848)."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class ConsumerGroupHeartbeatRequest(Request, key=ApiKey.CONSUMER_GROUP_HEARTBEAT, versions="0-1", flexible="0+"):
-    """Epoch 0 joins, -1 leaves, -2 leaves for a while as a static member.
+    """A heartbeat from a consumer group member. Null fields are unchanged since the last heartbeat.
 
-    Null means unchanged since the last heartbeat.
+    Member epoch 0 joins the group, -1 leaves it, and -2 leaves it temporarily as a static member.
 
-    Versions: 1 subscription by regular expression; the member makes its own id (KIP-1082).
+    Version 1 adds regex subscriptions and client-generated member ids (KIP-1082).
     """
 
     group_id: String
@@ -32,7 +32,7 @@ class ConsumerGroupHeartbeatRequest(Request, key=ApiKey.CONSUMER_GROUP_HEARTBEAT
 
 
 class ConsumerGroupHeartbeatResponse(Response, key=ApiKey.CONSUMER_GROUP_HEARTBEAT, versions="0-1", flexible="0+"):
-    """The member's epoch and its assignment; null means unchanged."""
+    """The member's epoch and assignment. A null assignment means that it is unchanged."""
 
     throttle_time_ms: Int32 = 0
     error_code: Int16

@@ -1,7 +1,7 @@
-"""What consumers say to each other through a classic group: protocol type "consumer".
+"""The subscription and assignment messages that consumers embed in the classic group protocol.
 
-Brokers carry these bytes without opening them, save where a group's subscribed topics matter. The version
-precedes the message (`coordinator_log.decode_versioned`). A newer version is to be read as the highest known.
+Brokers treat these bytes as opaque unless they need a group's subscribed topics. Each message is preceded by its
+version (`coordinator_log.decode_versioned`). A newer version must be read as the highest known version.
 """
 
 from __future__ import annotations
@@ -11,9 +11,10 @@ from blumfeld.protocol.schema import Data, Struct, field
 
 
 class ConsumerProtocolSubscription(Data, versions="0-3"):
-    """What a consumer tells its group's leader when it joins.
+    """The subscription that a consumer sends to the group leader when it joins.
 
-    Versions: 1 partitions owned (KIP-429); 2 the generation they are from (KIP-792); 3 rack (KIP-881).
+    Version 1 adds the owned partitions (KIP-429). Version 2 adds the generation id (KIP-792). Version 3 adds the rack
+    id (KIP-881).
     """
 
     MAY_BE_FOLLOWED = True
@@ -30,9 +31,9 @@ class ConsumerProtocolSubscription(Data, versions="0-3"):
 
 
 class ConsumerProtocolAssignment(Data, versions="0-3"):
-    """What the group's leader gives a consumer.
+    """The partitions that the group leader assigns to a consumer.
 
-    Versions: all the same: the number follows the subscription's.
+    All versions have the same fields; the version number follows that of the subscription.
     """
 
     MAY_BE_FOLLOWED = True

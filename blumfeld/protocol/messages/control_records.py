@@ -1,7 +1,7 @@
-"""Control records: what the log says about itself, between the records of users.
+"""The values of control records, which the broker writes to a log alongside user records.
 
-Their type is in the record's key (`records.ControlType`). Transaction markers end a producer's transaction in
-any partition; the others occur in raft logs and snapshots.
+The record key contains the type (`records.ControlType`). Transaction markers can occur in any partition; the other
+types occur only in Raft logs and snapshots.
 """
 
 from __future__ import annotations
@@ -11,19 +11,18 @@ from blumfeld.protocol.schema import Data, Struct, field
 
 
 class EndTxnMarker(Data, versions="0"):
-    """Types 0 (abort) and 1 (commit): a transaction ended in this partition (KIP-98).
+    """The marker that aborts (control type 0) or commits (type 1) a transaction in a partition (KIP-98).
 
-    Its version precedes it.
+    The encoded value is preceded by its version.
     """
 
     coordinator_epoch: Int32
 
 
 class LeaderChangeMessage(Data, versions="0-1", flexible="0+"):
-    """Type 2: a raft epoch begins, with these voters (KIP-595).
+    """The control record that starts a Raft epoch and lists its voters (type 2, KIP-595).
 
-    Versions: 1 directory ids of voters (KIP-853). Write version 0: readers decode no other, and a version 1
-    bricks them.
+    Version 1 adds the voters' directory ids (KIP-853). Always write version 0, because readers fail on any other.
     """
 
     version: Int16
@@ -37,27 +36,27 @@ class LeaderChangeMessage(Data, versions="0-1", flexible="0+"):
 
 
 class SnapshotHeaderRecord(Data, versions="0", flexible="0+"):
-    """Type 3: the first record of a snapshot (KIP-630)."""
+    """The first control record of a snapshot (type 3, KIP-630)."""
 
     version: Int16
     last_contained_log_timestamp: Int64
 
 
 class SnapshotFooterRecord(Data, versions="0", flexible="0+"):
-    """Type 4: the last record of a snapshot (KIP-630)."""
+    """The last control record of a snapshot (type 4, KIP-630)."""
 
     version: Int16
 
 
 class KRaftVersionRecord(Data, versions="0", flexible="0+"):
-    """Type 5: the quorum's kraft.version from here on (KIP-853)."""
+    """The control record that sets the quorum's kraft.version (type 5, KIP-853)."""
 
     version: Int16
     kraft_version: Int16
 
 
 class VotersRecord(Data, versions="0", flexible="0+"):
-    """Type 6: the quorum's voters from here on, in force when appended (KIP-853)."""
+    """The control record that sets the quorum's voters, effective as soon as it is appended (type 6, KIP-853)."""
 
     version: Int16
     voters: Array[Voter]

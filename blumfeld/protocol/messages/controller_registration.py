@@ -1,4 +1,4 @@
-"""ControllerRegistration (key 70): a controller makes itself known to the active one (KIP-919)."""
+"""ControllerRegistration (key 70): register a controller with the active controller (KIP-919)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from blumfeld.protocol.schema import Request, Response, Struct
 
 
 class ControllerRegistrationRequest(Request, key=ApiKey.CONTROLLER_REGISTRATION, versions="0", flexible="0+"):
-    """Incarnation, listeners and features."""
+    """A controller's incarnation id, listeners and supported features."""
 
     controller_id: Int32
     incarnation_id: Uuid
@@ -29,8 +29,6 @@ class ControllerRegistrationRequest(Request, key=ApiKey.CONTROLLER_REGISTRATION,
 
 
 class ControllerRegistrationResponse(Response, key=ApiKey.CONTROLLER_REGISTRATION, versions="0", flexible="0+"):
-    """Done, or why not."""
-
     throttle_time_ms: Int32 = 0
     error_code: Int16
     error_message: String | None

@@ -1,11 +1,10 @@
-"""How coordinators frame the records of their internal topics, and what else carries its version in front.
+"""Encoding of the records in coordinators' internal topics, and of other version-prefixed messages.
 
-A record's key is an int16 type and the key's fields (version 0 for good); its value is an int16 version and
-the value's fields, or null: a tombstone. Versioned messages outside logs (a consumer's subscription, a
-principal) look like such values.
+A record key is an int16 type followed by the key's fields, always in version 0. A value is an int16 version followed by
+the value's fields, or null for a tombstone. Consumer subscriptions and principals use the same format as values.
 
-Invariant: a type we do not know is skipped, as Kafka skips it (newer brokers wrote it about groups we cannot
-have); a known type that cannot be decoded is a ProtocolError.
+Invariant: as in Kafka, an unknown record type is skipped, because a newer broker wrote it for an unsupported kind of
+group. A known type that cannot be decoded raises ProtocolError.
 """
 
 from __future__ import annotations
@@ -23,28 +22,28 @@ _Message = TypeVar("_Message", bound=Message)
 
 
 def encode_versioned(message: Message, version: int) -> bytes:
-    """An int16 version, then the message in it."""
+    """Encode a message preceded by its int16 version."""
     return version.to_bytes(2, "big") + message.encode(version)
 
 
 def decode_versioned(declaration: type[_Message], buffer: Buffer) -> _Message:
-    """The message behind its int16 version. ProtocolError for a version we do not know, too."""
+    """Decode a message that is preceded by its int16 version. Raises ProtocolError, also for an unknown version."""
     return declaration.decode(memoryview(buffer)[2:], _int16(buffer))
 
 
 def encode_key(key: Record) -> bytes:
-    """The key of a record: its type, then its fields."""
+    """Encode a record key as its int16 type followed by its fields."""
     assert key.KEY is not None
     return key.KEY.to_bytes(2, "big") + key.encode(KEY_VERSION)
 
 
 def encode_value(value: Record, version: int) -> bytes:
-    """The value of a record: its version, then its fields."""
+    """Encode a record value as its int16 version followed by its fields."""
     return encode_versioned(value, version)
 
 
 class RecordTypes:
-    """The record types of one internal topic: key and value declarations by type number."""
+    """The key and value classes of one internal topic's records, by type number."""
 
     def __init__(self, types: Mapping[int, tuple[type[Record], type[Record]]]) -> None:
         self._types = types
@@ -55,12 +54,12 @@ class RecordTypes:
         return iter(self._types.values())
 
     def decode_key(self, buffer: Buffer) -> Record | None:
-        """The key of a record; None where its type is not known."""
+        """Decode a record key, or return None if its type is unknown."""
         known = self._types.get(_int16(buffer))
         return known and known[0].decode(memoryview(buffer)[2:], KEY_VERSION)
 
     def decode_value(self, key: Record, buffer: Buffer) -> Record:
-        """The value that goes with a key (a tombstone has none to decode)."""
+        """Decode the value that belongs to `key`. The record must not be a tombstone."""
         assert key.KEY is not None
         return decode_versioned(self._types[key.KEY][1], buffer)
 

@@ -8,9 +8,9 @@ from blumfeld.protocol.schema import Request, Response, Struct
 
 
 class CreateAclsRequest(Request, key=ApiKey.CREATE_ACLS, versions="1-3", flexible="2+"):
-    """ACLs to create.
+    """The ACLs to create.
 
-    Versions: 1 pattern types (KIP-290); 3 user resources (KIP-373).
+    Version 1 adds pattern types (KIP-290). Version 3 adds user resources (KIP-373).
     """
 
     creations: Array[Creation]
@@ -26,7 +26,7 @@ class CreateAclsRequest(Request, key=ApiKey.CREATE_ACLS, versions="1-3", flexibl
 
 
 class CreateAclsResponse(Response, key=ApiKey.CREATE_ACLS, versions="1-3", flexible="2+"):
-    """A result for each, in the order asked."""
+    """The result for each ACL, in request order."""
 
     throttle_time_ms: Int32 = 0
     results: Array[Result]

@@ -1,4 +1,4 @@
-"""CreateDelegationToken (key 38): a token that stands for a principal (KIP-48)."""
+"""CreateDelegationToken (key 38): create a delegation token for a principal (KIP-48)."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class CreateDelegationTokenRequest(Request, key=ApiKey.CREATE_DELEGATION_TOKEN, versions="1-3", flexible="2+"):
-    """Who may renew the token and how long it may live.
+    """The renewers and the maximum lifetime of the new delegation token.
 
-    Versions: 3 an owner other than the requester (KIP-373).
+    Version 3 adds an owner other than the requester (KIP-373).
     """
 
     owner_principal_type: String | None = field(versions="3+", default="")
@@ -24,9 +24,9 @@ class CreateDelegationTokenRequest(Request, key=ApiKey.CREATE_DELEGATION_TOKEN, 
 
 
 class CreateDelegationTokenResponse(Response, key=ApiKey.CREATE_DELEGATION_TOKEN, versions="1-3", flexible="2+"):
-    """The token and its HMAC.
+    """The new delegation token and its HMAC.
 
-    Versions: 3 the requester (KIP-373).
+    Version 3 adds the requester (KIP-373).
     """
 
     error_code: Int16

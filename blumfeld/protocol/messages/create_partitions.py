@@ -8,9 +8,9 @@ from blumfeld.protocol.schema import Request, Response, Struct
 
 
 class CreatePartitionsRequest(Request, key=ApiKey.CREATE_PARTITIONS, versions="0-3", flexible="2+"):
-    """New partition counts, with replicas for the new partitions if the client chooses them.
+    """The new partition count of each topic, optionally with replica assignments for the new partitions.
 
-    Versions: 3 THROTTLING_QUOTA_EXCEEDED (KIP-599).
+    Version 3 can return THROTTLING_QUOTA_EXCEEDED (KIP-599).
     """
 
     topics: Array[Topic]
@@ -27,9 +27,9 @@ class CreatePartitionsRequest(Request, key=ApiKey.CREATE_PARTITIONS, versions="0
 
 
 class CreatePartitionsResponse(Response, key=ApiKey.CREATE_PARTITIONS, versions="0-3", flexible="2+"):
-    """A result for each topic.
+    """The result of adding partitions to each topic.
 
-    Versions: 3 THROTTLING_QUOTA_EXCEEDED (KIP-599).
+    Version 3 can return THROTTLING_QUOTA_EXCEEDED (KIP-599).
     """
 
     throttle_time_ms: Int32 = 0

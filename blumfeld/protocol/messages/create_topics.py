@@ -8,11 +8,12 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class CreateTopicsRequest(Request, key=ApiKey.CREATE_TOPICS, versions="2-7", flexible="5+"):
-    """Topics with a partition count and replication factor, or with an assignment and -1 for both.
+    """The topics to create, each with a partition count and replication factor or with a replica assignment.
 
-    Otherwise -1 takes the cluster's defaults from version 4 on.
+    With an assignment, both numbers must be -1. Without one, -1 selects the broker's default from version 4.
 
-    Versions: 4 counts may be left to the broker (KIP-464); 6 THROTTLING_QUOTA_EXCEEDED (KIP-599).
+    Version 4 allows default partition counts and replication factors (KIP-464). Version 6 can return
+    THROTTLING_QUOTA_EXCEEDED (KIP-599).
     """
 
     topics: Array[Topic]
@@ -36,9 +37,9 @@ class CreateTopicsRequest(Request, key=ApiKey.CREATE_TOPICS, versions="2-7", fle
 
 
 class CreateTopicsResponse(Response, key=ApiKey.CREATE_TOPICS, versions="2-7", flexible="5+"):
-    """A result for each topic.
+    """The result of creating each topic.
 
-    Versions: 5 the topic's size and configuration (KIP-525); 7 topic id (KIP-516).
+    Version 5 adds the partition count, replication factor and configs (KIP-525). Version 7 adds the topic id (KIP-516).
     """
 
     throttle_time_ms: Int32 = 0

@@ -1,4 +1,4 @@
-"""The principal of a forwarded request, in Envelope's `request_principal`; its version precedes it."""
+"""The format of the principal in an Envelope request's `request_principal`, which is preceded by its version."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from blumfeld.protocol.schema import Data
 
 
 class DefaultPrincipalData(Data, versions="0", flexible="0+"):
-    """A principal as the default builder of Kafka serializes it."""
+    """A principal as serialized by Kafka's DefaultKafkaPrincipalBuilder."""
 
     type: String
     name: String

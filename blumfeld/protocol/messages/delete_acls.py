@@ -8,9 +8,9 @@ from blumfeld.protocol.schema import Request, Response, Struct
 
 
 class DeleteAclsRequest(Request, key=ApiKey.DELETE_ACLS, versions="1-3", flexible="2+"):
-    """Filters; all that matches is deleted.
+    """The filters that select the ACLs to delete.
 
-    Versions: 1 pattern types (KIP-290); 3 user resources (KIP-373).
+    Version 1 adds pattern types (KIP-290). Version 3 adds user resources (KIP-373).
     """
 
     filters: Array[Filter]
@@ -26,9 +26,9 @@ class DeleteAclsRequest(Request, key=ApiKey.DELETE_ACLS, versions="1-3", flexibl
 
 
 class DeleteAclsResponse(Response, key=ApiKey.DELETE_ACLS, versions="1-3", flexible="2+"):
-    """What each filter matched.
+    """The ACLs that each filter matched.
 
-    Versions: 1 pattern types (KIP-290); 3 user resources (KIP-373).
+    Version 1 adds pattern types (KIP-290). Version 3 adds user resources (KIP-373).
     """
 
     throttle_time_ms: Int32 = 0

@@ -8,15 +8,13 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class DeleteGroupsRequest(Request, key=ApiKey.DELETE_GROUPS, versions="0-3", flexible="2+"):
-    """Groups to delete."""
-
     groups_names: Array[String]
 
 
 class DeleteGroupsResponse(Response, key=ApiKey.DELETE_GROUPS, versions="0-3", flexible="2+"):
-    """A result for each group.
+    """The result of deleting each group.
 
-    Versions: 3 error message.
+    Version 3 adds an error message.
     """
 
     throttle_time_ms: Int32 = 0

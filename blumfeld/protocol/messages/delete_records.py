@@ -1,4 +1,4 @@
-"""DeleteRecords (key 21): move the start of partitions forward (KIP-107)."""
+"""DeleteRecords (key 21): delete records by advancing the log start offsets of partitions (KIP-107)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from blumfeld.protocol.schema import Request, Response, Struct
 
 
 class DeleteRecordsRequest(Request, key=ApiKey.DELETE_RECORDS, versions="0-2", flexible="2+"):
-    """The new first offset of each partition; -1 means the high watermark."""
+    """The new log start offset of each partition; -1 means the high watermark."""
 
     topics: Array[Topic]
     timeout_ms: Int32
@@ -34,5 +34,5 @@ class DeleteRecordsResponse(Response, key=ApiKey.DELETE_RECORDS, versions="0-2",
 
         class Partition(Struct):
             partition_index: Int32
-            low_watermark: Int64  # of all replicas
+            low_watermark: Int64  # the lowest log start offset among the replicas
             error_code: Int16

@@ -1,4 +1,4 @@
-"""DeleteShareGroupOffsets (key 92): have an empty share group forget topics (KIP-932)."""
+"""DeleteShareGroupOffsets (key 92): delete an empty share group's offsets for some topics (KIP-932)."""
 
 from __future__ import annotations
 
@@ -8,8 +8,6 @@ from blumfeld.protocol.schema import Request, Response, Struct
 
 
 class DeleteShareGroupOffsetsRequest(Request, key=ApiKey.DELETE_SHARE_GROUP_OFFSETS, versions="0", flexible="0+"):
-    """Topics to forget."""
-
     group_id: String
     topics: Array[Topic]
 
@@ -18,8 +16,6 @@ class DeleteShareGroupOffsetsRequest(Request, key=ApiKey.DELETE_SHARE_GROUP_OFFS
 
 
 class DeleteShareGroupOffsetsResponse(Response, key=ApiKey.DELETE_SHARE_GROUP_OFFSETS, versions="0", flexible="0+"):
-    """Whether each is forgotten."""
-
     throttle_time_ms: Int32 = 0
     error_code: Int16
     error_message: String | None = None

@@ -1,4 +1,4 @@
-"""DeleteShareGroupState (key 86): forget the state of a share group in partitions (KIP-932)."""
+"""DeleteShareGroupState (key 86): delete the stored state of share partitions (KIP-932)."""
 
 from __future__ import annotations
 
@@ -8,8 +8,6 @@ from blumfeld.protocol.schema import Request, Response, Struct
 
 
 class DeleteShareGroupStateRequest(Request, key=ApiKey.DELETE_SHARE_GROUP_STATE, versions="0", flexible="0+"):
-    """Partitions to forget."""
-
     group_id: String
     topics: Array[Topic]
 
@@ -22,8 +20,6 @@ class DeleteShareGroupStateRequest(Request, key=ApiKey.DELETE_SHARE_GROUP_STATE,
 
 
 class DeleteShareGroupStateResponse(Response, key=ApiKey.DELETE_SHARE_GROUP_STATE, versions="0", flexible="0+"):
-    """Whether each is forgotten."""
-
     results: Array[Topic]
 
     class Topic(Struct):

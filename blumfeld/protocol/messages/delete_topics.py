@@ -8,9 +8,9 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class DeleteTopicsRequest(Request, key=ApiKey.DELETE_TOPICS, versions="1-6", flexible="4+"):
-    """Topics by name; by name or id from version 6 on.
+    """The topics to delete, by name or, from version 6, by id.
 
-    Versions: 5 THROTTLING_QUOTA_EXCEEDED (KIP-599); 6 topic ids (KIP-516).
+    Version 5 can return THROTTLING_QUOTA_EXCEEDED (KIP-599). Version 6 adds topic ids (KIP-516).
     """
 
     topics: Array[Topic] = field(versions="6+", default=[])
@@ -23,9 +23,10 @@ class DeleteTopicsRequest(Request, key=ApiKey.DELETE_TOPICS, versions="1-6", fle
 
 
 class DeleteTopicsResponse(Response, key=ApiKey.DELETE_TOPICS, versions="1-6", flexible="4+"):
-    """A result for each topic.
+    """The result of deleting each topic.
 
-    Versions: 3 TOPIC_DELETION_DISABLED (KIP-322); 5 error message (KIP-599); 6 topic ids (KIP-516).
+    Version 3 can return TOPIC_DELETION_DISABLED (KIP-322). Version 5 adds an error message (KIP-599). Version 6 adds
+    topic ids (KIP-516).
     """
 
     throttle_time_ms: Int32 = 0

@@ -1,4 +1,4 @@
-"""DescribeAcls (key 29): the ACLs that match a filter."""
+"""DescribeAcls (key 29): list the ACLs that match a filter."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from blumfeld.protocol.schema import Request, Response, Struct
 
 
 class DescribeAclsRequest(Request, key=ApiKey.DESCRIBE_ACLS, versions="1-3", flexible="2+"):
-    """One filter over resource and entry.
+    """A filter on the resource pattern and the access control entry of ACLs.
 
-    Versions: 1 pattern types (KIP-290); 3 user resources (KIP-373).
+    Version 1 adds pattern types (KIP-290). Version 3 adds user resources (KIP-373).
     """
 
     resource_type_filter: Int8  # 1 any, 2 topic, 3 group, 4 cluster, 5 transactional id, 6 token, 7 user
@@ -23,9 +23,9 @@ class DescribeAclsRequest(Request, key=ApiKey.DESCRIBE_ACLS, versions="1-3", fle
 
 
 class DescribeAclsResponse(Response, key=ApiKey.DESCRIBE_ACLS, versions="1-3", flexible="2+"):
-    """Matching ACLs, by resource.
+    """The matching ACLs, grouped by resource.
 
-    Versions: 1 pattern types (KIP-290); 3 user resources (KIP-373).
+    Version 1 adds pattern types (KIP-290). Version 3 adds user resources (KIP-373).
     """
 
     throttle_time_ms: Int32 = 0

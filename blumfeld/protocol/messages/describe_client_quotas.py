@@ -1,4 +1,4 @@
-"""DescribeClientQuotas (key 48): quotas that match a filter (KIP-546)."""
+"""DescribeClientQuotas (key 48): list the client quotas that match a filter (KIP-546)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from blumfeld.protocol.schema import Request, Response, Struct
 
 
 class DescribeClientQuotasRequest(Request, key=ApiKey.DESCRIBE_CLIENT_QUOTAS, versions="0-1", flexible="1+"):
-    """Components to match: 0 exactly the name, 1 the default entity, 2 any name."""
+    """The filter components. The match type is 0 for an exact name, 1 for the default entity and 2 for any name."""
 
     components: Array[Component]
     strict: Bool
@@ -20,7 +20,7 @@ class DescribeClientQuotasRequest(Request, key=ApiKey.DESCRIBE_CLIENT_QUOTAS, ve
 
 
 class DescribeClientQuotasResponse(Response, key=ApiKey.DESCRIBE_CLIENT_QUOTAS, versions="0-1", flexible="1+"):
-    """Matching entities with their quotas; null entries go with an error."""
+    """The matching entities with their quotas. `entries` is null if there is an error."""
 
     throttle_time_ms: Int32 = 0
     error_code: Int16

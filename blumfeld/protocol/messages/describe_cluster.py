@@ -1,4 +1,4 @@
-"""DescribeCluster (key 60): cluster id, controller and nodes (KIP-700)."""
+"""DescribeCluster (key 60): describe the cluster id, the controller and the nodes (KIP-700)."""
 
 from __future__ import annotations
 
@@ -8,9 +8,10 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class DescribeClusterRequest(Request, key=ApiKey.DESCRIBE_CLUSTER, versions="0-2", flexible="0+"):
-    """What to include.
+    """A request for the cluster's brokers or controllers.
 
-    Versions: 1 endpoint type: 1 brokers, 2 controllers (KIP-919); 2 fenced brokers too (KIP-1073).
+    Version 1 adds the endpoint type, 1 for brokers or 2 for controllers (KIP-919). Version 2 can include fenced brokers
+    (KIP-1073).
     """
 
     include_cluster_authorized_operations: Bool
@@ -19,9 +20,9 @@ class DescribeClusterRequest(Request, key=ApiKey.DESCRIBE_CLUSTER, versions="0-2
 
 
 class DescribeClusterResponse(Response, key=ApiKey.DESCRIBE_CLUSTER, versions="0-2", flexible="0+"):
-    """The nodes of the endpoint type asked for.
+    """The cluster id, the controller id and the nodes of the requested endpoint type.
 
-    Versions: 1 endpoint type (KIP-919); 2 which brokers are fenced (KIP-1073).
+    Version 1 adds the endpoint type (KIP-919). Version 2 adds the fenced flag (KIP-1073).
     """
 
     throttle_time_ms: Int32 = 0
@@ -31,7 +32,7 @@ class DescribeClusterResponse(Response, key=ApiKey.DESCRIBE_CLUSTER, versions="0
     cluster_id: String
     controller_id: Int32 = -1
     brokers: Array[Broker]
-    cluster_authorized_operations: Int32 = -(2**31)  # nobody asked
+    cluster_authorized_operations: Int32 = -(2**31)  # not requested
 
     class Broker(Struct):
         broker_id: Int32

@@ -1,4 +1,4 @@
-"""DescribeConfigs (key 32): configuration of topics, brokers, groups and client metrics."""
+"""DescribeConfigs (key 32): describe the configuration of topics, brokers, groups and client metrics."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class DescribeConfigsRequest(Request, key=ApiKey.DESCRIBE_CONFIGS, versions="1-4", flexible="4+"):
-    """Resources, and the keys wanted; null asks for all.
+    """The resources and config keys to describe. Null keys request all configs.
 
-    Versions: 1 synonyms (KIP-226); 3 documentation (KIP-569).
+    Version 1 adds synonyms (KIP-226). Version 3 adds documentation (KIP-569).
     """
 
     resources: Array[Resource]
@@ -24,9 +24,9 @@ class DescribeConfigsRequest(Request, key=ApiKey.DESCRIBE_CONFIGS, versions="1-4
 
 
 class DescribeConfigsResponse(Response, key=ApiKey.DESCRIBE_CONFIGS, versions="1-4", flexible="4+"):
-    """Values with where they come from; sensitive ones are null.
+    """The config values of each resource with their sources. Sensitive values are null.
 
-    Versions: 1 source and synonyms (KIP-226); 3 types and documentation (KIP-569).
+    Version 1 adds the config source and synonyms (KIP-226). Version 3 adds types and documentation (KIP-569).
     """
 
     throttle_time_ms: Int32 = 0

@@ -8,7 +8,7 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class DescribeDelegationTokenRequest(Request, key=ApiKey.DESCRIBE_DELEGATION_TOKEN, versions="1-3", flexible="2+"):
-    """Owners whose tokens are wanted; null asks for all that the requester may see."""
+    """The owners whose tokens to describe. Null requests all tokens that the requester may see."""
 
     owners: Array[Owner] | None
 
@@ -18,9 +18,9 @@ class DescribeDelegationTokenRequest(Request, key=ApiKey.DESCRIBE_DELEGATION_TOK
 
 
 class DescribeDelegationTokenResponse(Response, key=ApiKey.DESCRIBE_DELEGATION_TOKEN, versions="1-3", flexible="2+"):
-    """The tokens.
+    """The matching delegation tokens.
 
-    Versions: 3 the requester (KIP-373).
+    Version 3 adds the requester (KIP-373).
     """
 
     error_code: Int16

@@ -1,4 +1,4 @@
-"""DescribeGroups (key 15): state and members of classic groups."""
+"""DescribeGroups (key 15): describe the state and members of classic groups."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class DescribeGroupsRequest(Request, key=ApiKey.DESCRIBE_GROUPS, versions="0-6", flexible="5+"):
-    """Groups to describe.
+    """The ids of the groups to describe.
 
-    Versions: 3 authorized operations (KIP-430).
+    Version 3 adds authorized operations (KIP-430).
     """
 
     groups: Array[String]
@@ -18,12 +18,12 @@ class DescribeGroupsRequest(Request, key=ApiKey.DESCRIBE_GROUPS, versions="0-6",
 
 
 class DescribeGroupsResponse(Response, key=ApiKey.DESCRIBE_GROUPS, versions="0-6", flexible="5+"):
-    """Each group with its members.
+    """The described groups with their members.
 
-    An unknown group is Dead up to version 5 and GROUP_ID_NOT_FOUND from version 6 on.
+    An unknown group has the state Dead up to version 5, and the error GROUP_ID_NOT_FOUND from version 6.
 
-    Versions: 1 throttle time; 3 authorized operations (KIP-430); 4 static members (KIP-345); 6 error message
-    (KIP-1043).
+    Version 1 adds the throttle time. Version 3 adds authorized operations (KIP-430). Version 4 adds static membership
+    (KIP-345). Version 6 adds an error message (KIP-1043).
     """
 
     throttle_time_ms: Int32 = field(versions="1+", default=0, ignorable=True)
@@ -37,7 +37,7 @@ class DescribeGroupsResponse(Response, key=ApiKey.DESCRIBE_GROUPS, versions="0-6
         protocol_type: String
         protocol_data: String
         members: Array[Member]
-        authorized_operations: Int32 = field(versions="3+", default=-(2**31))  # nobody asked
+        authorized_operations: Int32 = field(versions="3+", default=-(2**31))  # not requested
 
         class Member(Struct):
             member_id: String

@@ -1,4 +1,4 @@
-"""DescribeLogDirs (key 35): sizes of the replicas in this broker's directories (KIP-113)."""
+"""DescribeLogDirs (key 35): describe a broker's log directories and the sizes of their replicas (KIP-113)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class DescribeLogDirsRequest(Request, key=ApiKey.DESCRIBE_LOG_DIRS, versions="1-5", flexible="2+"):
-    """Replicas wanted; null topics ask for all."""
+    """The partitions to describe. Null topics request all partitions."""
 
     topics: Array[Topic] | None
 
@@ -18,10 +18,10 @@ class DescribeLogDirsRequest(Request, key=ApiKey.DESCRIBE_LOG_DIRS, versions="1-
 
 
 class DescribeLogDirsResponse(Response, key=ApiKey.DESCRIBE_LOG_DIRS, versions="1-5", flexible="2+"):
-    """Directories with their replicas.
+    """The broker's log directories with their replicas.
 
-    Versions: 3 top-level error (KIP-784); 4 size of the volume and free bytes (KIP-827); 5 whether a
-    directory takes no new replicas (KIP-1066).
+    Version 3 adds a top-level error (KIP-784). Version 4 adds the total and usable bytes (KIP-827). Version 5 adds the
+    cordoned flag (KIP-1066).
     """
 
     throttle_time_ms: Int32 = 0

@@ -1,4 +1,4 @@
-"""DescribeProducers (key 61): producers that a partition's log knows (KIP-664)."""
+"""DescribeProducers (key 61): describe the active producers of partitions (KIP-664)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from blumfeld.protocol.schema import Request, Response, Struct
 
 
 class DescribeProducersRequest(Request, key=ApiKey.DESCRIBE_PRODUCERS, versions="0", flexible="0+"):
-    """Partitions led by this broker."""
+    """The partitions to describe, which the receiving broker must lead."""
 
     topics: Array[Topic]
 
@@ -18,7 +18,7 @@ class DescribeProducersRequest(Request, key=ApiKey.DESCRIBE_PRODUCERS, versions=
 
 
 class DescribeProducersResponse(Response, key=ApiKey.DESCRIBE_PRODUCERS, versions="0", flexible="0+"):
-    """Each partition's producer state."""
+    """The state of the active producers of each partition."""
 
     throttle_time_ms: Int32 = 0
     topics: Array[Topic]

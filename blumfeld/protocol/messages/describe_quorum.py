@@ -1,4 +1,4 @@
-"""DescribeQuorum (key 55): the raft quorum as its leader sees it (KIP-595)."""
+"""DescribeQuorum (key 55): describe the leader's view of the Raft quorum (KIP-595)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class DescribeQuorumRequest(Request, key=ApiKey.DESCRIBE_QUORUM, versions="0-2", flexible="0+"):
-    """Partitions of raft topics: `__cluster_metadata`, 0."""
+    """The Raft partitions to describe. The only one is partition 0 of `__cluster_metadata`."""
 
     topics: Array[Topic]
 
@@ -21,10 +21,10 @@ class DescribeQuorumRequest(Request, key=ApiKey.DESCRIBE_QUORUM, versions="0-2",
 
 
 class DescribeQuorumResponse(Response, key=ApiKey.DESCRIBE_QUORUM, versions="0-2", flexible="0+"):
-    """Leader, voters and observers with their log end offsets.
+    """The quorum's leader, and its voters and observers with their log end offsets.
 
-    Versions: 1 when replicas last fetched and last were caught up (KIP-836); 2 directory ids, nodes with
-    listeners, error messages (KIP-853).
+    Version 1 adds the last fetch and last caught-up timestamps (KIP-836). Version 2 adds directory ids, node listeners
+    and error messages (KIP-853).
     """
 
     error_code: Int16

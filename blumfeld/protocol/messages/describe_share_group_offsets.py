@@ -1,4 +1,4 @@
-"""DescribeShareGroupOffsets (key 90): where share groups stand (KIP-932)."""
+"""DescribeShareGroupOffsets (key 90): describe the start offsets and lag of share groups (KIP-932)."""
 
 from __future__ import annotations
 
@@ -7,11 +7,14 @@ from blumfeld.protocol.primitives import Array, Int16, Int32, Int64, String, Uui
 from blumfeld.protocol.schema import Request, Response, Struct, field
 
 IN_DELIVERY_TAG = 20_932
-"""A tagged field of our own, which others pass over: how many records of a partition led here members have now."""
+"""The tag of a Blumfeld-specific field that other implementations ignore.
+
+The field holds the number of records that members have currently acquired, for a partition that this broker leads.
+"""
 
 
 class DescribeShareGroupOffsetsRequest(Request, key=ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS, versions="0-1", flexible="0+"):
-    """Groups, and partitions of each; null means all that the group has."""
+    """The share groups and partitions to describe. Null topics request all of a group's partitions."""
 
     groups: Array[Group]
 
@@ -27,9 +30,9 @@ class DescribeShareGroupOffsetsRequest(Request, key=ApiKey.DESCRIBE_SHARE_GROUP_
 class DescribeShareGroupOffsetsResponse(
     Response, key=ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS, versions="0-1", flexible="0+"
 ):
-    """Where each group begins in its partitions.
+    """The start offset of each share group in each of its partitions.
 
-    Versions: 1 lag (KIP-1226).
+    Version 1 adds the lag (KIP-1226).
     """
 
     throttle_time_ms: Int32 = 0

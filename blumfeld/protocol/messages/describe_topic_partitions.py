@@ -1,4 +1,4 @@
-"""DescribeTopicPartitions (key 75): topics page by page (KIP-966)."""
+"""DescribeTopicPartitions (key 75): describe topics and their partitions with pagination (KIP-966)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from blumfeld.protocol.schema import Request, Response, Struct
 
 
 class DescribeTopicPartitionsRequest(Request, key=ApiKey.DESCRIBE_TOPIC_PARTITIONS, versions="0", flexible="0+"):
-    """Topics from a cursor on."""
+    """The topics to describe, starting at an optional cursor."""
 
     topics: Array[Topic]
     response_partition_limit: Int32 = 2000
@@ -23,7 +23,7 @@ class DescribeTopicPartitionsRequest(Request, key=ApiKey.DESCRIBE_TOPIC_PARTITIO
 
 
 class DescribeTopicPartitionsResponse(Response, key=ApiKey.DESCRIBE_TOPIC_PARTITIONS, versions="0", flexible="0+"):
-    """Partitions with eligible leader replicas, and the cursor of the next page."""
+    """One page of partitions, including their eligible leader replicas, and the cursor for the next page."""
 
     throttle_time_ms: Int32 = 0
     topics: Array[Topic]
@@ -35,7 +35,7 @@ class DescribeTopicPartitionsResponse(Response, key=ApiKey.DESCRIBE_TOPIC_PARTIT
         topic_id: Uuid
         is_internal: Bool = False
         partitions: Array[Partition]
-        topic_authorized_operations: Int32 = -(2**31)  # nobody asked
+        topic_authorized_operations: Int32 = -(2**31)  # not requested
 
         class Partition(Struct):
             error_code: Int16

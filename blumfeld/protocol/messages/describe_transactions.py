@@ -1,4 +1,4 @@
-"""DescribeTransactions (key 65): state of transactions (KIP-664)."""
+"""DescribeTransactions (key 65): describe the state of transactions (KIP-664)."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ from blumfeld.protocol.schema import Request, Response, Struct
 
 
 class DescribeTransactionsRequest(Request, key=ApiKey.DESCRIBE_TRANSACTIONS, versions="0", flexible="0+"):
-    """Transactional ids coordinated by this broker."""
+    """The transactional ids to describe, which the receiving broker must coordinate."""
 
     transactional_ids: Array[String]
 
 
 class DescribeTransactionsResponse(Response, key=ApiKey.DESCRIBE_TRANSACTIONS, versions="0", flexible="0+"):
-    """State, producer and partitions of each."""
+    """The state, producer and partitions of each transaction."""
 
     throttle_time_ms: Int32 = 0
     transaction_states: Array[TransactionState]

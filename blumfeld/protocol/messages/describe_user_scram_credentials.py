@@ -1,4 +1,4 @@
-"""DescribeUserScramCredentials (key 50): which SCRAM credentials users have (KIP-554)."""
+"""DescribeUserScramCredentials (key 50): list the SCRAM credentials of users (KIP-554)."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from blumfeld.protocol.schema import Request, Response, Struct
 class DescribeUserScramCredentialsRequest(
     Request, key=ApiKey.DESCRIBE_USER_SCRAM_CREDENTIALS, versions="0", flexible="0+"
 ):
-    """Users; null or none asks for all."""
+    """The users to describe. A null or empty list requests all users."""
 
     users: Array[User] | None
 
@@ -21,7 +21,7 @@ class DescribeUserScramCredentialsRequest(
 class DescribeUserScramCredentialsResponse(
     Response, key=ApiKey.DESCRIBE_USER_SCRAM_CREDENTIALS, versions="0", flexible="0+"
 ):
-    """Mechanisms and iterations; never salts or keys."""
+    """The SCRAM mechanisms and iteration counts of each user. Salts and keys are never returned."""
 
     throttle_time_ms: Int32 = 0
     error_code: Int16

@@ -8,9 +8,9 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class ElectLeadersRequest(Request, key=ApiKey.ELECT_LEADERS, versions="0-2", flexible="2+"):
-    """Partitions; null asks for all.
+    """The partitions for which to elect leaders. Null requests all partitions.
 
-    Versions: 1 unclean elections too (KIP-460).
+    Version 1 adds unclean elections (KIP-460).
     """
 
     election_type: Int8 = field(versions="1+", default=0)  # 0 preferred, 1 unclean
@@ -23,9 +23,9 @@ class ElectLeadersRequest(Request, key=ApiKey.ELECT_LEADERS, versions="0-2", fle
 
 
 class ElectLeadersResponse(Response, key=ApiKey.ELECT_LEADERS, versions="0-2", flexible="2+"):
-    """A result for each partition.
+    """The election result for each partition.
 
-    Versions: 1 top-level error (KIP-460).
+    Version 1 adds a top-level error (KIP-460).
     """
 
     throttle_time_ms: Int32 = 0

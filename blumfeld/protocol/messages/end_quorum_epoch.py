@@ -1,4 +1,4 @@
-"""EndQuorumEpoch (key 54): a resigning raft leader asks for a quick succession (KIP-595)."""
+"""EndQuorumEpoch (key 54): announce a Raft leader's resignation, so that a successor is elected quickly (KIP-595)."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class EndQuorumEpochRequest(Request, key=ApiKey.END_QUORUM_EPOCH, versions="0-1", flexible="1+"):
-    """Names the preferred candidates, the most advanced first.
+    """A leader's resignation with its preferred successors, the most caught-up first.
 
-    Versions: 1 candidates with directory ids, and the leader's endpoints (KIP-853).
+    Version 1 adds candidates with directory ids, and the leader's endpoints (KIP-853).
     """
 
     cluster_id: String | None = None
@@ -39,9 +39,9 @@ class EndQuorumEpochRequest(Request, key=ApiKey.END_QUORUM_EPOCH, versions="0-1"
 
 
 class EndQuorumEpochResponse(Response, key=ApiKey.END_QUORUM_EPOCH, versions="0-1", flexible="1+"):
-    """The leader and epoch the voter knows.
+    """The leader and epoch that the voter knows.
 
-    Versions: 1 node endpoints (KIP-853).
+    Version 1 adds node endpoints (KIP-853).
     """
 
     error_code: Int16

@@ -8,22 +8,22 @@ from blumfeld.protocol.schema import Request, Response, field
 
 
 class EndTxnRequest(Request, key=ApiKey.END_TXN, versions="0-5", flexible="3+"):
-    """The outcome the producer wants.
+    """A producer's request to commit or abort its transaction.
 
-    Versions: 2 PRODUCER_FENCED (KIP-588); 4 TRANSACTION_ABORTABLE (KIP-890); 5 the epoch rises with every
-    transaction (KIP-890).
+    Version 2 can return PRODUCER_FENCED (KIP-588). Version 4 can return TRANSACTION_ABORTABLE (KIP-890). Version 5
+    bumps the producer epoch with every transaction (KIP-890).
     """
 
     transactional_id: String
     producer_id: Int64
     producer_epoch: Int16
-    committed: Bool  # else aborted
+    committed: Bool  # false aborts the transaction
 
 
 class EndTxnResponse(Response, key=ApiKey.END_TXN, versions="0-5", flexible="3+"):
-    """Whether the outcome is decided; markers follow by themselves.
+    """The result of ending a transaction. The coordinator writes the transaction markers asynchronously.
 
-    Versions: 5 the producer id and epoch of the next transaction (KIP-890).
+    Version 5 adds the producer id and epoch of the next transaction (KIP-890).
     """
 
     throttle_time_ms: Int32 = 0

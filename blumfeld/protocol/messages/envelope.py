@@ -8,7 +8,7 @@ from blumfeld.protocol.schema import Request, Response
 
 
 class EnvelopeRequest(Request, key=ApiKey.ENVELOPE, versions="0", flexible="0+"):
-    """A whole request with its header, the client's principal and its address."""
+    """A forwarded request with its header, and the client's principal and address."""
 
     request_data: Bytes
     request_principal: Bytes | None  # versioned DefaultPrincipalData
@@ -16,7 +16,7 @@ class EnvelopeRequest(Request, key=ApiKey.ENVELOPE, versions="0", flexible="0+")
 
 
 class EnvelopeResponse(Response, key=ApiKey.ENVELOPE, versions="0", flexible="0+"):
-    """The whole response with its header."""
+    """The response to a forwarded request, including its header."""
 
     response_data: Bytes | None = None
     error_code: Int16

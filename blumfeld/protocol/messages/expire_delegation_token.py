@@ -1,4 +1,4 @@
-"""ExpireDelegationToken (key 40): end a token's life (KIP-48)."""
+"""ExpireDelegationToken (key 40): change the expiry time of a delegation token (KIP-48)."""
 
 from __future__ import annotations
 
@@ -8,14 +8,14 @@ from blumfeld.protocol.schema import Request, Response
 
 
 class ExpireDelegationTokenRequest(Request, key=ApiKey.EXPIRE_DELEGATION_TOKEN, versions="1-2", flexible="2+"):
-    """The token, by its HMAC; a negative period ends it at once."""
+    """The HMAC of the token to expire, and its remaining lifetime. A negative period expires it immediately."""
 
     hmac: Bytes
     expiry_time_period_ms: Int64
 
 
 class ExpireDelegationTokenResponse(Response, key=ApiKey.EXPIRE_DELEGATION_TOKEN, versions="1-2", flexible="2+"):
-    """When it expires now."""
+    """The token's new expiry timestamp."""
 
     error_code: Int16
     expiry_timestamp_ms: Int64

@@ -1,4 +1,4 @@
-"""Fetch (key 1): read record batches, for consumers, followers and raft observers alike."""
+"""Fetch (key 1): read record batches, for consumers, followers and Raft replicas."""
 
 from __future__ import annotations
 
@@ -8,14 +8,15 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class FetchRequest(Request, key=ApiKey.FETCH, versions="4-18", flexible="12+"):
-    """Ask for batches from an offset on; the order of partitions is the order in which they are served.
+    """A request for the record batches from an offset of each partition. Partitions are served in request order.
 
-    Versions: 4 isolation level (KIP-98); 5 log start offset of a follower (KIP-107); 7 incremental sessions
-    (KIP-227); 9 fencing by leader epoch (KIP-320); 10 zstd (KIP-110); 11 rack, for reading from the closest
-    replica (KIP-392); 12 last fetched epoch and cluster id (KIP-595); 13 topic ids (KIP-516); 14 tiered
-    storage (KIP-405); 15 replica state with broker epoch (KIP-903); 16 node endpoints in the response
-    (KIP-951); 17 directory id of a raft replica (KIP-853); 18 the high watermark known to the replica
-    (KIP-1166).
+    Version 4 adds the isolation level (KIP-98). Version 5 adds the follower's log start offset (KIP-107). Version 7
+    adds incremental fetch sessions (KIP-227). Version 9 adds fencing by leader epoch (KIP-320). Version 10 allows zstd
+    compression (KIP-110). Version 11 adds the rack id for follower fetching (KIP-392). Version 12 adds the last fetched
+    epoch and the cluster id (KIP-595). Version 13 adds topic ids (KIP-516). Version 14 supports tiered storage
+    (KIP-405). Version 15 adds the replica state with the broker epoch (KIP-903). Version 16 adds node endpoints in the
+    response (KIP-951). Version 17 adds the replica's directory id (KIP-853). Version 18 adds the replica's high
+    watermark (KIP-1166).
     """
 
     class ReplicaState(Struct):
@@ -57,13 +58,14 @@ class FetchRequest(Request, key=ApiKey.FETCH, versions="4-18", flexible="12+"):
 
 
 class FetchResponse(Response, key=ApiKey.FETCH, versions="4-18", flexible="12+"):
-    """Batches as they lie in the log.
+    """The record batches of each partition as stored in the log, with its high watermark and other offsets.
 
-    Beside them, how far they may be read, and whether truncation or another replica is needed.
+    The response can also tell the fetcher to truncate its log or to read from another replica.
 
-    Versions: 4 last stable offset and aborted transactions (KIP-98); 5 log start offset; 7 session id
-    (KIP-227); 11 preferred read replica (KIP-392); 12 divergence, leader and snapshot hints (KIP-595,
-    KIP-630); 13 topic ids (KIP-516); 16 node endpoints (KIP-951).
+    Version 4 adds the last stable offset and aborted transactions (KIP-98). Version 5 adds the log start offset.
+    Version 7 adds the session id (KIP-227). Version 11 adds the preferred read replica (KIP-392). Version 12 adds the
+    diverging epoch, current leader and snapshot id (KIP-595, KIP-630). Version 13 adds topic ids (KIP-516). Version 16
+    adds node endpoints (KIP-951).
     """
 
     throttle_time_ms: Int32 = 0

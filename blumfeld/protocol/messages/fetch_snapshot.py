@@ -1,4 +1,4 @@
-"""FetchSnapshot (key 59): read a snapshot of a raft log in pieces (KIP-630)."""
+"""FetchSnapshot (key 59): read a snapshot of a Raft log in chunks (KIP-630)."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class FetchSnapshotRequest(Request, key=ApiKey.FETCH_SNAPSHOT, versions="0-1", flexible="0+"):
-    """Position in the snapshot of the given end offset and epoch.
+    """A request for the bytes of a snapshot, identified by its end offset and epoch, from a position on.
 
-    Versions: 1 directory id of the replica (KIP-853).
+    Version 1 adds the replica's directory id (KIP-853).
     """
 
     cluster_id: String | None = field(tag=0, default=None)
@@ -35,9 +35,9 @@ class FetchSnapshotRequest(Request, key=ApiKey.FETCH_SNAPSHOT, versions="0-1", f
 
 
 class FetchSnapshotResponse(Response, key=ApiKey.FETCH_SNAPSHOT, versions="0-1", flexible="0+"):
-    """A piece of the file, and its full size.
+    """A chunk of the snapshot file and the file's total size.
 
-    Versions: 1 node endpoints (KIP-853).
+    Version 1 adds node endpoints (KIP-853).
     """
 
     throttle_time_ms: Int32 = 0

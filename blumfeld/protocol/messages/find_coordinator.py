@@ -1,4 +1,4 @@
-"""FindCoordinator (key 10): which broker coordinates a group, a transactional id or a share partition."""
+"""FindCoordinator (key 10): find the coordinator of a group, a transactional id or a share partition."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class FindCoordinatorRequest(Request, key=ApiKey.FIND_COORDINATOR, versions="0-6", flexible="3+"):
-    """One key up to version 3, several from version 4 on.
+    """The keys whose coordinators to find: one up to version 3, and several from version 4.
 
-    Key types: 0 group, 1 transaction, 2 share ("group:topicId:partition").
+    The key type is 0 for a group, 1 for a transactional id and 2 for a share partition ("group:topicId:partition").
 
-    Versions: 1 key type; 4 several keys (KIP-699); 5 TRANSACTION_ABORTABLE (KIP-890); 6 share groups
-    (KIP-932).
+    Version 1 adds the key type. Version 4 allows several keys (KIP-699). Version 5 can return TRANSACTION_ABORTABLE
+    (KIP-890). Version 6 adds share groups (KIP-932).
     """
 
     key: String = field(versions="0-3", default="")

@@ -1,4 +1,4 @@
-"""GetTelemetrySubscriptions (key 71): which metrics a client shall push (KIP-714)."""
+"""GetTelemetrySubscriptions (key 71): get the list of metrics that a client should push (KIP-714)."""
 
 from __future__ import annotations
 
@@ -8,14 +8,12 @@ from blumfeld.protocol.schema import Request, Response
 
 
 class GetTelemetrySubscriptionsRequest(Request, key=ApiKey.GET_TELEMETRY_SUBSCRIPTIONS, versions="0", flexible="0+"):
-    """The client's instance id; zero asks for one."""
+    """A client's request for its metrics subscription. A zero instance id asks the broker to assign one."""
 
     client_instance_id: Uuid
 
 
 class GetTelemetrySubscriptionsResponse(Response, key=ApiKey.GET_TELEMETRY_SUBSCRIPTIONS, versions="0", flexible="0+"):
-    """The subscription."""
-
     throttle_time_ms: Int32 = 0
     error_code: Int16
     client_instance_id: Uuid

@@ -1,6 +1,6 @@
 """Request and response headers.
 
-`frame.py` knows which header version goes with which message.
+`frame.py` selects the header version for each message.
 """
 
 from __future__ import annotations
@@ -10,9 +10,9 @@ from blumfeld.protocol.schema import Data, field
 
 
 class RequestHeader(Data, versions="1-2", flexible="2+"):
-    """Before every request: which API and version follows, and the number that its response will carry.
+    """The header of every request, with its API key, API version and correlation id.
 
-    Versions: 1 client id; 2 tagged fields (KIP-482).
+    Version 1 adds the client id. Version 2 adds tagged fields (KIP-482).
     """
 
     request_api_key: Int16
@@ -22,9 +22,9 @@ class RequestHeader(Data, versions="1-2", flexible="2+"):
 
 
 class ResponseHeader(Data, versions="0-1", flexible="1+"):
-    """Before every response. That of ApiVersions is version 0 in every case.
+    """The header of every response. ApiVersions responses always use header version 0.
 
-    Versions: 1 tagged fields (KIP-482).
+    Version 1 adds tagged fields (KIP-482).
     """
 
     correlation_id: Int32

@@ -1,4 +1,4 @@
-"""Heartbeat (key 12): a member of a classic group is alive."""
+"""Heartbeat (key 12): keep the session of a classic group member alive."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from blumfeld.protocol.schema import Request, Response, field
 
 
 class HeartbeatRequest(Request, key=ApiKey.HEARTBEAT, versions="0-4", flexible="4+"):
-    """Keeps the member's session; the answer tells of a rebalance.
+    """A heartbeat from a member of a classic group.
 
-    Versions: 3 static members (KIP-345).
+    Version 3 adds static membership (KIP-345).
     """
 
     group_id: String
@@ -20,9 +20,9 @@ class HeartbeatRequest(Request, key=ApiKey.HEARTBEAT, versions="0-4", flexible="
 
 
 class HeartbeatResponse(Response, key=ApiKey.HEARTBEAT, versions="0-4", flexible="4+"):
-    """REBALANCE_IN_PROGRESS asks the member to join again.
+    """The result of a heartbeat. REBALANCE_IN_PROGRESS tells the member to rejoin the group.
 
-    Versions: 1 throttle time.
+    Version 1 adds the throttle time.
     """
 
     throttle_time_ms: Int32 = field(versions="1+", default=0, ignorable=True)

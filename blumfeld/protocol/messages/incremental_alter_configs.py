@@ -8,7 +8,7 @@ from blumfeld.protocol.schema import Request, Response, Struct
 
 
 class IncrementalAlterConfigsRequest(Request, key=ApiKey.INCREMENTAL_ALTER_CONFIGS, versions="0-1", flexible="1+"):
-    """Operations: 0 set, 1 delete, 2 append, 3 subtract."""
+    """The config changes for each resource. The operation is 0 (set), 1 (delete), 2 (append) or 3 (subtract)."""
 
     resources: Array[Resource]
     validate_only: Bool
@@ -25,8 +25,6 @@ class IncrementalAlterConfigsRequest(Request, key=ApiKey.INCREMENTAL_ALTER_CONFI
 
 
 class IncrementalAlterConfigsResponse(Response, key=ApiKey.INCREMENTAL_ALTER_CONFIGS, versions="0-1", flexible="1+"):
-    """A result for each resource."""
-
     throttle_time_ms: Int32 = 0
     responses: Array[Resource]
 

@@ -1,4 +1,4 @@
-"""InitProducerId (key 22): a producer id and epoch."""
+"""InitProducerId (key 22): get a producer id and epoch."""
 
 from __future__ import annotations
 
@@ -8,15 +8,16 @@ from blumfeld.protocol.schema import Request, Response, field
 
 
 class InitProducerIdRequest(Request, key=ApiKey.INIT_PRODUCER_ID, versions="0-6", flexible="2+"):
-    """For an idempotent producer (null transactional id), or for a transactional one.
+    """A request for the producer id of an idempotent or transactional producer.
 
-    Its predecessors are fenced.
+    Earlier producers with the same transactional id are fenced.
 
-    Versions: 3 keep the id and bump its epoch after an error (KIP-360); 4 PRODUCER_FENCED (KIP-588); 5
-    TRANSACTION_ABORTABLE (KIP-890); 6 two-phase commit (KIP-939), which Kafka 4.4 still holds to be unstable.
+    Version 3 allows an epoch bump for an existing producer id (KIP-360). Version 4 can return PRODUCER_FENCED
+    (KIP-588). Version 5 can return TRANSACTION_ABORTABLE (KIP-890). Version 6 adds two-phase commit (KIP-939) and is
+    still marked unstable in Kafka 4.4.
     """
 
-    transactional_id: String | None  # null: idempotent alone
+    transactional_id: String | None  # null for a producer that is only idempotent
     transaction_timeout_ms: Int32
     producer_id: Int64 = field(versions="3+", default=-1)
     producer_epoch: Int16 = field(versions="3+", default=-1)
@@ -25,9 +26,9 @@ class InitProducerIdRequest(Request, key=ApiKey.INIT_PRODUCER_ID, versions="0-6"
 
 
 class InitProducerIdResponse(Response, key=ApiKey.INIT_PRODUCER_ID, versions="0-6", flexible="2+"):
-    """The producer id and epoch to use.
+    """The producer id and epoch that the producer must use.
 
-    Versions: 6 the transaction that was kept in its prepared state (KIP-939).
+    Version 6 adds the producer id and epoch of a prepared transaction (KIP-939).
     """
 
     throttle_time_ms: Int32 = 0

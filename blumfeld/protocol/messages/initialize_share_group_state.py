@@ -1,4 +1,4 @@
-"""InitializeShareGroupState (key 83): begin to keep the state of a share group in partitions (KIP-932)."""
+"""InitializeShareGroupState (key 83): create the stored state of share partitions (KIP-932)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from blumfeld.protocol.schema import Request, Response, Struct
 
 
 class InitializeShareGroupStateRequest(Request, key=ApiKey.INITIALIZE_SHARE_GROUP_STATE, versions="0", flexible="0+"):
-    """Partitions, and where the group begins in each."""
+    """The share partitions to initialize, each with its start offset."""
 
     group_id: String
     topics: Array[Topic]
@@ -24,8 +24,6 @@ class InitializeShareGroupStateRequest(Request, key=ApiKey.INITIALIZE_SHARE_GROU
 
 
 class InitializeShareGroupStateResponse(Response, key=ApiKey.INITIALIZE_SHARE_GROUP_STATE, versions="0", flexible="0+"):
-    """Whether the state of each is there."""
-
     results: Array[Topic]
 
     class Topic(Struct):

@@ -1,4 +1,4 @@
-"""JoinGroup (key 11): enter a classic group, or start its next generation."""
+"""JoinGroup (key 11): join a classic group, or rejoin it for the next generation."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class JoinGroupRequest(Request, key=ApiKey.JOIN_GROUP, versions="0-9", flexible="6+"):
-    """A member with its subscription under each protocol it can do, in order of preference.
+    """A member's request to join a group, with its metadata for each supported protocol in order of preference.
 
-    Versions: 1 rebalance timeout (KIP-62); 4 a new member is first given an id and joins again with it
-    (KIP-394); 5 static members (KIP-345); 8 reason (KIP-800).
+    Version 1 adds the rebalance timeout (KIP-62). Version 4 requires a new member to rejoin with an assigned member id
+    (KIP-394). Version 5 adds static membership (KIP-345). Version 8 adds a reason (KIP-800).
     """
 
     group_id: String
@@ -29,10 +29,11 @@ class JoinGroupRequest(Request, key=ApiKey.JOIN_GROUP, versions="0-9", flexible=
 
 
 class JoinGroupResponse(Response, key=ApiKey.JOIN_GROUP, versions="0-9", flexible="6+"):
-    """The generation, the protocol chosen and, for the leader alone, all members' subscriptions.
+    """The group's generation and selected protocol. Only the leader receives the subscriptions of all members.
 
-    Versions: 2 throttle time; 4 MEMBER_ID_REQUIRED (KIP-394); 5 static members (KIP-345); 7 protocol type,
-    and a null protocol name (KIP-559); 9 the leader may be told to skip the assignment (KIP-814).
+    Version 2 adds the throttle time. Version 4 can return MEMBER_ID_REQUIRED (KIP-394). Version 5 adds static
+    membership (KIP-345). Version 7 adds the protocol type and allows a null protocol name (KIP-559). Version 9 can tell
+    the leader to skip the assignment (KIP-814).
     """
 
     throttle_time_ms: Int32 = field(versions="2+", default=0, ignorable=True)

@@ -1,4 +1,4 @@
-"""LeaveGroup (key 13): members leave a classic group."""
+"""LeaveGroup (key 13): remove members from a classic group."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class LeaveGroupRequest(Request, key=ApiKey.LEAVE_GROUP, versions="0-5", flexible="4+"):
-    """One member up to version 2, a batch from version 3 on.
+    """The members that leave the group: one up to version 2, and several from version 3.
 
-    Versions: 3 several members, static ones too (KIP-345); 5 reason (KIP-800).
+    Version 3 allows several members, including static members (KIP-345). Version 5 adds a reason (KIP-800).
     """
 
     group_id: String
@@ -24,9 +24,9 @@ class LeaveGroupRequest(Request, key=ApiKey.LEAVE_GROUP, versions="0-5", flexibl
 
 
 class LeaveGroupResponse(Response, key=ApiKey.LEAVE_GROUP, versions="0-5", flexible="4+"):
-    """One result for each member that was to leave.
+    """The result for each leaving member.
 
-    Versions: 1 throttle time; 3 results per member (KIP-345).
+    Version 1 adds the throttle time. Version 3 adds results per member (KIP-345).
     """
 
     throttle_time_ms: Int32 = field(versions="1+", default=0, ignorable=True)

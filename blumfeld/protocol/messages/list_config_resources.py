@@ -1,4 +1,4 @@
-"""ListConfigResources (key 74): which resources have a configuration (KIP-714, KIP-1142)."""
+"""ListConfigResources (key 74): list the resources that have a configuration (KIP-714, KIP-1142)."""
 
 from __future__ import annotations
 
@@ -8,18 +8,18 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class ListConfigResourcesRequest(Request, key=ApiKey.LIST_CONFIG_RESOURCES, versions="0-1", flexible="0+"):
-    """Version 0 lists client metrics alone.
+    """A request to list config resources. Version 0 lists only client metrics resources.
 
-    Versions: 1 resource types; none means all (KIP-1142).
+    Version 1 adds a filter by resource type, where an empty list means all types (KIP-1142).
     """
 
     resource_types: Array[Int8] = field(versions="1+", default=[])
 
 
 class ListConfigResourcesResponse(Response, key=ApiKey.LIST_CONFIG_RESOURCES, versions="0-1", flexible="0+"):
-    """Names, with types from version 1 on.
+    """The names of the matching config resources.
 
-    Versions: 1 resource types (KIP-1142).
+    Version 1 adds resource types (KIP-1142).
     """
 
     throttle_time_ms: Int32 = 0

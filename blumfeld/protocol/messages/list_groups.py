@@ -1,4 +1,4 @@
-"""ListGroups (key 16): the groups this broker coordinates."""
+"""ListGroups (key 16): list the groups that a broker coordinates."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class ListGroupsRequest(Request, key=ApiKey.LIST_GROUPS, versions="0-5", flexible="3+"):
-    """Which groups to list; empty filters mean all.
+    """The filters for the groups to list. An empty filter matches all groups.
 
-    Versions: 4 filter by state (KIP-518); 5 filter by type (KIP-848).
+    Version 4 adds a filter by state (KIP-518). Version 5 adds a filter by type (KIP-848).
     """
 
     states_filter: Array[String] = field(versions="4+", default=[])
@@ -18,9 +18,9 @@ class ListGroupsRequest(Request, key=ApiKey.LIST_GROUPS, versions="0-5", flexibl
 
 
 class ListGroupsResponse(Response, key=ApiKey.LIST_GROUPS, versions="0-5", flexible="3+"):
-    """Names with protocol type, state and type.
+    """The matching groups with their protocol type, state and group type.
 
-    Versions: 1 throttle time; 4 state (KIP-518); 5 type (KIP-848).
+    Version 1 adds the throttle time. Version 4 adds the group state (KIP-518). Version 5 adds the group type (KIP-848).
     """
 
     throttle_time_ms: Int32 = field(versions="1+", default=0, ignorable=True)

@@ -1,4 +1,4 @@
-"""ListOffsets (key 2): which offset belongs to a timestamp."""
+"""ListOffsets (key 2): look up offsets by timestamp."""
 
 from __future__ import annotations
 
@@ -8,14 +8,14 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class ListOffsetsRequest(Request, key=ApiKey.LIST_OFFSETS, versions="1-11", flexible="6+"):
-    """Timestamps to look up, per partition.
+    """The timestamp to look up in each partition.
 
-    Negative ones are special: -1 latest, -2 earliest, -3 that of the largest timestamp (v7, KIP-734), -4
-    earliest local (v8, KIP-405), -5 last tiered (v9, KIP-1005), -6 earliest not yet uploaded (v11,
-    KIP-1023).
+    Negative timestamps select special offsets: -1 the latest, -2 the earliest, -3 that of the largest timestamp (v7,
+    KIP-734), -4 the earliest local (v8, KIP-405), -5 the last tiered (v9, KIP-1005), and -6 the earliest that is not
+    yet uploaded (v11, KIP-1023).
 
-    Versions: 2 isolation level (KIP-98); 4 fencing by leader epoch (KIP-320); 10 a timeout for remote
-    lookups (KIP-1075).
+    Version 2 adds the isolation level (KIP-98). Version 4 adds fencing by leader epoch (KIP-320). Version 10 adds a
+    timeout for remote lookups (KIP-1075).
     """
 
     replica_id: Int32  # -1: a consumer
@@ -34,9 +34,10 @@ class ListOffsetsRequest(Request, key=ApiKey.LIST_OFFSETS, versions="1-11", flex
 
 
 class ListOffsetsResponse(Response, key=ApiKey.LIST_OFFSETS, versions="1-11", flexible="6+"):
-    """The first offset whose timestamp is not earlier, and its timestamp; -1 for both where there is none.
+    """The first offset at or after each requested timestamp, with its own timestamp. Both are -1 if there is none.
 
-    Versions: 2 throttle time; 4 leader epoch of the offset (KIP-320); 5 OFFSET_NOT_AVAILABLE (KIP-207).
+    Version 2 adds the throttle time. Version 4 adds the leader epoch of the offset (KIP-320). Version 5 can return
+    OFFSET_NOT_AVAILABLE (KIP-207).
     """
 
     throttle_time_ms: Int32 = field(versions="2+", default=0, ignorable=True)

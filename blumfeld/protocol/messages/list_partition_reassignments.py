@@ -1,4 +1,4 @@
-"""ListPartitionReassignments (key 46): what is being moved (KIP-455)."""
+"""ListPartitionReassignments (key 46): list the partition reassignments in progress (KIP-455)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from blumfeld.protocol.schema import Request, Response, Struct
 
 
 class ListPartitionReassignmentsRequest(Request, key=ApiKey.LIST_PARTITION_REASSIGNMENTS, versions="0", flexible="0+"):
-    """Partitions; null topics ask for all."""
+    """The partitions whose reassignments to list. Null topics request all partitions."""
 
     timeout_ms: Int32 = 60000
     topics: Array[Topic] | None = None
@@ -21,7 +21,7 @@ class ListPartitionReassignmentsRequest(Request, key=ApiKey.LIST_PARTITION_REASS
 class ListPartitionReassignmentsResponse(
     Response, key=ApiKey.LIST_PARTITION_REASSIGNMENTS, versions="0", flexible="0+"
 ):
-    """Replicas now, those being added and those being removed."""
+    """The current, adding and removing replicas of each partition that is being reassigned."""
 
     throttle_time_ms: Int32 = 0
     error_code: Int16

@@ -1,4 +1,4 @@
-"""ListTransactions (key 66): transactions this broker coordinates (KIP-664)."""
+"""ListTransactions (key 66): list the transactions that a broker coordinates (KIP-664)."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class ListTransactionsRequest(Request, key=ApiKey.LIST_TRANSACTIONS, versions="0-2", flexible="0+"):
-    """Which transactions to list; empty filters mean all.
+    """The filters for the transactions to list. An empty filter matches all transactions.
 
-    Versions: 1 by duration (KIP-994); 2 by a pattern of the id (KIP-1152).
+    Version 1 adds a filter by duration (KIP-994). Version 2 adds a filter by transactional id pattern (KIP-1152).
     """
 
     state_filters: Array[String]
@@ -20,7 +20,7 @@ class ListTransactionsRequest(Request, key=ApiKey.LIST_TRANSACTIONS, versions="0
 
 
 class ListTransactionsResponse(Response, key=ApiKey.LIST_TRANSACTIONS, versions="0-2", flexible="0+"):
-    """Transactional ids with state and producer."""
+    """The matching transactional ids with their state and producer id."""
 
     throttle_time_ms: Int32 = 0
     error_code: Int16

@@ -1,4 +1,4 @@
-"""Metadata (key 3): brokers, topics and who leads what."""
+"""Metadata (key 3): describe the brokers, topics and partition leaders."""
 
 from __future__ import annotations
 
@@ -8,10 +8,11 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class MetadataRequest(Request, key=ApiKey.METADATA, versions="0-13", flexible="9+"):
-    """Topics to describe; null asks for all (in version 0 the empty list does).
+    """The topics to describe. Null requests all topics, as does an empty list in version 0.
 
-    Versions: 4 automatic topic creation is a choice; 8 authorized operations (KIP-430); 10 topic ids beside
-    names (KIP-516); 11 drops the cluster's authorized operations (KIP-700); 12 lookup by topic id (KIP-516).
+    Version 4 makes automatic topic creation optional. Version 8 adds authorized operations (KIP-430). Version 10 adds
+    topic ids (KIP-516). Version 11 removes the cluster's authorized operations (KIP-700). Version 12 adds lookup by
+    topic id (KIP-516).
     """
 
     topics: Array[Topic] | None = field(nullable="1+")
@@ -25,11 +26,12 @@ class MetadataRequest(Request, key=ApiKey.METADATA, versions="0-13", flexible="9
 
 
 class MetadataResponse(Response, key=ApiKey.METADATA, versions="0-13", flexible="9+"):
-    """The cluster as this broker's copy of the metadata has it.
+    """The brokers and topics, according to the responding broker's copy of the metadata.
 
-    Versions: 1 rack, controller, internal flag; 2 cluster id (KIP-78); 3 throttle time; 5 offline replicas
-    (KIP-112); 7 leader epochs (KIP-320); 8 authorized operations (KIP-430); 10 topic ids (KIP-516); 11 drops
-    the cluster's authorized operations (KIP-700); 13 top-level error (KIP-1102).
+    Version 1 adds racks, the controller id and the internal topic flag. Version 2 adds the cluster id (KIP-78). Version
+    3 adds the throttle time. Version 5 adds offline replicas (KIP-112). Version 7 adds leader epochs (KIP-320). Version
+    8 adds authorized operations (KIP-430). Version 10 adds topic ids (KIP-516). Version 11 removes the cluster's
+    authorized operations (KIP-700). Version 13 adds a top-level error (KIP-1102).
     """
 
     throttle_time_ms: Int32 = field(versions="3+", default=0, ignorable=True)
@@ -52,7 +54,7 @@ class MetadataResponse(Response, key=ApiKey.METADATA, versions="0-13", flexible=
         topic_id: Uuid = field(versions="10+", default=ZERO_UUID, ignorable=True)
         is_internal: Bool = field(versions="1+", default=False, ignorable=True)
         partitions: Array[Partition]
-        topic_authorized_operations: Int32 = field(versions="8+", default=-(2**31))  # nobody asked
+        topic_authorized_operations: Int32 = field(versions="8+", default=-(2**31))  # not requested
 
         class Partition(Struct):
             error_code: Int16

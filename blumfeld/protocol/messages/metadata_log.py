@@ -1,9 +1,9 @@
-"""Records of `__cluster_metadata`: all that a cluster knows about itself (KIP-631).
+"""The record types of the `__cluster_metadata` log and their encoding (KIP-631).
 
-Owns their declarations, by subject, and their frame: a varint each for the frame's version (1), the record's
-type and its version, then the body. Knows nothing of what they do to the metadata: `cluster/image` does.
+A record value consists of three varints (frame version 1, record type and record version) followed by the body.
+`cluster/metadata` applies the records to the metadata image.
 
-Invariant: a type we do not know is a ProtocolError: who skips it has other metadata than the rest.
+Invariant: an unknown record type raises ProtocolError, because a node that skipped it would have diverging metadata.
 """
 
 from __future__ import annotations
@@ -31,10 +31,10 @@ from blumfeld.protocol.schema import Decoder, Record, Struct, field
 
 
 class RegisterBrokerRecord(Record, key=0, versions="0-4", flexible="0+"):
-    """A broker (re)starts under a new epoch; it is fenced until it has caught up (KIP-631).
+    """A record that registers a broker with a new epoch. The broker is fenced until it has caught up (KIP-631).
 
-    Versions: 1 controlled shutdown (KIP-841); 2 migration from ZooKeeper (KIP-866); 3 directory ids
-    (KIP-858); 4 directories that take no new replicas (KIP-1066).
+    Version 1 adds the controlled shutdown flag (KIP-841). Version 2 adds the ZooKeeper migration flag (KIP-866).
+    Version 3 adds directory ids (KIP-858). Version 4 adds cordoned log directories (KIP-1066).
     """
 
     broker_id: Int32
@@ -62,19 +62,20 @@ class RegisterBrokerRecord(Record, key=0, versions="0-4", flexible="0+"):
 
 
 class UnregisterBrokerRecord(Record, key=1, versions="0", flexible="0+"):
-    """A broker is forgotten (KIP-631)."""
+    """A record that removes a broker's registration (KIP-631)."""
 
     broker_id: Int32
     broker_epoch: Int64
 
 
 class BrokerRegistrationChangeRecord(Record, key=17, versions="0-3", flexible="0+"):
-    """A registered broker changes. -1, 0 and 1: back to false, unchanged, true.
+    """A record that changes a broker's registration.
 
-    Directories that are empty, and cordoned ones that are null, are unchanged.
+    For the flags, -1 means false, 0 means unchanged and 1 means true. Empty log directories and null cordoned
+    directories also mean unchanged.
 
-    Versions: 1 controlled shutdown (KIP-841); 2 directory ids (KIP-858); 3 directories that take no new
-    replicas (KIP-1066).
+    Version 1 adds the controlled shutdown flag (KIP-841). Version 2 adds directory ids (KIP-858). Version 3 adds
+    cordoned log directories (KIP-1066).
     """
 
     broker_id: Int32
@@ -86,21 +87,21 @@ class BrokerRegistrationChangeRecord(Record, key=17, versions="0-3", flexible="0
 
 
 class FenceBrokerRecord(Record, key=7, versions="0", flexible="0+"):
-    """A broker is fenced; written before BrokerRegistrationChangeRecord took it over."""
+    """A record that fences a broker. BrokerRegistrationChangeRecord has replaced it."""
 
     id: Int32
     epoch: Int64
 
 
 class UnfenceBrokerRecord(Record, key=8, versions="0", flexible="0+"):
-    """A broker is unfenced; written before BrokerRegistrationChangeRecord took it over."""
+    """A record that unfences a broker. BrokerRegistrationChangeRecord has replaced it."""
 
     id: Int32
     epoch: Int64
 
 
 class RegisterControllerRecord(Record, key=27, versions="0", flexible="0+"):
-    """A controller (re)starts (KIP-919)."""
+    """A record that registers a controller (KIP-919)."""
 
     controller_id: Int32
     incarnation_id: Uuid
@@ -121,22 +122,22 @@ class RegisterControllerRecord(Record, key=27, versions="0", flexible="0+"):
 
 
 class UnregisterControllerRecord(Record, key=29, versions="0", flexible="0+"):
-    """A controller is forgotten."""
+    """A record that removes a controller's registration."""
 
     controller_id: Int32
 
 
 class TopicRecord(Record, key=2, versions="0", flexible="0+"):
-    """A topic exists; its partitions follow (KIP-631)."""
+    """A record that creates a topic. Its PartitionRecords follow it (KIP-631)."""
 
     name: String
     topic_id: Uuid
 
 
 class PartitionRecord(Record, key=3, versions="0-2", flexible="0+"):
-    """A partition exists, and everything about it (KIP-631).
+    """A record that creates a partition with its complete state (KIP-631).
 
-    Versions: 1 directory of each replica (KIP-858); 2 eligible leader replicas (KIP-966).
+    Version 1 adds the log directory of each replica (KIP-858). Version 2 adds eligible leader replicas (KIP-966).
     """
 
     partition_id: Int32 = -1
@@ -155,42 +156,42 @@ class PartitionRecord(Record, key=3, versions="0-2", flexible="0+"):
 
 
 class PartitionChangeRecord(Record, key=5, versions="0-2", flexible="0+"):
-    """A partition changes; what is not there is as it was (KIP-631).
+    """A record that changes a partition. Omitted fields are unchanged (KIP-631).
 
-    A leader set raises the leader epoch; every change raises the partition epoch.
+    Every change increases the partition epoch, and setting a leader also increases the leader epoch.
 
-    Versions: 1 directory of each replica (KIP-858); 2 eligible leader replicas (KIP-966).
+    Version 1 adds the log directory of each replica (KIP-858). Version 2 adds eligible leader replicas (KIP-966).
     """
 
     partition_id: Int32 = -1
     topic_id: Uuid
     isr: Array[Int32] | None = field(tag=0, default=None)
-    leader: Int32 = field(tag=1, default=-2)  # -1 nobody, -2 as it was
+    leader: Int32 = field(tag=1, default=-2)  # -1: no leader, -2: unchanged
     replicas: Array[Int32] | None = field(tag=2, default=None)
     removing_replicas: Array[Int32] | None = field(tag=3, default=None)
     adding_replicas: Array[Int32] | None = field(tag=4, default=None)
-    leader_recovery_state: Int8 = field(tag=5, default=-1)  # -1 as it was
+    leader_recovery_state: Int8 = field(tag=5, default=-1)  # -1: unchanged
     directories: Array[Uuid] | None = field(versions="1+", tag=8, default=None)
     eligible_leader_replicas: Array[Int32] | None = field(versions="2+", tag=6, default=None)
     last_known_elr: Array[Int32] | None = field(versions="2+", tag=7, default=None)
 
 
 class ClearElrRecord(Record, key=28, versions="0", flexible="0+"):
-    """Eligible leader replicas are forgotten, of one topic or (no name) of all (KIP-966)."""
+    """A record that clears the eligible leader replicas of one topic, or of all if the name is empty (KIP-966)."""
 
     topic_name: String
 
 
 class RemoveTopicRecord(Record, key=9, versions="0", flexible="0+"):
-    """A topic goes, with all its partitions (KIP-631)."""
+    """A record that deletes a topic and all of its partitions (KIP-631)."""
 
     topic_id: Uuid
 
 
 class ConfigRecord(Record, key=4, versions="0", flexible="0+"):
-    """A resource's property is set, or (null) removed.
+    """A record that sets one config of a resource, or removes it if the value is null.
 
-    Types: 2 topic, 4 broker, 16 client metrics, 32 group.
+    The resource type is 2 (topic), 4 (broker), 16 (client metrics) or 32 (group).
     """
 
     resource_type: Int8
@@ -200,9 +201,9 @@ class ConfigRecord(Record, key=4, versions="0", flexible="0+"):
 
 
 class FeatureLevelRecord(Record, key=12, versions="0", flexible="0+"):
-    """A feature is finalized at a level, 0 removes it (KIP-584).
+    """A record that finalizes a feature level; level 0 removes the feature (KIP-584).
 
-    First in every metadata log, so version 0 for good.
+    It is the first record in every metadata log, so its format must stay at version 0.
     """
 
     name: String
@@ -210,7 +211,7 @@ class FeatureLevelRecord(Record, key=12, versions="0", flexible="0+"):
 
 
 class ProducerIdsRecord(Record, key=15, versions="0", flexible="0+"):
-    """Producer ids up to, not including, the next one are given away (KIP-730)."""
+    """A record that marks all producer ids below `next_producer_id` as allocated (KIP-730)."""
 
     broker_id: Int32
     broker_epoch: Int64 = -1
@@ -218,36 +219,36 @@ class ProducerIdsRecord(Record, key=15, versions="0", flexible="0+"):
 
 
 class NoOpRecord(Record, key=20, versions="0", flexible="0+"):
-    """Nothing: it moves the log's end, so that time passes for observers (KIP-835)."""
+    """A record without effect that advances the log, so that replicas can measure their metadata lag (KIP-835)."""
 
 
 class ZkMigrationStateRecord(Record, key=21, versions="0", flexible="0+"):
-    """How far a migration from ZooKeeper is: 0 none, 1 migration, 2 before, 3 after (KIP-866).
+    """A record of the ZooKeeper migration state: 0 none, 1 migration, 2 pre-migration, 3 post-migration (KIP-866).
 
-    Kafka 4 only reads it.
+    Kafka 4 reads this record but never writes it.
     """
 
     zk_migration_state: Int8
 
 
 class BeginTransactionRecord(Record, key=23, versions="0", flexible="0+"):
-    """Records up to the end belong together and stay unseen until then (KIP-868)."""
+    """A record that begins a metadata transaction, whose records are not visible until it ends (KIP-868)."""
 
     name: String | None = field(tag=0, default=None)
 
 
 class EndTransactionRecord(Record, key=24, versions="0", flexible="0+"):
-    """The metadata transaction takes effect (KIP-868)."""
+    """A record that commits a metadata transaction (KIP-868)."""
 
 
 class AbortTransactionRecord(Record, key=25, versions="0", flexible="0+"):
-    """The metadata transaction is void (KIP-868)."""
+    """A record that aborts a metadata transaction (KIP-868)."""
 
     reason: String | None = field(tag=0, default=None)
 
 
 class ClientQuotaRecord(Record, key=14, versions="0", flexible="0+"):
-    """A quota of an entity is set or removed (KIP-546). A null entity name is the default of its type."""
+    """A record that sets or removes a client quota (KIP-546). A null entity name means the default of its type."""
 
     entity: Array[Entity]
     key: String
@@ -260,7 +261,7 @@ class ClientQuotaRecord(Record, key=14, versions="0", flexible="0+"):
 
 
 class UserScramCredentialRecord(Record, key=11, versions="0", flexible="0+"):
-    """A user's SCRAM credential (KIP-554)."""
+    """A record that sets a user's SCRAM credential (KIP-554)."""
 
     name: String
     mechanism: Int8
@@ -271,14 +272,14 @@ class UserScramCredentialRecord(Record, key=11, versions="0", flexible="0+"):
 
 
 class RemoveUserScramCredentialRecord(Record, key=22, versions="0", flexible="0+"):
-    """A user's SCRAM credential goes (KIP-554)."""
+    """A record that removes a user's SCRAM credential (KIP-554)."""
 
     name: String
     mechanism: Int8
 
 
 class AccessControlEntryRecord(Record, key=18, versions="0", flexible="0+"):
-    """An ACL (KIP-801)."""
+    """A record that adds an ACL (KIP-801)."""
 
     id: Uuid
     resource_type: Int8
@@ -291,13 +292,13 @@ class AccessControlEntryRecord(Record, key=18, versions="0", flexible="0+"):
 
 
 class RemoveAccessControlEntryRecord(Record, key=19, versions="0", flexible="0+"):
-    """An ACL goes (KIP-801)."""
+    """A record that removes an ACL (KIP-801)."""
 
     id: Uuid
 
 
 class DelegationTokenRecord(Record, key=10, versions="0", flexible="0+"):
-    """A delegation token (KIP-48)."""
+    """A record that creates or updates a delegation token (KIP-48)."""
 
     owner: String
     requester: String
@@ -309,25 +310,25 @@ class DelegationTokenRecord(Record, key=10, versions="0", flexible="0+"):
 
 
 class RemoveDelegationTokenRecord(Record, key=26, versions="0", flexible="0+"):
-    """A delegation token goes (KIP-48)."""
+    """A record that removes a delegation token (KIP-48)."""
 
     token_id: String
 
 
 FRAME_VERSION = 1
 _FRAME_SIZE = 3
-"""Its numbers are small, and take a byte each; readers take longer forms too."""
+"""The usual size of a record's frame, with one byte per varint. Longer encodings are also accepted."""
 
 METADATA_RECORDS: dict[int, type[Record]] = {
     record.KEY: record
     for record in list(globals().values())
     if isinstance(record, type) and issubclass(record, Record) and record.KEY is not None
 }
-"""Every record type by its number."""
+"""All metadata record classes, by type number."""
 
 
 def encode_metadata_record(record: Record, version: int) -> bytes:
-    """A record's value in the log: frame and body."""
+    """Encode a metadata record as a log value, consisting of its frame and its body."""
     assert record.KEY is not None
     return _frame(record.KEY, version) + record.encode(version)
 
@@ -338,11 +339,11 @@ def _frame(key: int, version: int) -> bytes:
 
 
 _DECODERS: dict[bytes, Decoder] = {}
-"""By the frame, those that were needed."""
+"""A cache of record decoders, keyed by the encoded frame."""
 
 
 def decode_metadata_record(value: Buffer) -> Record:
-    """The record in a value of the log. ProtocolError for frames and types unknown, or a body that is cut."""
+    """Decode a metadata log value. Raises ProtocolError for an unknown frame or type, or for a truncated body."""
     frame = bytes(value[:_FRAME_SIZE])
     decoder = _DECODERS.get(frame)
     if decoder is None:
@@ -355,13 +356,13 @@ def decode_metadata_record(value: Buffer) -> Record:
 
 
 def decode_versioned_metadata_record(value: Buffer) -> tuple[Record, int]:
-    """The record in a value of the log and the version it was written in."""
+    """Decode a metadata log value, and return the record with the version in which it was written."""
     declaration, version, position = _read_frame(value)
     return declaration.decode(value, version, position), version
 
 
 def _read_frame(value: Buffer) -> tuple[type[Record], int, int]:
-    """What is in it, in which version, and where that starts."""
+    """Parse a value's frame, and return the record class, the record version and the position of the body."""
     frame_version, position = decode_unsigned_varint(value, 0)
     if frame_version != FRAME_VERSION:
         raise ProtocolError(f"a metadata record has frame version {frame_version}, {FRAME_VERSION} is known")

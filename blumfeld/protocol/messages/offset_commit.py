@@ -1,4 +1,4 @@
-"""OffsetCommit (key 8): store a group's positions."""
+"""OffsetCommit (key 8): commit a group's offsets."""
 
 from __future__ import annotations
 
@@ -8,12 +8,13 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class OffsetCommitRequest(Request, key=ApiKey.OFFSET_COMMIT, versions="2-10", flexible="8+"):
-    """Positions to commit for one group.
+    """The offsets to commit for one group.
 
-    A generation below 0 with an empty member id commits from outside the membership.
+    A negative generation with an empty member id commits offsets without being a member of the group.
 
-    Versions: 5 drops the retention time (KIP-211); 6 leader epoch of the last record read (KIP-320); 7
-    static members (KIP-345); 9 member epochs of the consumer protocol (KIP-848); 10 topic ids (KIP-848).
+    Version 5 removes the retention time (KIP-211). Version 6 adds the leader epoch of the last consumed record
+    (KIP-320). Version 7 adds static membership (KIP-345). Version 9 adds member epochs of the consumer protocol
+    (KIP-848). Version 10 adds topic ids (KIP-848).
     """
 
     group_id: String
@@ -36,9 +37,10 @@ class OffsetCommitRequest(Request, key=ApiKey.OFFSET_COMMIT, versions="2-10", fl
 
 
 class OffsetCommitResponse(Response, key=ApiKey.OFFSET_COMMIT, versions="2-10", flexible="8+"):
-    """An error code for each partition.
+    """The result of the offset commit for each partition.
 
-    Versions: 3 throttle time; 9 STALE_MEMBER_EPOCH and GROUP_ID_NOT_FOUND (KIP-848); 10 topic ids (KIP-848).
+    Version 3 adds the throttle time. Version 9 can return STALE_MEMBER_EPOCH and GROUP_ID_NOT_FOUND (KIP-848). Version
+    10 adds topic ids (KIP-848).
     """
 
     throttle_time_ms: Int32 = field(versions="3+", default=0, ignorable=True)

@@ -1,4 +1,4 @@
-"""OffsetDelete (key 47): forget committed offsets of topics a group no longer reads (KIP-496)."""
+"""OffsetDelete (key 47): delete a group's committed offsets for topics that it no longer consumes (KIP-496)."""
 
 from __future__ import annotations
 
@@ -8,8 +8,6 @@ from blumfeld.protocol.schema import Request, Response, Struct
 
 
 class OffsetDeleteRequest(Request, key=ApiKey.OFFSET_DELETE, versions="0"):
-    """Partitions of one group."""
-
     group_id: String
     topics: Array[Topic]
 
@@ -22,8 +20,6 @@ class OffsetDeleteRequest(Request, key=ApiKey.OFFSET_DELETE, versions="0"):
 
 
 class OffsetDeleteResponse(Response, key=ApiKey.OFFSET_DELETE, versions="0"):
-    """A result for each partition."""
-
     error_code: Int16
     throttle_time_ms: Int32 = 0
     topics: Array[Topic]

@@ -1,4 +1,4 @@
-"""OffsetFetch (key 9): read a group's committed positions."""
+"""OffsetFetch (key 9): read a group's committed offsets."""
 
 from __future__ import annotations
 
@@ -8,12 +8,10 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class OffsetFetchRequest(Request, key=ApiKey.OFFSET_FETCH, versions="1-10", flexible="6+"):
-    """Positions wanted: of one group up to version 7, of several from version 8 on.
+    """The partitions whose committed offsets to fetch. Null topics request all of a group's committed offsets.
 
-    Null topics ask for all that are committed.
-
-    Versions: 2 all topics; 7 refuse while transactional commits are pending (KIP-447); 8 several groups
-    (KIP-709); 9 member id and epoch (KIP-848); 10 topic ids (KIP-848).
+    Version 2 allows fetching all topics. Version 7 can require stable offsets (KIP-447). Version 8 allows several
+    groups (KIP-709). Version 9 adds the member id and epoch (KIP-848). Version 10 adds topic ids (KIP-848).
     """
 
     group_id: String = field(versions="1-7", default="")
@@ -38,10 +36,11 @@ class OffsetFetchRequest(Request, key=ApiKey.OFFSET_FETCH, versions="1-10", flex
 
 
 class OffsetFetchResponse(Response, key=ApiKey.OFFSET_FETCH, versions="1-10", flexible="6+"):
-    """Committed offsets; -1 where nothing is committed.
+    """The committed offset of each partition, or -1 if it has none.
 
-    Versions: 2 top-level error; 3 throttle time; 5 leader epochs (KIP-320); 7 UNSTABLE_OFFSET_COMMIT
-    (KIP-447); 8 several groups (KIP-709); 9 STALE_MEMBER_EPOCH (KIP-848); 10 topic ids (KIP-848).
+    Version 2 adds a top-level error. Version 3 adds the throttle time. Version 5 adds leader epochs (KIP-320). Version
+    7 can return UNSTABLE_OFFSET_COMMIT (KIP-447). Version 8 allows several groups (KIP-709). Version 9 can return
+    STALE_MEMBER_EPOCH (KIP-848). Version 10 adds topic ids (KIP-848).
     """
 
     throttle_time_ms: Int32 = field(versions="3+", default=0, ignorable=True)

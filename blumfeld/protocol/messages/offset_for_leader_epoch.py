@@ -1,4 +1,4 @@
-"""OffsetForLeaderEpoch (key 23): where a leader epoch ended in this log."""
+"""OffsetForLeaderEpoch (key 23): look up the end offset of a leader epoch."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class OffsetForLeaderEpochRequest(Request, key=ApiKey.OFFSET_FOR_LEADER_EPOCH, versions="2-4", flexible="4+"):
-    """Epochs to look up, to find where one log departs from another (KIP-101, KIP-320).
+    """The leader epochs to look up, in order to find where two logs diverge (KIP-101, KIP-320).
 
-    Versions: 2 fencing by the current leader epoch (KIP-320); 3 who asks: -2 is a client that may see beyond
-    the high watermark.
+    Version 2 adds fencing by the current leader epoch (KIP-320). Version 3 adds the replica id, where -2 is a debugging
+    client that may see beyond the high watermark.
     """
 
     replica_id: Int32 = field(versions="3+", default=-2, ignorable=True)
@@ -28,7 +28,7 @@ class OffsetForLeaderEpochRequest(Request, key=ApiKey.OFFSET_FOR_LEADER_EPOCH, v
 
 
 class OffsetForLeaderEpochResponse(Response, key=ApiKey.OFFSET_FOR_LEADER_EPOCH, versions="2-4", flexible="4+"):
-    """For each partition the largest epoch not above the one asked, and the offset where it ended."""
+    """The largest epoch of each partition that is not above the requested one, and its end offset."""
 
     throttle_time_ms: Int32 = 0
     topics: Array[Topic]

@@ -1,7 +1,6 @@
-"""Records of `__consumer_offsets`: committed offsets, and groups: classic, consumer, share and streams groups.
+"""The record types of `__consumer_offsets`: committed offsets and the state of all kinds of groups.
 
-Owns their declarations, in the order of their key types, and what types there are. `coordinator_log.py`
-frames them.
+The classes are ordered by key type. `coordinator_log.py` encodes and decodes the records.
 """
 
 from __future__ import annotations
@@ -12,7 +11,7 @@ from blumfeld.protocol.schema import Record, Struct, field
 
 
 class LegacyOffsetCommitKey(Record, key=0, versions="0"):
-    """Key type 0: a committed offset, as very old brokers wrote it."""
+    """The key of a committed offset in the format of very old brokers (type 0)."""
 
     group: String
     topic: String
@@ -20,7 +19,7 @@ class LegacyOffsetCommitKey(Record, key=0, versions="0"):
 
 
 class LegacyOffsetCommitValue(Record, key=0, versions="0"):
-    """A committed offset, as very old brokers wrote it."""
+    """A committed offset in the format of very old brokers."""
 
     offset: Int64
     metadata: String
@@ -28,7 +27,7 @@ class LegacyOffsetCommitValue(Record, key=0, versions="0"):
 
 
 class OffsetCommitKey(Record, key=1, versions="0"):
-    """Key type 1: a committed offset."""
+    """The key of a committed offset (type 1)."""
 
     group: String
     topic: String
@@ -36,10 +35,10 @@ class OffsetCommitKey(Record, key=1, versions="0"):
 
 
 class OffsetCommitValue(Record, key=1, versions="0-4", flexible="4+"):
-    """A committed offset.
+    """A group's committed offset for one partition.
 
-    Versions: 1 expiry, used with it alone; 2 without it again (KIP-211); 3 leader epoch (KIP-320); 4
-    flexible, topic id as a tagged field (KIP-915, KIP-848).
+    Version 1 adds the expiry timestamp. Version 2 removes it (KIP-211). Version 3 adds the leader epoch (KIP-320).
+    Version 4 is flexible and adds the topic id as a tagged field (KIP-915, KIP-848).
     """
 
     offset: Int64
@@ -51,16 +50,16 @@ class OffsetCommitValue(Record, key=1, versions="0-4", flexible="4+"):
 
 
 class GroupMetadataKey(Record, key=2, versions="0"):
-    """Key type 2: a classic group."""
+    """The key of a classic group's metadata (type 2)."""
 
     group: String
 
 
 class GroupMetadataValue(Record, key=2, versions="0-4", flexible="4+"):
-    """A stable generation of a classic group: what is needed to go on after a restart.
+    """The state of a classic group's generation, from which a coordinator restores the group.
 
-    Versions: 1 rebalance timeout (KIP-62); 2 when the state changed (KIP-211); 3 static members (KIP-345); 4
-    flexible (KIP-915).
+    Version 1 adds the rebalance timeout (KIP-62). Version 2 adds the timestamp of the current state (KIP-211). Version
+    3 adds static membership (KIP-345). Version 4 is flexible (KIP-915).
     """
 
     protocol_type: String
@@ -82,7 +81,7 @@ class GroupMetadataValue(Record, key=2, versions="0-4", flexible="4+"):
 
 
 class ConsumerGroupMetadataKey(Record, key=3, versions="0"):
-    """Key type 3: a consumer group's epoch (KIP-848)."""
+    """The key of a consumer group's epoch (type 3, KIP-848)."""
 
     group_id: String
 
@@ -95,13 +94,13 @@ class ConsumerGroupMetadataValue(Record, key=3, versions="0", flexible="0+"):
 
 
 class ConsumerGroupPartitionMetadataKey(Record, key=4, versions="0"):
-    """Key type 4: the topics a group subscribes to; now the group's metadata hash does it (KIP-1101)."""
+    """The key of a consumer group's subscribed topic metadata (type 4), replaced by a metadata hash in KIP-1101."""
 
     group_id: String
 
 
 class ConsumerGroupPartitionMetadataValue(Record, key=4, versions="0", flexible="0+"):
-    """The topics a group subscribes to, with their sizes and racks."""
+    """The topics that a consumer group subscribes to, with their partition counts and racks."""
 
     topics: Array[Topic]
 
@@ -117,16 +116,16 @@ class ConsumerGroupPartitionMetadataValue(Record, key=4, versions="0", flexible=
 
 
 class ConsumerGroupMemberMetadataKey(Record, key=5, versions="0"):
-    """Key type 5: a member (KIP-848)."""
+    """The key of a consumer group member's metadata (type 5, KIP-848)."""
 
     group_id: String
     member_id: String
 
 
 class ConsumerGroupMemberMetadataValue(Record, key=5, versions="0", flexible="0+"):
-    """A member with its subscription; classic ones too while a group is upgraded.
+    """A consumer group member and its subscription. During a migration, the member may use the classic protocol.
 
-    That a member is none of those has to be said: `classic_member_metadata=None` is not the default.
+    For all other members, pass `classic_member_metadata=None` explicitly, because None is not the default.
     """
 
     class ClassicMemberMetadata(Struct):
@@ -149,27 +148,27 @@ class ConsumerGroupMemberMetadataValue(Record, key=5, versions="0", flexible="0+
 
 
 class ConsumerGroupTargetAssignmentMetadataKey(Record, key=6, versions="0"):
-    """Key type 6: the epoch of the target assignment (KIP-848)."""
+    """The key of a consumer group's target assignment epoch (type 6, KIP-848)."""
 
     group_id: String
 
 
 class ConsumerGroupTargetAssignmentMetadataValue(Record, key=6, versions="0", flexible="0+"):
-    """The epoch of the target assignment."""
+    """The epoch of a consumer group's target assignment."""
 
     assignment_epoch: Int32
     assignment_timestamp: Int64 = field(tag=0, default=0)
 
 
 class ConsumerGroupTargetAssignmentMemberKey(Record, key=7, versions="0"):
-    """Key type 7: a member's target assignment (KIP-848)."""
+    """The key of a consumer group member's target assignment (type 7, KIP-848)."""
 
     group_id: String
     member_id: String
 
 
 class ConsumerGroupTargetAssignmentMemberValue(Record, key=7, versions="0", flexible="0+"):
-    """A member's target assignment."""
+    """The target assignment of a consumer group member."""
 
     topic_partitions: Array[TopicPartition]
 
@@ -179,21 +178,21 @@ class ConsumerGroupTargetAssignmentMemberValue(Record, key=7, versions="0", flex
 
 
 class ConsumerGroupCurrentMemberAssignmentKey(Record, key=8, versions="0"):
-    """Key type 8: what a member owns now (KIP-848)."""
+    """The key of a consumer group member's current assignment (type 8, KIP-848)."""
 
     group_id: String
     member_id: String
 
 
 class ConsumerGroupCurrentMemberAssignmentValue(Record, key=8, versions="0", flexible="0+"):
-    """What a member owns, has to give up first, and in which epochs.
+    """A consumer group member's epochs, assigned partitions and partitions pending revocation.
 
-    There is one assignment epoch for each partition; older releases wrote none.
+    Each partition has an assignment epoch, except in records from older releases.
     """
 
     member_epoch: Int32
     previous_member_epoch: Int32
-    state: Int8  # 0 stable, 1 has to revoke, 2 waits for others to release
+    state: Int8  # 0 stable, 1 unrevoked partitions, 2 unreleased partitions
     assigned_partitions: Array[TopicPartitions]
     partitions_pending_revocation: Array[TopicPartitions]
 
@@ -204,14 +203,14 @@ class ConsumerGroupCurrentMemberAssignmentValue(Record, key=8, versions="0", fle
 
 
 class ShareGroupMemberMetadataKey(Record, key=10, versions="0"):
-    """Key type 10: a member of a share group (KIP-932)."""
+    """The key of a share group member's metadata (type 10, KIP-932)."""
 
     group_id: String
     member_id: String
 
 
 class ShareGroupMemberMetadataValue(Record, key=10, versions="0", flexible="0+"):
-    """A member with its subscription."""
+    """A share group member and its subscription."""
 
     rack_id: String | None
     client_id: String
@@ -220,7 +219,7 @@ class ShareGroupMemberMetadataValue(Record, key=10, versions="0", flexible="0+")
 
 
 class ShareGroupMetadataKey(Record, key=11, versions="0"):
-    """Key type 11: a share group's epoch (KIP-932)."""
+    """The key of a share group's epoch (type 11, KIP-932)."""
 
     group_id: String
 
@@ -233,27 +232,27 @@ class ShareGroupMetadataValue(Record, key=11, versions="0", flexible="0+"):
 
 
 class ShareGroupTargetAssignmentMetadataKey(Record, key=12, versions="0"):
-    """Key type 12: the epoch of a share group's target assignment (KIP-932)."""
+    """The key of a share group's target assignment epoch (type 12, KIP-932)."""
 
     group_id: String
 
 
 class ShareGroupTargetAssignmentMetadataValue(Record, key=12, versions="0", flexible="0+"):
-    """The epoch of the target assignment."""
+    """The epoch of a share group's target assignment."""
 
     assignment_epoch: Int32
     assignment_timestamp: Int64 = field(tag=0, default=0, ignorable=True)
 
 
 class ShareGroupTargetAssignmentMemberKey(Record, key=13, versions="0"):
-    """Key type 13: a member's target assignment (KIP-932)."""
+    """The key of a share group member's target assignment (type 13, KIP-932)."""
 
     group_id: String
     member_id: String
 
 
 class ShareGroupTargetAssignmentMemberValue(Record, key=13, versions="0", flexible="0+"):
-    """A member's target assignment."""
+    """The target assignment of a share group member."""
 
     topic_partitions: Array[TopicPartitions]
 
@@ -263,14 +262,14 @@ class ShareGroupTargetAssignmentMemberValue(Record, key=13, versions="0", flexib
 
 
 class ShareGroupCurrentMemberAssignmentKey(Record, key=14, versions="0"):
-    """Key type 14: what a member of a share group has now (KIP-932)."""
+    """The key of a share group member's current assignment (type 14, KIP-932)."""
 
     group_id: String
     member_id: String
 
 
 class ShareGroupCurrentMemberAssignmentValue(Record, key=14, versions="0", flexible="0+"):
-    """What a member has, and in which epoch."""
+    """A share group member's epoch and assigned partitions."""
 
     member_epoch: Int32
     previous_member_epoch: Int32
@@ -283,13 +282,13 @@ class ShareGroupCurrentMemberAssignmentValue(Record, key=14, versions="0", flexi
 
 
 class ShareGroupStatePartitionMetadataKey(Record, key=15, versions="0"):
-    """Key type 15: the partitions whose state a share group has (KIP-932)."""
+    """The key of the list of partitions for which a share group has stored state (type 15, KIP-932)."""
 
     group_id: String
 
 
 class ShareGroupStatePartitionMetadataValue(Record, key=15, versions="0", flexible="0+"):
-    """Partitions whose state is being begun, is there, or is being forgotten."""
+    """The partitions of a share group whose state is initializing, initialized or being deleted."""
 
     initializing_topics: Array[TopicPartitions]
     initialized_topics: Array[TopicPartitions]
@@ -306,14 +305,14 @@ class ShareGroupStatePartitionMetadataValue(Record, key=15, versions="0", flexib
 
 
 class ConsumerGroupRegularExpressionKey(Record, key=16, versions="0"):
-    """Key type 16: a regular expression that members subscribe to (KIP-848)."""
+    """The key of a regular expression that consumer group members subscribe to (type 16, KIP-848)."""
 
     group_id: String
     regular_expression: String
 
 
 class ConsumerGroupRegularExpressionValue(Record, key=16, versions="0", flexible="0+"):
-    """The topics a regular expression stood for when it was resolved."""
+    """The topics that a regular expression matched when it was last resolved."""
 
     topics: Array[String]
     version: Int64
@@ -321,13 +320,13 @@ class ConsumerGroupRegularExpressionValue(Record, key=16, versions="0", flexible
 
 
 class StreamsGroupMetadataKey(Record, key=17, versions="0"):
-    """Key type 17: a streams group's epoch (KIP-1071)."""
+    """The key of a streams group's epoch (type 17, KIP-1071)."""
 
     group_id: String
 
 
 class StreamsGroupMetadataValue(Record, key=17, versions="0", flexible="0+"):
-    """A streams group's epoch, the topology whose topics are as they must be, and the configs it is assigned with."""
+    """A streams group's epoch, its last validated topology epoch and the configs of its last assignment."""
 
     epoch: Int32
     metadata_hash: Int64
@@ -340,14 +339,14 @@ class StreamsGroupMetadataValue(Record, key=17, versions="0", flexible="0+"):
 
 
 class StreamsGroupMemberMetadataKey(Record, key=19, versions="0"):
-    """Key type 19: a member of a streams group (KIP-1071)."""
+    """The key of a streams group member's metadata (type 19, KIP-1071)."""
 
     group_id: String
     member_id: String
 
 
 class StreamsGroupMemberMetadataValue(Record, key=19, versions="0", flexible="0+"):
-    """What a member, one thread of an application, said of itself."""
+    """The metadata that a streams group member, which is one thread of an application, has reported."""
 
     instance_id: String | None
     rack_id: String | None
@@ -369,27 +368,27 @@ class StreamsGroupMemberMetadataValue(Record, key=19, versions="0", flexible="0+
 
 
 class StreamsGroupTargetAssignmentMetadataKey(Record, key=20, versions="0"):
-    """Key type 20: the epoch of a streams group's target assignment (KIP-1071)."""
+    """The key of a streams group's target assignment epoch (type 20, KIP-1071)."""
 
     group_id: String
 
 
 class StreamsGroupTargetAssignmentMetadataValue(Record, key=20, versions="0", flexible="0+"):
-    """The epoch of the target assignment."""
+    """The epoch of a streams group's target assignment."""
 
     assignment_epoch: Int32
     assignment_timestamp: Int64 = field(tag=0, default=0, ignorable=True)
 
 
 class StreamsGroupTargetAssignmentMemberKey(Record, key=21, versions="0"):
-    """Key type 21: the tasks that a member is to have (KIP-1071)."""
+    """The key of a streams group member's target assignment (type 21, KIP-1071)."""
 
     group_id: String
     member_id: String
 
 
 class StreamsGroupTargetAssignmentMemberValue(Record, key=21, versions="0", flexible="0+"):
-    """The tasks that a member is to have."""
+    """The tasks in a streams group member's target assignment."""
 
     active_tasks: Array[TaskIds]
     standby_tasks: Array[TaskIds]
@@ -401,14 +400,14 @@ class StreamsGroupTargetAssignmentMemberValue(Record, key=21, versions="0", flex
 
 
 class StreamsGroupCurrentMemberAssignmentKey(Record, key=22, versions="0"):
-    """Key type 22: the tasks that a member has now (KIP-1071)."""
+    """The key of a streams group member's current assignment (type 22, KIP-1071)."""
 
     group_id: String
     member_id: String
 
 
 class StreamsGroupCurrentMemberAssignmentValue(Record, key=22, versions="0", flexible="0+"):
-    """The tasks that a member has, and has to give up first; active ones with the epochs in which it got them."""
+    """A streams group member's assigned tasks and tasks pending revocation, with the active tasks' assignment epochs."""
 
     member_epoch: Int32
     previous_member_epoch: Int32
@@ -427,13 +426,13 @@ class StreamsGroupCurrentMemberAssignmentValue(Record, key=22, versions="0", fle
 
 
 class StreamsGroupTopologyKey(Record, key=23, versions="0"):
-    """Key type 23: the topology of a streams group (KIP-1071)."""
+    """The key of a streams group's topology (type 23, KIP-1071)."""
 
     group_id: String
 
 
 class StreamsGroupTopologyValue(Record, key=23, versions="0", flexible="0+"):
-    """The topology, as the first member gave it."""
+    """The topology of a streams group, as sent by its first member."""
 
     epoch: Int32
     subtopologies: Array[Subtopology]
@@ -489,4 +488,4 @@ RECORD_TYPES = RecordTypes(
         23: (StreamsGroupTopologyKey, StreamsGroupTopologyValue),
     }
 )
-"""How keys and values are told apart: `RECORD_TYPES.decode_key(…)`, `.decode_value(…)`."""
+"""The record types of this topic, for decoding keys and values."""

@@ -8,15 +8,16 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class ProduceRequest(Request, key=ApiKey.PRODUCE, versions="3-13", flexible="9+"):
-    """Record batches for partitions this broker leads. With acks 0 there is no response at all.
+    """The record batches to append to partitions that the broker leads. With acks=0, no response is sent.
 
-    Versions: 3 transactions and message format v2 (KIP-98); 7 zstd (KIP-110); 8 per-record errors (KIP-467);
-    10 leader hints (KIP-951); 11 TRANSACTION_ABORTABLE and 12 partitions join the transaction implicitly
-    (KIP-890); 13 topic ids (KIP-516).
+    Version 3 adds transactions and message format v2 (KIP-98). Version 7 allows zstd compression (KIP-110). Version 8
+    adds per-record errors (KIP-467). Version 10 allows leader hints in the response (KIP-951). Version 11 can return
+    TRANSACTION_ABORTABLE. Version 12 adds partitions to the transaction implicitly (KIP-890). Version 13 adds topic ids
+    (KIP-516).
     """
 
     transactional_id: String | None = None
-    acks: Int16  # -1: the whole ISR, 1: the leader, 0: nobody, and no response
+    acks: Int16  # -1: wait for the whole ISR, 1: wait for the leader, 0: send no response
     timeout_ms: Int32
     topic_data: Array[Topic]
 
@@ -31,11 +32,11 @@ class ProduceRequest(Request, key=ApiKey.PRODUCE, versions="3-13", flexible="9+"
 
 
 class ProduceResponse(Response, key=ApiKey.PRODUCE, versions="3-13", flexible="9+"):
-    """Where each batch landed, or why it did not.
+    """The base offset or the error for each partition of a Produce request.
 
-    Versions: 4 KAFKA_STORAGE_ERROR; 5 log start offset; 8 which records were at fault (KIP-467); 10 the
-    current leader and its address as tagged fields (KIP-951); 11 TRANSACTION_ABORTABLE (KIP-890); 13 topic
-    ids (KIP-516).
+    Version 4 can return KAFKA_STORAGE_ERROR. Version 5 adds the log start offset. Version 8 adds per-record errors
+    (KIP-467). Version 10 adds the current leader and its address as tagged fields (KIP-951). Version 11 can return
+    TRANSACTION_ABORTABLE (KIP-890). Version 13 adds topic ids (KIP-516).
     """
 
     responses: Array[Topic]
@@ -55,7 +56,7 @@ class ProduceResponse(Response, key=ApiKey.PRODUCE, versions="3-13", flexible="9
             index: Int32
             error_code: Int16
             base_offset: Int64
-            log_append_time_ms: Int64 = -1  # -1 where records keep the time of their creation
+            log_append_time_ms: Int64 = -1  # -1 if the topic uses CreateTime
             log_start_offset: Int64 = field(versions="5+", default=-1, ignorable=True)
             record_errors: Array[RecordError] = field(versions="8+", default=[], ignorable=True)
             error_message: String | None = field(versions="8+", default=None, ignorable=True)

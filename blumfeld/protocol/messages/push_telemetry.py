@@ -1,4 +1,4 @@
-"""PushTelemetry (key 72): a client's metrics (KIP-714)."""
+"""PushTelemetry (key 72): send a client's metrics to the broker (KIP-714)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from blumfeld.protocol.schema import Request, Response
 
 
 class PushTelemetryRequest(Request, key=ApiKey.PUSH_TELEMETRY, versions="0", flexible="0+"):
-    """Metrics in OTLP, perhaps compressed."""
+    """A client's metrics in OTLP format, optionally compressed."""
 
     client_instance_id: Uuid
     subscription_id: Int32
@@ -18,7 +18,5 @@ class PushTelemetryRequest(Request, key=ApiKey.PUSH_TELEMETRY, versions="0", fle
 
 
 class PushTelemetryResponse(Response, key=ApiKey.PUSH_TELEMETRY, versions="0", flexible="0+"):
-    """Taken, or why not."""
-
     throttle_time_ms: Int32 = 0
     error_code: Int16

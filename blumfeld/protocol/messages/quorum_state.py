@@ -1,4 +1,4 @@
-"""The fields of the file `quorum-state`, which holds them as JSON beside `data_version` (KIP-595)."""
+"""The schema of the `quorum-state` file, which stores these fields and `data_version` as JSON (KIP-595)."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ from blumfeld.protocol.schema import Data, Struct, field
 
 
 class QuorumStateData(Data, versions="0-1", flexible="0+"):
-    """What a voter must never forget: its epoch, its vote and the leader.
+    """The durable election state of a Raft replica: its epoch, its vote and the leader.
 
-    Versions: 0 static voters by id (KIP-595); 1 the directory id of the candidate voted for (KIP-853).
+    Version 0 lists the static voters by id (KIP-595). Version 1 adds the directory id of the voted candidate (KIP-853).
     """
 
     cluster_id: String = field(versions="0", default="")

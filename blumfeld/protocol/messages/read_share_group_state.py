@@ -1,4 +1,4 @@
-"""ReadShareGroupState (key 84): the state of partitions in a share group, for their leader (KIP-932)."""
+"""ReadShareGroupState (key 84): read the stored state of share partitions, for their leader (KIP-932)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from blumfeld.protocol.schema import Request, Response, Struct
 
 
 class ReadShareGroupStateRequest(Request, key=ApiKey.READ_SHARE_GROUP_STATE, versions="0", flexible="0+"):
-    """Partitions, each with the epoch of the leader that asks."""
+    """The share partitions to read, each with the requesting leader's epoch."""
 
     group_id: String
     topics: Array[Topic]
@@ -23,7 +23,7 @@ class ReadShareGroupStateRequest(Request, key=ApiKey.READ_SHARE_GROUP_STATE, ver
 
 
 class ReadShareGroupStateResponse(Response, key=ApiKey.READ_SHARE_GROUP_STATE, versions="0", flexible="0+"):
-    """Where the group stands in each."""
+    """The start offset and the record states of each share partition."""
 
     results: Array[Topic]
 

@@ -1,4 +1,4 @@
-"""ReadShareGroupStateSummary (key 87): where a share group stands in partitions, without its records (KIP-932)."""
+"""ReadShareGroupStateSummary (key 87): read the start offsets of share partitions (KIP-932)."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 class ReadShareGroupStateSummaryRequest(
     Request, key=ApiKey.READ_SHARE_GROUP_STATE_SUMMARY, versions="0-1", flexible="0+"
 ):
-    """Partitions, each with the leader epoch that is known, or -1."""
+    """The share partitions to summarize, each with its leader epoch, or -1 if that is unknown."""
 
     group_id: String
     topics: Array[Topic]
@@ -27,9 +27,9 @@ class ReadShareGroupStateSummaryRequest(
 class ReadShareGroupStateSummaryResponse(
     Response, key=ApiKey.READ_SHARE_GROUP_STATE_SUMMARY, versions="0-1", flexible="0+"
 ):
-    """Where the group begins in each.
+    """The start offset of each share partition, without the record states.
 
-    Versions: 1 how many records behind the start are done with (KIP-1226).
+    Version 1 adds the number of records after the start offset whose delivery is complete (KIP-1226).
     """
 
     results: Array[Topic]

@@ -1,4 +1,4 @@
-"""RemoveRaftVoter (key 81): a voter becomes an observer or goes (KIP-853)."""
+"""RemoveRaftVoter (key 81): remove a voter from the metadata quorum (KIP-853)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from blumfeld.protocol.schema import Request, Response
 
 
 class RemoveRaftVoterRequest(Request, key=ApiKey.REMOVE_RAFT_VOTER, versions="0", flexible="0+"):
-    """The voter's id and directory."""
+    """The node id and directory id of the voter to remove."""
 
     cluster_id: String | None
     voter_id: Int32
@@ -16,8 +16,6 @@ class RemoveRaftVoterRequest(Request, key=ApiKey.REMOVE_RAFT_VOTER, versions="0"
 
 
 class RemoveRaftVoterResponse(Response, key=ApiKey.REMOVE_RAFT_VOTER, versions="0", flexible="0+"):
-    """Done, or why not."""
-
     throttle_time_ms: Int32 = 0
     error_code: Int16
     error_message: String | None

@@ -1,4 +1,4 @@
-"""RenewDelegationToken (key 39): extend a token's life (KIP-48)."""
+"""RenewDelegationToken (key 39): extend the expiry time of a delegation token (KIP-48)."""
 
 from __future__ import annotations
 
@@ -8,14 +8,14 @@ from blumfeld.protocol.schema import Request, Response
 
 
 class RenewDelegationTokenRequest(Request, key=ApiKey.RENEW_DELEGATION_TOKEN, versions="1-2", flexible="2+"):
-    """The token, by its HMAC."""
+    """The HMAC of the token to renew, and the renewal period."""
 
     hmac: Bytes
     renew_period_ms: Int64
 
 
 class RenewDelegationTokenResponse(Response, key=ApiKey.RENEW_DELEGATION_TOKEN, versions="1-2", flexible="2+"):
-    """When it expires now."""
+    """The token's new expiry timestamp."""
 
     error_code: Int16
     expiry_timestamp_ms: Int64

@@ -1,4 +1,4 @@
-"""SaslAuthenticate (key 36): one step of a SASL exchange (KIP-152)."""
+"""SaslAuthenticate (key 36): perform one step of a SASL exchange (KIP-152)."""
 
 from __future__ import annotations
 
@@ -8,15 +8,15 @@ from blumfeld.protocol.schema import Request, Response, field
 
 
 class SaslAuthenticateRequest(Request, key=ApiKey.SASL_AUTHENTICATE, versions="0-2", flexible="2+"):
-    """Bytes for the mechanism."""
+    """The client's bytes for one step of the SASL exchange."""
 
     auth_bytes: Bytes
 
 
 class SaslAuthenticateResponse(Response, key=ApiKey.SASL_AUTHENTICATE, versions="0-2", flexible="2+"):
-    """The mechanism's answer.
+    """The server's bytes for one step of the SASL exchange.
 
-    Versions: 1 lifetime of the session, after which the client must authenticate anew (KIP-368).
+    Version 1 adds the session lifetime, after which the client must re-authenticate (KIP-368).
     """
 
     error_code: Int16

@@ -9,20 +9,20 @@ from blumfeld.protocol.primitives import Array, Int16, String
 from blumfeld.protocol.schema import Request, Response
 
 WHICH_ONES: Final = "WHICH-ONES"
-"""No mechanism is called so: who wants it only asks which there are (`blumfeld doctor`), and the refusal says it."""
+"""A nonexistent mechanism that `blumfeld doctor` requests, because the error response lists the enabled mechanisms."""
 
 
 class SaslHandshakeRequest(Request, key=ApiKey.SASL_HANDSHAKE, versions="0-1"):
-    """The mechanism the client wants.
+    """The SASL mechanism that the client wants to use.
 
-    Versions: 1 tokens travel in SaslAuthenticate requests (KIP-152).
+    Version 1 wraps the SASL tokens in SaslAuthenticate requests (KIP-152).
     """
 
     mechanism: String
 
 
 class SaslHandshakeResponse(Response, key=ApiKey.SASL_HANDSHAKE, versions="0-1"):
-    """Whether the mechanism is served, and which ones are."""
+    """The result of the SASL handshake, with the list of enabled mechanisms."""
 
     error_code: Int16
     mechanisms: Array[String]

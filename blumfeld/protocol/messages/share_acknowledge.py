@@ -1,4 +1,4 @@
-"""ShareAcknowledge (key 79): what became of records acquired with ShareFetch (KIP-932)."""
+"""ShareAcknowledge (key 79): acknowledge records that were acquired with ShareFetch (KIP-932)."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class ShareAcknowledgeRequest(Request, key=ApiKey.SHARE_ACKNOWLEDGE, versions="1-2", flexible="0+"):
-    """Acknowledge records without asking for others.
+    """A request to acknowledge records without fetching more.
 
-    Versions: 2 renewal of locks (KIP-1222).
+    Version 2 adds lock renewal (KIP-1222).
     """
 
     group_id: String | None = None
@@ -34,9 +34,9 @@ class ShareAcknowledgeRequest(Request, key=ApiKey.SHARE_ACKNOWLEDGE, versions="1
 
 
 class ShareAcknowledgeResponse(Response, key=ApiKey.SHARE_ACKNOWLEDGE, versions="1-2", flexible="0+"):
-    """Whether the acknowledgements of each partition hold.
+    """The result of the acknowledgements for each partition.
 
-    Versions: 2 for how long a lock is renewed (KIP-1222).
+    Version 2 adds the duration of a renewed lock (KIP-1222).
     """
 
     throttle_time_ms: Int32 = 0

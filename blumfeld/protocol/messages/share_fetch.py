@@ -1,4 +1,4 @@
-"""ShareFetch (key 78): records of a share group, and what became of earlier ones (KIP-932)."""
+"""ShareFetch (key 78): acquire records for a share group member and acknowledge earlier ones (KIP-932)."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class ShareFetchRequest(Request, key=ApiKey.SHARE_FETCH, versions="1-2", flexible="0+"):
-    """Acquire records, and acknowledge those acquired before.
+    """A request to acquire records and to acknowledge previously acquired ones.
 
-    Session epoch 0 begins a session, -1 ends it.
+    Session epoch 0 opens a share session, and -1 closes it.
 
-    Versions: 2 how strictly the number of records is meant (KIP-1206), renewal of locks (KIP-1222).
+    Version 2 adds the acquire mode (KIP-1206) and lock renewal (KIP-1222).
     """
 
     group_id: String | None = None
@@ -47,7 +47,7 @@ class ShareFetchRequest(Request, key=ApiKey.SHARE_FETCH, versions="1-2", flexibl
 
 
 class ShareFetchResponse(Response, key=ApiKey.SHARE_FETCH, versions="1-2", flexible="0+"):
-    """Batches as they lie in the log, and which of their records are the member's for now."""
+    """The record batches of each partition, with the offset ranges that the member has acquired."""
 
     throttle_time_ms: Int32 = 0
     error_code: Int16

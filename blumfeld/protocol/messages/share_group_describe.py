@@ -1,4 +1,4 @@
-"""ShareGroupDescribe (key 77): state and members of share groups (KIP-932)."""
+"""ShareGroupDescribe (key 77): describe the state and members of share groups (KIP-932)."""
 
 from __future__ import annotations
 
@@ -8,14 +8,12 @@ from blumfeld.protocol.schema import Request, Response, Struct
 
 
 class ShareGroupDescribeRequest(Request, key=ApiKey.SHARE_GROUP_DESCRIBE, versions="1", flexible="0+"):
-    """Groups to describe."""
-
     group_ids: Array[String]
     include_authorized_operations: Bool
 
 
 class ShareGroupDescribeResponse(Response, key=ApiKey.SHARE_GROUP_DESCRIBE, versions="1", flexible="0+"):
-    """Groups with their members' assignments."""
+    """The described share groups with their members' assignments."""
 
     throttle_time_ms: Int32 = 0
     groups: Array[Group]
@@ -29,7 +27,7 @@ class ShareGroupDescribeResponse(Response, key=ApiKey.SHARE_GROUP_DESCRIBE, vers
         assignment_epoch: Int32
         assignor_name: String
         members: Array[Member]
-        authorized_operations: Int32 = -(2**31)  # nobody asked
+        authorized_operations: Int32 = -(2**31)  # not requested
 
         class Member(Struct):
             member_id: String

@@ -1,4 +1,4 @@
-"""ShareGroupHeartbeat (key 76): the one call of a member of a share group (KIP-932)."""
+"""ShareGroupHeartbeat (key 76): join, stay in or leave a share group (KIP-932)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,10 @@ from blumfeld.protocol.schema import Request, Response, Struct
 
 
 class ShareGroupHeartbeatRequest(Request, key=ApiKey.SHARE_GROUP_HEARTBEAT, versions="1", flexible="0+"):
-    """Epoch 0 joins, -1 leaves. Null means unchanged since the last heartbeat."""
+    """A heartbeat from a share group member. Null fields are unchanged since the last heartbeat.
+
+    Member epoch 0 joins the group, and -1 leaves it.
+    """
 
     group_id: String
     member_id: String
@@ -18,7 +21,7 @@ class ShareGroupHeartbeatRequest(Request, key=ApiKey.SHARE_GROUP_HEARTBEAT, vers
 
 
 class ShareGroupHeartbeatResponse(Response, key=ApiKey.SHARE_GROUP_HEARTBEAT, versions="1", flexible="0+"):
-    """The member's epoch and its assignment; null means unchanged."""
+    """The member's epoch and assignment. A null assignment means that it is unchanged."""
 
     throttle_time_ms: Int32 = 0
     error_code: Int16

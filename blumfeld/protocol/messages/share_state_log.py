@@ -1,6 +1,6 @@
-"""Records of `__share_group_state`: what became of the records of a partition in a share group (KIP-932).
+"""The record types of `__share_group_state`, which stores the delivery state of share partitions (KIP-932).
 
-Owns their declarations and what key types there are. `coordinator_log.py` frames them.
+`coordinator_log.py` encodes and decodes the records.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from blumfeld.protocol.schema import Record, Struct, field
 
 
 class ShareSnapshotKey(Record, key=0, versions="0"):
-    """Key type 0: the whole state of a partition in a share group."""
+    """The key of a share partition's state snapshot (type 0)."""
 
     group_id: String
     topic_id: Uuid
@@ -19,7 +19,7 @@ class ShareSnapshotKey(Record, key=0, versions="0"):
 
 
 class ShareSnapshotValue(Record, key=0, versions="0", flexible="0+"):
-    """The whole state, with what is in flight."""
+    """The complete state of a share partition, including its in-flight records."""
 
     snapshot_epoch: Int32
     state_epoch: Int32
@@ -38,7 +38,7 @@ class ShareSnapshotValue(Record, key=0, versions="0", flexible="0+"):
 
 
 class ShareUpdateKey(Record, key=1, versions="0"):
-    """Key type 1: what has changed since the snapshot."""
+    """The key of an incremental update to a share partition's state (type 1)."""
 
     group_id: String
     topic_id: Uuid
@@ -46,7 +46,7 @@ class ShareUpdateKey(Record, key=1, versions="0"):
 
 
 class ShareUpdateValue(Record, key=1, versions="0", flexible="0+"):
-    """What has changed since the snapshot of that epoch."""
+    """The changes to a share partition's state since the snapshot with the given epoch."""
 
     snapshot_epoch: Int32
     leader_epoch: Int32
@@ -62,4 +62,4 @@ class ShareUpdateValue(Record, key=1, versions="0", flexible="0+"):
 
 
 RECORD_TYPES = RecordTypes({0: (ShareSnapshotKey, ShareSnapshotValue), 1: (ShareUpdateKey, ShareUpdateValue)})
-"""How keys and values are told apart: `RECORD_TYPES.decode_key(…)`, `.decode_value(…)`."""
+"""The record types of this topic, for decoding keys and values."""

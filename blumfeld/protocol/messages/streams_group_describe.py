@@ -1,4 +1,4 @@
-"""StreamsGroupDescribe (key 89): state, topology and members of streams groups (KIP-1071)."""
+"""StreamsGroupDescribe (key 89): describe the state, topology and members of streams groups (KIP-1071)."""
 
 from __future__ import annotations
 
@@ -8,21 +8,19 @@ from blumfeld.protocol.schema import Request, Response, Struct
 
 
 class KeyValue(Struct):
-    """A tag, or a topic's config."""
+    """A key-value pair, used for client tags and topic configs."""
 
     key: String
     value: String
 
 
 class StreamsGroupDescribeRequest(Request, key=ApiKey.STREAMS_GROUP_DESCRIBE, versions="0", flexible="0+"):
-    """Groups to describe."""
-
     group_ids: Array[String]
     include_authorized_operations: Bool
 
 
 class StreamsGroupDescribeResponse(Response, key=ApiKey.STREAMS_GROUP_DESCRIBE, versions="0", flexible="0+"):
-    """Groups with their topology, and each member's tasks."""
+    """The described streams groups with their topologies and each member's tasks."""
 
     throttle_time_ms: Int32 = 0
     groups: Array[Group]
@@ -36,7 +34,7 @@ class StreamsGroupDescribeResponse(Response, key=ApiKey.STREAMS_GROUP_DESCRIBE, 
         assignment_epoch: Int32
         topology: Topology | None = None
         members: Array[Member]
-        authorized_operations: Int32 = -(2**31)  # nobody asked
+        authorized_operations: Int32 = -(2**31)  # not requested
 
         class Topology(Struct):
             epoch: Int32

@@ -1,4 +1,4 @@
-"""StreamsGroupHeartbeat (key 88): the one call of a member of a streams group (KIP-1071)."""
+"""StreamsGroupHeartbeat (key 88): join, stay in or leave a streams group (KIP-1071)."""
 
 from __future__ import annotations
 
@@ -8,30 +8,31 @@ from blumfeld.protocol.schema import Request, Response, Struct
 
 
 class TaskIds(Struct):
-    """Tasks of one sub-topology."""
+    """The tasks of one subtopology."""
 
     subtopology_id: String
     partitions: Array[Int32]
 
 
 class Endpoint(Struct):
-    """Where an application answers interactive queries."""
+    """The address at which a Streams application serves interactive queries."""
 
     host: String
     port: UInt16
 
 
 class KeyValue(Struct):
-    """A tag, or a topic's config."""
+    """A key-value pair, used for client tags and topic configs."""
 
     key: String
     value: String
 
 
 class StreamsGroupHeartbeatRequest(Request, key=ApiKey.STREAMS_GROUP_HEARTBEAT, versions="0", flexible="0+"):
-    """Epoch 0 joins, -1 leaves, -2 leaves for a while as a static member.
+    """A heartbeat from a streams group member. Null fields are unchanged since the last heartbeat.
 
-    Null means unchanged since the last heartbeat; a topology is sent by who joins.
+    Member epoch 0 joins the group, -1 leaves it, and -2 leaves it temporarily as a static member. A joining member
+    sends its topology.
     """
 
     group_id: String
@@ -67,12 +68,12 @@ class StreamsGroupHeartbeatRequest(Request, key=ApiKey.STREAMS_GROUP_HEARTBEAT, 
 
             class TopicInfo(Struct):
                 name: String
-                partitions: Int32  # 0: as many as are needed
+                partitions: Int32  # 0: derived from the topology
                 replication_factor: Int16  # 0: the broker's default
                 topic_configs: Array[KeyValue]
 
             class CopartitionGroup(Struct):
-                """Indexes into the arrays of the sub-topology."""
+                """A set of topics that must be copartitioned, given as indexes into the subtopology's topic arrays."""
 
                 source_topics: Array[Int16]
                 source_topic_regex: Array[Int16]
@@ -85,7 +86,7 @@ class StreamsGroupHeartbeatRequest(Request, key=ApiKey.STREAMS_GROUP_HEARTBEAT, 
 
 
 class StreamsGroupHeartbeatResponse(Response, key=ApiKey.STREAMS_GROUP_HEARTBEAT, versions="0", flexible="0+"):
-    """The member's epoch and its tasks; null means unchanged."""
+    """The member's epoch and assigned tasks. Null task lists mean that the assignment is unchanged."""
 
     throttle_time_ms: Int32 = 0
     error_code: Int16

@@ -1,4 +1,4 @@
-"""SyncGroup (key 14): the leader hands in the assignments, every member gets its own."""
+"""SyncGroup (key 14): distribute the group leader's assignments to the members of a classic group."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class SyncGroupRequest(Request, key=ApiKey.SYNC_GROUP, versions="0-5", flexible="4+"):
-    """Assignments come from the leader alone; the others send none.
+    """A member's request for its assignment. Only the group leader includes the assignments of all members.
 
-    Versions: 3 static members (KIP-345); 5 protocol type and name are checked (KIP-559).
+    Version 3 adds static membership (KIP-345). Version 5 adds the protocol type and name for validation (KIP-559).
     """
 
     group_id: String
@@ -27,9 +27,9 @@ class SyncGroupRequest(Request, key=ApiKey.SYNC_GROUP, versions="0-5", flexible=
 
 
 class SyncGroupResponse(Response, key=ApiKey.SYNC_GROUP, versions="0-5", flexible="4+"):
-    """The member's assignment, opaque to the broker.
+    """The member's assignment, which is opaque to the broker.
 
-    Versions: 1 throttle time; 5 protocol type and name (KIP-559).
+    Version 1 adds the throttle time. Version 5 adds the protocol type and name (KIP-559).
     """
 
     throttle_time_ms: Int32 = field(versions="1+", default=0, ignorable=True)

@@ -1,6 +1,6 @@
-"""Records of `__transaction_state`: one per transactional id, rewritten at each of its steps (KIP-98).
+"""The record types of `__transaction_state`, which stores the state of each transactional id (KIP-98).
 
-Owns their declarations and what key types there are. `coordinator_log.py` frames them.
+A record is written at every state transition. `coordinator_log.py` encodes and decodes the records.
 """
 
 from __future__ import annotations
@@ -11,15 +11,15 @@ from blumfeld.protocol.schema import Record, Struct, field
 
 
 class TransactionLogKey(Record, key=0, versions="0"):
-    """Key of a transactional id's state."""
+    """The key of a transactional id's state."""
 
     transactional_id: String
 
 
 class TransactionLogValue(Record, key=0, versions="0-1", flexible="1+"):
-    """State of a transactional id.
+    """The state of a transactional id.
 
-    Versions: 1 the ids and epochs around an epoch bump, as tagged fields (KIP-890).
+    Version 1 adds tagged fields for the producer ids and epochs around an epoch bump (KIP-890).
     """
 
     producer_id: Int64
@@ -40,4 +40,4 @@ class TransactionLogValue(Record, key=0, versions="0-1", flexible="1+"):
 
 
 RECORD_TYPES = RecordTypes({0: (TransactionLogKey, TransactionLogValue)})
-"""How keys and values are told apart: `RECORD_TYPES.decode_key(…)`, `.decode_value(…)`."""
+"""The record types of this topic, for decoding keys and values."""

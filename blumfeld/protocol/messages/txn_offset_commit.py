@@ -8,11 +8,11 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class TxnOffsetCommitRequest(Request, key=ApiKey.TXN_OFFSET_COMMIT, versions="0-6", flexible="3+"):
-    """Positions that become visible when the transaction commits.
+    """The offsets to commit, which become visible when the transaction commits.
 
-    Versions: 2 leader epochs (KIP-320); 3 membership, so that a group fences its zombies (KIP-447); 4
-    TRANSACTION_ABORTABLE and 5 the group joins the transaction implicitly (KIP-890); 6 topic ids and member
-    epochs (KIP-1319).
+    Version 2 adds leader epochs (KIP-320). Version 3 adds the member id and generation, so that the group can fence
+    zombies (KIP-447). Version 4 can return TRANSACTION_ABORTABLE. Version 5 adds the group's offsets to the transaction
+    implicitly (KIP-890). Version 6 adds topic ids and member epochs (KIP-1319).
     """
 
     transactional_id: String
@@ -37,9 +37,10 @@ class TxnOffsetCommitRequest(Request, key=ApiKey.TXN_OFFSET_COMMIT, versions="0-
 
 
 class TxnOffsetCommitResponse(Response, key=ApiKey.TXN_OFFSET_COMMIT, versions="0-6", flexible="3+"):
-    """An error code for each partition.
+    """The result of the transactional offset commit for each partition.
 
-    Versions: 3 membership errors (KIP-447); 4 TRANSACTION_ABORTABLE (KIP-890); 6 topic ids (KIP-1319).
+    Version 3 adds membership errors (KIP-447). Version 4 can return TRANSACTION_ABORTABLE (KIP-890). Version 6 adds
+    topic ids (KIP-1319).
     """
 
     throttle_time_ms: Int32 = 0

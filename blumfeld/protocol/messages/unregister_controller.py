@@ -1,4 +1,4 @@
-"""UnregisterController (key 94): forget a controller that will not come back."""
+"""UnregisterController (key 94): remove the registration of a decommissioned controller."""
 
 from __future__ import annotations
 
@@ -8,14 +8,10 @@ from blumfeld.protocol.schema import Request, Response
 
 
 class UnregisterControllerRequest(Request, key=ApiKey.UNREGISTER_CONTROLLER, versions="0", flexible="0+"):
-    """The controller's id."""
-
     controller_id: Int32
 
 
 class UnregisterControllerResponse(Response, key=ApiKey.UNREGISTER_CONTROLLER, versions="0", flexible="0+"):
-    """Done, or why not."""
-
     throttle_time_ms: Int32 = 0
     error_code: Int16
     error_message: String | None

@@ -1,4 +1,4 @@
-"""UpdateFeatures (key 57): raise or lower finalized features (KIP-584)."""
+"""UpdateFeatures (key 57): upgrade or downgrade finalized feature levels (KIP-584)."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class UpdateFeaturesRequest(Request, key=ApiKey.UPDATE_FEATURES, versions="0-2", flexible="0+"):
-    """Features with their new maximum level; 0 removes a feature.
+    """The new level of each feature. Level 0 removes a feature.
 
-    Versions: 1 upgrade types and a dry run (KIP-778).
+    Version 1 adds upgrade types and `validate_only` (KIP-778).
     """
 
     timeout_ms: Int32 = 60000
@@ -25,9 +25,9 @@ class UpdateFeaturesRequest(Request, key=ApiKey.UPDATE_FEATURES, versions="0-2",
 
 
 class UpdateFeaturesResponse(Response, key=ApiKey.UPDATE_FEATURES, versions="0-2", flexible="0+"):
-    """Whether the update was done; from version 2 on one result for all.
+    """The result of the feature update.
 
-    Versions: 2 drops results per feature (KIP-1022).
+    Version 2 removes results per feature (KIP-1022).
     """
 
     throttle_time_ms: Int32 = 0

@@ -1,4 +1,4 @@
-"""UpdateRaftVoter (key 82): a voter's listeners and kraft.version range have changed (KIP-853)."""
+"""UpdateRaftVoter (key 82): update a voter's listeners and supported kraft.version range (KIP-853)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class UpdateRaftVoterRequest(Request, key=ApiKey.UPDATE_RAFT_VOTER, versions="0", flexible="0+"):
-    """What the voter is like now."""
+    """A voter's current listeners and supported kraft.version range."""
 
     cluster_id: String | None
     current_leader_epoch: Int32
@@ -28,7 +28,7 @@ class UpdateRaftVoterRequest(Request, key=ApiKey.UPDATE_RAFT_VOTER, versions="0"
 
 
 class UpdateRaftVoterResponse(Response, key=ApiKey.UPDATE_RAFT_VOTER, versions="0", flexible="0+"):
-    """Done, or why not, with the leader known."""
+    """The result of the voter update, with the current leader."""
 
     class CurrentLeader(Struct):
         leader_id: Int32 = -1

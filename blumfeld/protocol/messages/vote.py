@@ -1,4 +1,4 @@
-"""Vote (key 52): a replica asks the voters to elect it (KIP-595)."""
+"""Vote (key 52): request a vote in a Raft leader election (KIP-595)."""
 
 from __future__ import annotations
 
@@ -8,9 +8,10 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class VoteRequest(Request, key=ApiKey.VOTE, versions="0-2", flexible="0+"):
-    """A candidate's epoch, and how far its log reaches.
+    """A candidate's request for a vote, with its epoch and the end of its log.
 
-    Versions: 1 directory ids of both sides (KIP-853); 2 pre-votes, which persist nothing (KIP-996).
+    Version 1 adds the directory ids of the candidate and the voter (KIP-853). Version 2 adds pre-votes, which are not
+    persisted (KIP-996).
     """
 
     cluster_id: String | None = None
@@ -33,9 +34,9 @@ class VoteRequest(Request, key=ApiKey.VOTE, versions="0-2", flexible="0+"):
 
 
 class VoteResponse(Response, key=ApiKey.VOTE, versions="0-2", flexible="0+"):
-    """Whether the vote is granted, and the leader known.
+    """The voter's decision, with the leader and epoch that it knows.
 
-    Versions: 1 node endpoints (KIP-853).
+    Version 1 adds node endpoints (KIP-853).
     """
 
     error_code: Int16

@@ -1,4 +1,4 @@
-"""WriteShareGroupState (key 85): a partition's leader has the state of a share group kept (KIP-932)."""
+"""WriteShareGroupState (key 85): store changes to the state of share partitions, for their leader (KIP-932)."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class WriteShareGroupStateRequest(Request, key=ApiKey.WRITE_SHARE_GROUP_STATE, versions="0-1", flexible="0+"):
-    """What has changed in each partition.
+    """The state changes of each share partition.
 
-    Versions: 1 how many records behind the start are done with (KIP-1226).
+    Version 1 adds the number of records after the start offset whose delivery is complete (KIP-1226).
     """
 
     group_id: String
@@ -36,8 +36,6 @@ class WriteShareGroupStateRequest(Request, key=ApiKey.WRITE_SHARE_GROUP_STATE, v
 
 
 class WriteShareGroupStateResponse(Response, key=ApiKey.WRITE_SHARE_GROUP_STATE, versions="0-1", flexible="0+"):
-    """Whether the state of each is kept."""
-
     results: Array[Topic]
 
     class Topic(Struct):

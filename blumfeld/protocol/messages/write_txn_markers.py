@@ -1,4 +1,4 @@
-"""WriteTxnMarkers (key 27): the coordinator has partition leaders write the outcome (KIP-98)."""
+"""WriteTxnMarkers (key 27): have partition leaders write a transaction's commit or abort markers (KIP-98)."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from blumfeld.protocol.schema import Request, Response, Struct, field
 
 
 class WriteTxnMarkersRequest(Request, key=ApiKey.WRITE_TXN_MARKERS, versions="1-2", flexible="1+"):
-    """Transactions with their outcome and the partitions to mark.
+    """The transactions to complete, each with its result and the partitions that need a marker.
 
-    Versions: 2 transaction version, which decides how epochs are checked (KIP-1228).
+    Version 2 adds the transaction version, which determines how epochs are validated (KIP-1228).
     """
 
     markers: Array[Marker]
@@ -18,7 +18,7 @@ class WriteTxnMarkersRequest(Request, key=ApiKey.WRITE_TXN_MARKERS, versions="1-
     class Marker(Struct):
         producer_id: Int64
         producer_epoch: Int16
-        transaction_result: Bool  # committed, else aborted
+        transaction_result: Bool  # true commits, false aborts
         topics: Array[Topic]
         coordinator_epoch: Int32
         transaction_version: Int8 = field(versions="2+", default=0, ignorable=True)
@@ -29,7 +29,7 @@ class WriteTxnMarkersRequest(Request, key=ApiKey.WRITE_TXN_MARKERS, versions="1-
 
 
 class WriteTxnMarkersResponse(Response, key=ApiKey.WRITE_TXN_MARKERS, versions="1-2", flexible="1+"):
-    """A result for each partition of each producer."""
+    """The result of writing the marker to each partition of each producer."""
 
     markers: Array[Marker]
 
