@@ -93,7 +93,7 @@ def decompress(codec: int, data: Buffer, max_bytes: int) -> Buffer:
     try:
         codec = Codec(codec)
     except ValueError:
-        raise CorruptCompression(f"there is no codec {codec}") from None
+        raise CorruptCompression(f"unknown compression codec {codec}") from None
     if codec is Codec.NONE:
         if len(data) > max_bytes:
             raise _too_much(max_bytes)
@@ -110,7 +110,7 @@ def _library(codec: Codec) -> Any:
 
 
 def _too_much(max_bytes: int) -> CorruptCompression:
-    return CorruptCompression(f"the records unpack to more than {max_bytes} bytes")
+    return CorruptCompression(f"the records decompress to more than {max_bytes} bytes")
 
 
 def _unpack(codec: Codec, data: Buffer, max_bytes: int) -> Buffer:
@@ -128,7 +128,7 @@ def _unpack(codec: Codec, data: Buffer, max_bytes: int) -> Buffer:
             # The library raises the same error for a buffer that is too small and for corrupt data.
             if size >= ceiling:
                 raise CorruptCompression(
-                    f"{codec.name.lower()}: {error} (at most {max_bytes} bytes may be unpacked)"
+                    f"{codec.name.lower()}: {error} (the decompressed size is limited to {max_bytes} bytes)"
                 ) from None
             size = ceiling if size >= _LARGE else min(ceiling, max(size, _SLACK) * _GROWTH)
             continue
@@ -160,14 +160,14 @@ def _unpack_snappy(data: memoryview, max_bytes: int) -> Buffer:
     blocks: list[Buffer] = []
     position, room = len(_SNAPPY_HEADER), max_bytes
     if len(data) < position:
-        raise CorruptCompression("snappy: the header is cut off")
+        raise CorruptCompression("snappy: the header is truncated")
     while position < len(data):
         if len(data) - position < _SIZE.size:
-            raise CorruptCompression("snappy: a block's size is cut off")
+            raise CorruptCompression("snappy: the size prefix of a block is truncated")
         size = _SIZE.unpack_from(data, position)[0]
         position += _SIZE.size
         if not 0 < size <= len(data) - position:
-            raise CorruptCompression(f"snappy: a block of {size} bytes, in {len(data) - position}")
+            raise CorruptCompression(f"snappy: invalid block size {size} with {len(data) - position} bytes remaining")
         block = _unpack_snappy_block(data[position : position + size], room, max_bytes)
         blocks.append(block)
         room -= len(block)

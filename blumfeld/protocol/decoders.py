@@ -94,7 +94,7 @@ class _DecoderSource:
                 source.add('raise bad(f"{p - end} bytes are missing")')
             if not self._message.MAY_BE_FOLLOWED:
                 with source.block("if p < end:"):
-                    source.add('raise bad(f"{end - p} bytes too many")')
+                    source.add('raise bad(f"{end - p} unexpected trailing bytes")')
             source.add("return x")
         decoder: Decoder = source.function("decode", f"{self._title}, decode")
         return decoder
@@ -177,7 +177,7 @@ class _DecoderSource:
         """Emit a check of `count` against the element budget, which is one per input byte and at most MAX_ELEMENTS."""
         self._source.add(f"room -= {count}")
         with self._source.block("if room < 0:"):
-            self._source.add(f'raise bad(f"{name}: {{{count}}} elements, where {{room + {count}}} are possible")')
+            self._source.add(f'raise bad(f"{name}: {{{count}}} elements exceed the limit of {{room + {count}}}")')
 
     def _field(self, field: Field, target: str) -> None:
         if field.is_array:
@@ -252,7 +252,7 @@ class _DecoderSource:
                 source.add(f"{count} -= 1")
             if isinstance(field.type, str) and field.type in FIXED:
                 with source.block(f"if {count} * {calcsize(FIXED[field.type])} > end - p:"):
-                    source.add(f'raise bad(f"{field.name} has {{{count}}} elements, in {{end - p}} bytes")')
+                    source.add(f'raise bad(f"{field.name} has {{{count}}} elements, but {{end - p}} bytes remain")')
             else:
                 self._take_room(count, field.name)
             self._elements(field, compact, count, target)

@@ -103,10 +103,10 @@ class _EncoderSource:
         )
 
     def _unsupported(self, field: str, value: object) -> UnsupportedFieldError:
-        return UnsupportedFieldError(f"{self._title} has no field {field}, which is {value!r}")
+        return UnsupportedFieldError(f"{self._title} has no field {field}, but it is set to {value!r}")
 
     def _too_long(self, field: str, size: int) -> UnsupportedFieldError:
-        return UnsupportedFieldError(f"{self._title}: {field} has {size} bytes, {_MAX_STRING} are allowed")
+        return UnsupportedFieldError(f"{self._title}: {field} has {size} bytes, but at most {_MAX_STRING} are allowed")
 
     def compile(self) -> Encoder:
         source = self._source

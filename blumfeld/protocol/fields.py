@@ -182,7 +182,7 @@ class Field:
         given = declared if isinstance(declared, Declared) else Declared(default=declared)
         match = _ANNOTATION.fullmatch(annotation)
         if match is None:
-            raise TypeError(f"{name}: {annotation!r} is no type of a field")
+            raise TypeError(f"{name}: {annotation!r} is not a valid field type")
         type_name = match["array"] or match["plain"]
         self.name = name
         self.is_array = match["array"] is not None
@@ -195,7 +195,7 @@ class Field:
         self.nullable = parse_versions(given.nullable or "0+") if match["null"] else NO_VERSIONS
         self.default = self._default(given.default)
         if given.nullable and not match["null"]:
-            raise TypeError(f"{name}: nullable, but the annotation does not admit None")
+            raise TypeError(f"{name}: declared as nullable, but the annotation does not allow None")
 
     def _default(self, given: Any) -> Any:
         if given is not MISSING:

@@ -64,7 +64,7 @@ def _api_key(key: int) -> ApiKey:
     try:
         return ApiKey(key)
     except ValueError:
-        raise LookupError(f"there is no API key {key}") from None
+        raise LookupError(f"unknown API key {key}") from None
 
 
 def decode_request_header(frame: Buffer) -> tuple[RequestHeader, memoryview]:
@@ -86,7 +86,7 @@ def decode_request_header(frame: Buffer) -> tuple[RequestHeader, memoryview]:
         elif size == -1:
             header.client_id = None
         else:
-            raise ProtocolError(f"request header: a client id of {size} bytes")
+            raise ProtocolError(f"request header: invalid client id length {size}")
         if request_header_version(key, version) == 2:
             if view[position]:
                 header.unknown_tagged_fields, position = _read_tags(view, position)
@@ -102,7 +102,7 @@ def decode_request_header(frame: Buffer) -> tuple[RequestHeader, memoryview]:
 def _read_tags(view: memoryview, position: int) -> tuple[dict[int, bytes], int]:
     count, position = decode_unsigned_varint(view, position)
     if count > _MAX_HEADER_TAGS:
-        raise ProtocolError(f"a header with {count} tagged fields; {_MAX_HEADER_TAGS} are allowed")
+        raise ProtocolError(f"a header has {count} tagged fields, but at most {_MAX_HEADER_TAGS} are allowed")
     return read_tagged_fields(view, position, count)
 
 
@@ -198,7 +198,7 @@ class FrameReader:
         while available - start >= SIZE.size:
             size = SIZE.unpack_from(buffer, start)[0]
             if not 0 <= size <= self.limit:
-                raise ProtocolError(f"a frame of {size} bytes; {self.limit} are allowed")
+                raise ProtocolError(f"invalid frame size of {size} bytes; at most {self.limit} are allowed")
             end = start + SIZE.size + size
             if end > available:
                 break

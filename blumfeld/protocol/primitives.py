@@ -42,7 +42,7 @@ def uuid_to_text(uuid: Uuid) -> str:
 def uuid_from_text(text: str) -> Uuid:
     """Parse a UUID in the format of `uuid_to_text`. Raises ValueError if the text is malformed."""
     if len(text) != 22:
-        raise ValueError(f"not a UUID in base64: {text!r} has {len(text)} characters, 22 are needed")
+        raise ValueError(f"not a UUID in base64: {text!r} has {len(text)} characters instead of 22")
     try:
         uuid = urlsafe_b64decode(text + "==")
     except ValueError as error:
@@ -80,7 +80,7 @@ def decode_unsigned_varint(buffer: Buffer, position: int) -> tuple[int, int]:
                     break
                 return value, position
     except IndexError:
-        raise ProtocolError("a varint is cut off by the end of the data") from None
+        raise ProtocolError("a varint is truncated") from None
     raise ProtocolError("a varint has more than 32 bits")
 
 
@@ -111,7 +111,7 @@ def decode_varint(buffer: Buffer, position: int) -> tuple[int, int]:
             else:
                 raw, position = decode_unsigned_varint(buffer, position)
     except IndexError:
-        raise ProtocolError("a varint is cut off by the end of the data") from None
+        raise ProtocolError("a varint is truncated") from None
     return (raw >> 1) ^ -(raw & 1), position
 
 
@@ -128,7 +128,7 @@ def decode_varlong(buffer: Buffer, position: int) -> tuple[int, int]:
                     break
                 return (value >> 1) ^ -(value & 1), position
     except IndexError:
-        raise ProtocolError("a varint is cut off by the end of the data") from None
+        raise ProtocolError("a varint is truncated") from None
     raise ProtocolError("a varint has more than 64 bits")
 
 

@@ -108,7 +108,7 @@ def read_records(
                 position += 1
             end = position + size
             if not position < end <= limit:
-                raise CorruptBatch(f"a record of {size} bytes, in {limit - position}")
+                raise CorruptBatch(f"invalid record size {size} with {limit - position} bytes remaining")
             position += 1  # attributes: none are defined
             number = data[position]
             if number & 0x81:
@@ -133,7 +133,7 @@ def read_records(
             else:
                 headers, position = (), position + 1
             if position != end:
-                raise CorruptBatch(f"a record says that it has {size} bytes, but has {size + position - end}")
+                raise CorruptBatch(f"a record declares {size} bytes, but its fields take {size + position - end}")
             yield _new(Record, (base_offset + number, timestamp, key, value, headers))
     except CorruptBatch:
         raise
@@ -156,7 +156,7 @@ def read_times(
             size, start = decode_varint(data, end)
             end = start + size
             if not start < end <= len(data):
-                raise CorruptBatch(f"a record of {size} bytes, in {len(data) - start}")
+                raise CorruptBatch(f"invalid record size {size} with {len(data) - start} bytes remaining")
             low, high = data[start + 1], data[start + 2]
             if low < 0x80:
                 delta, position = (low >> 1) ^ -(low & 1), start + 2
@@ -176,7 +176,7 @@ def read_times(
 def _unpacked(batch: RecordBatch, max_bytes: int, max_records: int | None) -> bytes:
     """Return the decompressed record bytes of a batch, after checking its record count."""
     if max_records is not None and batch.record_count > max_records:
-        raise CorruptBatch(f"{batch.record_count} records, where {max_records} may be opened")
+        raise CorruptBatch(f"the batch has {batch.record_count} records, but at most {max_records} may be decoded")
     try:
         data = bytes(decompress(batch.codec, batch.payload, max_bytes))
     except CorruptBatch:
@@ -184,7 +184,7 @@ def _unpacked(batch: RecordBatch, max_bytes: int, max_records: int | None) -> by
     except (IndexError, ProtocolError) as error:
         raise CorruptBatch(f"{batch!r}: {error}") from error
     if not 0 <= batch.record_count <= len(data):
-        raise CorruptBatch(f"{batch.record_count} records, in {len(data)} bytes")
+        raise CorruptBatch(f"invalid record count {batch.record_count} for {len(data)} bytes")
     return data
 
 
@@ -194,7 +194,7 @@ def _read_bytes(data: bytes, position: int) -> tuple[bytes | None, int]:
         size, position = decode_varint(data, position)
         if size < 0:
             if size != -1:
-                raise CorruptBatch(f"a key or value has length {size}")
+                raise CorruptBatch(f"a key or value has the invalid length {size}")
             return None, position
     else:
         size >>= 1
@@ -206,7 +206,7 @@ def _read_bytes(data: bytes, position: int) -> tuple[bytes | None, int]:
 def _read_headers(data: bytes, position: int, end: int) -> tuple[tuple[Header, ...], int]:
     count, position = decode_varint(data, position)
     if not 0 <= count <= end - position:
-        raise CorruptBatch(f"{count} headers, in {end - position} bytes")
+        raise CorruptBatch(f"invalid header count {count} with {end - position} bytes remaining")
     headers = []
     for _ in range(count):
         key, position = _read_bytes(data, position)
@@ -241,7 +241,7 @@ def build_batch(
         last_offset: overrides the last record's offset, for a batch whose last records were compacted away.
     """
     if not records and (last_offset is None or max_timestamp is None):
-        raise ValueError("a batch without records needs its last offset and its timestamp")
+        raise ValueError("a batch without records requires last_offset and max_timestamp")
     if max_timestamp is None:
         max_timestamp = max(record.timestamp for record in records)
     base_timestamp = delete_horizon if delete_horizon is not None else _first_timestamp(records, max_timestamp)
@@ -388,7 +388,7 @@ def control_type_of(record: Record) -> ControlType | None:
     try:
         return ControlType(_CONTROL_KEY.unpack_from(record.key or b"")[1])
     except struct_error:
-        raise CorruptBatch(f"a control record's key is {record.key!r}") from None
+        raise CorruptBatch(f"a control record has the invalid key {record.key!r}") from None
     except ValueError:
         return None
 

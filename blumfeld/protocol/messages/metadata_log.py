@@ -365,12 +365,14 @@ def _read_frame(value: Buffer) -> tuple[type[Record], int, int]:
     """Parse a value's frame, and return the record class, the record version and the position of the body."""
     frame_version, position = decode_unsigned_varint(value, 0)
     if frame_version != FRAME_VERSION:
-        raise ProtocolError(f"a metadata record has frame version {frame_version}, {FRAME_VERSION} is known")
+        raise ProtocolError(
+            f"a metadata record has frame version {frame_version}, but only {FRAME_VERSION} is supported"
+        )
     key, position = decode_unsigned_varint(value, position)
     version, position = decode_unsigned_varint(value, position)
     declaration = METADATA_RECORDS.get(key)
     if declaration is None:
         raise ProtocolError(
-            f"a metadata record of type {key}, version {version} is not known: a newer version wrote it"
+            f"unknown metadata record type {key} (version {version}), which a newer version must have written"
         )
     return declaration, version, position
