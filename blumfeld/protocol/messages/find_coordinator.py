@@ -24,7 +24,7 @@ class FindCoordinatorRequest(Request, key=ApiKey.FIND_COORDINATOR, versions="0-6
 class FindCoordinatorResponse(Response, key=ApiKey.FIND_COORDINATOR, versions="0-6", flexible="3+"):
     """The coordinator's address for each key.
 
-    Versions: 1 error message and throttle time; 4 several keys (KIP-699).
+    Version 1 adds an error message and the throttle time. Version 4 allows several keys (KIP-699).
     """
 
     throttle_time_ms: Int32 = field(versions="1+", default=0, ignorable=True)
