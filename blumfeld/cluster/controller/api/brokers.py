@@ -17,8 +17,8 @@ Invariants:
   from every ELR (KIP-966).
 - A controlled shutdown completes when the broker leads no partition and every active broker has applied the leader
   changes.
-- If a broker change affects many partitions, some change immediately and `reconcile_partitions` changes the rest in
-  later steps. Only the registration of a new incarnation changes all of them at once.
+- If fencing, unfencing or a controlled shutdown affects many partitions, some change immediately and
+  `reconcile_partitions` changes the rest in later steps. Other broker changes update all partitions at once.
 """
 
 from __future__ import annotations
