@@ -30,7 +30,7 @@ def test_what_is_no_address_is_shown_with_how_it_is_written(text: str) -> None:
 
 @pytest.mark.parametrize("text", ["SSL://a:9093", "SASL_SSL://a:9093", "http://a:8080/"])
 def test_what_is_not_spoken_is_said(text: str) -> None:
-    with pytest.raises(ValueError, match=r"only listeners that speak|TLS or SASL needs security.protocol=S"):
+    with pytest.raises(ValueError, match=r"expected a Kafka listener|TLS or SASL needs .* security.protocol=S"):
         parse_servers(text)
 
 

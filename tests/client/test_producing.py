@@ -118,7 +118,7 @@ async def test_fates_are_told_in_time_and_the_producer_goes_on(brokers: Cluster,
     outcomes = [first, *await asyncio.wait_for(asyncio.gather(*waits), 30)]
     assert outcomes[1].fate is Fate.UNKNOWN
     assert Fate.ACKNOWLEDGED not in {outcome.fate for outcome in outcomes[1:]}
-    with pytest.raises(RequestFailed, match="no acknowledgement in time"):
+    with pytest.raises(RequestFailed, match="the delivery timeout expired"):
         outcomes[-1].placed()
     leader.resume()
     while (last := await (await producer.post(topic, Message(b"20", partition=0)))).fate is not Fate.ACKNOWLEDGED:

@@ -209,7 +209,7 @@ def test_only_one_of_two_copies_that_start_together_serves(nodes: Nodes) -> None
     for name in names:
         nodes.launch(name, 1)
     for name in names:
-        nodes.wait_for_log(name, "waiting for")
+        nodes.wait_for_log(name, "Waiting for")
     nodes.processes[CONTROLLER].signal(signal.SIGCONT)
 
     def rejected() -> list[str]:

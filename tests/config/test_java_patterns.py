@@ -63,5 +63,5 @@ def test_mapping_rules(rules: str) -> None:
 
 
 def test_a_replacement_must_name_a_group_of_its_pattern() -> None:
-    with pytest.raises(ConfigError, match="defines the group other"):
+    with pytest.raises(ConfigError, match="does not define the group other"):
         users(NAMED.replace("$1", "${other}"))

@@ -48,5 +48,5 @@ def test_an_adjustable_clock_jumps_stands_and_runs() -> None:
     assert (shown(), clock.is_held, clock.ahead_ms) == ((44_500, 44.5, 6.001), True, 44_500)
     clock.release()
     assert (shown(), clock.is_held) == ((0, 44.5, 6.001), False)
-    with pytest.raises(ValueError, match="only advances"):
+    with pytest.raises(ValueError, match="negative amount"):
         clock.advance(-2)

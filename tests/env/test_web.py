@@ -26,7 +26,7 @@ async def test_an_answer_that_never_ends_is_given_up() -> None:
 
     server = await asyncio.start_server(drip, "127.0.0.1", 0)
     port = server.sockets[0].getsockname()[1]
-    with pytest.raises(TimeoutError, match=r"no answer within 0\.2 s"):
+    with pytest.raises(TimeoutError, match=r"no response within 0\.2 s"):
         await ask(f"http://127.0.0.1:{port}/keys", timeout_s=0.2)
     await asyncio.wait_for(has_gone.wait(), PATIENCE_S)
     server.close()

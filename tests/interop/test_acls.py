@@ -186,7 +186,9 @@ def test_the_command(guarded: Guarded, shell: Shell) -> None:
     assert shell.json("acls", "remove", "dora", "--operation", "read") == rows[1:2]
     assert shell.json("acls", "remove", "dora") == [rows[0], rows[2]]
     assert "there" in shell.fails("acls", "add", "dora", "--group", "d", "--operation", "fly")
-    assert "makes no sense for a group" in shell.fails("acls", "add", "dora", "--group", "d", "--operation", "write")
+    assert "is not a valid operation on a group" in shell.fails(
+        "acls", "add", "dora", "--group", "d", "--operation", "write"
+    )
 
 
 def test_a_new_cluster_begins_with_acls(tmp_path: Path) -> None:
@@ -208,7 +210,7 @@ def test_a_new_cluster_begins_with_acls(tmp_path: Path) -> None:
         assert producer.flush(PATIENCE_S) == 0
         assert told["orders"] is None
         assert told["others"].name() == "TOPIC_AUTHORIZATION_FAILED"
-        assert "User:alice may not DESCRIBE topic 'others'" in process.tail()
+        assert "User:alice is denied DESCRIBE on topic 'others'" in process.tail()
     finally:
         process.stop()
 

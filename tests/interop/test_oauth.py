@@ -102,7 +102,7 @@ def test_who_is_refused_and_what_the_log_says(guarded: Guarded) -> None:
         consumer.list_topics(timeout=2)
     consumer.close()
     said = guarded.process.tail()
-    assert "signature is not that of key 'blumfeld'" in said
+    assert "signature does not match key 'blumfeld'" in said
     assert not any(part in said for part in late.split("."))
 
 

@@ -75,7 +75,7 @@ def test_an_application_and_its_group(tools: JavaTools, kafka: Kafka, tmp_path: 
         listed = next(row for row in shell.json("groups") if row["group"] == app.name)
         assert (listed["state"], listed["kind"], listed["members"]) == ("Stable", "streams", 2)
         assert "is not EMPTY" in command("--delete", "--group", app.name)
-        assert "members, who would go on as they are" in shell.fails("groups", app.name, "--reset", "--to-earliest")
+        assert "members and must be inactive" in shell.fails("groups", app.name, "--reset", "--to-earliest")
     kafka.wait_until(lambda: not kafka.members(app.name), "its members are gone", PATIENCE_S)
     command("--reset-offsets", "--group", app.name, "--input-topic", app.source, "--to-earliest", "--execute")
     assert kafka.committed(app.name)[app.source, 0] == 0

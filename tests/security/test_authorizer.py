@@ -161,7 +161,7 @@ def test_refusals_are_told_unless_one_only_looks() -> None:
     assert access is not None
     assert not access.rules.allow(Operation.READ, ResourceType.TOPIC, "a")
     assert not access.may(Operation.WRITE, ResourceType.TRANSACTIONAL_ID, "t")
-    assert refusals[1:] == ["User:alice may not WRITE transactional id 't' (from 10.0.0.1)"]
+    assert refusals[1:] == ["Principal User:alice is denied WRITE on transactional id 't' from host 10.0.0.1"]
 
 
 def _matching(acls: Iterable[str], **wanted: Any) -> list[str]:

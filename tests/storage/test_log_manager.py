@@ -65,7 +65,7 @@ def test_logs_are_made_found_and_kept(office: Office) -> None:
     office.manager.update_topic_config("topic-with-dash", {})
     assert log.config.retention_ms == 604_800_000
     assert list(office.manager.logs()) == [log]
-    with pytest.raises(StorageError, match="an earlier topic of that name"):
+    with pytest.raises(StorageError, match="an earlier topic with the same name"):
         office.manager.create("topic-with-dash", 3, ID_B)
 
 
@@ -115,7 +115,7 @@ def test_a_long_recovery_says_how_many_logs_it_has_done(
         office.kill()
     said = [record.getMessage() for record in caplog.records if record.name.endswith("loading")]
     root = office.roots[0]
-    assert said[0] == f"{root} was not closed cleanly: recovering 4 logs"
+    assert said[0] == f"{root} was not closed cleanly; recovering 4 logs"
     assert any(line.endswith("of 4 logs recovered") for line in said[1:-1])
     assert said[-1].startswith(f"{root}: 4 logs recovered in ")
 
@@ -337,7 +337,7 @@ def test_a_start_ends_where_the_only_directory_cannot_be_read(office: Office) ->
     office.manager.create("t", 0, ID_A)
     office.release()
     office.disk.make_directories(f"{office.roots[0]}/t-0/{5:020}.log")
-    with pytest.raises(StorageError, match=r"none of log\.dirs can be used"):
+    with pytest.raises(StorageError, match=r"no directory in log\.dirs can be used"):
         office.open()
     office.disk.remove_tree(f"{office.roots[0]}/t-0/{5:020}.log")
     assert office.open().get("t", 0) is not None, "the lock was given back"
@@ -356,7 +356,7 @@ def test_a_start_that_is_refused_leaves_directories_as_they_were(two: Office, is
     ours = two.file("meta.properties", 1)
     two.disk.write_file_atomically(f"{two.roots[1]}/meta.properties", two.file("meta.properties", 0).encode())
     manager = LogManager(Config([Layer("test", two.properties)]), two.disk, two.clock, two.entropy)
-    with pytest.raises(StorageError, match="one is a copy"):
+    with pytest.raises(StorageError, match="probably a copy"):
         manager.open(CLUSTER, 1)
     manager.close()
     two.disk.write_file_atomically(f"{two.roots[1]}/meta.properties", ours.encode())

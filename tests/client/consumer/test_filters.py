@@ -89,7 +89,7 @@ def test_bytes_that_cannot_match_are_not_opened() -> None:
 def test_what_is_typed_is_bounded() -> None:
     for text in ('"' + "." * 10_000, "." * 10_000 + ":", ".a" * 10_000 + "=1", '"' + '\\"' * 10_000):
         assert not Filter(text).matches(Content(RECORD))
-    with pytest.raises(ValueError, match="at most 20 words"):
+    with pytest.raises(ValueError, match="at most 20 terms"):
         Filter("a " * (MOST_TERMS + 1))
 
 

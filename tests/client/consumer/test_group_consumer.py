@@ -289,7 +289,7 @@ async def test_commits_of_former_members_are_refused_and_positions_are_read_back
         await GroupConsumer(world.cluster, world.group, [world.topic], membership=membership).commit({place: 5})
     assert await Groups(world.cluster).committed(world.group) == {place: 1}
     async with GroupConsumer(world.cluster, world.group, [world.topic], reset=None) as consumer:
-        with pytest.raises(ClientError, match="has committed nothing"):
+        with pytest.raises(ClientError, match="has no committed offset"):
             await consumer.poll(PATIENCE_S, max_records=0)
 
 

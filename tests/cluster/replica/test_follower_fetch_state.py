@@ -660,7 +660,7 @@ def test_a_follower_reports_a_corrupt_leader_epoch_and_recovers_under_the_next_l
 
     with caplog.at_level("INFO"):
         follow(1)
-    assert caplog.text.count("cut from 2 to 1") == 1
+    assert caplog.text.count("from offset 2 to 1") == 1
     assert caplog.text.count("a batch at or after offset 1 has a wrong leader epoch") == 1
     world.elect(3, [3])
     follow(3)

@@ -179,7 +179,7 @@ def test_an_unknown_log_becomes_a_stray_that_each_start_lists(broker: Broker, ca
     caplog.clear()
     broker.start()
     assert broker.strays == [stray]
-    assert f"{stray.path} is left alone: it is a stray log of 9000 bytes" in caplog.text
+    assert f"Ignoring stray log {stray.path} (9000 bytes)" in caplog.text
 
 
 @pytest.mark.parametrize("is_recorded", [False, True])

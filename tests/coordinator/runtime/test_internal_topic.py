@@ -38,6 +38,6 @@ async def test_what_keeps_it_from_being_is_said_once(caplog: pytest.LogCaptureFi
         assert [await topic.ensure(60_000) for _ in range(3)] == [False] * 3
     assert controller.asked == 6
     assert caplog.messages == [
-        "__it cannot be created: there is one broker",
-        "__it cannot be created: there are two brokers",
+        "Failed to create internal topic __it: there is one broker",
+        "Failed to create internal topic __it: there are two brokers",
     ]

@@ -90,6 +90,6 @@ async def test_a_replica_that_is_gone(make_brokers: Make) -> None:
     brokers.world.delete_topic(OFFSETS_TOPIC)
     assert log.append(BATCH, 7).error is ErrorCode.NOT_LEADER_OR_FOLLOWER
     log.settle()
-    with pytest.raises(OSError, match="gone"):
+    with pytest.raises(OSError, match="was removed"):
         await log.read(0, 1_000)
     log.close()

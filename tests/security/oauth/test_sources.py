@@ -53,7 +53,7 @@ class Issuer(asyncio.Protocol):
         ("200 OK", {"access_token": "a.b.c", "expires_in": 100}, "a.b.c"),
         ("401 No", {"error": "invalid_client", "error_description": "who?"}, "401, invalid_client who?"),
         ("200 OK", {}, "200, no token"),
-        ("200 OK", [], "gives no token"),
+        ("200 OK", [], "failed to get a token"),
     ],
 )
 async def test_tokens_for_a_secret(status: str, said: object, result: str) -> None:
@@ -92,7 +92,7 @@ async def test_an_issuer_that_only_its_clients_trust(tmp_path: Path) -> None:
 async def test_tokens_of_files_and_given_ones(tmp_path: Path) -> None:
     path = tmp_path / "token"
     get = source({URL: path.as_uri()})
-    with pytest.raises(LoginRefused, match="no token can be read"):
+    with pytest.raises(LoginRefused, match="cannot read the token file"):
         await get()
     path.write_text("a.b.c\n")
     assert await get() == "a.b.c"
@@ -109,7 +109,7 @@ async def test_unsecured_tokens_are_what_an_unsecured_listener_takes() -> None:
     ("properties", "says"),
     [
         ({}, f"{URL}: no value"),
-        ({URL: "ftp://x"}, "the address"),
+        ({URL: "ftp://x"}, "the URL of a token endpoint"),
         ({URL: "https://127.0.0.1/"}, "client.credentials.client.id: no value"),
     ],
 )

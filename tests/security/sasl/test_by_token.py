@@ -49,9 +49,9 @@ async def test_whom_a_token_stands_for() -> None:
 @pytest.mark.parametrize(
     ("token_id", "properties", "why"),
     [
-        ("an-id", SECRET, "does not know the HMAC of delegation token 'an-id'"),
-        ("gone", SECRET, "no delegation token 'gone', or none any more"),
-        ("an-id", {}, "none without delegation.token.secret.key"),
+        ("an-id", SECRET, "wrong HMAC for delegation token 'an-id'"),
+        ("gone", SECRET, "delegation token 'gone' does not exist or has expired"),
+        ("an-id", {}, "delegation.token.secret.key is not set"),
     ],
 )
 async def test_who_is_refused(token_id: str, properties: dict[str, str], why: str) -> None:

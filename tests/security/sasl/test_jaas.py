@@ -29,10 +29,10 @@ def test_one_module(text: str, options: dict[str, str]) -> None:
 @pytest.mark.parametrize(
     ("text", "says"),
     [
-        (f'{PLAIN} required password="topsecret"', "`;` is missing at the end"),
-        (f'{PLAIN} required password="topsecret;', "a quote is not closed in line 1"),
-        (f'{PLAIN} password="topsecret";', "`required` is missing behind"),
-        (f"{PLAIN} required password=top topsecret;", "has its value quotes"),
+        (f'{PLAIN} required password="topsecret"', "`;` is missing after the last option"),
+        (f'{PLAIN} required password="topsecret;', "unterminated quote on line 1"),
+        (f'{PLAIN} password="topsecret";', "`required` is missing after"),
+        (f"{PLAIN} required password=top topsecret;", "is its value quoted"),
         (f"{PLAIN} required password=;", "the value of option password is missing before `;`"),
         ("", "no login module"),
         (f"{PLAIN}", "is missing at the end"),
@@ -62,6 +62,6 @@ def test_what_is_written_reads_as_it_was() -> None:
 def test_another_module_is_named() -> None:
     config = Config([Layer("a file", {"sasl.jaas.config": f'{PLAIN} required password="topsecret";'})])
     assert login_module(config, "PlainLoginModule", "p") is not None
-    with pytest.raises(ConfigError, match="about ScramLoginModule for that mechanism, not org") as error:
+    with pytest.raises(ConfigError, match="an entry for ScramLoginModule with this mechanism, not org") as error:
         login_module(config, "ScramLoginModule", "listener.name.x.scram-sha-256.sasl.jaas.config")
     assert "topsecret" not in str(error.value)

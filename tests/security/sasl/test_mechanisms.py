@@ -24,11 +24,14 @@ def served(properties: dict[str, str]):
 @pytest.mark.parametrize(
     ("properties", "says"),
     [
-        ({}, "GSSAPI (Kerberos) is not, and is what a listener with SASL has where nothing is said"),
-        ({"sasl.enabled.mechanisms": ""}, "without, nobody could log in (listener IN)"),
+        ({}, "GSSAPI (Kerberos) is not supported, but it is the default for a SASL listener"),
+        ({"sasl.enabled.mechanisms": ""}, "or no client can authenticate (listener IN)"),
         ({"sasl.enabled.mechanisms": "PLAIN,GSSAPI"}, "listener.name.in.plain.sasl.jaas.config: no value"),
-        ({**PLAIN, "listener.name.in.sasl.enabled.mechanisms": "DIGEST-MD5"}, "mechanisms that are served: PLAIN"),
-        ({**PLAIN, "listener.name.in.plain.sasl.server.callback.handler.class": "a.B"}, "Java classes are not run"),
+        ({**PLAIN, "listener.name.in.sasl.enabled.mechanisms": "DIGEST-MD5"}, "supported mechanisms: PLAIN"),
+        (
+            {**PLAIN, "listener.name.in.plain.sasl.server.callback.handler.class": "a.B"},
+            "Java classes cannot be loaded",
+        ),
         ({**PLAIN, "listener.name.in.plain.sasl.jaas.config": "a.PlainLoginModule required"}, "`;` is missing"),
     ],
 )
@@ -67,7 +70,7 @@ def test_plain(token: bytes, told: str | None) -> None:
 
 
 def test_a_password_in_its_wrapping_is_recognised_for_the_log() -> None:
-    with pytest.raises(LoginRefused, match="without the quotes, blanks or line ends"):
+    with pytest.raises(LoginRefused, match="without the surrounding quotes, spaces or line breaks"):
         served(PLAIN)["PLAIN"]().step(b'\0alice\0"secret"\n')
 
 

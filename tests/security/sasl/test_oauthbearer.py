@@ -81,27 +81,27 @@ async def test_tokens_of_every_kind_of_key(keys: Path) -> None:
 @pytest.mark.parametrize(
     ("text", "why"),
     [
-        (token(exp=NOW - 31), "ended 31 s ago"),
-        (token(nbf=NOW + 31), "begins in 31 s"),
-        (token(exp=None), "no 'exp'"),
-        (token(exp="soon"), "no 'exp'"),
-        (token(iat=None), "no 'iat'"),
-        (token(iat=NOW + 4000), "ends before it begins"),
-        (token(aud="hadoop"), "is for 'hadoop', and sasl.oauthbearer.expected.audience is kafka,spark"),
-        (token(aud=None), "for nobody in particular"),
-        (token(iss="https://else"), "issued by 'https://else', and sasl.oauthbearer.expected.issuer is"),
-        (token(iss=None), "issued by nobody"),
-        (token(sub=None), "no text 'sub'"),
-        (token(sub=" "), "no text 'sub'"),
-        (token(scope=["a", "a"]), "an empty scope, or one twice"),
+        (token(exp=NOW - 31), "expired 31 s ago"),
+        (token(nbf=NOW + 31), "not valid for another 31 s"),
+        (token(exp=None), "'exp' claim is missing"),
+        (token(exp="soon"), "'exp' claim is missing"),
+        (token(iat=None), "'iat' claim is missing"),
+        (token(iat=NOW + 4000), "expires before it becomes valid"),
+        (token(aud="hadoop"), "audience is 'hadoop', but sasl.oauthbearer.expected.audience is kafka,spark"),
+        (token(aud=None), "has no audience"),
+        (token(iss="https://else"), "issuer is 'https://else', but sasl.oauthbearer.expected.issuer is"),
+        (token(iss=None), "issuer is missing"),
+        (token(sub=None), "no string claim 'sub'"),
+        (token(sub=" "), "no string claim 'sub'"),
+        (token(scope=["a", "a"]), "an empty or duplicate scope"),
         (token("other"), "a key ('other', PS384) that is not in"),
-        (token("other", headers={"kid": "rsa"}), "signature is not that of key 'rsa'"),
-        (token()[:-20] + "A" * 20, "signature is not that of key 'rsa'"),
-        (unsigned(), "not signed"),
-        (unsigned("HS256"), "not signed"),
-        ("eyJhbGciOltdfQ" + token()[token().index(".") :], "not signed"),
-        ("a.b.c", "no JSON Web Token"),
-        ("x", "no JSON Web Token"),
+        (token("other", headers={"kid": "rsa"}), "signature does not match key 'rsa'"),
+        (token()[:-20] + "A" * 20, "signature does not match key 'rsa'"),
+        (unsigned(), "algorithm 'none' is not supported"),
+        (unsigned("HS256"), "algorithm 'HS256' is not supported"),
+        ("eyJhbGciOltdfQ" + token()[token().index(".") :], "is not supported"),
+        ("a.b.c", "not a JSON Web Token"),
+        ("x", "not a JSON Web Token"),
         ("a" * 70_000, "70000 characters"),
     ],
 )
@@ -123,7 +123,7 @@ async def test_keys_of_a_file_that_is_replaced(keys: Path, caplog: pytest.LogCap
     door = Door({URL: f"file:{keys}".replace(".", "%2E"), **EXPECTED})
     keys.write_text("{")
     assert (await door.log_in(token())).principal
-    assert "the keys that were read from" in caplog.text
+    assert "keeping the previous keys" in caplog.text
     keys.write_text(key_set("other"))
     assert (await door.log_in(token("other"))).principal
     assert "not in" in (await door.log_in(token()))[0]
@@ -155,10 +155,10 @@ async def test_keys_of_an_address(caplog: pytest.LogCaptureFixture) -> None:
     server = await asyncio.get_running_loop().create_server(issuer, "127.0.0.1", 0)
     port = server.sockets[0].getsockname()[1]
     door = Door({URL: f"http://127.0.0.1:{port}/keys?of=all", **EXPECTED})
-    assert "no key yet" in (await door.log_in(token()))[0]
-    assert "can't be had: it is no JSON Web Key Set" in caplog.text
+    assert "no keys are available" in (await door.log_in(token()))[0]
+    assert "the document is not a JSON Web Key Set" in caplog.text
     issuer.document = key_set("rsa")
-    assert "no key yet" in (await door.log_in(token()))[0], "not before the pause is over"
+    assert "no keys are available" in (await door.log_in(token()))[0], "not before the pause is over"
     door.clock.advance(1)
     steps = await asyncio.gather(*(door.log_in(token()) for _ in range(5)))
     assert all(step.principal for step in steps)
@@ -182,13 +182,13 @@ async def test_keys_of_an_address(caplog: pytest.LogCaptureFixture) -> None:
     [
         ({}, f"{URL}: no value"),
         ({JAAS: f"{MODULE};"}, f"{URL}: no value"),
-        ({JAAS: "a.PlainLoginModule required;"}, "about OAuthBearerLoginModule"),
-        ({URL: "ftp://host/keys"}, "file:///path/to/keys.json or the address"),
-        ({URL: "file:///no/such/keys.json"}, "a key set that can be read: [Errno 2]"),
+        ({JAAS: "a.PlainLoginModule required;"}, "an entry for OAuthBearerLoginModule"),
+        ({URL: "ftp://host/keys"}, "file:///path/to/keys.json or the URL"),
+        ({URL: "file:///no/such/keys.json"}, "a readable key set: [Errno 2]"),
         ({"sasl.server.callback.handler.class": f"{PACKAGE}.secured.OAuthBearerValidatorCallbackHandler"}, "no value"),
-        ({"sasl.server.callback.handler.class": "io.strimzi.X"}, "other Java classes are not run here"),
-        ({"sasl.oauthbearer.jwt.validator.class": "a.B"}, "other Java classes are not run here"),
-        ({JAAS: f'{MODULE} unsecuredValidatorAllowableClockSkewMs="x";'}, "a number of milliseconds"),
+        ({"sasl.server.callback.handler.class": "io.strimzi.X"}, "other Java classes cannot be loaded"),
+        ({"sasl.oauthbearer.jwt.validator.class": "a.B"}, "other Java classes cannot be loaded"),
+        ({JAAS: f'{MODULE} unsecuredValidatorAllowableClockSkewMs="x";'}, "a non-negative integer"),
     ],
 )
 def test_what_cannot_be_served_is_refused_in_words(properties: dict[str, str], says: str) -> None:

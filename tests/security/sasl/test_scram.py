@@ -51,9 +51,9 @@ async def test_who_knows_the_password_gets_in(mechanism: str, user: str, passwor
 @pytest.mark.parametrize(
     ("user", "password", "why"),
     [
-        ("alice", "wrong", "the password of 'alice' is another one"),
-        ("bob", "secret", r"no user 'bob' has a password for SCRAM-SHA-256 \(kafka-configs"),
-        ("carol", "secret", "'carol' has a password for SCRAM-SHA-256, only for SCRAM-SHA-512"),
+        ("alice", "wrong", "wrong password for user 'alice'"),
+        ("bob", "secret", r"user 'bob' has no SCRAM-SHA-256 credential \(create one with kafka-configs"),
+        ("carol", "secret", "'carol' has no SCRAM-SHA-256 credential, only one for SCRAM-SHA-512"),
     ],
 )
 async def test_unknown_and_wrong_look_the_same(user: str, password: str, why: str) -> None:
@@ -71,7 +71,7 @@ async def test_unknown_and_wrong_look_the_same(user: str, password: str, why: st
 async def test_a_server_that_does_not_know_the_password_is_noticed() -> None:
     ours, theirs = client("alice", "secret"), server(known(("alice", "secret")))
     await ours.step(theirs.step(ours.first()).reply)
-    with pytest.raises(LoginRefused, match="does not know the password itself"):
+    with pytest.raises(LoginRefused, match="the server's signature is invalid"):
         ours.step(b"v=" + base64.b64encode(bytes(32)))
 
 

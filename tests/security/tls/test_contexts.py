@@ -53,11 +53,11 @@ def test_only_the_suites_that_are_named_are_there_before_tls_1_3() -> None:
 @pytest.mark.parametrize(
     ("setting", "words"),
     [
-        ("enabled.protocols=SSLv3", "older ones are broken"),
-        ("enabled.protocols=TLSv1.1,TLSv1.3", "without a gap"),
-        ("cipher.suites=TLS_UNHEARD_OF", "TLS_UNHEARD_OF is none"),
-        ("cipher.suites=TLS_X_WITH_Y", "with suites for"),
-        ("engine.factory.class=com.example.Mine", "Java's classes cannot be loaded"),
+        ("enabled.protocols=SSLv3", "older protocols are insecure"),
+        ("enabled.protocols=TLSv1.1,TLSv1.3", "a contiguous range"),
+        ("cipher.suites=TLS_UNHEARD_OF", "TLS_UNHEARD_OF is not one"),
+        ("cipher.suites=TLS_X_WITH_Y", "at least one suite for"),
+        ("engine.factory.class=com.example.Mine", "Java classes cannot be loaded"),
     ],
 )
 def test_what_a_listener_cannot_have(setting: str, words: str) -> None:
@@ -75,5 +75,5 @@ def test_a_client_checks_the_name_unless_told_otherwise() -> None:
 
 def test_a_client_speaks_nothing_newer_than_ssl_protocol() -> None:
     assert client_context(configured("protocol=TLSv1.2")).maximum_version == OLD
-    with pytest.raises(ConfigError, match=r"with one that ssl.protocol, TLSv1.2"):
+    with pytest.raises(ConfigError, match=r"that ssl.protocol=TLSv1.2 allows"):
         client_context(configured("protocol=TLSv1.2", "enabled.protocols=TLSv1.3"))

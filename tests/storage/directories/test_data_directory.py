@@ -137,7 +137,7 @@ def test_no_empty_log_takes_the_place_of_one_that_is_out_of_reach(clock: ManualC
 
 def test_a_log_in_a_directory_that_is_not_configured_any_more_is_not_made_anew(two: Office) -> None:
     elsewhere = bytes([9]) * 16
-    with pytest.raises(StorageError, match=r"not among log\.dirs"):
+    with pytest.raises(StorageError, match=r"not in log\.dirs"):
         two.manager.create("t", 0, ID_A, directory_id=elsewhere, holds_data=True)
     assert two.manager.create("t", 0, ID_A, directory_id=elsewhere).log_end_offset == 0  # others have its data
 
@@ -147,7 +147,7 @@ def test_copies_of_a_directory_are_refused(two: Office) -> None:
     two.release()
     properties = two.disk.read_file(f"{two.roots[0]}/meta.properties")
     two.disk.write_file_atomically(f"{two.roots[1]}/meta.properties", properties)
-    with pytest.raises(StorageError, match="one is a copy"):
+    with pytest.raises(StorageError, match="probably a copy"):
         two.open()
 
 

@@ -106,7 +106,7 @@ def test_a_copy_is_no_replacement_for_a_log_that_may_come_back(two: Office, hold
     first.fail(OSError(errno.EIO, "Input/output error"), "reading")
     two.manager._logs.clear()  # as it is after a start without that directory
     if holds_data:
-        with pytest.raises(StorageError, match=r"t-0 was being moved from .*/a, which is offline"):
+        with pytest.raises(StorageError, match=r"t-0 was being moved from log directory .*/a, which is offline"):
             two.manager.create("t", 0, ID_A, directory_id=second.id, holds_data=True)
     else:
         log = two.manager.create("t", 0, ID_A, directory_id=second.id)

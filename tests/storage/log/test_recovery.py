@@ -117,7 +117,7 @@ def test_a_flushed_tail_that_is_gone_is_an_error(bench: LogBench) -> None:
     bench.log.flush()
     bench.kill()
     bench.cut(FIRST, 5000)
-    with pytest.raises(CorruptLog, match="everything below 10 had been flushed"):
+    with pytest.raises(CorruptLog, match="it had been flushed up to offset 10"):
         bench.open(recovery_point=10)
 
 
@@ -254,7 +254,7 @@ def test_the_topic_id_is_kept(bench: LogBench) -> None:
     bench.open(topic_id=TOPIC_ID)
     bench.fill(1)
     assert bench.reopen().topic_id == TOPIC_ID
-    with pytest.raises(CorruptLog, match="another topic of that name"):
+    with pytest.raises(CorruptLog, match="another topic with the same name"):
         bench.reopen(topic_id=bytes(16))
 
 
@@ -271,7 +271,7 @@ def test_what_is_cut_is_reported(bench: LogBench, caplog: pytest.LogCaptureFixtu
     bench.cut(FIRST, 9500)
     with caplog.at_level(logging.WARNING):
         bench.open()
-    assert "cut at offset 9, 500 bytes that were never flushed go" in caplog.text
+    assert "to offset 9, discarding 500 bytes that were never flushed" in caplog.text
 
 
 def test_a_long_recovery_says_how_far_it_has_come(

@@ -75,7 +75,7 @@ def test_what_is_there_is_not_made_again() -> None:
         ({"permission_type": 0}, "Invalid permission type UNKNOWN"),
         ({"resource_type": ResourceType.CLUSTER}, "The only valid name for the CLUSTER resource is kafka-cluster"),
         ({"name": ""}, "Invalid empty resource name"),
-        ({"principal": "alice"}, "'alice' is no principal"),
+        ({"principal": "alice"}, "Invalid principal 'alice'"),
     ],
 )
 def test_what_is_no_acl_keeps_no_other_from_being_made(changes: dict[str, Any], said: str) -> None:

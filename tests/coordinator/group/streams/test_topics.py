@@ -45,7 +45,7 @@ def test_topics_that_are_joined_have_to_be_as_large_as_each_other() -> None:
     problem = configured(joined, orders=4, users=2).problem
     assert problem is not None
     assert problem.code == StatusCode.INCORRECTLY_PARTITIONED_TOPICS
-    assert problem.detail == "Topics that are joined have different numbers of partitions: orders 4, users 2."
+    assert problem.detail == "Co-partitioned topics have different partition counts: orders 4, users 2."
     adapting = topology(
         subtopology("0", "orders", sinks=("again",)),
         subtopology("1", "users", repartition=("again",), joined=(("users", "again"),)),
@@ -56,7 +56,7 @@ def test_topics_that_are_joined_have_to_be_as_large_as_each_other() -> None:
 def test_an_internal_topic_of_another_size_is_told_of() -> None:
     problem = configured(topology(subtopology("0", "orders", changelogs=("c",))), orders=4, c=3).problem
     assert problem is not None
-    assert problem.detail == "Topic c has 3 partitions, and has to have 4."
+    assert problem.detail == "Topic c has 3 partitions, but the topology requires 4."
 
 
 @pytest.mark.parametrize(
