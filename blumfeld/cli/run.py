@@ -95,7 +95,7 @@ def _run(words: Sequence[str], for_up: Sequence[str]) -> None:
 
 
 def _show_kept_settings(output: str) -> None:
-    """Print the broker's lines about saved settings, which `run` would otherwise hide. A lone profile line is skipped."""
+    """Print the saved settings from the broker's otherwise hidden output, unless only a profile is saved."""
     from blumfeld.launch.kept_settings import LINE_PREFIX
 
     lines = [line.strip() for line in output.splitlines() if line.startswith(LINE_PREFIX)]

@@ -55,7 +55,7 @@ class Sender:
     _last: int = 0
 
     def later_than(self, number: int) -> int:
-        """Return how many lines after line `number` were already sent, which happens when they go to other partitions."""
+        """Return how many lines after line `number` were already sent to other partitions."""
         return sum(later not in self.unsent for later in range(number + 1, self._last + 1))
 
     async def send(self, lines: Sequence[Numbered]) -> None:

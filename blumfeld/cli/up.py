@@ -37,7 +37,7 @@ def _withdraw(context: click.Context, parameter: click.Parameter, path: str | No
 
 
 class _Up(click.Command):
-    """A command that rejects positional arguments with a hint, because `kafka-server-start.sh` takes a file that way."""
+    """A command that rejects positional arguments with a hint for users of `kafka-server-start.sh FILE`."""
 
     allow_extra_args = True
 

@@ -17,7 +17,7 @@ class StartError(Exception):
 
 
 def start_failures() -> tuple[type[Exception], ...]:
-    """Return the exception types of expected startup failures, such as bad configuration or data, as opposed to bugs."""
+    """Return the exception types of expected startup failures, such as invalid configuration or corrupt data."""
     from blumfeld.cluster.membership.broker_lifecycle import RegistrationRefused
     from blumfeld.cluster.membership.controller_channel import ControllerUnavailable
     from blumfeld.config.values import ConfigError

@@ -171,7 +171,7 @@ def of_log_directories(directories: Iterable[str]) -> Settings:
 def files_of_log_directories(
     directories: Sequence[str], settings: Settings, changes: Settings
 ) -> list[tuple[str, Settings]]:
-    """Return the files in which to save `settings`. A node of a plan saves only its `changes`, next to the plan file."""
+    """Return the files in which to save `settings`. A node of a plan saves only `changes`, next to the plan."""
     planned = _planned_node(directories[0])
     if planned is not None:
         return [(f"{planned[1].directory}{NODE_SUFFIX}", of_node(planned[1]).then(changes))]

@@ -217,7 +217,7 @@ async def bring_up(node: Node, stopping: asyncio.Event) -> bool:
 
 
 async def take_down(node: Node) -> bool:
-    """Stop the node and return whether the shutdown was clean. A disk error is logged; the next start recovers from it."""
+    """Stop the node and return whether the shutdown was clean. After a disk error, the next start recovers."""
     try:
         await node.stop()
     except OSError as error:

@@ -141,7 +141,7 @@ class Node:
         return "controller" in self._config.list("process.roles")
 
     def may_raise(self, feature: str) -> bool:
-        """Return whether `feature` can be upgraded. Only the active controller returns True, so the hint appears once."""
+        """Return whether `feature` can be upgraded. Only the active controller returns True."""
         is_lower = self._loader.image.features.level(feature) < SUPPORTED_FEATURES[feature].high
         return is_lower and bool(self._loader.image.features.levels) and self._channel.leader_id == self.node_id
 

@@ -59,7 +59,7 @@ def copied_path(path: str, environment: Mapping[str, str]) -> str:
 
 
 def _may_exist(path: str) -> bool:
-    """Return whether `path` may exist. A broken link or unreadable directory counts, so that reading it fails visibly."""
+    """Return whether `path` may exist. A broken link or unreadable directory counts, so reading it fails."""
     try:
         os.lstat(path)
     except OSError as error:

@@ -100,7 +100,7 @@ class Draft:
             partition_logs.move_back(node.env.disk, move.stray.path, move.restored)
 
     def forget_foreign_producers(self, logs: LogManager) -> None:
-        """Clear the producer state of foreign logs, so that a new producer with a reused ID is not seen as a duplicate."""
+        """Clear the producer state of foreign logs, so that batches with a reused ID are not deduplicated."""
         for log in filter(None, (logs.get(*key) for key in sorted(self.foreign))):
             if log.log_end_offset and log.last_stable_offset == log.high_watermark == log.log_end_offset:
                 log.snapshots.remove_above(-1)

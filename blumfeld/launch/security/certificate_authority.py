@@ -52,7 +52,7 @@ class Authority:
 
     @property
     def key(self) -> str:
-        """The CA's private key in PEM format. It must stay secret, because it can sign a certificate for any identity."""
+        """The CA's private key in PEM format. It is secret, because it can sign any certificate."""
         return _key_as_pem(self._key)
 
     @property

@@ -29,7 +29,7 @@ _ELSEWHERE: Final = ("wrong.host.invalid",)
 
 
 def encrypt(guard: Guard, advertised: Iterable[str] = (), fault: Fault | None = None) -> None:
-    """Enable TLS for clients. The hosts of the `advertised` listeners are added to the certificate. Raises StartError."""
+    """Enable TLS for clients, with a certificate that also covers the `advertised` hosts. Raises StartError."""
     try:
         from blumfeld.launch.security.certificate_authority import VALID, Authority
     except ImportError as error:

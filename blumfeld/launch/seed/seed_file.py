@@ -49,7 +49,7 @@ class SeedTopic:
 
 @dataclass(slots=True)
 class Seed:
-    """The initial content of a cluster. `users` maps names to passwords; `acls` use the syntax of `blumfeld acls add`."""
+    """The initial content of a cluster. `users` maps names to passwords; `acls` are rules as for `acls add`."""
 
     topics: list[SeedTopic] = field(default_factory=list)
     users: dict[str, str] = field(default_factory=dict)
