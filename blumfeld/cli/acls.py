@@ -15,6 +15,7 @@ from blumfeld.launch.security.acl_options import Wanted, acl_options
 from blumfeld.security.acls import Rule
 
 COLUMNS = ("principal", "permission", "operation", "resource", "name", "pattern", "host")
+HEADINGS = {"resource": "resource type", "name": "resource name", "pattern": "pattern type"}
 
 
 @click.group(
@@ -106,4 +107,4 @@ async def remove(cluster: ClusterClient, as_json: bool, **options: Any) -> None:
 
 
 def _show(rules: Iterable[Rule], *, as_json: bool, nothing: str = "") -> None:
-    show(sorted(rule.words for rule in rules), COLUMNS, as_json=as_json, nothing=nothing)
+    show(sorted(rule.words for rule in rules), COLUMNS, as_json=as_json, nothing=nothing, headings=HEADINGS)

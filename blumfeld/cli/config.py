@@ -67,6 +67,7 @@ def command(
                 if not names or name in names
             ],
             ("name", "type", "default", "meaning"),
+            headings={"meaning": "description"},
             as_json=as_json,
         )
         return

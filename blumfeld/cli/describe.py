@@ -75,4 +75,5 @@ async def command(cluster: ClusterClient, topic: str, as_json: bool, all_configs
         ],
         titles,
         as_json=False,
+        headings={"epoch": "leader epoch", "isr": "ISR"},
     )

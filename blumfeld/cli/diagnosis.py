@@ -126,7 +126,7 @@ class Diagnosis:
         if None in failures:
             self._tell(Finding(address, "port", f"{found[failures.index(None)]} accepts connections on port {port}"))
             return True
-        self._tell(Finding(address, "port", str(failures[0]), _silence_cure(str(failures[0]))))
+        self._tell(Finding(address, "port", str(failures[0]), _silence_cure(failures[0])))
         return False
 
     async def _resolved(self, host: str) -> list[str] | str:
@@ -371,8 +371,8 @@ def _credulous() -> ssl.SSLContext:
     return context
 
 
-def _silence_cure(failure: str) -> str:
-    if "nobody listens" in failure:
+def _silence_cure(failure: Exception | None) -> str:
+    if isinstance(failure, Refused):
         return "start the broker or correct the port; a container must publish the port (docker run -p 9092:9092)"
     return "check that no firewall, VPN or network boundary blocks this address"
 

@@ -113,4 +113,10 @@ def _show(found: Iterable[tuple[int, Iterable[Mapping[str, Any]]]], *, as_json: 
         )
         for fault in faults
     ]
-    show(rows, ("broker", "fault", "api", "settings", "times injected"), as_json=False, nothing="No faults configured.")
+    show(
+        rows,
+        ("broker", "fault", "api", "what", "done"),
+        as_json=False,
+        headings={"what": "settings", "done": "times injected"},
+        nothing="No faults configured.",
+    )

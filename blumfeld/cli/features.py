@@ -44,7 +44,12 @@ async def command(
     if release is None:
         if execute:
             raise click.UsageError("--execute requires --release or --dynamic-quorum.")
-        show(present, ("feature", "level", "lowest", "highest"), as_json=as_json)
+        show(
+            present,
+            ("feature", "level", "lowest", "highest"),
+            as_json=as_json,
+            headings={"level": "finalized level", "lowest": "min supported", "highest": "max supported"},
+        )
         return
     metadata_version = level_of(release)
     if metadata_version is None:

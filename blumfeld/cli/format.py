@@ -62,7 +62,7 @@ def _credentials(users: Sequence[str], env: Env) -> Sequence[Record]:
     "--profile",
     type=sources.profile_type,
     default=None,
-    help="Profile that supplies the property defaults.  [default: the one saved in --data, or dev]",
+    help="Profile that supplies the property defaults.  [default: as for `up`]",
 )
 @sources.config_file
 @sources.settings

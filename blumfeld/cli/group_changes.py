@@ -200,6 +200,7 @@ async def change(cluster: ClusterClient, group: str, kind: str, changes: dict[st
             for move in moves
         ],
         ("topic", "partition", "committed", "new offset", "lag"),
+        headings={"committed": "committed offset"},
         as_json=as_json,
         nothing=f"Group {group} has no committed offsets. Select a topic with --topic.",
     )

@@ -18,38 +18,55 @@ import click
 import blumfeld
 from blumfeld.cli.handing_on import HandingOnGroup
 
-COMMANDS = {
-    "up": ("blumfeld.cli.up", "Start a broker, or a cluster of them."),
-    "run": ("blumfeld.cli.run", "Start a broker for as long as a command runs: blumfeld run -- pytest"),
-    "format": ("blumfeld.cli.format", "Format log directories before the first start, for who wants to say more."),
-    "recover": ("blumfeld.cli.recover", "Repair stopped nodes: rebuild a quorum, restore stray logs, separate a copy."),
-    "health": ("blumfeld.cli.health", "Say whether the node that this environment describes serves."),
-    "clone": ("blumfeld.cli.clone", "Start a broker with the topics of another cluster, and their last records."),
-    "doctor": ("blumfeld.cli.doctor", "Check connectivity and replication, and show how to fix each problem."),
-    "console": ("blumfeld.cli.console", "Serve web pages about a cluster."),
-    "topics": ("blumfeld.cli.topics", "List, create, alter and delete topics."),
-    "describe": ("blumfeld.cli.describe", "Show one topic: partitions, leaders, replicas, configs."),
-    "produce": ("blumfeld.cli.produce", "Produce lines of standard input, or the values given."),
-    "consume": ("blumfeld.cli.consume", "Print records of a topic."),
-    "groups": ("blumfeld.cli.groups", "List groups, or show one with its lag."),
-    "transactions": ("blumfeld.cli.transactions", "List transactions, show what one holds up, or end it."),
-    "brokers": ("blumfeld.cli.brokers", "List brokers; show and change their configs while they run."),
-    "reassign": ("blumfeld.cli.reassign", "Move or rebalance replicas, or change the replication factor."),
-    "decommission": ("blumfeld.cli.decommission", "Move all replicas off a broker and unregister it."),
-    "elect-leaders": ("blumfeld.cli.elect_leaders", "Elect preferred leaders, or force an unclean election."),
-    "quorum": ("blumfeld.cli.quorum", "List the controllers that vote on metadata; add and remove one."),
-    "features": ("blumfeld.cli.features", "List the features of a cluster; have those of another release."),
-    "acls": ("blumfeld.cli.acls", "List who may do what; add and remove ACLs."),
-    "users": ("blumfeld.cli.users", "List users with passwords; make one, change one, remove one."),
-    "quotas": ("blumfeld.cli.quotas", "List quotas of users, client ids and addresses; set and remove some."),
-    "fault": ("blumfeld.cli.fault", "Have clients of a cluster under test meet faults."),
-    "snapshot": ("blumfeld.cli.snapshot", "Have a cluster under test remember what it has, and have it again."),
-    "clock": ("blumfeld.cli.clock", "Hold the clock of a cluster under test, and set it forward."),
-    "config": ("blumfeld.cli.config", "List the broker properties, or show what a start would use."),
-    "dump-log": ("blumfeld.cli.dump_log", "Print what is in log files, and verify them."),
-    "token": ("blumfeld.cli.token", "Print a bearer token for a cluster that runs with `up --oauth`."),
-    "completion": ("blumfeld.cli.completion", "Print the script for shell completion (bash, zsh, fish)."),
+COMMAND_GROUPS = {
+    "Run a cluster": {
+        "up": ("blumfeld.cli.up", "Start a broker or a cluster."),
+        "run": ("blumfeld.cli.run", "Run a command with a temporary broker."),
+        "clone": ("blumfeld.cli.clone", "Start a broker with another cluster's topics and records."),
+        "console": ("blumfeld.cli.console", "Serve the web console for a cluster."),
+        "config": ("blumfeld.cli.config", "Show broker properties and their effective values."),
+        "format": ("blumfeld.cli.format", "Format log directories before the first start."),
+    },
+    "Topics and records": {
+        "topics": ("blumfeld.cli.topics", "List, create, alter and delete topics."),
+        "describe": ("blumfeld.cli.describe", "Show a topic's partitions, leaders, ISR and configs."),
+        "produce": ("blumfeld.cli.produce", "Produce records from arguments or standard input."),
+        "consume": ("blumfeld.cli.consume", "Print the records of a topic."),
+        "groups": ("blumfeld.cli.groups", "List groups, show their lag, and reset offsets."),
+        "transactions": ("blumfeld.cli.transactions", "List, describe and abort transactions."),
+    },
+    "Cluster administration": {
+        "brokers": ("blumfeld.cli.brokers", "List brokers, and show or change their dynamic configs."),
+        "reassign": ("blumfeld.cli.reassign", "Move replicas or change the replication factor."),
+        "decommission": ("blumfeld.cli.decommission", "Move all replicas off a broker and unregister it."),
+        "elect-leaders": ("blumfeld.cli.elect_leaders", "Elect preferred leaders, or force an unclean election."),
+        "quorum": ("blumfeld.cli.quorum", "Show the controller quorum, and add or remove voters."),
+        "features": ("blumfeld.cli.features", "List, upgrade and downgrade feature levels."),
+    },
+    "Security and quotas": {
+        "acls": ("blumfeld.cli.acls", "List, add and remove ACLs."),
+        "users": ("blumfeld.cli.users", "List, create and remove SCRAM users."),
+        "quotas": ("blumfeld.cli.quotas", "List, set and remove client quotas."),
+        "token": ("blumfeld.cli.token", "Print an OAuth token for a cluster of `up --oauth`."),
+    },
+    "Testing": {
+        "fault": ("blumfeld.cli.fault", "Inject faults into client requests."),
+        "snapshot": ("blumfeld.cli.snapshot", "Save and restore cluster snapshots."),
+        "clock": ("blumfeld.cli.clock", "Freeze, advance and resume the broker clocks."),
+    },
+    "Troubleshooting": {
+        "doctor": ("blumfeld.cli.doctor", "Diagnose connectivity and replication problems."),
+        "health": ("blumfeld.cli.health", "Check that the local node responds."),
+        "dump-log": ("blumfeld.cli.dump_log", "Print or verify log files."),
+        "recover": ("blumfeld.cli.recover", "Repair stopped nodes after data or quorum loss."),
+    },
+    "Shell": {
+        "completion": ("blumfeld.cli.completion", "Print the completion script for bash, zsh or fish."),
+    },
 }
+"""The module and summary of each command, by `--help` heading. The summaries let `--help` skip the imports."""
+
+COMMANDS = {name: entry for commands in COMMAND_GROUPS.values() for name, entry in commands.items()}
 
 OTHER_WORDS = {
     "list": "topics",
@@ -85,8 +102,10 @@ class Commands(HandingOnGroup):
         return super().resolve_command(ctx, args)
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        with formatter.section("Commands"):
-            formatter.write_dl([(name, text) for name, (_, text) in COMMANDS.items()])
+        width = max(map(len, COMMANDS))
+        for heading, commands in COMMAND_GROUPS.items():
+            with formatter.section(heading):
+                formatter.write_dl([(name.ljust(width), summary) for name, (_, summary) in commands.items()])
 
 
 @click.group(cls=Commands, context_settings={"help_option_names": ["-h", "--help"]})

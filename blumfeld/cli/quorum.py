@@ -80,7 +80,7 @@ async def command(cluster: ClusterClient, add: tuple[int, str, int] | None, remo
         for role, replicas in (("voter", quorum.current_voters), ("observer", quorum.observers))
         for replica in replicas
     ]
-    show(rows, ("node", "role", "lag", "address", "directory"), as_json=as_json)
+    show(rows, ("node", "role", "lag", "address", "directory"), as_json=as_json, headings={"directory": "directory ID"})
 
 
 async def describe_quorum(cluster: ClusterClient) -> Any:

@@ -86,7 +86,13 @@ async def list_command(cluster: ClusterClient, as_json: bool) -> None:
         for name, value in quota.rates.items()
     ]
     columns = ("user", "client id", "address", "quota", "value")
-    show(sorted(rows), columns, as_json=as_json, nothing="No quotas configured.")
+    show(
+        sorted(rows),
+        columns,
+        as_json=as_json,
+        headings={"client id": "client ID", "address": "IP"},
+        nothing="No quotas configured.",
+    )
 
 
 @command.command("set")

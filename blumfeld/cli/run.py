@@ -6,6 +6,7 @@ started by `blumfeld up` with the same options, in a separate process that Ctrl-
 
 from __future__ import annotations
 
+import copy
 import os
 import shutil
 import signal
@@ -31,6 +32,11 @@ NOT_FOUND, SIGNALLED = 127, 128
 _OURS: Final = frozenset({"ready_file", "plan_file", "stop_with_stdin", "own_foreground", "default_profile"})
 """The options of `up` that `run` sets itself or does not offer."""
 _OF_OTHER_CLUSTERS: Final = ("BLUMFELD_COMMAND_CONFIG", "BLUMFELD_TOKEN", "BLUMFELD_CONTROL")
+_DEFAULTS: Final = {
+    "port": "a free port; with --config, as for `up`",
+    "profile": "test; with --data or --config, as for `up`",
+}
+"""The defaults that differ from those of `up`, as the help shows them."""
 
 
 class _Run(click.Command):
@@ -163,13 +169,22 @@ def _is_in_foreground() -> bool:
         os.close(terminal)
 
 
+def _with_run_default(option: click.Parameter) -> click.Parameter:
+    """Return an option of `up`, with help that shows the default of `run` if that differs."""
+    if not isinstance(option, click.Option) or option.name not in _DEFAULTS:
+        return option
+    option = copy.copy(option)
+    option.help = f"{(option.help or '').partition('[default:')[0]}[default: {_DEFAULTS[option.name]}]"
+    return option
+
+
 command = _Run(
     "run",
     callback=_run,
     help=_run.__doc__,
     context_settings={"allow_interspersed_args": False},
     params=[
-        *(option for option in up.command.params if option.name not in _OURS),
+        *(_with_run_default(option) for option in up.command.params if option.name not in _OURS),
         click.Argument(["words"], nargs=-1, required=True, type=click.UNPROCESSED, metavar="-- CMD…"),
     ],
 )

@@ -235,10 +235,18 @@ async def _other_topics(cluster: ClusterClient, missing: str) -> str:
     return "Use `blumfeld topics` to list the topics, or `blumfeld topics create` to create one."
 
 
-def show(rows: Iterable[Sequence[Any]], titles: Sequence[str], *, as_json: bool, nothing: str = "No results.") -> None:
+def show(
+    rows: Iterable[Sequence[Any]],
+    titles: Sequence[str],
+    *,
+    as_json: bool,
+    nothing: str = "No results.",
+    headings: Mapping[str, str] | None = None,
+) -> None:
     """Print rows as JSON objects, as a table on a terminal, or otherwise as tab-separated lines with a header.
 
-    `empty_message` is printed on a terminal if there are no rows.
+    Scripts depend on `titles`, which are the JSON keys and the tab-separated header. `headings` maps some of them to
+    more descriptive headings for the table. `empty_message` is printed on a terminal if there are no rows.
     """
     found = [list(row) for row in rows]
     if as_json:
@@ -249,7 +257,7 @@ def show(rows: Iterable[Sequence[Any]], titles: Sequence[str], *, as_json: bool,
         for row in found:
             click.echo("\t".join(str(cell) for cell in row))
     elif found:
-        _show_table(found, titles)
+        _show_table(found, [(headings or {}).get(title, title) for title in titles])
     else:
         click.echo(nothing)
 

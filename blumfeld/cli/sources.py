@@ -54,7 +54,7 @@ _START = (
     click.option(
         "--port",
         type=Whole(0, 65535),
-        help="Port of the first broker; 0 picks a free port.  [default: as saved in --data, or 9092]",
+        help="Port of the first broker; 0 picks a free port.  [default: as configured or saved, or 9092]",
     ),
     click.option(
         "--data",
@@ -74,7 +74,7 @@ _START = (
         "--profile",
         type=profile_type,
         default=None,
-        help="Profile that supplies the property defaults.  [default: as saved in --data, or dev]",
+        help="Profile that supplies the property defaults.  [default: as saved in --data; durable in the container image or if properties alone define the node; otherwise dev]",
     ),
     click.option(
         "--as-version",

@@ -77,6 +77,7 @@ async def list_topics(cluster: ClusterClient, as_json: bool, internal: bool) -> 
         ],
         ("topic", "partitions", "replicas"),
         as_json=as_json,
+        headings={"replicas": "replication factor"},
         nothing="No topics found. Create one with `blumfeld topics create NAME`, or by producing to it.",
     )
 

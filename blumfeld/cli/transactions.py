@@ -70,6 +70,7 @@ def _list(found: list[Transaction], now_ms: int, *, as_json: bool) -> None:
             for t in found
         ],
         ("transaction", "state", "producer", "open ms" if as_json else "open for"),
+        headings={"transaction": "transactional ID", "producer": "producer ID"},
         as_json=as_json,
         nothing="No transactions found.",
     )
