@@ -201,8 +201,8 @@ def _need(what: str, *modules: str) -> None:
     except ModuleNotFoundError:  # the parent package is missing too
         pass
     raise Missing(
-        f"{what} support requires the schemas extra. Run pip install '.[schemas]' in a Blumfeld checkout, then "
-        "restart the console."
+        f"{what} support requires additional packages. Install them and restart the console:"
+        " pip install 'fastavro>=1.9' 'grpcio-tools>=1.60' 'protobuf>=4.25'"
     )
 
 

@@ -95,7 +95,7 @@ class BrokerProcess:
 
     @property
     def exit_code(self) -> int | None:
-        """The exit code, which is the negated signal number if a signal killed the child, or None while it is running."""
+        """The child's exit code (the negated signal number if it was killed), or None while it is running."""
         return None if self._child is None else self._child.poll()
 
     def command(self) -> list[str]:

@@ -89,9 +89,8 @@ def test_run_shows_its_own_defaults(commands):
 
 def test_install_hints_name_the_libraries_of_an_extra():
     """Blumfeld is not on PyPI, so a hint must not install `blumfeld[extra]` or depend on a checkout."""
-    extras = tomllib.loads((Path(__file__).parents[2] / "pyproject.toml").read_text())["project"][
-        "optional-dependencies"
-    ]
+    project = tomllib.loads((Path(__file__).parents[2] / "pyproject.toml").read_text())["project"]
+    extras = project["optional-dependencies"]
     del extras["dev"]
     hinted = set()
     for path in PACKAGE.rglob("*"):

@@ -82,7 +82,7 @@ def _by_keys(ground: Ground, options: Mapping[str, str]) -> Judge:
             "sasl.enabled.mechanisms",
             "OAUTHBEARER",
             config.origin("sasl.enabled.mechanisms"),
-            "a list without OAUTHBEARER, unless its dependencies are installed: pip install 'blumfeld[oauth]'",
+            "a list without OAUTHBEARER, unless its dependencies are installed: pip install 'pyjwt[crypto]>=2.12'",
         ) from error
     url = (config.optional_str(KEYS_URL) or "").strip()
     keys: KeySet

@@ -34,7 +34,7 @@ _BLOCK = re.compile(r"-+BEGIN\s+([A-Z0-9 ]+?)\s*-+(.*?)-+END\s+[A-Z0-9 ]+?\s*-+"
 _HEADER = re.compile(r"^[^\r\n]*:[^\r\n]*[\r\n]+", re.MULTILINE)
 _LINE = 64
 _DER = 0x30
-INSTALL = "pip install 'blumfeld[tls]'"
+INSTALL = "pip install 'cryptography>=42'"
 
 
 Stamps: TypeAlias = tuple[Stamp | None, ...]

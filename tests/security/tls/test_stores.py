@@ -118,7 +118,7 @@ def test_a_trust_store_of_any_kind(files: Path, given: str) -> None:
 
 def test_only_pkcs12_needs_cryptography(files: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "cryptography.hazmat.primitives.serialization.pkcs12", None)
-    with pytest.raises(ConfigError, match=r"pip install 'blumfeld\[tls\]'"):
+    with pytest.raises(ConfigError, match=r"pip install 'cryptography>=42'"):
         own_keys(configured(files, "keystore.location=key.p12 keystore.password=secret"))
     own_keys(configured(files, "keystore.type=PEM keystore.location=plain.pem"))
     own_keys(configured(files, "keystore.location=key.jks keystore.password=secret key.password=keysecret"))
