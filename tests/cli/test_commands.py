@@ -184,7 +184,7 @@ def test_a_cluster_that_is_not_there_is_said_with_what_to_do() -> None:
     assert done.returncode == 1
     assert done.stderr == (
         "Error: no broker could be reached: 127.0.0.1:1: nobody listens\n"
-        "asked 127.0.0.1:1: start a broker there (blumfeld up), or name another with --bootstrap\n"
+        "Tried 127.0.0.1:1. Start a broker there with `blumfeld up`, or choose another address with --bootstrap.\n"
     )
     assert "expected host:port" in blumfeld("topics", "-b", "nonsense:port").stderr
 
@@ -203,14 +203,14 @@ def test_an_unknown_topic_is_said_with_those_of_a_similar_name(shell: Shell, kaf
     said = shell.fails(*command.split(), f"{topic}x")
     assert said.startswith(f"Error: topic {topic}x: UNKNOWN_TOPIC_OR_PARTITION: ")
     assert f"did you mean {topic}" in said
-    assert "`blumfeld topics` lists those" in shell.fails(*command.split(), "1.2.3")
+    assert "Use `blumfeld topics` to list" in shell.fails(*command.split(), "1.2.3")
 
 
 def test_an_unknown_group_is_said_with_those_of_a_similar_name(shell: Shell, kafka: Kafka) -> None:
     group = unique_name("group")
     commit(shell.servers, group, kafka.topic(), 0)
     assert f"did you mean {group}" in shell.fails("groups", f"{group}x")
-    assert shell.fails("groups", "?") == "Error: there is no group ?\n`blumfeld groups` lists those that there are\n"
+    assert shell.fails("groups", "?") == "Error: Group ? does not exist.\nUse `blumfeld groups` to list the groups.\n"
 
 
 @pytest.mark.parametrize(
@@ -218,30 +218,33 @@ def test_an_unknown_group_is_said_with_those_of_a_similar_name(shell: Shell, kaf
     [
         (("topic",), "There is no command 'topic': did you mean topics?"),
         (("create", "t"), "There is no command 'create': did you mean topics create?"),
-        (("?",), "blumfeld --help lists the commands"),
+        (("?",), "Use `blumfeld --help` to list the commands"),
         (("topics", "--create", "t"), "No such option '--create': the command is `blumfeld topics create`"),
         (("topics", "--describe", "--topic", "t"), "the command is `blumfeld describe`"),
         (("--topics",), "the command is `blumfeld topics`"),
         (("consume", "--topic", "t"), "No such option '--topic': the topic is written without it"),
-        (("groups", "--group", "g"), "the group is written without it"),
+        (("groups", "--group", "g"), "Give the group as a positional argument"),
         (("topics", "--nothing"), "No such option '--nothing'"),
-        (("up", "server.properties"), "unexpected: server.properties; a properties file is given by --config FILE"),
-        (("topics", "t"), "`blumfeld describe TOPIC` shows one topic"),
+        (
+            ("up", "server.properties"),
+            "Unexpected argument: server.properties. To use a properties file, give --config FILE",
+        ),
+        (("topics", "t"), "`blumfeld describe TOPIC` to show one topic"),
         (("acls", "alice"), "`acls` can list, add, remove, not 'alice'; `blumfeld acls list NAME` shows theirs"),
         (("acls",), "or start a new cluster with `blumfeld up --acl`"),
         (("consume", "t", "--format", "{nope}"), "'nope'; there are {topic} {partition}"),
-        (("consume", "t", "--format", "{"), "is no format"),
-        (("consume", "t", "--format", "{0}"), "is no format"),
+        (("consume", "t", "--format", "{"), "is not a valid format"),
+        (("consume", "t", "--format", "{0}"), "is not a valid format"),
         (("consume", "t", "--count", "0"), "0 is not in the range"),
-        (("produce", "t", "v", "-H", "trace"), "'trace' is not written as NAME=VALUE"),
-        (("topics", "create", "t", "-c", "retention.ms"), "'retention.ms' is not written as NAME=VALUE"),
+        (("produce", "t", "v", "-H", "trace"), "'trace' is not in the form NAME=VALUE"),
+        (("topics", "create", "t", "-c", "retention.ms"), "'retention.ms' is not in the form NAME=VALUE"),
         (("topics", "create", "t", "-c", "retention.ms=soon"), "Invalid value soon for configuration retention.ms"),
         (("topics", "create", "bad/name"), "INVALID_TOPIC_EXCEPTION"),
         (("produce", "plain", "v", "-p", "7"), "topic plain has no partition 7: it has only partition 0"),
         (("consume", "plain", "-p", "7"), "topic plain has no partition 7: it has only partition 0"),
         (("consume", "plain", "-p", "7", "--offset", "0"), "topic plain has no partition 7: it has only partition 0"),
         (("config", "num.partition"), "there is no property num.partition: did you mean num.partitions?"),
-        (("config", "?"), "`blumfeld config --list` shows all"),
+        (("config", "?"), "`blumfeld config --list` to list all"),
         (("config", "--set", "num.partitions=none"), "num.partitions: 'none' (--set) is not allowed"),
     ],
 )
@@ -289,7 +292,7 @@ def test_a_busy_port_names_who_holds_it() -> None:
     assert done.returncode == 1
     assert f"port {port} on 127.0.0.1 is in use by" in done.stderr
     assert f"(pid {os.getpid()})" in done.stderr
-    assert "choose another by --port or `listeners`" in done.stderr
+    assert "choose another port with --port or `listeners`" in done.stderr
 
 
 def test_a_port_that_a_broker_of_a_cluster_holds_is_held_by_blumfeld(kafka_broker: Cluster) -> None:
@@ -303,7 +306,7 @@ def test_a_port_that_a_broker_of_a_cluster_holds_is_held_by_blumfeld(kafka_broke
         (("--set", "log.segment.bytes=lots"), "log.segment.bytes: 'lots' (--set) is not allowed"),
         (("--set", "log.retention.hours=0"), "log.retention.hours: '0' (--set) is not allowed; it must be at least 1"),
         (("--set", "authorizer.class.name=org.example.Guard"), "there is no other authorizer here"),
-        (("--node", "2"), "--node needs the --data"),
+        (("--node", "2"), "--node requires --data"),
         (("--set", "nonsense"), "name=value"),
         (("--brokers", "three"), "'three' is not a valid integer."),
     ],

@@ -44,10 +44,10 @@ def test_raw_records_with_what_was_asked_for_between_them(shell: Shell, kafka: K
 def test_on_a_terminal_it_says_what_it_waits_for(shell: Shell, kafka: Kafka) -> None:
     topic = kafka.topic()
     with in_terminal("consume", topic, bootstrap=shell.servers) as terminal:
-        terminal.until(lambda: "--from-start shows those that are there" in terminal.text)
+        terminal.until(lambda: "Use --from-start to print existing records" in terminal.text)
     with in_terminal("consume", topic, "--from-start", bootstrap=shell.servers) as terminal:
         assert terminal.ends() == 0
-        assert terminal.text == f"nothing is there in {topic}; --follow waits for more\n"
+        assert terminal.text == f"No records found in {topic}. Use --follow to wait for new records.\n"
 
 
 def test_only_what_is_looked_for(shell: Shell, kafka: Kafka) -> None:
@@ -55,7 +55,7 @@ def test_only_what_is_looked_for(shell: Shell, kafka: Kafka) -> None:
     kafka.produce(topic, '{"dish": "tea"}', '{"dish": "Coffee"}', "no coffee", '{"dish": "coffee"}')
     assert shell("consume", topic, "--from-start", "--where", "coffee -no").count("\n") == 2
     assert shell("consume", topic, "--from-start", "-n", "1", "--where", ".dish=coffee") == '{"dish": "coffee"}\n'
-    assert "leave --where out" in shell.fails("consume", topic, "-g", "kitchen", "--where", "coffee")
+    assert "cannot be combined with --where" in shell.fails("consume", topic, "-g", "kitchen", "--where", "coffee")
 
 
 @pytest.mark.java

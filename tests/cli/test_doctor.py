@@ -34,9 +34,9 @@ def test_a_broker_that_clients_reach_is_well(kafka_broker: Cluster) -> None:
     found = asked(f"PLAINTEXT://localhost:{port}", healthy=True)
     assert list(found) == ["name", "port", "protocol", "versions", "cluster", "broker"]
     assert all(finding["ok"] for finding in found.values())
-    assert "features of Apache Kafka 4.3" in found["versions"]["found"]
+    assert "feature level of Apache Kafka 4.3" in found["versions"]["found"]
     text = CliRunner().invoke(cli, ["doctor", f"{HOST}:{port}"]).output
-    assert f"ok      {HOST}:{port}  broker 1 is there" in text
+    assert f"ok      {HOST}:{port}  broker 1 is reachable" in text
     assert "blumfeld-doctor" not in "".join(kafka_broker.logs)
 
 
@@ -44,7 +44,7 @@ def test_what_a_listener_wants_is_said(tmp_path: Path) -> None:
     with Cluster(user="alice:secret", tls=True) as cluster:
         server = cluster.bootstrap_servers
         found = asked(server)
-        assert "one logs in by SCRAM-SHA-512" in found["protocol"]["found"]
+        assert "clients authenticate with SCRAM-SHA-512" in found["protocol"]["found"]
         assert "security.protocol=SASL_SSL, sasl.mechanism=SCRAM-SHA-512" in found["protocol"]["cure"]
         assert "blumfeld-doctor" not in "".join(cluster.logs)
         settings = tmp_path / "client.properties"
@@ -54,11 +54,11 @@ def test_what_a_listener_wants_is_said(tmp_path: Path) -> None:
         assert {"login", "broker"} <= found.keys()
         settings.write_text("".join(lines).replace("secret", "forgotten"))
         found = asked(server, "--command-config", str(settings))
-        assert "does not let the client in" in found["login"]["found"]
-        assert "whose security.protocol is right" in found["login"]["cure"]
+        assert "rejects the client" in found["login"]["found"]
+        assert "security.protocol is correct" in found["login"]["cure"]
         settings.write_text("security.protocol=PLAINTEXT\n")
         found = asked(server, "--command-config", str(settings))
-        assert "must have security.protocol=SASL_SSL" in found["login"]["cure"]
+        assert "set security.protocol=SASL_SSL" in found["login"]["cure"]
 
 
 def test_brokers_that_are_not_where_clients_are_sent() -> None:
@@ -86,5 +86,5 @@ def test_what_is_no_broker() -> None:
     assert "nobody listens" in asked(f"{HOST}:{free_port(HOST)}")["port"]["found"]
     with listening(lambda connection: connection.sendall(b"HTTP/1.1 400 Bad Request\r\n\r\n")) as server:
         found = asked(server)["protocol"]
-        assert "no Kafka broker" in found["found"]
+        assert "not a Kafka broker" in found["found"]
     assert "expected host:port" in CliRunner().invoke(cli, ["doctor", "here:and:there"]).output

@@ -132,9 +132,9 @@ def test_small_files_of_a_log_directory(tmp_path: Path) -> None:
         (
             "server.log",
             b"2024-01-02 INFO started\n",
-            "is text, no log of records: it begins with '2024-01-02 INFO started'",
+            "is a text file, not a log segment: it starts with '2024-01-02 INFO started'",
         ),
-        (f"{0:020}.log", b"2024-01-02 INFO started\n", "is text, no log of records"),
+        (f"{0:020}.log", b"2024-01-02 INFO started\n", "is a text file, not a log segment"),
         (f"{0:020}.log", b"\x1f\x8b\x08" + bytes(80), "is packed with gzip: unpack it first"),
         ("orders.log.gz", b"\x1f\x8b\x08" + bytes(80), "is packed with gzip: unpack it first"),
         (
@@ -167,7 +167,7 @@ def test_a_directory_without_logs_names_those_below_it(log: Path) -> None:
     (log.parent / "notes.txt").write_text("nothing")
     result = dump_log(log.parent)
     assert result.exit_code == 1
-    assert result.output == f"Error: there are no log files in {log.parent}: its directories are topic-0\n"
+    assert result.output == f"Error: No log files found in {log.parent}. Its subdirectories include topic-0\n"
 
 
 def test_a_copy_of_a_data_file_may_have_any_name(log: Path, tmp_path: Path) -> None:
@@ -242,17 +242,17 @@ def overwrite(path: Path, position: int, data: bytes) -> None:
 @pytest.mark.parametrize(
     ("name", "position", "data", "what"),
     [
-        ("00000000000000000000.log", 70, b"X", "batch 0 at byte 0: the CRC does not fit"),
+        ("00000000000000000000.log", 70, b"X", "batch 0 at byte 0: CRC mismatch"),
         ("00000000000000000000.log", 8, b"\x7f", "is cut off by the end of the file"),
         ("00000000000000000000.log", 16, b"\x01", "no batch (length 98, magic 1)"),
-        ("00000000000000000000.log", 98, bytes(8), "offset 2 or more follows"),
+        ("00000000000000000000.log", 98, bytes(8), "the base offset must be at least 2"),
         ("00000000000000000000.index", 7, b"\x01", "no batch that ends at"),
         ("00000000000000000000.timeindex", 7, b"\xff", "largest timestamp"),
         ("00000000000000000000.txnindex", 9, b"\x63", "producer 12: offsets 5 to 6 were aborted, but are not listed"),
         ("00000000000000000000.txnindex", 25, b"\x05", "producer 12: no marker at 5 aborts offsets 5 to 5"),
         ("00000000000000000000.txnindex", 1, b"\x02", "has an entry of version 2, not 0"),
-        ("00000000000000000000.txnindex", 34, b"\x00", "has 35 bytes, no multiple of 34"),
-        ("00000000000000000000.index", 40, bytes(3) + b"\x01", "no multiple of 8"),
+        ("00000000000000000000.txnindex", 34, b"\x00", "has 35 bytes, which is not a multiple of the entry size 34"),
+        ("00000000000000000000.index", 40, bytes(3) + b"\x01", "not a multiple of the entry size 8"),
         ("leader-epoch-checkpoint", 0, b"9", "not a leader epoch checkpoint"),
         ("leader-epoch-checkpoint", 4, b"7", "is not listed"),
     ],
@@ -270,9 +270,9 @@ def test_damage_is_found(log: Path, name: str, position: int, data: bytes, what:
 def test_a_damaged_snapshot_and_one_that_lies(log: Path) -> None:
     snapshots = sorted(log.glob("*.snapshot"))
     overwrite(snapshots[0], 20, b"\xff")
-    assert "the CRC does not fit" in dump_log(log, "--verify").output
+    assert "CRC mismatch" in dump_log(log, "--verify").output
     snapshots[0].write_bytes(snapshots[-1].read_bytes())
-    assert "producer 7 cannot have written offset" in dump_log(log, "--verify").output
+    assert "producer 7 has last offset" in dump_log(log, "--verify").output
     snapshots[0].write_bytes(encode([]))
     assert dump_log(log, "--verify").exit_code == 0, "whom a snapshot has forgotten, it may have"
     liar = decode(snapshots[-1].read_bytes())[0]
@@ -284,7 +284,7 @@ def test_a_damaged_snapshot_and_one_that_lies(log: Path) -> None:
 def test_segments_that_overlap_are_seen(log: Path) -> None:
     second = sorted(log.glob("*.log"))[1]
     second.rename(log / "00000000000000000003.log")
-    assert "it begins below offset" in dump_log(log, "--verify").output
+    assert "the segment starts below offset" in dump_log(log, "--verify").output
 
 
 @pytest.mark.parametrize(
@@ -311,7 +311,10 @@ def test_a_data_file_that_is_gone_is_missed_unless_the_log_is_compacted(log: Pat
     second.unlink()
     result = dump_log(log.parent, "--verify")
     assert result.exit_code == 1
-    missing = f"offsets {int(second.stem)} to {int(third.stem) - 1} are missing before it: is a data file gone?"
+    missing = (
+        f"offsets {int(second.stem)} to {int(third.stem) - 1} are missing before this segment; a segment file "
+        "may have been deleted"
+    )
     assert result.output.splitlines()[0] == f"{third}: {missing}"
     (log.parent / checkpoint.CLEANER_OFFSETS).write_bytes(checkpoint.encode_offsets({("topic", 0): int(third.stem)}))
     assert shown(log.parent, "--verify") == ["no problems"]
@@ -352,11 +355,11 @@ def test_a_metadata_snapshot_is_shown_and_verified(tmp_path: Path) -> None:
     whole = path.read_bytes()
     size = int.from_bytes(whole[8:12], "big") + 12
     for damaged, what in (
-        (whole[: size + 70] + b"X" + whole[size + 71 :], f"batch 1 at byte {size}: the CRC does not fit"),
+        (whole[: size + 70] + b"X" + whole[size + 71 :], f"batch 1 at byte {size}: CRC mismatch"),
         (whole[:-1], "is cut off by the end of the file"),
-        (whole[:size], "it does not end with a snapshot's footer"),
-        (whole[size:], "it does not begin with a snapshot's header"),
-        (b"", "it does not begin with a snapshot's header"),
+        (whole[:size], "the snapshot does not end with a footer record"),
+        (whole[size:], "the snapshot does not start with a header record"),
+        (b"", "the snapshot does not start with a header record"),
     ):
         path.write_bytes(damaged)
         for given in (path, tmp_path):
@@ -375,10 +378,10 @@ def test_a_metadata_snapshot_is_shown_and_verified(tmp_path: Path) -> None:
         (checkpoint.HIGH_WATERMARKS, b"0\n1\nt 0 1\n", b"0\n1\nt 0 x\n", "checkpoint"),
         (checkpoint.CLEANER_OFFSETS, b"0\n1\nt 0 1\n", b"\xff\xfe", "checkpoint"),
         (checkpoint.PARTITION_METADATA, b"version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAfw", b"version: 0\n", "topic_id"),
-        (checkpoint.CLEAN_SHUTDOWN, b'{"version":0,"brokerEpoch":4}', b'{"version":0,"brok', "is no JSON"),
-        (checkpoint.META_PROPERTIES, b"version=1\nnode.id=1\n", b"\0\0\0\0", "node.id '' is no node's id"),
-        (checkpoint.META_PROPERTIES, b"node.id=1\n", b"node.id=1\ndirectory.id=nothing\n", "is no id"),
-        ("quorum-state", b'{"leaderEpoch":3,"data_version":1}', b'{"leaderEpoch":3,"da', "is no JSON"),
+        (checkpoint.CLEAN_SHUTDOWN, b'{"version":0,"brokerEpoch":4}', b'{"version":0,"brok', "is not valid JSON"),
+        (checkpoint.META_PROPERTIES, b"version=1\nnode.id=1\n", b"\0\0\0\0", "node.id '' is not a valid node ID"),
+        (checkpoint.META_PROPERTIES, b"node.id=1\n", b"node.id=1\ndirectory.id=nothing\n", "is not a valid UUID"),
+        ("quorum-state", b'{"leaderEpoch":3,"data_version":1}', b'{"leaderEpoch":3,"da', "is not valid JSON"),
     ],
 )
 def test_damage_to_a_small_file_is_found(tmp_path: Path, name: str, good: bytes, damaged: bytes, what: str) -> None:

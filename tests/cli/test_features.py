@@ -38,8 +38,8 @@ def test_features_are_raised_when_told_twice(older: Shell) -> None:
     assert "metadata.version\t25\t30\n" in older("features", "--release", "4.3", "--execute")
     assert older.json("features", "--release", "4.3") == []
     assert "downgrade from 30 to 25" in older.fails("features", "--release", "4.0")
-    assert "name a --release" in older.fails("features", "--execute")
-    assert "no release of Apache Kafka" in older.fails("features", "--release", "nine")
+    assert "--execute requires --release" in older.fails("features", "--execute")
+    assert "not a known Apache Kafka release" in older.fails("features", "--release", "nine")
 
 
 def test_a_start_says_that_the_cluster_has_another_min_insync_replicas(tmp_path: Path) -> None:

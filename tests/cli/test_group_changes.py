@@ -59,11 +59,11 @@ def test_only_some_partitions_and_a_group_that_is_yet_to_be(shell: Shell, kafka:
 
 def test_offsets_and_groups_are_deleted(shell: Shell, kafka: Kafka, read: tuple[str, str]) -> None:
     group, topic = read
-    assert shell("groups", group, "--delete", "--topic", topic) == f"{group} has no offsets of {topic} now\n"
+    assert shell("groups", group, "--delete", "--topic", topic) == f"Deleted the offsets of group {group} for {topic}\n"
     assert kafka.committed(group) == {}
     commit(shell.servers, group, topic, 2)
     assert shell.json("groups", group, "--delete") == [{"deleted": group, "topics": []}]
-    assert f"there is no group {group}" in shell.fails("groups", group, "--delete")
+    assert f"Group {group} does not exist" in shell.fails("groups", group, "--delete")
 
 
 def test_a_share_group_begins_elsewhere(shell: Shell, kafka: Kafka) -> None:
@@ -107,10 +107,10 @@ def test_nobody_moves_a_group_with_members(shell: Shell, kafka: Kafka, read: tup
 def test_what_does_not_fit_together_is_said(shell: Shell, kafka: Kafka, read: tuple[str, str]) -> None:
     group, topic = read
     for options, said in (
-        (("--reset",), "--reset needs to know where to go on: one of --to-earliest, --to-latest"),
+        (("--reset",), "--reset requires exactly one target: one of --to-earliest, --to-latest"),
         (("--to-earliest", "--to-latest"), "--to-earliest or --to-latest, not both"),
-        (("--delete", "--to-latest"), "--delete goes without --to-latest"),
-        (("--to-latest", "--execute", "--dry-run"), "one of them"),
+        (("--delete", "--to-latest"), "--delete cannot be combined with --to-latest"),
+        (("--to-latest", "--execute", "--dry-run"), "--execute cannot be combined with --dry-run"),
         (("--to-latest", "--topic", f"{topic}:x"), "is not written as TOPIC or TOPIC:0,2"),
         (("--to-latest", "--topic", f"{topic}:7"), "has no partition 7"),
         (("--to-latest", "--topic", "absent"), "no such topic"),
@@ -120,7 +120,7 @@ def test_what_does_not_fit_together_is_said(shell: Shell, kafka: Kafka, read: tu
         (("--to-datetime", "soon"), "'soon' is not written as 2026-01-31T18:00"),
     ):
         assert said in " ".join(shell.fails("groups", group, *options).split())
-    assert "Name a GROUP" in shell.fails("groups", "--reset", "--to-latest")
+    assert "Missing GROUP" in shell.fails("groups", "--reset", "--to-latest")
     assert f"did you mean {group}" in shell.fails("groups", f"{group}x", "--reset", "--to-latest")
     assert kafka.committed(group) == {(topic, 0): 2}
 

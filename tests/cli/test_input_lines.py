@@ -36,10 +36,16 @@ SAMPLES: dict[str, tuple[bytes, list[bytes]]] = {
     "a very long line": (b"x" * 900_000 + b"\nshort\n", [b"x" * 900_000, b"short"]),
 }
 REFUSED: dict[str, tuple[bytes, str]] = {
-    "UTF-16 without a mark": (TEXT.encode("utf-16-le"), "--encoding utf-16-le reads it so, --encoding bytes sends"),
-    "the same, the big end first": ("one".encode("utf-16-be"), "--encoding utf-16-be reads it so"),
+    "UTF-16 without a mark": (
+        TEXT.encode("utf-16-le"),
+        "--encoding utf-16-le to convert it, or --encoding bytes to send",
+    ),
+    "the same, the big end first": ("one".encode("utf-16-be"), "--encoding utf-16-be to convert it"),
     "a mark, and what may be Chinese or bytes": (codecs.BOM_UTF16_LE + "上海".encode("utf-16-le"), "--encoding utf-16"),
-    "an old Macintosh": (b"one\rtwo\r", "--delimiter '\\r' ends a record at each, --raw makes one record of all"),
+    "an old Macintosh": (
+        b"one\rtwo\r",
+        "--delimiter '\\r' to split records at each one, or --raw to send everything as one record",
+    ),
 }
 
 
@@ -94,7 +100,7 @@ def test_text_in_a_code_page_of_old_is_sent_as_it_is_and_said(shell: Shell, kafk
     text = {"cp1252": "Grüße", "koi8-r": "Привет"}.get(encoding, "上海")
     done = produce(shell, topic, f"{text}\n{text}\n".encode(encoding))
     assert done.stderr.decode().splitlines() == [
-        "Warning: there is text that is not UTF-8, sent as it is; --encoding NAME converts it",
+        "Warning: the input is not valid UTF-8 and is sent unchanged. Use --encoding NAME to convert it.",
         f"produced 2 records to {topic}",
     ]
     produce(shell, topic, f"{text}\n".encode(encoding), "--encoding", encoding)
@@ -127,14 +133,14 @@ def test_a_line_beyond_the_limit_is_passed_over_and_its_bytes_are_not_kept() -> 
     lines = InputLines(largest_bytes=10)
     assert cut(lines, b"one\n" + b"x" * 8, b"x" * 8, b"x" * 8, b"x\ntwo\n", b"y" * 11) == [
         b"one",
-        Unusable("it is longer than 10 bytes"),
+        Unusable("the line is longer than 10 bytes"),
         b"two",
-        Unusable("it is longer than 10 bytes"),
+        Unusable("the line is longer than 10 bytes"),
     ]
 
 
 def test_a_line_that_is_not_in_its_encoding_is_none() -> None:
-    assert cut(InputLines("ascii"), b"one\n\xff\ntwo") == [b"one", Unusable("it has bytes that are not ascii"), b"two"]
+    assert cut(InputLines("ascii"), b"one\n\xff\ntwo") == [b"one", Unusable("the line is not valid ascii"), b"two"]
 
 
 def test_bytes_on_purpose_are_never_unclear() -> None:

@@ -47,8 +47,8 @@ def test_what_is_no_broker_is_told_as_such() -> None:
 def test_a_connection_that_is_ended_at_once_may_want_tls() -> None:
     with listening(lambda connection: None) as address:
         said = blumfeld("topics", "-b", address).stderr
-    assert "a listener with TLS or SASL ends connections so" in said
-    assert f"`blumfeld doctor {address}` says what it wants" in said
+    assert "the listener may require TLS or SASL" in said
+    assert f"`blumfeld doctor {address}` to see which settings" in said
 
 
 def test_a_broker_that_advertises_what_can_not_be_reached(tmp_path: Path) -> None:
@@ -75,7 +75,7 @@ def test_a_broker_that_advertises_what_can_not_be_reached(tmp_path: Path) -> Non
         finally:
             broker.terminate()
     assert "broker 1 can't be reached where the cluster says it is: 127.0.0.1:1: nobody listens" in said
-    assert "advertised.listeners must name an address that can be reached from here" in said
+    assert "advertised.listeners to an address that is reachable from here" in said
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="terminals are pseudo-terminals here")
@@ -83,4 +83,4 @@ def test_a_topic_that_is_made_by_a_slip_is_noticed(shell: Shell, kafka: Kafka) -
     topic = kafka.topic()
     with in_terminal("produce", f"{topic}x", "value", bootstrap=shell.servers) as terminal:
         assert terminal.ends() == 0
-        assert terminal.text.startswith(f"there is no topic {topic}x yet; there is {topic}\n")
+        assert terminal.text.startswith(f"Topic {topic}x does not exist yet. Did you mean {topic}?\n")

@@ -51,7 +51,7 @@ def test_lines_of_other_partitions_behind_it_are_told(shell: Shell, kafka: Kafka
     assert "line 4 was not sent" in done.stderr
     there = {int(record.key or b"-1") for record in kafka.consume(topic)}
     later = sum(key > 3 for key in there)
-    assert later == int((re.findall(r"when (\d+) after it had been sent", done.stderr) or [0])[0])
+    assert later == int((re.findall(r"; (\d+) later record\(s\) had already been sent", done.stderr) or [0])[0])
     assert f"produced {len(there)} record" in done.stderr
 
 
@@ -74,11 +74,11 @@ def test_a_separator_may_be_written_as_people_write_a_tab(shell: Shell, kafka: K
 @pytest.mark.parametrize(
     ("options", "said"),
     [
-        (["--json", "-k", "k"], "with --json each line has its key and headers"),
-        (["v", "--encoding", "utf-16"], "are for standard input"),
-        (["--raw", "--delimiter", "x"], "--raw takes everything as it is"),
-        (["--encoding", "ansi-ish"], "'ansi-ish' is no text encoding"),
-        (["--encoding", "base64"], "'base64' is no text encoding"),
+        (["--json", "-k", "k"], "--json cannot be combined with --key"),
+        (["v", "--encoding", "utf-16"], "apply to standard input"),
+        (["--raw", "--delimiter", "x"], "--raw sends the input unchanged"),
+        (["--encoding", "ansi-ish"], "'ansi-ish' is not a known text encoding"),
+        (["--encoding", "base64"], "'base64' is not a known text encoding"),
     ],
 )
 def test_options_that_contradict_each_other_are_refused(shell: Shell, options: list[str], said: str) -> None:

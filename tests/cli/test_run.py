@@ -85,7 +85,7 @@ def test_a_signal_that_comes_while_the_command_is_started_reaches_it(monkeypatch
     [
         ([], 2, "Missing argument"),
         (["--brokers", "none", "true"], 2, "'none' is not a valid integer"),
-        (["no-such-command-here"], 127, "there is no command 'no-such-command-here'"),
+        (["no-such-command-here"], 127, "the command 'no-such-command-here' was not found"),
         (["--set", "log.segment.bytes=many", "true"], 1, "log.segment.bytes"),
         (["--user", "alice", "true"], 1, "alice:PASSWORD, or $BLUMFELD_PASSWORD"),
     ],

@@ -75,7 +75,7 @@ def test_where_there_are_no_rows_that_is_said(
 def test_records_are_typed_line_by_line(shell: Shell, kafka: Kafka) -> None:
     topic = kafka.topic()
     with in_terminal("produce", topic, bootstrap=shell.servers) as terminal:
-        terminal.until(lambda: "Ctrl-D ends" in terminal.text)
+        terminal.until(lambda: "Ctrl-D to finish" in terminal.text)
         terminal.type("one\n")
         terminal.until(partial(has, kafka, topic, 1))
         terminal.type("two\n" + CTRL_D)
@@ -87,7 +87,7 @@ def test_records_are_typed_line_by_line(shell: Shell, kafka: Kafka) -> None:
 def test_ctrl_c_ends_what_waits_for_lines_and_says_what_was_done(shell: Shell, kafka: Kafka) -> None:
     topic = kafka.topic()
     with in_terminal("produce", topic, bootstrap=shell.servers) as terminal:
-        terminal.until(lambda: "Ctrl-D ends" in terminal.text)
+        terminal.until(lambda: "Ctrl-D to finish" in terminal.text)
         for count, line in enumerate(("one\n", "two\n"), 1):
             terminal.type(line)
             terminal.until(partial(has, kafka, topic, count))

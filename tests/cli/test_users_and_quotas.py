@@ -8,15 +8,15 @@ from tests.cli.shell import Shell
 
 def test_users_are_made_changed_and_removed(shell: Shell) -> None:
     name = unique_name("user")
-    assert shell("users", "set", name, "--password", "secret") == f"{name} has a new password\n"
+    assert shell("users", "set", name, "--password", "secret") == f"Set the password of {name}\n"
     assert (
-        shell("users", "set", name, "--password", "other", "--sasl", "scram-sha-256") == f"{name} has a new password\n"
+        shell("users", "set", name, "--password", "other", "--sasl", "scram-sha-256") == f"Set the password of {name}\n"
     )
     mine = [user["mechanism"] for user in shell.json("users") if user["user"] == name]
     assert sorted(mine) == ["SCRAM-SHA-256", "SCRAM-SHA-512"]
     assert shell("users", "remove", name) == f"removed {name}\n"
     assert name not in shell("users", "list")
-    assert f"there is no user {name}" in shell.fails("users", "remove", name)
+    assert f"User {name} does not exist" in shell.fails("users", "remove", name)
     assert "in ASCII" in shell.fails("users", "set", "Zoë", "--password", "secret")
 
 
@@ -24,7 +24,7 @@ def test_quotas_are_set_and_removed(shell: Shell) -> None:
     name = unique_name("user")
     whose = ("--user", name, "--client-id", "*")
     said = shell("quotas", "set", *whose, "request_percentage=20", "producer_byte_rate=1000")
-    assert said == f"changed the quotas of user {name}, any client-id\n"
+    assert said == f"Updated the quotas of user {name}, any client-id\n"
     mine = [quota for quota in shell.json("quotas") if quota["user"] == name]
     assert mine == [
         {"user": name, "client_id": "*", "address": "-", "quota": "producer_byte_rate", "value": 1000.0},

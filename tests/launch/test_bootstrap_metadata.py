@@ -48,9 +48,9 @@ def test_a_cluster_may_begin_with_the_features_of_an_older_apache_kafka() -> Non
 @pytest.mark.parametrize(
     ("release", "feature", "says"),
     [
-        ("9.9", "group.version=1", "known are 3.7-IV2 to 4.3"),
-        ("3.6", "group.version=1", "known are 3.7-IV2 to 4.3"),
-        (None, "metadata.version=25", "said by --release-version"),
+        ("9.9", "group.version=1", "Use a release from 3.7-IV2 to 4.3"),
+        ("3.6", "group.version=1", "Use a release from 3.7-IV2 to 4.3"),
+        (None, "metadata.version=25", "use --release-version to set"),
         (None, "test.feature.version=1", "there are eligible.leader.replicas.version, group.version"),
         (None, "group.version=2", "group.version is 0 to 1"),
         (None, "group.version", "group.version is 0 to 1"),
@@ -95,9 +95,9 @@ def test_what_is_no_acl_is_said(line: str) -> None:
     [
         ("alice:secret", "must be written as"),
         ("SCRAM-SHA-1=[name=a,password=topsecret]", "one of SCRAM-SHA-256, SCRAM-SHA-512"),
-        ("SCRAM-SHA-256=[name=a]", "needs name, and password"),
-        ("SCRAM-SHA-256=[password=topsecret]", "needs name, and password"),
-        ("SCRAM-SHA-256=[name=a,password=top,secret]", "a password with a comma"),
+        ("SCRAM-SHA-256=[name=a]", "requires name and either password"),
+        ("SCRAM-SHA-256=[password=topsecret]", "requires name and either password"),
+        ("SCRAM-SHA-256=[name=a,password=top,secret]", "a password that contains a comma"),
         ("SCRAM-SHA-256=[name=a,password=topsecret,iterations=1]", "4096 to 16384"),
         ("SCRAM-SHA-256=[name=a,saltedpassword=eA==]", "salt and saltedpassword"),
     ],

@@ -57,7 +57,7 @@ def test_a_second_process_on_a_directory_is_refused_and_the_first_serves_on(tmp_
         broker.kafka.topic("t")
         before = (data / "cluster.json").read_bytes()
         said = refused("--data", str(data), "--port", "29092")
-        assert "is running already" in said
+        assert "is already running" in said
         assert "stop it first, or choose another --data" in said
         said = refused("--plan", str(data / "cluster.json"), "--node", "1")
         assert f"log directory {data}/1 is in use by another process" in said
@@ -102,7 +102,7 @@ def test_a_file_in_the_place_of_a_directory_is_refused(tmp_path: Path) -> None:
     (tmp_path / "data" / "1").write_text("mine")
     said = refused("--data", str(tmp_path / "data"))
     assert f"{tmp_path}/data/1" in said
-    assert "move it away" in said
+    assert "Move it out of the way" in said
     assert (tmp_path / "data" / "1").read_text() == "mine"
 
 
@@ -145,7 +145,7 @@ def test_a_metadata_log_that_does_not_read_is_refused(tmp_path: Path) -> None:
     state.write_text("no election")
     said = refused("--data", str(data))
     assert f"the metadata log in {state.parent} cannot be used: quorum-state does not read" in said
-    assert "put that directory back from a backup" in said
+    assert "restore the directory from a backup" in said
     state.write_bytes(good)
     assert_serves(data, tmp_path, b"kept")
 
@@ -179,7 +179,7 @@ def test_a_disk_that_fills_up_stops_the_broker_and_everything_acknowledged_is_th
         said = broker.said
         assert "No space left on device" in said
         assert "all log directories are offline" in said
-        assert "repair them, and start the broker again" in said
+        assert "Fix the errors logged above and restart the broker" in said
         assert "Traceback" not in said
         ballast.unlink()
         with running(tmp_path, *data, mounts=mounts) as broker:
@@ -262,7 +262,7 @@ def test_a_voter_whose_first_directory_is_offline_votes_on_by_a_metadata_log_els
         broker.kafka.wait_until(lambda: sorted(leaderless(broker)) == lost, f"{lost} have no leader")
     (first / "meta.properties").write_text("version=1")
     with read_only(first) as mounts:
-        assert f"{first} says who this controller is, and cannot be read" in refused(*arguments, mounts=mounts)
+        assert f"Cannot read this controller's directory ID from {first}" in refused(*arguments, mounts=mounts)
 
 
 def test_damage_in_flushed_data_takes_the_partition_offline_until_a_human_decides(tmp_path: Path) -> None:

@@ -28,7 +28,7 @@ def kept(home: Path, brokers: int) -> Path:
 @pytest.mark.parametrize("place", ["1/orders-0", "1/new"])
 def test_within_a_brokers_logs_the_place_of_the_cluster_is_named(place: str, tmp_path: Path) -> None:
     home = kept(tmp_path / "data", 1)
-    with pytest.raises(PlanError, match=f"within the logs of a broker: name {home}$"):
+    with pytest.raises(PlanError, match=f"inside a broker's log directory. Use --data {home}$"):
         found(data=str(home / place))
     (home / PLAN_FILE).unlink()
     with pytest.raises(PlanError, match=f"name {home / '1'}$"):
@@ -37,14 +37,14 @@ def test_within_a_brokers_logs_the_place_of_the_cluster_is_named(place: str, tmp
 
 def test_one_of_several_brokers_is_started_as_such(tmp_path: Path) -> None:
     home = kept(tmp_path / "data", 3)
-    with pytest.raises(PlanError, match=f"--data {home} starts them all, and with --node 2 this one"):
+    with pytest.raises(PlanError, match=f"--data {home} to start all brokers, and add --node 2 to start only this one"):
         found(data=str(home / "2"))
     assert found(data=str(kept(tmp_path / "alone", 1) / "1")).node_id == 1
 
 
 def test_a_copied_partition_is_no_place_for_a_broker(tmp_path: Path) -> None:
     copy = shutil.copytree(kept(tmp_path / "data", 1) / "1" / "orders-0", tmp_path / "copy")
-    with pytest.raises(PlanError, match="holds the log of one partition"):
+    with pytest.raises(PlanError, match="is the log of one partition"):
         found(data=str(copy))
 
 
@@ -54,7 +54,7 @@ def test_logs_without_their_plan_get_no_new_one(tmp_path: Path) -> None:
     (tmp_path / "data" / PLAN_FILE).unlink()
     before = contents(tmp_path / "data")
     said = refused("--data", str(tmp_path / "data"))
-    assert f"but no {PLAN_FILE}: put that back from a backup, or name {tmp_path / 'data' / '1'}" in said
+    assert f"but no {PLAN_FILE}. Restore that file from a backup, or use --data {tmp_path / 'data' / '1'}" in said
     assert contents(tmp_path / "data") == before
     with running(tmp_path, "--data", str(tmp_path / "data" / "1")) as broker:
         assert [record.value for record in broker.kafka.consume("t")] == [b"kept"]

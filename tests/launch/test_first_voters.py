@@ -93,7 +93,7 @@ def test_a_refused_format_leaves_the_kept_settings_unchanged(tmp_path: Path) -> 
     arguments = ["format", "--data", str(tmp_path)]
     assert CliRunner().invoke(cli, arguments).exit_code == 0
     before = contents(tmp_path)
-    assert "formatted already" in CliRunner().invoke(cli, [*arguments, "--set", "log.retention.ms=5"]).output
+    assert "already formatted" in CliRunner().invoke(cli, [*arguments, "--set", "log.retention.ms=5"]).output
     assert contents(tmp_path) == before
 
 

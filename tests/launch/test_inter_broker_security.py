@@ -113,7 +113,7 @@ def test_nodes_let_each_other_in(tmp_path: Path, properties: dict[str, str]) -> 
         assert trio.log(1) == said
         for node in (1, 2, 3):
             assert "secret" not in trio.log(node)
-            assert "not let in" not in trio.log(node)
+            assert "Cannot authenticate with another node" not in trio.log(node)
 
 
 @pytest.mark.full
@@ -141,7 +141,9 @@ def test_a_node_with_a_wrong_secret_says_who_refuses_it(tmp_path: Path) -> None:
         with Kafka(trio.addresses("CLIENTS"), timeout_s=PATIENCE_S) as kafka:
             topic = kafka.topic(partitions=3)
             kafka.produce(topic, b"hello")
-            wait_until(lambda: "not let in by another one: 127.0.0.1:" in trio.log(3), "it says who refuses it")
+            wait_until(
+                lambda: "Cannot authenticate with another node: 127.0.0.1:" in trio.log(3), "it says who refuses it"
+            )
             assert refusal in trio.log(3)
         assert all("secret" not in trio.log(node) for node in (1, 2, 3))
 
@@ -175,7 +177,7 @@ ALL = {
     ("changes", "said"),
     [
         ({"sasl__mechanism__inter__broker__protocol": "GSSAPI"}, "sasl.enabled.mechanisms of listener SASL_SSL"),
-        ({"sasl__mechanism__controller__protocol": "SCRAM-SHA-256"}, "users are known only when"),
+        ({"sasl__mechanism__controller__protocol": "SCRAM-SHA-256"}, "users are available only after"),
         ({"sasl__jaas__config": "x.PlainLoginModule required user_a=b;"}, "with a user and a password"),
         ({"ssl__truststore__location": "/nowhere"}, "ssl.truststore.location"),
     ],

@@ -97,7 +97,7 @@ def test_segment_files_take_half_of_what_the_process_may_open(limit: int | None,
     config = bound_open_files(load(), limit)
     assert config.int("blumfeld.max.open.files") == files
     assert config.origin("blumfeld.max.open.files") == (
-        "default" if files == 16384 else f"this process may open {limit} files"
+        "default" if files == 16384 else f"the open file limit of {limit}"
     )
 
 

@@ -92,7 +92,9 @@ async def check_controllers(names: KnownNames, *settings: str) -> None:
 async def test_a_controller_on_loopback_is_refused_where_others_are_elsewhere() -> None:
     names = KnownNames(NETWORK, address="10.9.0.1")
     here = "listeners=PLAINTEXT://:9092,CONTROLLER://localhost:9093"
-    with pytest.raises(StartError, match=r"CONTROLLER://localhost:9093, but kafka-2 is another host"):
+    with pytest.raises(
+        StartError, match=r"CONTROLLER://localhost:9093, which the controller on the host kafka-2 cannot reach"
+    ):
         await check_controllers(names, here, VOTERS)
     await check_controllers(names, EVERYWHERE, VOTERS)
     await check_controllers(
@@ -125,7 +127,9 @@ async def test_a_broker_on_loopback_is_refused_where_another_is_elsewhere(
     names = KnownNames(NETWORK, address="10.9.0.1")
     cluster = ClusterImage({b.id: b for b in (broker(1, "localhost"), *others)}, {c.id: c for c in controllers})
     own = RegisteredEndpoint("PLAINTEXT", "localhost", 9092, 0)
-    with pytest.raises(StartError, match=r"registered as localhost:9092, and broker 2 is on another host"):
+    with pytest.raises(
+        StartError, match=r"registered as localhost:9092, which broker 2 cannot reach from another host"
+    ):
         await check_brokers_meet(cluster, 1, own, names)
     await check_brokers_meet(cluster, 1, own._replace(host="kafka-1"), names)
 

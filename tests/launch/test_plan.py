@@ -82,7 +82,7 @@ def test_a_directory_keeps_its_cluster(tmp_path: Path) -> None:
 
 def test_another_number_of_brokers_is_refused(tmp_path: Path) -> None:
     Plan.make(brokers=3, data=str(tmp_path)).save(str(tmp_path / PLAN_FILE))
-    with pytest.raises(PlanError, match=r"cluster of 3 broker.*leave --brokers out"):
+    with pytest.raises(PlanError, match=r"cluster of 3 broker.*omit --brokers"):
         Plan.make(brokers=1, data=str(tmp_path))
 
 
@@ -102,7 +102,9 @@ def test_another_number_of_brokers_is_refused(tmp_path: Path) -> None:
 )
 def test_a_plan_that_does_not_read_is_refused(tmp_path: Path, damaged: bytes) -> None:
     (tmp_path / PLAN_FILE).write_bytes(damaged)
-    with pytest.raises(PlanError, match=f"{tmp_path}/{PLAN_FILE} does not read .*put it back from a backup"):
+    with pytest.raises(
+        PlanError, match=f"{tmp_path}/{PLAN_FILE} is not a valid cluster plan .*Restore it from a backup"
+    ):
         Plan.make(data=str(tmp_path))
     assert (tmp_path / PLAN_FILE).read_bytes() == damaged
 
@@ -113,7 +115,7 @@ def test_a_plan_with_a_field_that_makes_no_sense_is_refused(tmp_path: Path, name
     Plan.make(data=str(tmp_path), port=9092).save(str(file))
     text = re.sub(rf'"{name}": [^,\n]+', f'"{name}": {value}', file.read_text())
     file.write_text(text)
-    with pytest.raises(PlanError, match="does not read"):
+    with pytest.raises(PlanError, match="is not a valid cluster plan"):
         Plan.load(str(file))
 
 

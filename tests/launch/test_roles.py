@@ -209,13 +209,13 @@ def test_a_controller_alone_is_healthy_once_it_listens(tmp_path: Path) -> None:
 
     code, said = health()
     assert code == 1
-    assert "node 9 does not serve" in said
+    assert "Node 9 is not healthy" in said
     assert "Traceback" not in said
     process = BrokerProcess(["up", *given], ready_file=str(tmp_path / "ready"), log_file=str(tmp_path / "log"))
     process.start()
     try:
         process.wait_ready(READY_S)
-        assert health() == (0, f"node 9 serves at {HOST}:{port}\n")
+        assert health() == (0, f"Node 9 is healthy at {HOST}:{port}\n")
     finally:
         assert process.stop() == 0
 
@@ -271,7 +271,7 @@ def test_what_is_formatted_is_left_alone(tmp_path: Path) -> None:
     command = [sys.executable, "-m", "blumfeld", "format", "--cluster-id", CLUSTER_ID, *options(node)]
     done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
     assert done.returncode == 1
-    assert f"{first} is formatted already" in done.stderr
+    assert f"{first} is already formatted" in done.stderr
     assert contents(tmp_path) == before
     assert formatted("--cluster-id", CLUSTER_ID, "--ignore-formatted", *options(node)).startswith(f"formatted {second}")
     assert {name: text for name, text in contents(tmp_path).items() if name in before} == before
@@ -294,12 +294,12 @@ def test_a_listener_that_cannot_encrypt_is_refused_before_anything_is_written(tm
 @pytest.mark.parametrize(
     ("arguments", "wanted"),
     [
-        (("--cluster-id", "two words"), "without blanks"),
+        (("--cluster-id", "two words"), "without spaces"),
         (("--initial-controllers", "1@host:9093"), "id@host:port:directory-id"),
-        (("--brokers", "3"), "belong to --data"),
-        (("--standalone", "--no-initial-controllers"), "contradict each other"),
+        (("--brokers", "3"), "require --data"),
+        (("--standalone", "--no-initial-controllers"), "are mutually exclusive"),
         (("--standalone", "--set", "process.roles=broker"), "process.roles"),
-        (("--set", "node.id=1"), "log.dirs is not set"),
+        (("--set", "node.id=1"), "Nothing to format: set log.dirs"),
     ],
 )
 def test_a_format_that_makes_no_sense_is_refused(arguments: tuple[str, ...], wanted: str) -> None:

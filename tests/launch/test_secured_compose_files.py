@@ -111,5 +111,5 @@ def test_nodes_and_clients_are_let_in(services: Services, tmp_path: Path, image:
         wait_until(lambda: all(sorted(kafka.isr(topic, n)) == [1, 2] for n in range(2)), "they replicate", PATIENCE_S)
         assert [record.value for record in kafka.consume(topic)] == [b"hello"]
     for name in services.children:
-        assert "not let in" not in services.log(name)
+        assert "Cannot authenticate with another node" not in services.log(name)
         assert "secret" not in services.log(name)

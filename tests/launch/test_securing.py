@@ -93,4 +93,4 @@ def test_a_plain_cluster_is_secured_by_rolling_restarts(tmp_path: Path) -> None:
             stored = [int(record.value or b"") for record in kafka.consume(topic)]
             assert stored == producer.acknowledged, "each once, in order"
             wait_until(lambda: sorted(kafka.isr(topic)) == list(NODES), "all are in sync", PATIENCE_S)
-        assert all("not let in" not in trio.log(node) for node in NODES)
+        assert all("Cannot authenticate with another node" not in trio.log(node) for node in NODES)

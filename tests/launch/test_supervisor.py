@@ -74,7 +74,7 @@ def test_a_broker_that_was_killed_is_started_by_hand_and_the_others_go_on(tmp_pa
             again.terminate()
         assert again.wait(READY_S) == 0
         assert [record.value for record in kafka.consume(topic)] == [b"before", b"without it"]
-        said = f"node 2 | ended with -9; `blumfeld up --data {tmp_path / 'data'} --node 2` starts it again"
+        said = f"node 2 | Exited with code -9; restart it with `blumfeld up --data {tmp_path / 'data'} --node 2`"
         wait_until(lambda: said in (tmp_path / "log").read_text(), "its end was said", READY_S)
         assert process.stop() == 0
 
@@ -304,6 +304,7 @@ def test_a_busy_port_of_one_is_said_at_once(tmp_path: Path) -> None:
         )
     assert done.returncode == 1
     assert (
-        f"port {plan.nodes[1].port} on 127.0.0.1 is in use" in done.stderr.rpartition("Error: node 2 ended with 1:")[2]
+        f"port {plan.nodes[1].port} on 127.0.0.1 is in use"
+        in done.stderr.rpartition("Error: node 2 exited with code 1:")[2]
     )
     assert time.monotonic() - began < READY_S / 2

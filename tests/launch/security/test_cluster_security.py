@@ -51,7 +51,7 @@ def test_only_the_owner_can_read_it(tmp_path: Path) -> None:
 
 def test_a_guard_in_memory_goes_with_its_command_and_other_listeners_are_refused() -> None:
     with Guard.beside(None) as guard, Issuer(guard):
-        with pytest.raises(ConfigError, match="left out where the cluster has a guard"):
+        with pytest.raises(ConfigError, match="omitted with --user, --oauth or --tls"):
             resolve(Request(settings=("listeners=PLAINTEXT://127.0.0.1:9999",), guard=guard), {})
         guard.save()
         assert Path(guard.directory).exists()

@@ -24,7 +24,7 @@ def test_acls_go_into_the_metadata_that_a_cluster_begins_with_and_stay(tmp_path:
         again = Guard.beside(str(tmp_path))
         permit(again, rules, is_new=False)
         assert (again.nodes, again.files) == (guard.nodes, guard.files)
-    with pytest.raises(StartError, match="`blumfeld acls` changes them"):
+    with pytest.raises(StartError, match="Use `blumfeld acls` to change its ACLs"):
         permit(Guard.beside(str(tmp_path)), RULES[:1], is_new=False)
 
 

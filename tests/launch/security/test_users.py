@@ -59,7 +59,7 @@ def test_plain_users_may_come_later(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("name", ["zoë", "a,b", "a]"])
 def test_names_that_scram_can_not_have_are_said(tmp_path: Path, name: str) -> None:
-    with pytest.raises(StartError, match="--sasl plain takes any"):
+    with pytest.raises(StartError, match="Use --sasl plain for other names"):
         saved(tmp_path, {name: "x"})
 
 

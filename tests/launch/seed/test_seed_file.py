@@ -73,15 +73,15 @@ def test_files_as_people_save_them(tmp_path: Path, name: str, content: bytes) ->
 @pytest.mark.parametrize(
     ("content", "text"),
     [
-        ("topics:\n  orders:\n    partitions: two", "topics.orders.partitions: a whole number is expected, not 'two'"),
+        ("topics:\n  orders:\n    partitions: two", "topics.orders.partitions: expected an integer, not 'two'"),
         ("topics:\n  orders:\n    partition: 2", "topics.orders: 'partition' means nothing here: did you mean part"),
-        ("topics:\n  orders: {}\n  orders: {}", "line 3: 'orders' is there twice"),
-        ("topics:\n\torders:", "line 2: no YAML"),
-        ("topics: [orders", "line 1: no YAML"),
+        ("topics:\n  orders: {}\n  orders: {}", "line 3: duplicate key 'orders'"),
+        ("topics:\n\torders:", "line 2: invalid YAML"),
+        ("topics: [orders", "line 1: invalid YAML"),
         ('{"topics": {"orders": {"records": [{"key": "a"}]}}}', "topics.orders.records[0]: there is no `value`"),
-        ('{"topics": {"orders": {"records": "a"}}}', "topics.orders.records: a list is expected"),
+        ('{"topics": {"orders": {"records": "a"}}}', "topics.orders.records: expected a list"),
         ("orders", "names with values are expected with topics, users, acls"),
-        ("", "names with values are expected"),
+        ("", "expected a mapping"),
         ("users: [alice]", "users.alice: needs a password"),
     ],
 )
