@@ -74,8 +74,8 @@ _START = (
         "--profile",
         type=profile_type,
         default=None,
-        help="Profile that supplies the property defaults.  [default: as saved in --data; durable in the container image"
-        " or if properties alone define the node; otherwise dev]",
+        help="Profile that supplies the property defaults.  [default: as saved in --data; durable in the container"
+        " image or if properties alone define the node; otherwise dev]",
     ),
     click.option(
         "--as-version",

@@ -59,7 +59,7 @@ def test_a_cluster_that_runs_gets_what_is_missing(source: list[str], kafka: Kafk
     words = ["clone", *source, "--records", "9", "--to", kafka.bootstrap_servers]
     done = CliRunner().invoke(cli, words)
     assert done.exit_code == 0, done.output
-    assert "there already: empty" in done.output
+    assert "Already exists: empty" in done.output
     assert "ACLs were not copied because the target cluster has no authorizer" in done.output
     assert {record.value for record in kafka.consume("orders")} == {b"old", b"\xff", None}
     assert "--port applies only to a new cluster" in CliRunner().invoke(cli, [*words, "--port", "0"]).output

@@ -117,7 +117,7 @@ def test_lines_are_produced_as_they_come_whatever_their_bytes(shell: Shell, kafk
         kafka.wait_until(lambda: kafka.offsets(topic)[0] == 1, "the first line is there")
         producing.stdin.write(b"two\r\n\nlast")
         producing.stdin.close()
-        assert producing.stderr.read() == f"produced 4 records to {topic}\n".encode()
+        assert producing.stderr.read() == f"Produced 4 records to {topic}\n".encode()
         assert producing.wait(PATIENCE_S) == 0
     assert [record.value for record in kafka.consume(topic)] == [b"\xff\xfe", b"two", b"", b"last"]
 
@@ -134,7 +134,7 @@ def test_many_lines_of_a_file_go_in_batches_that_a_broker_takes(shell: Shell, ka
             timeout=PATIENCE_S,
             check=True,
         )
-    assert done.stderr == f"produced 20201 records to {topic}\n"
+    assert done.stderr == f"Produced 20201 records to {topic}\n"
     assert kafka.offsets(topic) == {0: 20_201}
 
 
@@ -174,7 +174,7 @@ def test_config_lists_every_property_and_shows_sources(shell: Shell) -> None:
     assert "log.segment.bytes\tint\t1073741824" in listed
     assert {row["name"] for row in shell.json("config", "--list")} == set(BROKER_OPTIONS)
     assert "num.partitions\t7\t--set\n" in shell("config", "--set", "num.partitions=7")
-    assert "  here: 2 (environment)" in blumfeld("config", "num.partitions", KAFKA_NUM_PARTITIONS="2").stdout
+    assert "  Effective value: 2 (environment)" in blumfeld("config", "num.partitions", KAFKA_NUM_PARTITIONS="2").stdout
     (shown,) = shell.json("config", "log.segment.bytes", "--set", "log.segment.bytes=2000000")
     assert shown == {"name": "log.segment.bytes", "value": "2000000", "source": "--set"}
 
@@ -216,13 +216,13 @@ def test_an_unknown_group_is_said_with_those_of_a_similar_name(shell: Shell, kaf
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [
-        (("topic",), "There is no command 'topic': did you mean topics?"),
-        (("create", "t"), "There is no command 'create': did you mean topics create?"),
+        (("topic",), "No such command 'topic'. Did you mean topics?"),
+        (("create", "t"), "No such command 'create'. Did you mean topics create?"),
         (("?",), "Use `blumfeld --help` to list the commands"),
-        (("topics", "--create", "t"), "No such option '--create': the command is `blumfeld topics create`"),
+        (("topics", "--create", "t"), "No such option '--create'. Use the command `blumfeld topics create`"),
         (("topics", "--describe", "--topic", "t"), "the command is `blumfeld describe`"),
         (("--topics",), "the command is `blumfeld topics`"),
-        (("consume", "--topic", "t"), "No such option '--topic': the topic is written without it"),
+        (("consume", "--topic", "t"), "No such option '--topic'. Give the topic as a positional argument"),
         (("groups", "--group", "g"), "Give the group as a positional argument"),
         (("topics", "--nothing"), "No such option '--nothing'"),
         (
@@ -230,9 +230,9 @@ def test_an_unknown_group_is_said_with_those_of_a_similar_name(shell: Shell, kaf
             "Unexpected argument: server.properties. To use a properties file, give --config FILE",
         ),
         (("topics", "t"), "`blumfeld describe TOPIC` to show one topic"),
-        (("acls", "alice"), "`acls` can list, add, remove, not 'alice'; `blumfeld acls list NAME` shows theirs"),
+        (("acls", "alice"), "no subcommand 'alice'. Choose from list, add, remove, or use `blumfeld acls list NAME`"),
         (("acls",), "or start a new cluster with `blumfeld up --acl`"),
-        (("consume", "t", "--format", "{nope}"), "'nope'; there are {topic} {partition}"),
+        (("consume", "t", "--format", "{nope}"), "'nope'. The available fields are {topic} {partition}"),
         (("consume", "t", "--format", "{"), "is not a valid format"),
         (("consume", "t", "--format", "{0}"), "is not a valid format"),
         (("consume", "t", "--count", "0"), "0 is not in the range"),
@@ -243,7 +243,7 @@ def test_an_unknown_group_is_said_with_those_of_a_similar_name(shell: Shell, kaf
         (("produce", "plain", "v", "-p", "7"), "topic plain has no partition 7: it has only partition 0"),
         (("consume", "plain", "-p", "7"), "topic plain has no partition 7: it has only partition 0"),
         (("consume", "plain", "-p", "7", "--offset", "0"), "topic plain has no partition 7: it has only partition 0"),
-        (("config", "num.partition"), "there is no property num.partition: did you mean num.partitions?"),
+        (("config", "num.partition"), "Unknown property num.partition: did you mean num.partitions?"),
         (("config", "?"), "`blumfeld config --list` to list all"),
         (("config", "--set", "num.partitions=none"), "num.partitions: 'none' (--set) is not allowed"),
     ],
@@ -254,7 +254,7 @@ def test_what_can_not_be_done_is_said_in_a_line(shell: Shell, arguments: tuple[s
 
 def test_a_password_that_nobody_can_be_asked_for_is_said() -> None:
     said = CliRunner(env={"BLUMFELD_PASSWORD": None}).invoke(cli, ["up", "--user", "alice"], input="").stderr
-    assert "--user alice needs a password: alice:PASSWORD, or $BLUMFELD_PASSWORD" in said
+    assert "--user alice needs a password. Use --user alice:PASSWORD, or set $BLUMFELD_PASSWORD" in said
 
 
 def test_an_unknown_property_is_a_warning(shell: Shell) -> None:

@@ -38,7 +38,7 @@ def test_raw_records_with_what_was_asked_for_between_them(shell: Shell, kafka: K
     assert output(shell.servers, topic, "--from-beginning", "--raw") == b"\xffb\r"
     assert output(shell.servers, topic, "--from-start", "--raw", "--delimiter", r"\n") == b"\xff\n\nb\r\n"
     assert output(shell.servers, topic, "--from-start", "--delimiter", r"\0") == b"\\xff\0(null)\0b\r\0"
-    assert "leave --json" in shell.fails("consume", topic, "--raw", "--json")
+    assert "cannot be combined with --json" in shell.fails("consume", topic, "--raw", "--json")
 
 
 def test_on_a_terminal_it_says_what_it_waits_for(shell: Shell, kafka: Kafka) -> None:
@@ -79,7 +79,7 @@ def test_a_group_goes_on_where_it_was_and_shares(shell: Shell, kafka: Kafka) -> 
     kafka.produce(topic, "d", partition=0)
     kafka.produce(topic, "e", partition=1)
     assert sorted(shell("consume", topic, "-g", group, "--from-beginning", "-n", "2", "--raw")) == ["d", "e"]
-    assert "leave --partition" in shell.fails("consume", topic, "-g", group, "-p", "1")
+    assert "cannot be combined with --partition" in shell.fails("consume", topic, "-g", group, "-p", "1")
     assert "no such topic" in shell.fails("consume", unique_name("missing"), "-g", group)
 
 

@@ -135,14 +135,14 @@ def test_small_files_of_a_log_directory(tmp_path: Path) -> None:
             "is a text file, not a log segment: it starts with '2024-01-02 INFO started'",
         ),
         (f"{0:020}.log", b"2024-01-02 INFO started\n", "is a text file, not a log segment"),
-        (f"{0:020}.log", b"\x1f\x8b\x08" + bytes(80), "is packed with gzip: unpack it first"),
-        ("orders.log.gz", b"\x1f\x8b\x08" + bytes(80), "is packed with gzip: unpack it first"),
+        (f"{0:020}.log", b"\x1f\x8b\x08" + bytes(80), "is compressed with gzip: decompress it first"),
+        ("orders.log.gz", b"\x1f\x8b\x08" + bytes(80), "is compressed with gzip: decompress it first"),
         (
             "photo.jpg",
             b"\xff\xd8\xff\xe0" + bytes(80),
-            "is no log: it does not begin with records\nlogs are files like",
+            "is not a log segment: it does not start with a record batch\nLog segments are files such as",
         ),
-        ("nothing", b"", "is no log"),
+        ("nothing", b"", "is not a log segment"),
     ],
 )
 def test_what_is_no_log_is_refused_and_told_what_it_is(tmp_path: Path, name: str, content: bytes, said: str) -> None:
@@ -174,7 +174,7 @@ def test_a_copy_of_a_data_file_may_have_any_name(log: Path, tmp_path: Path) -> N
     copy = tmp_path / "backup.log"
     copy.write_bytes(data_file(log).read_bytes())
     assert shown(copy, "--records")[1:] == shown(data_file(log), "--records")[1:]
-    assert shown(copy, "--verify") == ["no problems"]
+    assert shown(copy, "--verify") == ["No problems found."]
 
 
 def test_metadata_and_offsets_are_told_by_their_records(tmp_path: Path) -> None:
@@ -195,9 +195,9 @@ def test_metadata_and_offsets_are_told_by_their_records(tmp_path: Path) -> None:
 
 
 def test_a_sound_directory_has_no_problems(log: Path) -> None:
-    assert shown(log, "--verify") == ["no problems"]
-    assert shown(log.parent, "--verify") == ["no problems"]
-    assert shown(data_file(log), "--verify") == ["no problems"]
+    assert shown(log, "--verify") == ["No problems found."]
+    assert shown(log.parent, "--verify") == ["No problems found."]
+    assert shown(data_file(log), "--verify") == ["No problems found."]
 
 
 def test_what_a_log_no_longer_needs_is_no_problem(log: Path) -> None:
@@ -205,7 +205,7 @@ def test_what_a_log_no_longer_needs_is_no_problem(log: Path) -> None:
     for suffix in (".cleaned", ".deleted"):
         (log / f"{0:020}.log{suffix}").write_bytes(half)
         (log / f"{0:020}.index{suffix}").write_bytes(b"123")
-    assert shown(log, "--verify") == ["no problems"]
+    assert shown(log, "--verify") == ["No problems found."]
 
 
 def test_epochs_that_ended_below_the_logs_start_need_not_be_listed(tmp_path: Path) -> None:
@@ -216,7 +216,7 @@ def test_epochs_that_ended_below_the_logs_start_need_not_be_listed(tmp_path: Pat
     history.log.update_high_watermark(3)
     history.log.advance_log_start_offset(2)
     history.log.close()
-    assert shown(tmp_path / "topic-0", "--verify") == ["no problems"]
+    assert shown(tmp_path / "topic-0", "--verify") == ["No problems found."]
 
 
 def test_a_compacted_directory_has_no_problems(tmp_path: Path) -> None:
@@ -230,7 +230,7 @@ def test_a_compacted_directory_has_no_problems(tmp_path: Path) -> None:
     history.compact()
     history.log.close()
     history.log.home.empty_trash(1 << 60)
-    assert shown(tmp_path, "--verify") == ["no problems"]
+    assert shown(tmp_path, "--verify") == ["No problems found."]
 
 
 def overwrite(path: Path, position: int, data: bytes) -> None:
@@ -250,7 +250,7 @@ def overwrite(path: Path, position: int, data: bytes) -> None:
         ("00000000000000000000.timeindex", 7, b"\xff", "largest timestamp"),
         ("00000000000000000000.txnindex", 9, b"\x63", "producer 12: offsets 5 to 6 were aborted, but are not listed"),
         ("00000000000000000000.txnindex", 25, b"\x05", "producer 12: no marker at 5 aborts offsets 5 to 5"),
-        ("00000000000000000000.txnindex", 1, b"\x02", "has an entry of version 2, not 0"),
+        ("00000000000000000000.txnindex", 1, b"\x02", "has an entry of version 2; expected version 0"),
         ("00000000000000000000.txnindex", 34, b"\x00", "has 35 bytes, which is not a multiple of the entry size 34"),
         ("00000000000000000000.index", 40, bytes(3) + b"\x01", "not a multiple of the entry size 8"),
         ("leader-epoch-checkpoint", 0, b"9", "not a leader epoch checkpoint"),
@@ -299,7 +299,7 @@ def test_checkpoints_that_claim_more_than_there_is(log: Path, name: str, what: s
     end = items(max(log.glob("*.log")))[-1]["last_offset"] + 1
     path = log.parent / name
     path.write_bytes(checkpoint.encode_offsets({("topic", 0): end, ("gone", 1): 99}))
-    assert shown(log.parent, "--verify") == ["no problems"]
+    assert shown(log.parent, "--verify") == ["No problems found."]
     path.write_bytes(checkpoint.encode_offsets({("topic", 0): end + 1}))
     result = dump_log(log.parent, "--verify")
     assert result.exit_code == 1
@@ -317,7 +317,7 @@ def test_a_data_file_that_is_gone_is_missed_unless_the_log_is_compacted(log: Pat
     )
     assert result.output.splitlines()[0] == f"{third}: {missing}"
     (log.parent / checkpoint.CLEANER_OFFSETS).write_bytes(checkpoint.encode_offsets({("topic", 0): int(third.stem)}))
-    assert shown(log.parent, "--verify") == ["no problems"]
+    assert shown(log.parent, "--verify") == ["No problems found."]
 
 
 def metadata_snapshot(directory: Path) -> Path:
@@ -351,7 +351,7 @@ def test_a_metadata_snapshot_is_shown_and_verified(tmp_path: Path) -> None:
     assert "SNAPSHOT_HEADER" in lines[2]
     assert "v0 TopicRecord(name='orders'" in lines[4]
     assert "SNAPSHOT_FOOTER" in lines[6]
-    assert shown(tmp_path, "--verify") == ["no problems"]
+    assert shown(tmp_path, "--verify") == ["No problems found."]
     whole = path.read_bytes()
     size = int.from_bytes(whole[8:12], "big") + 12
     for damaged, what in (
@@ -367,7 +367,7 @@ def test_a_metadata_snapshot_is_shown_and_verified(tmp_path: Path) -> None:
             assert result.exit_code == 1, what
             assert what in result.output
     path.rename(f"{path}.part")
-    assert shown(tmp_path, "--verify") == ["no problems"], "it was never finished"
+    assert shown(tmp_path, "--verify") == ["No problems found."], "it was never finished"
 
 
 @pytest.mark.parametrize(
@@ -387,7 +387,7 @@ def test_a_metadata_snapshot_is_shown_and_verified(tmp_path: Path) -> None:
 def test_damage_to_a_small_file_is_found(tmp_path: Path, name: str, good: bytes, damaged: bytes, what: str) -> None:
     path = tmp_path / name
     path.write_bytes(good)
-    assert shown(path, "--verify") == ["no problems"]
+    assert shown(path, "--verify") == ["No problems found."]
     path.write_bytes(damaged)
     for given in (path, tmp_path):
         result = dump_log(given, "--verify")

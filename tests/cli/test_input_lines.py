@@ -101,7 +101,7 @@ def test_text_in_a_code_page_of_old_is_sent_as_it_is_and_said(shell: Shell, kafk
     done = produce(shell, topic, f"{text}\n{text}\n".encode(encoding))
     assert done.stderr.decode().splitlines() == [
         "Warning: the input is not valid UTF-8 and is sent unchanged. Use --encoding NAME to convert it.",
-        f"produced 2 records to {topic}",
+        f"Produced 2 records to {topic}",
     ]
     produce(shell, topic, f"{text}\n".encode(encoding), "--encoding", encoding)
     assert [record.value for record in kafka.consume(topic)] == [text.encode(encoding)] * 2 + [text.encode()]

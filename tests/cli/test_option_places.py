@@ -72,6 +72,6 @@ def test_json_before_a_subcommand(shell: Shell) -> None:
 def test_an_option_that_a_command_has_no_use_for_is_said() -> None:
     refused = blumfeld("--bootstrap", "127.0.0.1:1", "config")
     assert refused.returncode == 2
-    assert "--bootstrap means nothing to `config`" in refused.stderr
+    assert "--bootstrap does not apply to `config`" in refused.stderr
     warned = blumfeld("--json", "completion", "bash")
-    assert (warned.returncode, warned.stderr) == (0, "Warning: --json means nothing to `completion`\n")
+    assert (warned.returncode, warned.stderr) == (0, "Warning: --json does not apply to `completion`\n")

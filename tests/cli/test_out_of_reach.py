@@ -41,7 +41,7 @@ def test_what_is_no_broker_is_told_as_such() -> None:
     with listening(lambda connection: connection.sendall(b"HTTP/1.1 400 Bad Request\r\n\r\n")) as address:
         said = blumfeld("topics", "-b", address).stderr
     assert said.startswith(f"Error: what answers there is no Kafka broker: {address}")
-    assert f"asked {address}: start a broker there" in said
+    assert f"Tried {address}. Start a broker there" in said
 
 
 def test_a_connection_that_is_ended_at_once_may_want_tls() -> None:

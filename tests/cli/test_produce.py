@@ -27,7 +27,7 @@ def test_it_stops_at_a_line_that_is_refused_and_names_it(shell: Shell, kafka: Ka
     done = blumfeld("produce", small, stdin="\n".join(LINES), bootstrap=shell.servers)
     assert done.returncode == 1
     assert re.match(r"Error: line 6 was not sent: .*MESSAGE_TOO_LARGE", done.stderr)
-    assert f"produced 5 records to {small}" in done.stderr
+    assert f"Produced 5 records to {small}" in done.stderr
     assert values(kafka, small) == "abcde"
 
 
@@ -52,7 +52,7 @@ def test_lines_of_other_partitions_behind_it_are_told(shell: Shell, kafka: Kafka
     there = {int(record.key or b"-1") for record in kafka.consume(topic)}
     later = sum(key > 3 for key in there)
     assert later == int((re.findall(r"; (\d+) later record\(s\) had already been sent", done.stderr) or [0])[0])
-    assert f"produced {len(there)} record" in done.stderr
+    assert f"Produced {len(there)} record" in done.stderr
 
 
 @pytest.mark.parametrize(("on_error", "sent"), [("stop", "a"), ("skip", "ab")])

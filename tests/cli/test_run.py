@@ -87,7 +87,7 @@ def test_a_signal_that_comes_while_the_command_is_started_reaches_it(monkeypatch
         (["--brokers", "none", "true"], 2, "'none' is not a valid integer"),
         (["no-such-command-here"], 127, "the command 'no-such-command-here' was not found"),
         (["--set", "log.segment.bytes=many", "true"], 1, "log.segment.bytes"),
-        (["--user", "alice", "true"], 1, "alice:PASSWORD, or $BLUMFELD_PASSWORD"),
+        (["--user", "alice", "true"], 1, "alice:PASSWORD, or set $BLUMFELD_PASSWORD"),
     ],
 )
 def test_what_goes_wrong_is_said(words: list[str], code: int, text: str) -> None:

@@ -80,7 +80,7 @@ def test_records_are_typed_line_by_line(shell: Shell, kafka: Kafka) -> None:
         terminal.until(partial(has, kafka, topic, 1))
         terminal.type("two\n" + CTRL_D)
         assert terminal.ends() == 0
-        assert "produced 2 records" in terminal.text
+        assert "Produced 2 records" in terminal.text
     assert [record.value for record in kafka.consume(topic)] == [b"one", b"two"]
 
 
@@ -93,7 +93,7 @@ def test_ctrl_c_ends_what_waits_for_lines_and_says_what_was_done(shell: Shell, k
             terminal.until(partial(has, kafka, topic, count))
         terminal.type(CTRL_C)
         assert terminal.ends() == 0
-        assert re.search(r"produced [12] records? to", terminal.text), "the second may not have been acknowledged yet"
+        assert re.search(r"Produced [12] records? to", terminal.text), "the second may not have been acknowledged yet"
 
 
 def test_a_long_produce_has_a_bar_that_goes_when_it_ends(shell: Shell, kafka: Kafka) -> None:
@@ -110,7 +110,7 @@ def test_a_long_produce_has_a_bar_that_goes_when_it_ends(shell: Shell, kafka: Ka
         terminal.until(said_more)
         pipe.close()
         assert terminal.ends() == 0
-        assert re.search(r"produced \d+ records to", terminal.text.splitlines()[-1])
+        assert re.search(r"Produced \d+ records to", terminal.text.splitlines()[-1])
 
 
 def test_consuming_into_a_file_writes_the_records_there_and_nothing_of_a_bar(

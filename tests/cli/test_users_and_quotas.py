@@ -14,7 +14,7 @@ def test_users_are_made_changed_and_removed(shell: Shell) -> None:
     )
     mine = [user["mechanism"] for user in shell.json("users") if user["user"] == name]
     assert sorted(mine) == ["SCRAM-SHA-256", "SCRAM-SHA-512"]
-    assert shell("users", "remove", name) == f"removed {name}\n"
+    assert shell("users", "remove", name) == f"Removed user {name}\n"
     assert name not in shell("users", "list")
     assert f"User {name} does not exist" in shell.fails("users", "remove", name)
     assert "in ASCII" in shell.fails("users", "set", "Zoë", "--password", "secret")
@@ -30,8 +30,8 @@ def test_quotas_are_set_and_removed(shell: Shell) -> None:
         {"user": name, "client_id": "*", "address": "-", "quota": "producer_byte_rate", "value": 1000.0},
         {"user": name, "client_id": "*", "address": "-", "quota": "request_percentage", "value": 20.0},
     ]
-    assert shell("quotas", "remove", *whose, "request_percentage") == "removed request_percentage\n"
+    assert shell("quotas", "remove", *whose, "request_percentage") == "Removed request_percentage\n"
     assert "has no request_percentage" in shell.fails("quotas", "remove", *whose, "request_percentage")
-    assert shell("quotas", "remove", *whose) == "removed producer_byte_rate\n"
-    assert "whose?" in shell.fails("quotas", "set", "request_percentage=20")
+    assert shell("quotas", "remove", *whose) == "Removed producer_byte_rate\n"
+    assert "Select a quota entity" in shell.fails("quotas", "set", "request_percentage=20")
     assert "not 'much'" in shell.fails("quotas", "set", "--user", name, "request_percentage=much")

@@ -203,7 +203,7 @@ def test_a_node_that_was_started_with_options_is_found_by_its_ready_file(tmp_pat
             time.sleep(0.05)
         health = [sys.executable, "-m", "blumfeld", "health"]
         assert subprocess.run(health, env=environment, capture_output=True, text=True, check=True).stdout == (
-            f"127.0.0.1:{port} answers\n"
+            f"127.0.0.1:{port} is healthy\n"
         )
         broker.terminate()
     assert broker.returncode == 0

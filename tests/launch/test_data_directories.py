@@ -58,7 +58,7 @@ def test_a_second_process_on_a_directory_is_refused_and_the_first_serves_on(tmp_
         before = (data / "cluster.json").read_bytes()
         said = refused("--data", str(data), "--port", "29092")
         assert "is already running" in said
-        assert "stop it first, or choose another --data" in said
+        assert "Stop it first, or choose another --data" in said
         said = refused("--plan", str(data / "cluster.json"), "--node", "1")
         assert f"log directory {data}/1 is in use by another process" in said
         assert "Stop that broker first" in said
@@ -144,7 +144,7 @@ def test_a_metadata_log_that_does_not_read_is_refused(tmp_path: Path) -> None:
     good = state.read_bytes()
     state.write_text("no election")
     said = refused("--data", str(data))
-    assert f"the metadata log in {state.parent} cannot be used: quorum-state does not read" in said
+    assert f"The metadata log in {state.parent} cannot be used: quorum-state does not read" in said
     assert "restore the directory from a backup" in said
     state.write_bytes(good)
     assert_serves(data, tmp_path, b"kept")

@@ -129,5 +129,5 @@ def test_health_follows_the_first_listener(tmp_path: Path) -> None:
     with running(tmp_path, *(word for setting in settings for word in ("--set", setting))) as broker:
         alter(f"{HOST}:{main}", {"listeners": kept})
         broker.kafka.wait_until(lambda: (ready := Ready.read(ready_file)) and ready.brokers[0].port == main)
-        assert f"{HOST}:{main} answers" in blumfeld("health", BLUMFELD_READY_FILE=ready_file).stdout
+        assert f"{HOST}:{main} is healthy" in blumfeld("health", BLUMFELD_READY_FILE=ready_file).stdout
     assert Ready.read(ready_file) is None

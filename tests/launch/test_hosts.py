@@ -143,7 +143,9 @@ def test_nodes_that_are_cut_off_say_so_and_stop_at_once(tmp_path: Path) -> None:
         for node in nodes:
             hosts.cut_off(node.name)
         for node in nodes:  # who had led, and who had followed
-            node.has_said("waiting for a leader of the metadata quorum (2 of the controllers [1, 2, 3] elect it)")
+            node.has_said(
+                "Waiting for a leader of the metadata quorum (an election needs 2 of the controllers [1, 2, 3])"
+            )
         assert [node.stop(STOP_S) for node in nodes] == [0, 0, 0]
 
 
@@ -171,6 +173,6 @@ def test_a_controller_that_the_others_cannot_find_is_refused(tmp_path: Path) -> 
         with stopped_at_the_end(HostedNode(hosts, tmp_path, "kafka-1", listeners=here)) as (node,):
             node.start()
             with pytest.raises(
-                StartFailed, match=r"find this one at CONTROLLER://localhost:9093, but kafka-2 is another"
+                StartFailed, match=r"CONTROLLER://localhost:9093, which the controller on the host kafka-2 cannot"
             ):
                 node.wait_ready(PATIENCE_S)

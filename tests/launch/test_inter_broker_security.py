@@ -109,7 +109,7 @@ def test_nodes_let_each_other_in(tmp_path: Path, properties: dict[str, str]) -> 
             text=True,
             check=True,
         )
-        assert health.stdout == f"127.0.0.1:{trio.ports[1, 'CLIENTS']} answers\n"
+        assert health.stdout == f"127.0.0.1:{trio.ports[1, 'CLIENTS']} is healthy\n"
         assert trio.log(1) == said
         for node in (1, 2, 3):
             assert "secret" not in trio.log(node)

@@ -44,7 +44,7 @@ def test_a_port_in_use_is_not_free(monkeypatch: pytest.MonkeyPatch) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         between(monkeypatch, port, port)
-        with pytest.raises(OSError, match="no free port"):
+        with pytest.raises(OSError, match="No free port"):
             free_port("127.0.0.1")
 
 
@@ -133,7 +133,7 @@ def test_a_plan_that_was_saved_survives_a_power_cut_unless_it_is_temporary(
 
 
 def test_a_node_that_the_plan_does_not_have() -> None:
-    with pytest.raises(PlanError, match="no broker 4: this cluster has 1 to 3"):
+    with pytest.raises(PlanError, match="Broker 4 does not exist: this cluster has brokers 1 to 3"):
         Plan.make(brokers=3).node(4)
 
 

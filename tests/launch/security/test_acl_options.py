@@ -73,7 +73,10 @@ def test_words_and_the_acls_they_stand_for(text: str, rules: set[str]) -> None:
             "--producer and --consumer cannot be combined with --operation",
         ),
         ("alice --topic t --idempotent", "--idempotent requires --producer"),
-        ("alice --group g --operation write", "write makes no sense for a group: it has read, delete, describe"),
+        (
+            "alice --group g --operation write",
+            "write is not a valid operation on a group. Choose from read, delete, describe",
+        ),
         ("alice --topic t --operation fly", "'fly' is not a valid operation. Choose from all, read"),
         ("alice --topic t --resource-pattern-type match", "can only be used to list or remove ACLs"),
         ("alice --topics t", "No such option"),

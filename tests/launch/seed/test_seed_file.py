@@ -74,7 +74,7 @@ def test_files_as_people_save_them(tmp_path: Path, name: str, content: bytes) ->
     ("content", "text"),
     [
         ("topics:\n  orders:\n    partitions: two", "topics.orders.partitions: expected an integer, not 'two'"),
-        ("topics:\n  orders:\n    partition: 2", "topics.orders: 'partition' means nothing here: did you mean part"),
+        ("topics:\n  orders:\n    partition: 2", "topics.orders: unknown key 'partition': did you mean part"),
         ("topics:\n  orders: {}\n  orders: {}", "line 3: duplicate key 'orders'"),
         ("topics:\n\torders:", "line 2: invalid YAML"),
         ("topics: [orders", "line 1: invalid YAML"),
