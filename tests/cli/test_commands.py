@@ -24,7 +24,7 @@ from tests.interop.clients.shares import Confluent, set_group_config, take
 
 def test_topics_are_created_listed_described_and_deleted(shell: Shell) -> None:
     name = unique_name("cli")
-    assert shell("topics", "create", name, "-p", "3", "-c", "retention.ms=1000") == f"created {name}\n"
+    assert shell("topics", "create", name, "-p", "3", "-c", "retention.ms=1000") == f"Created topic {name}\n"
     assert f"{name}\t3\t1" in shell("topics").splitlines()
     assert {"topic": name, "partitions": 3, "replicas": 1} in shell.json("topics")
     text = shell("describe", name)
@@ -34,7 +34,7 @@ def test_topics_are_created_listed_described_and_deleted(shell: Shell) -> None:
     assert described["configs"] == {"retention.ms": "1000"}
     assert [p["partition"] for p in described["partitions"]] == [0, 1, 2]
     assert described["partitions"][0]["isr"] == [1]
-    assert shell("topics", "delete", name) == f"deleted {name}\n"
+    assert shell("topics", "delete", name) == f"Deleted topic {name}\n"
     assert name not in shell("topics")
 
 
@@ -192,7 +192,7 @@ def test_a_cluster_that_is_not_there_is_said_with_what_to_do() -> None:
 def test_several_topics_are_deleted_and_those_that_are_not_there_named(shell: Shell, kafka: Kafka) -> None:
     first, second = kafka.topic(), kafka.topic()
     done = blumfeld("topics", "delete", first, "no-such-topic", second, first, bootstrap=shell.servers)
-    assert (done.returncode, done.stdout) == (1, f"deleted {first}\ndeleted {second}\n")
+    assert (done.returncode, done.stdout) == (1, f"Deleted topic {first}\nDeleted topic {second}\n")
     assert done.stderr.startswith("Error: topic no-such-topic: UNKNOWN_TOPIC_OR_PARTITION")
     assert not {first, second} & set(kafka.topics())
 
@@ -202,14 +202,14 @@ def test_an_unknown_topic_is_said_with_those_of_a_similar_name(shell: Shell, kaf
     topic = kafka.topic()
     said = shell.fails(*command.split(), f"{topic}x")
     assert said.startswith(f"Error: topic {topic}x: UNKNOWN_TOPIC_OR_PARTITION: ")
-    assert f"did you mean {topic}" in said
+    assert f"Did you mean {topic}" in said
     assert "Use `blumfeld topics` to list" in shell.fails(*command.split(), "1.2.3")
 
 
 def test_an_unknown_group_is_said_with_those_of_a_similar_name(shell: Shell, kafka: Kafka) -> None:
     group = unique_name("group")
     commit(shell.servers, group, kafka.topic(), 0)
-    assert f"did you mean {group}" in shell.fails("groups", f"{group}x")
+    assert f"Did you mean {group}" in shell.fails("groups", f"{group}x")
     assert shell.fails("groups", "?") == "Error: Group ? does not exist.\nUse `blumfeld groups` to list the groups.\n"
 
 
@@ -290,7 +290,7 @@ def test_a_busy_port_names_who_holds_it() -> None:
         port = taken.getsockname()[1]
         done = blumfeld("up", "--port", str(port))
     assert done.returncode == 1
-    assert f"port {port} on 127.0.0.1 is in use by" in done.stderr
+    assert f"Port {port} on 127.0.0.1 is in use by" in done.stderr
     assert f"(pid {os.getpid()})" in done.stderr
     assert "choose another port with --port or `listeners`" in done.stderr
 

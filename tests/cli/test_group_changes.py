@@ -85,7 +85,7 @@ def test_a_share_group_begins_elsewhere(shell: Shell, kafka: Kafka) -> None:
     assert "whole topics" in shell.fails("groups", group, "--delete", "--topic", f"{topic}:0")
     shell("groups", group, "--delete", "--topic", topic)
     assert shell.json("groups", group) == []
-    assert shell("groups", group, "--delete") == f"deleted {group}\n"
+    assert shell("groups", group, "--delete") == f"Deleted group {group}\n"
 
 
 def test_nobody_moves_a_group_with_members(shell: Shell, kafka: Kafka, read: tuple[str, str]) -> None:
@@ -121,7 +121,7 @@ def test_what_does_not_fit_together_is_said(shell: Shell, kafka: Kafka, read: tu
     ):
         assert said in " ".join(shell.fails("groups", group, *options).split())
     assert "Missing GROUP" in shell.fails("groups", "--reset", "--to-latest")
-    assert f"did you mean {group}" in shell.fails("groups", f"{group}x", "--reset", "--to-latest")
+    assert f"Did you mean {group}" in shell.fails("groups", f"{group}x", "--reset", "--to-latest")
     assert kafka.committed(group) == {(topic, 0): 2}
 
 

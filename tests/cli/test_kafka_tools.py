@@ -103,7 +103,7 @@ def test_what_a_stand_in_does_not_know_it_refuses(tools: Tools) -> None:
 def test_a_container_runs_options_commands_of_ours_and_any_other(tools: Tools) -> None:
     start = "./usr/local/bin/container-entrypoint"
     name = unique_name("entry")
-    assert tools(f"{start} topics create {name} --bootstrap $B") == f"created {name}\n"
+    assert tools(f"{start} topics create {name} --bootstrap $B") == f"Created topic {name}\n"
     assert tools(f"{start} sh -c 'kafka-topics --list --topic {name} --bootstrap-server $B'") == f"{name}\n"
     assert "Usage: blumfeld up" in tools(f"{start} --help")
     assert "Usage: blumfeld up" in tools("./opt/bitnami/scripts/kafka/entrypoint.sh ./etc/kafka/docker/run --help")

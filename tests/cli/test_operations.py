@@ -184,7 +184,7 @@ def test_mistakes_are_explained(three: Shell) -> None:
         "reassign -t wrong --brokers 1,2": "use --replication-factor 2",
         "reassign --brokers 1,9": "Broker 9 is not registered",
         "reassign --brokers 1,1": "names a broker twice",
-        "reassign -t wrnog": "did you mean wrong?",
+        "reassign -t wrnog": "Did you mean wrong?",
         "reassign -t wrong -p 7": "has no partition 7",
         "reassign -p 0": "--partition requires --topic",
         "reassign --cancel -r 2": "--cancel cannot be combined with --replication-factor",

@@ -40,7 +40,7 @@ def test_a_topic_is_deleted_where_the_nearest_option_says(
     meant = kafka_broker.bootstrap_servers
     call = words.format(meant=meant, other=other.bootstrap_servers, topic=topic).split()
     done = blumfeld(*call, bootstrap=other.bootstrap_servers)
-    assert (done.returncode, done.stdout) == (0, f"deleted {topic}\n"), done.stderr
+    assert (done.returncode, done.stdout) == (0, f"Deleted topic {topic}\n"), done.stderr
     assert topic not in kafka.topics()
     assert topic in other.kafka.topics()
 

@@ -33,7 +33,7 @@ def test_a_transaction_that_holds_up_a_group_is_found_and_aborted(shell: Shell, 
         assert f"{name}  Ongoing for " in terminal.text
         assert "; times out after 60 s" in terminal.text
 
-    assert shell("transactions", name, "--abort") == f"aborted {name}\n"
+    assert shell("transactions", name, "--abort") == f"Aborted transaction {name}\n"
     assert shell("transactions", name, "--abort") == f"Nothing to abort: {name} has no open transaction\n"
     assert shell("consume", topic, "--from-start", "--read-committed") == "before\nbehind\n"
     assert shell.json("transactions", name)["partitions"] == []
@@ -42,7 +42,7 @@ def test_a_transaction_that_holds_up_a_group_is_found_and_aborted(shell: Shell, 
 def test_a_transaction_that_is_not_there_is_said_with_those_of_a_similar_name(shell: Shell, kafka: Kafka) -> None:
     with kafka.transaction(unique_name("transaction")) as transaction:
         name = transaction.transactional_id
-    assert f"did you mean {name}" in shell.fails("transactions", f"{name}x")
+    assert f"Did you mean {name}" in shell.fails("transactions", f"{name}x")
     assert "Use `blumfeld transactions` to list" in shell.fails("transactions", "?")
     assert "requires a TRANSACTION" in shell.fails("transactions", "--abort")
     assert name in offered(shell, "transactions", name[:-1])

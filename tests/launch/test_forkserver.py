@@ -61,7 +61,7 @@ def test_as_if_it_had_been_started(tmp_path: Path, monkeypatch: pytest.MonkeyPat
     monkeypatch.setenv("KAFKA_NUM_PARTITIONS", "many")
     broker = process(tmp_path, "--data", "here")
     broker.start()
-    with pytest.raises(StartFailed, match=r"ended with 1:\n.*num.partitions"):
+    with pytest.raises(StartFailed, match=r"exited with code 1:\n.*num.partitions"):
         broker.wait_ready(PATIENCE_S)
     assert isinstance(broker._child, Child)
 

@@ -23,7 +23,7 @@ def test_what_an_earlier_run_left_proves_nothing_of_one_that_does_not_start(tmp_
         with socket.create_server(("127.0.0.1", 0)) as taken:
             port = str(taken.getsockname()[1])
             said = refused("--port", port, "--ready-file", str(ready), "--brokers", brokers)
-        assert f"port {port} on 127.0.0.1 is in use" in said
+        assert f"Port {port} on 127.0.0.1 is in use" in said
         assert not ready.exists()
 
 

@@ -273,7 +273,7 @@ def test_what_is_formatted_is_left_alone(tmp_path: Path) -> None:
     assert done.returncode == 1
     assert f"{first} is already formatted" in done.stderr
     assert contents(tmp_path) == before
-    assert formatted("--cluster-id", CLUSTER_ID, "--ignore-formatted", *options(node)).startswith(f"formatted {second}")
+    assert formatted("--cluster-id", CLUSTER_ID, "--ignore-formatted", *options(node)).startswith(f"Formatted {second}")
     assert {name: text for name, text in contents(tmp_path).items() if name in before} == before
 
 

@@ -192,7 +192,7 @@ def test_one_that_ends_before_it_is_ready_ends_the_start_whoever_else_is_waited_
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     all_of_them = supervisor(tmp_path, monkeypatch, NEVER_READY, ENDS)
-    with pytest.raises(StartFailed, match=r"^node 2 ended with 3:\nno reason"):
+    with pytest.raises(StartFailed, match=r"^node 2 exited with code 3:\nno reason"):
         all_of_them.start()
     assert_none_runs(all_of_them)
 
@@ -304,7 +304,7 @@ def test_a_busy_port_of_one_is_said_at_once(tmp_path: Path) -> None:
         )
     assert done.returncode == 1
     assert (
-        f"port {plan.nodes[1].port} on 127.0.0.1 is in use"
+        f"Port {plan.nodes[1].port} on 127.0.0.1 is in use"
         in done.stderr.rpartition("Error: node 2 exited with code 1:")[2]
     )
     assert time.monotonic() - began < READY_S / 2
