@@ -220,8 +220,8 @@ def test_an_unknown_group_is_said_with_those_of_a_similar_name(shell: Shell, kaf
         (("create", "t"), "No such command 'create'. Did you mean topics create?"),
         (("?",), "Use `blumfeld --help` to list the commands"),
         (("topics", "--create", "t"), "No such option '--create'. Use the command `blumfeld topics create`"),
-        (("topics", "--describe", "--topic", "t"), "the command is `blumfeld describe`"),
-        (("--topics",), "the command is `blumfeld topics`"),
+        (("topics", "--describe", "--topic", "t"), "Use the command `blumfeld describe`"),
+        (("--topics",), "Use the command `blumfeld topics`"),
         (("consume", "--topic", "t"), "No such option '--topic'. Give the topic as a positional argument"),
         (("groups", "--group", "g"), "Give the group as a positional argument"),
         (("topics", "--nothing"), "No such option '--nothing'"),
@@ -261,7 +261,7 @@ def test_an_unknown_property_is_a_warning(shell: Shell) -> None:
     done = blumfeld("config", "--set", "log.segment.byte=1", "--json")
     assert (done.returncode, json.loads(done.stdout)[0]["source"]) == (0, "profile dev")
     assert done.stderr == (
-        "Warning: log.segment.byte (--set) is not known here and has no effect; did you mean log.segment.bytes?\n"
+        "Warning: log.segment.byte (--set) is not a known property and has no effect; did you mean log.segment.bytes?\n"
     )
 
 
@@ -305,7 +305,7 @@ def test_a_port_that_a_broker_of_a_cluster_holds_is_held_by_blumfeld(kafka_broke
     [
         (("--set", "log.segment.bytes=lots"), "log.segment.bytes: 'lots' (--set) is not allowed"),
         (("--set", "log.retention.hours=0"), "log.retention.hours: '0' (--set) is not allowed; it must be at least 1"),
-        (("--set", "authorizer.class.name=org.example.Guard"), "there is no other authorizer here"),
+        (("--set", "authorizer.class.name=org.example.Guard"), "the only supported authorizer"),
         (("--node", "2"), "--node requires --data"),
         (("--set", "nonsense"), "name=value"),
         (("--brokers", "three"), "'three' is not a valid integer."),

@@ -243,8 +243,8 @@ def overwrite(path: Path, position: int, data: bytes) -> None:
     ("name", "position", "data", "what"),
     [
         ("00000000000000000000.log", 70, b"X", "batch 0 at byte 0: CRC mismatch"),
-        ("00000000000000000000.log", 8, b"\x7f", "is cut off by the end of the file"),
-        ("00000000000000000000.log", 16, b"\x01", "no batch (length 98, magic 1)"),
+        ("00000000000000000000.log", 8, b"\x7f", "extends past the end of the file"),
+        ("00000000000000000000.log", 16, b"\x01", "invalid batch header (length 98, magic 1)"),
         ("00000000000000000000.log", 98, bytes(8), "the base offset must be at least 2"),
         ("00000000000000000000.index", 7, b"\x01", "no batch that ends at"),
         ("00000000000000000000.timeindex", 7, b"\xff", "largest timestamp"),
@@ -253,7 +253,7 @@ def overwrite(path: Path, position: int, data: bytes) -> None:
         ("00000000000000000000.txnindex", 1, b"\x02", "has an entry of version 2; expected version 0"),
         ("00000000000000000000.txnindex", 34, b"\x00", "has 35 bytes, which is not a multiple of the entry size 34"),
         ("00000000000000000000.index", 40, bytes(3) + b"\x01", "not a multiple of the entry size 8"),
-        ("leader-epoch-checkpoint", 0, b"9", "not a leader epoch checkpoint"),
+        ("leader-epoch-checkpoint", 0, b"9", "invalid leader epoch checkpoint"),
         ("leader-epoch-checkpoint", 4, b"7", "is not listed"),
     ],
 )
@@ -270,7 +270,7 @@ def test_damage_is_found(log: Path, name: str, position: int, data: bytes, what:
 def test_a_damaged_snapshot_and_one_that_lies(log: Path) -> None:
     snapshots = sorted(log.glob("*.snapshot"))
     overwrite(snapshots[0], 20, b"\xff")
-    assert "CRC mismatch" in dump_log(log, "--verify").output
+    assert "the CRC does not match" in dump_log(log, "--verify").output
     snapshots[0].write_bytes(snapshots[-1].read_bytes())
     assert "producer 7 has last offset" in dump_log(log, "--verify").output
     snapshots[0].write_bytes(encode([]))
@@ -356,7 +356,7 @@ def test_a_metadata_snapshot_is_shown_and_verified(tmp_path: Path) -> None:
     size = int.from_bytes(whole[8:12], "big") + 12
     for damaged, what in (
         (whole[: size + 70] + b"X" + whole[size + 71 :], f"batch 1 at byte {size}: CRC mismatch"),
-        (whole[:-1], "is cut off by the end of the file"),
+        (whole[:-1], "extends past the end of the file"),
         (whole[:size], "the snapshot does not end with a footer record"),
         (whole[size:], "the snapshot does not start with a header record"),
         (b"", "the snapshot does not start with a header record"),
@@ -374,7 +374,7 @@ def test_a_metadata_snapshot_is_shown_and_verified(tmp_path: Path) -> None:
     ("name", "good", "damaged", "what"),
     [
         (checkpoint.RECOVERY_POINTS, b"0\n1\nt 0 1\n", b"0\n2\nt 0 1\n", "checkpoint"),
-        (checkpoint.LOG_START_OFFSETS, b"0\n0\n", b"1\n0\n", "version 1 is not 0"),
+        (checkpoint.LOG_START_OFFSETS, b"0\n0\n", b"1\n0\n", "unsupported version 1 (expected 0)"),
         (checkpoint.HIGH_WATERMARKS, b"0\n1\nt 0 1\n", b"0\n1\nt 0 x\n", "checkpoint"),
         (checkpoint.CLEANER_OFFSETS, b"0\n1\nt 0 1\n", b"\xff\xfe", "checkpoint"),
         (checkpoint.PARTITION_METADATA, b"version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAfw", b"version: 0\n", "topic_id"),
@@ -398,10 +398,10 @@ def test_damage_to_a_small_file_is_found(tmp_path: Path, name: str, good: bytes,
 
 def test_damage_is_shown_where_it_is(log: Path) -> None:
     overwrite(data_file(log), 16, b"\x01")
-    assert shown(data_file(log))[1] == "DAMAGED at byte 0: no batch (length 98, magic 1)"
+    assert shown(data_file(log))[1] == "DAMAGED at byte 0: invalid batch header (length 98, magic 1)"
     result = dump_log(log / "leader-epoch-checkpoint")
     assert result.exit_code == 0
     overwrite(log / "leader-epoch-checkpoint", 0, b"9")
     result = dump_log(log / "leader-epoch-checkpoint")
     assert result.exit_code == 1
-    assert "not a leader epoch checkpoint" in result.output
+    assert "invalid leader epoch checkpoint" in result.output

@@ -48,7 +48,7 @@ def test_a_fault_comes_is_listed_and_goes(cluster: Cluster, here: list[str]) -> 
 
 def test_what_goes_wrong_is_said_with_the_cure(here: list[str], tmp_path: Path) -> None:
     assert "did you mean PRODUCE" in done("add", "produse", "--error", "6", *here, fails=True)
-    assert "say what is to happen" in done("add", "produce", *here, fails=True)
+    assert "a fault needs an effect" in done("add", "produce", *here, fails=True)
     assert "`blumfeld fault list`" in done("remove", "none", *here, fails=True)
     assert "IDs are 1" in done("list", "--broker", "2", *here, fails=True)
     assert "blumfeld.control.port=0" in done("list", fails=True)

@@ -115,7 +115,7 @@ def test_what_does_not_fit_together_is_said(shell: Shell, kafka: Kafka, read: tu
         (("--to-latest", "--topic", f"{topic}:7"), "has no partition 7"),
         (("--to-latest", "--topic", "absent"), "no such topic"),
         (("--shift-by", "1", "--topic", f"{topic}:1"), f"nothing to shift: {group} has no offset of {topic}-1"),
-        (("--by-duration", "soon"), "'soon' is not written as PT1H30M"),
+        (("--by-duration", "soon"), "'soon' is not a duration such as PT1H30M"),
         (("--by-duration", "P1M"), "'P1M' uses months or years"),
         (("--to-datetime", "soon"), "'soon' is not written as 2026-01-31T18:00"),
     ):

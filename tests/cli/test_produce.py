@@ -61,7 +61,7 @@ def test_a_line_that_is_no_json_is_named(shell: Shell, kafka: Kafka, on_error: s
     lines = '{"value": "a"}\n\n{"id": 1}\n\ufeff{"value": "b"}\r\n'
     done = blumfeld("produce", topic, "--json", "--on-error", on_error, stdin=lines, bootstrap=shell.servers)
     assert done.returncode == 1
-    assert "Error: line 3 was not sent: there is no `value` in it" in done.stderr
+    assert "Error: line 3 was not sent: the object has no `value` field" in done.stderr
     assert values(kafka, topic) == sent
 
 

@@ -35,7 +35,7 @@ def has(kafka: Kafka, topic: str, count: int) -> bool:
 def test_topics_are_a_table_with_a_rule_and_numbers_to_the_right(shell: Shell, kafka: Kafka) -> None:
     topic = kafka.topic(partitions=3)
     lines = shown(shell, "topics")
-    assert re.fullmatch(r"topic +partitions +replicas", lines[0])
+    assert re.fullmatch(r"topic +partitions +replication factor", lines[0])
     assert set(lines[1]) == {"─"}
     (row,) = [line for line in lines if line.startswith(topic)]
     assert row.split() == [topic, "3", "1"]
@@ -59,7 +59,7 @@ def test_a_topic_and_a_group_are_described_in_tables(shell: Shell, kafka: Kafka)
 def test_a_property_is_explained(shell: Shell) -> None:
     assert "num.partitions (int)" in shown(shell, "config", "num.partitions")
     lines = shown(shell, "config", "--list", "num.partitions")
-    assert lines[0].split() == ["name", "type", "default", "meaning"]
+    assert lines[0].split() == ["name", "type", "default", "description"]
 
 
 def test_where_there_are_no_rows_that_is_said(

@@ -17,7 +17,7 @@ def test_users_are_made_changed_and_removed(shell: Shell) -> None:
     assert shell("users", "remove", name) == f"Removed user {name}\n"
     assert name not in shell("users", "list")
     assert f"User {name} does not exist" in shell.fails("users", "remove", name)
-    assert "in ASCII" in shell.fails("users", "set", "Zoë", "--password", "secret")
+    assert "printable ASCII" in shell.fails("users", "set", "Zoë", "--password", "secret")
 
 
 def test_quotas_are_set_and_removed(shell: Shell) -> None:
@@ -34,4 +34,4 @@ def test_quotas_are_set_and_removed(shell: Shell) -> None:
     assert "has no request_percentage" in shell.fails("quotas", "remove", *whose, "request_percentage")
     assert shell("quotas", "remove", *whose) == "Removed producer_byte_rate\n"
     assert "Select a quota entity" in shell.fails("quotas", "set", "request_percentage=20")
-    assert "not 'much'" in shell.fails("quotas", "set", "--user", name, "request_percentage=much")
+    assert "invalid quota 'much'" in shell.fails("quotas", "set", "--user", name, "request_percentage=much")

@@ -78,7 +78,7 @@ def test_files_as_people_save_them(tmp_path: Path, name: str, content: bytes) ->
         ("topics:\n  orders: {}\n  orders: {}", "line 3: duplicate key 'orders'"),
         ("topics:\n\torders:", "line 2: invalid YAML"),
         ("topics: [orders", "line 1: invalid YAML"),
-        ('{"topics": {"orders": {"records": [{"key": "a"}]}}}', "topics.orders.records[0]: there is no `value`"),
+        ('{"topics": {"orders": {"records": [{"key": "a"}]}}}', "topics.orders.records[0]: the object has no `value`"),
         ('{"topics": {"orders": {"records": "a"}}}', "topics.orders.records: expected a list"),
         ("orders", "names with values are expected with topics, users, acls"),
         ("", "expected a mapping"),
