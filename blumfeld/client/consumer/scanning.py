@@ -1,16 +1,14 @@
-"""Records of a topic that somebody looks for, in the order of their times: read in pieces that end soon.
+"""Search a topic forwards or backwards in time-limited pages, merging its partitions by timestamp.
 
-Forwards or backwards, partitions merged. Nothing is kept between pieces but where to go on, which is small and plain.
-Knows nothing of what is looked for: it is told which records are, perhaps which bytes need not be opened, and what to
-keep of a record.
+The only state between pages is one offset per partition. The caller supplies the record predicate, an optional
+pre-filter on raw batch bytes, and a function that converts matching records.
 
-Invariants
-- Of each partition, a piece gives all that is wanted between where it began and where it says to go on; no record is
-  given twice or left out. Their order is that of time, as far as records of one partition are in that order.
-- A piece passes over something, unless all is read: who goes on comes to the end. Its first step backwards is one
-  offset, which always succeeds.
-- Records are opened for a few milliseconds at a time; then others have their turn. What is kept of them is bounded by
-  `most` for each partition; beside it there is one answer of a broker.
+Invariants:
+- For each partition, a page has all matching records between its start and end positions, so no record is repeated or
+  skipped. Records are in timestamp order if each partition is.
+- Every page advances unless the scan is complete. The first backward step is one offset, which always succeeds.
+- Decoding yields to the event loop every few milliseconds. Memory is bounded by `limit` results per partition plus one
+  fetch response.
 """
 
 from __future__ import annotations
@@ -41,24 +39,24 @@ T = TypeVar("T")
 FETCH_BYTES: Final = 512 << 10
 LEAST_FETCH_BYTES: Final = 32 << 10
 ALL_BYTES: Final = 8 << 20
-"""What first answers of all partitions come to, at most; single records may be larger."""
+"""The total fetch size that is divided among the partitions. A single batch may exceed its share."""
 UNPACKED_BYTES: Final = 32 << 20
-"""A compressed batch that unpacks to more is not opened."""
+"""The decompressed size above which a batch is skipped."""
 LONGEST_REST_S: Final = 0.005
-"""Of a broker between two large answers."""
+"""The maximum delay between two large fetches from the same broker."""
 EMPTY_ANSWERS: Final = 3
 EMPTY_PAUSE_S: Final = 0.05
 HELD_BACK: Final = 20
-"""Answers of which a quota leaves nothing, one after the other, until we give up."""
+"""The number of consecutive throttled (empty) responses after which the scan fails."""
 GROWTH: Final = 8
-"""How much larger a step backwards is than the one before, at most."""
+"""The maximum factor by which a backward step grows."""
 OVERRUN: Final = 4
-"""How much more than one answer a step backwards may read before a smaller one is tried."""
+"""The multiple of the fetch size that a backward step may read before it is retried with a smaller step."""
 _BEGINNING: Final = float("-inf")
 
 
 class Extent(NamedTuple):
-    """One partition: who leads it, and its first and next offset."""
+    """The leader, log start offset and end offset of a partition."""
 
     leader: int
     start: int
@@ -66,7 +64,7 @@ class Extent(NamedTuple):
 
 
 class Topic(NamedTuple):
-    """What there is to read. Partitions without an extent have nobody who answers."""
+    """A topic to scan. A partition has no extent if its leader did not report its offsets."""
 
     name: str
     id: bytes
@@ -75,9 +73,10 @@ class Topic(NamedTuple):
 
 
 async def look_up(cluster: ClusterClient, name: str) -> Topic:
-    """A topic as it is now. Raises ClientError, LinkError: where no leader answers, too.
+    """Return a topic with the current offset range of each partition.
 
-    A leader that was elected just now does not tell the end yet: its partition has no extent, rather than no records.
+    A newly elected leader cannot report its end offset yet; its partition gets no extent instead of appearing empty.
+    Raise ClientError or LinkError if the topic does not exist or no leader responds.
     """
     found = await cluster.topic(name, leading=())
     led: dict[int, list[int]] = {}
@@ -107,7 +106,7 @@ async def look_up(cluster: ClusterClient, name: str) -> Topic:
 
 
 async def positions_at(cluster: ClusterClient, topic: Topic, time_ms: int) -> dict[int, int]:
-    """Where each partition has its first record of that time or later; its end where there is none, and at LATEST."""
+    """Return each partition's first offset at or after `time_ms`, or its end offset if there is none."""
     found = {partition: extent.end for partition, extent in topic.extents.items()}
     for leader in {extent.leader: None for extent in topic.extents.values()}:
         partitions = [partition for partition, extent in topic.extents.items() if extent.leader == leader]
@@ -118,63 +117,63 @@ async def positions_at(cluster: ClusterClient, topic: Topic, time_ms: int) -> di
 
 
 class Piece(NamedTuple, Generic[T]):
-    """What was found, and where to go on."""
+    """The results of one scan step and the positions at which the scan continues."""
 
     found: list[T]
     positions: dict[int, int]
     passed: int
-    """Offsets between where it began and there."""
+    """The number of offsets that were scanned for this page."""
     time_ms: int | None
-    """How far it came; None at the end, or where nobody knows."""
+    """The timestamp that the scan has reached, or None if the scan is complete or the time is unknown."""
     damage: list[str]
-    """What could not be opened, and why."""
+    """An error message for each batch that could not be decoded."""
 
 
 class _Found(NamedTuple, Generic[T]):
     order: float
     again: int
-    """The position that gives it again."""
+    """The position from which a scan would return this record again."""
     kept: T
 
 
 @dataclass(slots=True, eq=False)
 class _Strand(Generic[T]):
-    """One partition on the way."""
+    """The scan state of one partition."""
 
     partition: int
     extent: Extent
     position: int
-    """Forwards, the next offset; backwards, what is below comes next."""
+    """The next offset to read in a forward scan; the exclusive upper bound in a backward scan."""
     order: float = _BEGINNING
-    """Nothing that comes is before this: a time, negative when we go backwards."""
+    """A lower bound on the sort key of later results. The key is the timestamp, negated in a backward scan."""
     found: list[_Found[T]] = field(default_factory=list)
     step: int = 1
-    """Backwards: how many offsets are taken next."""
+    """The number of offsets in the next backward step."""
     step_bytes: int = 1
 
 
 @dataclass(slots=True, eq=False)
 class _Read:
-    """What one answer of a leader had."""
+    """The matching records and statistics of one fetch response."""
 
     following: int
     found: list[Record] = field(default_factory=list)
     first: int | None = None
-    """Where its first batch begins."""
+    """The base offset of the first batch."""
     times: list[int] = field(default_factory=list)
-    """Of its first and its last batch."""
+    """The timestamps of the first and last batch."""
     records: int = 0
     size: int = 0
 
 
 class Scan(Generic[T]):
-    """Reads one topic; `async with` closes its connections.
+    """A scan of one topic. Use `async with` to close its connections.
 
     Args:
-        keep: what is kept of a record.
-        is_wanted: whether it is looked for.
-        may_match: whether records whose bytes these are have to be opened for that.
-        turns: shared by scans that are not to have more than so many answers in memory at once.
+        keep: Converts a matching record into a result.
+        is_wanted: Returns whether a record matches.
+        may_match: Returns False if a batch payload cannot contain a match, so that decoding can be skipped.
+        fetch_slots: A semaphore shared between scans to limit the number of fetch responses in memory.
     """
 
     def __init__(
@@ -199,7 +198,7 @@ class Scan(Generic[T]):
         self._turns = turns or asyncio.Semaphore()
         self._links: dict[int, Link] = {}
         self._rest_ends: dict[int, float] = {}
-        """When a broker may be asked again: it has as much time for others as for us."""
+        """The earliest time of the next fetch from each broker, which leaves the broker time for other clients."""
         self._damage: list[str] = []
         self._time_slice = TimeSlice(self._clock.monotonic, budgets.SCAN_SLICE_S)
 
@@ -213,9 +212,9 @@ class Scan(Generic[T]):
             link.close()
 
     async def piece(self, positions: Mapping[int, int], most: int, seconds: float) -> Piece[T]:
-        """Up to `most` records from `positions` on, or what is found in so much time; 0: in one answer of a broker.
+        """Return up to `limit` results from `positions` on, searching for about `seconds` (0 means one read).
 
-        Raises ClientError, LinkError.
+        Raise ClientError or LinkError if a fetch fails.
         """
         has_read = False
         deadline = self._clock.monotonic() + seconds
@@ -234,7 +233,7 @@ class Scan(Generic[T]):
             if not ahead or sum(ready) >= most:
                 break
             if has_read and self._clock.monotonic() >= deadline:
-                if not any(ready):  # in the order of time as far as we know
+                if not any(ready):  # Out of time: return the results in the best known order.
                     ready = [len(strand.found) for strand in strands]
                 break
             await self._advance(min(ahead, key=lambda strand: strand.order), fetch_bytes, most)
@@ -266,7 +265,7 @@ class Scan(Generic[T]):
         return strand.position < strand.extent.end
 
     async def _advance(self, strand: _Strand[T], fetch_bytes: int, most: int) -> None:
-        """Read what comes next in one partition."""
+        """Read the next range of offsets in one partition."""
         if self._is_backward:
             await self._step_back(strand, fetch_bytes, most)
         else:
@@ -275,11 +274,11 @@ class Scan(Generic[T]):
             self._take(strand, read.found, read.times[-1:], most)
 
     def _take(self, strand: _Strand[T], records: Sequence[Record], reached: list[int], most: int) -> None:
-        """Keep what was found, in this order. `reached`: the time up to which all is read, if it is known."""
+        """Store matching records in the given order. `reached` holds the timestamp scanned up to, if known."""
         sign, later = (-1, 1) if self._is_backward else (1, 0)
         for record in records:
             strand.order = max(strand.order, sign * record.timestamp)
-            if len(strand.found) == most:  # others have their turn before there is more of this one
+            if len(strand.found) == most:  # This partition has filled a page; resume here later.
                 strand.position = record.offset + later
                 return
             kept = self._keep(Consumed(self._topic.name, strand.partition, *record))
@@ -287,7 +286,7 @@ class Scan(Generic[T]):
         strand.order = max(strand.order, *(sign * time_ms for time_ms in reached), _BEGINNING)
 
     async def _step_back(self, strand: _Strand[T], fetch_bytes: int, most: int) -> None:
-        """Read some offsets below the position: few at first, as nobody knows how large records are."""
+        """Read the offsets just below the position. Steps start small because the record size is unknown."""
         end, start = strand.position, strand.extent.start
         at = low = max(end - strand.step, start)
         reads: list[_Read] = []
@@ -295,11 +294,11 @@ class Scan(Generic[T]):
             least = start if not reads else at
             read = await self._read(strand, at, least, end, min(strand.step_bytes, fetch_bytes))
             if not reads and read.first is not None:
-                low = max(min(low, read.first), start)  # a batch comes whole
+                low = max(min(low, read.first), start)  # A fetch returns whole batches.
             reads.append(read)
             at = read.following
             if at < end and sum(read.size for read in reads) > OVERRUN * fetch_bytes:
-                strand.step = max(strand.step // GROWTH, 1)  # records are larger there: not so many at once
+                strand.step = max(strand.step // GROWTH, 1)  # The records are larger here; use a smaller step.
                 return
         strand.position = low
         records = [record for read in reads for record in read.found]
@@ -312,13 +311,13 @@ class Scan(Generic[T]):
         strand.step_bytes = strand.step * average or fetch_bytes
 
     async def _read(self, strand: _Strand[T], at: int, least: int, end: int, size: int) -> _Read:
-        """What one fetch gives of the offsets from `least` to `end`."""
+        """Fetch once at `fetch_offset` and return the matches with offsets from `min_offset` up to `end`."""
         async with self._turns:
             return await self._read_now(strand, at, least, end, size)
 
     async def _read_now(self, strand: _Strand[T], at: int, least: int, end: int, size: int) -> _Read:
         answer = await self._fetch(strand, at, size)
-        if answer.code == ErrorCode.OFFSET_OUT_OF_RANGE:  # the log begins later by now, or ends earlier
+        if answer.code == ErrorCode.OFFSET_OUT_OF_RANGE:  # Retention or truncation has removed the offset.
             return _Read(min(answer.log_start, end) if answer.log_start > at else end)
         read = _Read(end if not answer.batches else at)
         self._time_slice.restart()
@@ -344,7 +343,7 @@ class Scan(Generic[T]):
         return read
 
     async def _open(self, batch: RecordBatch, wanted: range, read: _Read) -> None:
-        """Take what is looked for of a batch. Raises ProtocolError."""
+        """Add the matching records of a batch to `read`. Raise ProtocolError if the batch cannot be decoded."""
         largest = max(UNPACKED_BYTES, batch.length)
         if self._time_slice.is_over:
             await self._time_slice.yield_to_loop()
@@ -357,7 +356,7 @@ class Scan(Generic[T]):
                 await self._time_slice.yield_to_loop()
 
     async def _fetch(self, strand: _Strand[T], at: int, size: int) -> Answer:
-        """What the leader has from an offset on: nothing, if it says so several times."""
+        """Fetch from an offset, retrying a few times before accepting an empty result."""
         leader, place = strand.extent.leader, (self._topic.name, strand.partition)
         link = self._links.get(leader)
         if link is None:
@@ -371,7 +370,7 @@ class Scan(Generic[T]):
                     leader, topic_ids, {place: at}, link, max_wait_ms=0, partition_max_bytes=size
                 )
                 if answers:
-                    break  # else a quota has us wait: the leader says nothing, and takes our next request later
+                    break  # A response without partitions means that a quota throttles this client.
             else:
                 raise ClientError(f"broker {leader} sends nothing of {place[0]}-{place[1]}: a quota holds us back")
             (answer,) = answers

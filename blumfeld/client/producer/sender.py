@@ -1,7 +1,7 @@
-"""Batches to the leaders of their partitions: who leads, what is tried again and for how long, and what came of it.
+"""Send batches to partition leaders, with leader discovery, retries and delivery timeouts.
 
-Owns the tasks that do it; each ends with the last batch. The order and the numbers of batches are `idempotence.py`'s.
-Used by every kind of producer: plain, idempotent, and in transactions.
+Plain, idempotent and transactional producers all use this sender. Its tasks end when the last batch completes. Ordering
+and sequence numbers are handled in `idempotence`.
 """
 
 from __future__ import annotations
@@ -31,18 +31,18 @@ NO_TRANSACTION_TIMEOUT_MS: Final = 0x7FFFFFFF
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """What is known of a record, or of the first one of a batch."""
+    """The delivery result of a record, or of the first record of a batch."""
 
     fate: Fate
     topic: str
     partition: int
     offset: int = -1
-    """−1 where it is not known: with acks=0, or where the broker had forgotten it."""
+    """The record's offset, or -1 if unknown: with acks=0, or for a duplicate that the broker no longer tracks."""
     error: Exception | None = None
-    """Why it was not acknowledged: what went wrong last."""
+    """The last error, if the record was not acknowledged."""
 
     def placed(self) -> tuple[int, int]:
-        """Partition and offset of what was acknowledged; raises the error otherwise."""
+        """Return the partition and offset of an acknowledged record, or raise the delivery error."""
         if self.error is not None:
             raise self.error
         return self.partition, self.offset
@@ -50,7 +50,7 @@ class Outcome:
 
 @dataclass(slots=True, eq=False, kw_only=True)
 class Parcel(Batch):
-    """A batch, its records, and whoever waits for it."""
+    """A batch with its records and the futures that wait for its delivery."""
 
     records: list[Record]
     codec: Codec
@@ -58,17 +58,17 @@ class Parcel(Batch):
     began: float
     done: asyncio.Future[Outcome]
     each: list[asyncio.Future[Outcome]] = field(default_factory=list)
-    """Those that wait for one record each."""
+    """One future per record, if the records were added individually."""
     size: int = 0
     error: Exception | None = None
-    """What went wrong with it last."""
+    """The error of the last attempt."""
     task: asyncio.Task[None] | None = None
     timer: asyncio.TimerHandle | None = None
     encoded: tuple[Identity, int, bytes] | None = None
 
 
 class Place(NamedTuple):
-    """Where a partition is written to."""
+    """The leader and topic ID to which a partition's batches are sent."""
 
     leader: int
     topic_id: bytes
@@ -76,7 +76,7 @@ class Place(NamedTuple):
 
 @dataclass(slots=True, eq=False)
 class Route:
-    """The way to one partition."""
+    """The send state of one partition: its queue, leader and retry backoff."""
 
     topic: str
     partition: int
@@ -87,13 +87,13 @@ class Route:
 
 
 class Delivery:
-    """Delivers batches.
+    """The part of a producer that delivers batches to partition leaders.
 
     Args:
-        identity: of all that is sent; None for an idempotent producer, who asks for one.
-        transactional_id: of a producer of transactions; its batches are never numbered anew.
-        timeout_s: how long a batch may take; its fate is told then, whatever is on the way. If left out, it is tried
-            for as long as `cluster` tries anything.
+        identity: The producer ID and epoch. With None, the sender requests them, which makes it idempotent.
+        transactional_id: The transactional ID, if any. Transactional batches never get new sequence numbers.
+        timeout_s: The delivery timeout, after which a batch completes even if a request is in flight. By default, a
+            batch is retried for the timeout of `cluster`.
     """
 
     def __init__(
@@ -110,11 +110,11 @@ class Delivery:
         self._timeout_s = timeout_s
         self._max_version: int | None = None
         self._routes: dict[tuple[str, int], Route] = {}
-        self._tasks: dict[asyncio.Task[None], None] = {}  # in order: cancelled so, too
+        self._tasks: dict[asyncio.Task[None], None] = {}  # An ordered set, for deterministic cancellation.
         self._asking = asyncio.Lock()
 
     def begin(self, identity: Identity, max_version: int | None) -> None:
-        """Go on as somebody else, when nothing is on its way. `max_version`: the newest Produce to speak."""
+        """Switch to a new producer ID or epoch while no batch is pending. `max_version` caps the Produce version."""
         if identity != self._identity:
             self._identity = identity
             self._routes.clear()
@@ -123,7 +123,7 @@ class Delivery:
     def deliver(
         self, topic: str, partition: int, records: Sequence[Record], *, acks: int = -1, codec: Codec = Codec.NONE
     ) -> asyncio.Future[Outcome]:
-        """Send records as one batch. Who cancels the future gives it up."""
+        """Send records as one batch. Cancelling the returned future abandons the batch."""
         route = self._route(topic, partition)
         parcel = self._add(route, list(records), acks, codec)
         self._pump(route)
@@ -132,13 +132,14 @@ class Delivery:
     def add(
         self, topic: str, partition: int, record: Record, size: int, *, largest: int, codec: Codec = Codec.NONE
     ) -> asyncio.Future[Outcome]:
-        """Send a record, with others that wait for the same partition as long as they stay below `largest` bytes."""
+        """Queue a record, appending it to the partition's last waiting batch if that stays within `max_batch_bytes`."""
         route = self._route(topic, partition)
         waiting = route.lane.waiting
         parcel = waiting[-1] if waiting else None
         if parcel is None or not parcel.each or parcel.codec != codec or parcel.size + size > largest:
             parcel = self._add(route, [], -1, codec)
-            asyncio.get_running_loop().call_soon(self._pump, route)  # with all that is added in this turn
+            # Include the records that are added in this loop iteration.
+            asyncio.get_running_loop().call_soon(self._pump, route)
         future: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
         parcel.records.append(record._replace(offset=len(parcel.records)))
         parcel.each.append(future)
@@ -147,12 +148,12 @@ class Delivery:
         return future
 
     async def flush(self) -> None:
-        """Return when the fate of everything that was given is known."""
+        """Wait until all batches have completed."""
         while pending := self._pending():
             await asyncio.wait(pending)
 
     async def settled(self) -> None:
-        """Return when the fate of one of the batches that were given first is known."""
+        """Wait until the oldest pending batch of one partition has completed."""
         if pending := self._pending():
             await asyncio.wait(pending[:1])
 
@@ -160,7 +161,7 @@ class Delivery:
         return [p.done for route in self._routes.values() for p in (*route.lane.flying, *route.lane.waiting)]
 
     async def close(self) -> None:
-        """Give up what is still on its way."""
+        """Fail all pending batches and cancel the sender's tasks."""
         for route in self._routes.values():
             for parcel in [*route.lane.flying, *route.lane.waiting]:
                 self._settle(route, parcel, route.lane.drop(parcel), ClientError("the producer was closed"))
@@ -169,7 +170,7 @@ class Delivery:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
-    # --- a partition's way -------------------------------------------------------------------------------------
+    # --- Sending ---
 
     def _route(self, topic: str, partition: int) -> Route:
         route = self._routes.get((topic, partition))
@@ -195,13 +196,13 @@ class Delivery:
         return parcel
 
     def _pump(self, route: Route) -> None:
-        """Have done what is to be done next."""
+        """Advance a partition: bump the epoch, look up the leader, or send the batches that are ready."""
         lane = route.lane
         for parcel, fate in lane.renumber():
             before = ClientError(f"what was sent to {_name(route)} before it did not arrive")
             self._settle(route, parcel, fate, parcel.error or before)
         if not lane.is_busy:
-            route.place = None  # another may lead when there is something to send again
+            route.place = None  # The leader may change before the next batch is queued.
             if lane.identity == NOBODY:
                 self._routes.pop((route.topic, route.partition), None)
         elif route.finding is not None or not lane.has_to_send:
@@ -219,7 +220,7 @@ class Delivery:
         return task
 
     async def _find(self, route: Route) -> None:
-        """Learn who leads, and who we are; after a pause, if something has just failed."""
+        """Look up the partition leader, and a producer ID if needed. Back off first if an attempt has failed."""
         try:
             if route.backoff.delay_s:
                 await asyncio.sleep(route.backoff.delay_s)
@@ -232,7 +233,7 @@ class Delivery:
             if route.partition not in leaders:
                 raise no_such_partition(route.topic, route.partition, leaders)
             route.place = Place(leaders[route.partition], found.topic_id)
-        except Exception as error:  # noqa: BLE001 - whatever it is, somebody waits to be told
+        except Exception as error:  # noqa: BLE001  - any error is passed to the waiting futures
             self._slow_down(route)
             patience_s = (
                 self._cluster.patience_s(error) if isinstance(error, RequestFailed | NoBroker | LinkError) else 0
@@ -246,7 +247,7 @@ class Delivery:
         self._pump(route)
 
     async def _identify(self) -> Identity:
-        """A producer id, the same for all partitions that ask for their first one."""
+        """Request a producer ID. Partitions that ask concurrently share the same one."""
         from blumfeld.protocol.messages.init_producer_id import InitProducerIdRequest
 
         before = self._identity
@@ -273,7 +274,7 @@ class Delivery:
                 patience_s = self._cluster.patience_s(error) or self._cluster.timeout_s
                 if code not in OUT_OF_STEP or parcel.was_next:
                     self._slow_down(route)
-        except Exception as failure:  # noqa: BLE001 - as above; records that cannot be encoded, too
+        except Exception as failure:  # noqa: BLE001  - any error, such as an encoding error, goes to the futures
             if parcel.done.done():
                 return
             error = failure
@@ -307,7 +308,7 @@ class Delivery:
         return ErrorCode(result.error_code), result.error_message, result.base_offset
 
     def _encoded(self, parcel: Parcel) -> bytes:
-        """The batch as it is written; the same bytes each time, unless it was numbered anew."""
+        """Return the encoded batch. The bytes are cached until its producer ID, epoch or sequence number changes."""
         if parcel.encoded is None or parcel.encoded[:2] != (parcel.identity, parcel.sequence):
             encoded = build_batch(
                 parcel.records,
@@ -320,27 +321,28 @@ class Delivery:
             parcel.encoded = parcel.identity, parcel.sequence, encoded
         return parcel.encoded[2]
 
-    # --- its end -----------------------------------------------------------------------------------------------
+    # --- Failure and completion ---
 
     def _slow_down(self, route: Route) -> None:
-        """Something failed: another may lead now, or soon."""
+        """Discard the cached leader and increase the backoff after a failure."""
         route.place = None
         route.backoff.next_delay_s()
 
     def _is_late(self, route: Route, parcel: Parcel, patience_s: float) -> bool:
         if patience_s and self._timeout_s is not None:
-            return False  # its timer says when
+            return False  # The delivery timer expires the batch.
         return self._cluster.env.clock.monotonic() + route.backoff.delay_s > parcel.began + patience_s
 
     def _expire(self, route: Route, parcel: Parcel) -> None:
-        """A batch's time is up."""
+        """Fail a batch whose delivery timeout has expired."""
         error = RequestFailed(ErrorCode.REQUEST_TIMED_OUT, f"producing to {_name(route)}", "no acknowledgement in time")
         error.__cause__ = parcel.error
         self._settle(route, parcel, route.lane.drop(parcel), error)
-        asyncio.get_running_loop().call_soon(self._pump, route)  # others may expire in this very moment
+        # Let other batches with the same deadline expire first.
+        asyncio.get_running_loop().call_soon(self._pump, route)
 
     def _abandon(self, route: Route, parcel: Parcel) -> None:
-        """Nobody waits for a batch any more."""
+        """Drop a batch whose future was cancelled."""
         if parcel in route.lane.flying or parcel in route.lane.waiting:
             route.lane.drop(parcel)
             if parcel.timer is not None:
@@ -353,7 +355,7 @@ class Delivery:
             self._pump(route)
 
     def _settle(self, route: Route, parcel: Parcel, fate: Fate, error: Exception | None, base: int = -1) -> None:
-        """Tell what is known of a batch to whoever waits."""
+        """Resolve the futures of a batch with its final status."""
         if parcel.timer is not None:
             parcel.timer.cancel()
         if not parcel.done.done():

@@ -1,9 +1,8 @@
-"""The sweep: offsets that nobody has needed for offsets.retention.minutes are forgotten, then groups without any.
+"""Expire committed offsets after offsets.retention.minutes, and delete empty groups that have no offsets left.
 
-Owns what expires (KIP-211): offsets of a classic group without members that long after it became empty; of a living
-consumer group, those of topics it does not read any more; of offsets without a group, and of groups of the newer
-protocols, each that long after its commit. A sweep is done in turns that write a bounded number of tombstones each.
-Offsets of deleted topics go at once, all of them.
+The retention period (KIP-211) starts when a classic group becomes empty. In all other cases it starts at the commit.
+Offsets of topics that an active group subscribes to never expire. A sweep runs in slices that each write a bounded
+number of tombstones. The offsets of deleted topics are removed immediately.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ NEXT_TURN_MS = 10
 
 
 class Expiry:
-    """Forgets what is old."""
+    """The periodic sweep that removes expired offsets and groups."""
 
     def __init__(
         self,
@@ -49,11 +48,11 @@ class Expiry:
         self._to_do: list[str] = []
 
     def start(self) -> None:
-        """The first sweep comes after one interval."""
+        """Schedule the next sweep one check interval from now."""
         self._timers.schedule(SWEEP_KEY, self._config.retention_check_interval_ms)
 
     def sweep(self, now_ms: int) -> Decision:
-        """One turn: begin a sweep, or go on with the one begun. A turn that cannot be written ends the sweep."""
+        """Run one slice of the sweep, starting a new sweep if necessary. A failed write ends the sweep."""
         to_do = self._to_do or [*self._groups, *self._modern]
         self._to_do = []
         self.start()
@@ -79,9 +78,9 @@ class Expiry:
         return go_on()
 
     def forget_topics(self, deleted: Collection[tuple[str, bytes]]) -> Decision:
-        """The offsets of topics that were deleted, given by name and id, also those of open transactions.
+        """Delete the offsets of deleted topics, given as (name, ID), including offsets in open transactions.
 
-        A topic made anew keeps its own.
+        Offsets that were committed for a recreated topic with another ID are kept.
         """
         store, names, topics = self._store, {name for name, _ in deleted}, {*deleted}
         offsets = [
@@ -99,7 +98,7 @@ class Expiry:
         return Decision([records.offset_tombstone(*place) for place in gone], atomic=False)
 
     def _expire(self, group: ClassicGroup | ModernGroup[Any], now_ms: int, to_write: list[LogRecord]) -> bool:
-        """Add tombstones of what has expired. False: the turn is full before the group is done."""
+        """Append tombstones for the expired state of a group. Return False if the slice filled up first."""
         group_id = group.group_id
         if not _can_expire(group):
             return True
@@ -124,7 +123,7 @@ class Expiry:
     def _expired(
         self, group: ClassicGroup | ModernGroup[Any], topic: str, offsets: Mapping[int, CommittedOffset], now_ms: int
     ) -> list[int]:
-        """The partitions whose offset has expired, and -1 if there are others."""
+        """Return the partitions whose offsets have expired, followed by -1 if any offsets remain."""
         expired, others = [], False
         retention_ms = self._config.offsets_retention_ms
         for partition, committed in offsets.items():
@@ -147,7 +146,7 @@ class Expiry:
 
 
 def _can_expire(group: ClassicGroup | ModernGroup[Any]) -> bool:
-    """A living group keeps its offsets, unless it is stable and its members' subscriptions are known."""
+    """Return whether offsets may expire. An active classic group must be Stable with known subscriptions."""
     if not isinstance(group, ClassicGroup):
         return group.expires
     if group.protocol_type is None or group.state is GroupState.EMPTY:

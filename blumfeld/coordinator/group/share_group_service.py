@@ -1,12 +1,11 @@
-"""Share groups as a whole: members of a group here, states of its partitions wherever they are kept.
+"""The share group service, which keeps group membership and share partition state consistent.
 
-Owns the order in which both change. The group writes what it means to do with a state; the share coordinator does it;
-the group writes that it is done. Who coordinates the group next goes on with what is written.
+Each state change has three steps: the group writes its intent, the share coordinator performs the change, and the group
+writes the result. After a failover, the new group coordinator continues from these records. Partitions are assigned
+only after their state is initialized.
 
-    beginning ──share coordinators──▶ begun: the partitions are assigned       to be forgotten ──▶ forgotten
-
-Difference to Apache Kafka: a member that joins waits until the states of its topics are begun, for a moment, and so has
-partitions with its first heartbeat, not with the second.
+Unlike in Apache Kafka, a joining member briefly waits for the initialization, so that it receives partitions with its
+first heartbeat instead of its second.
 """
 
 from __future__ import annotations
@@ -55,9 +54,12 @@ JOIN_PATIENCE_S: Final = 1.0
 
 
 class ShareGroupCoordinator:
-    """Share groups of the partitions of `__consumer_offsets` that this broker leads.
+    """The coordinator of the share groups whose `__consumer_offsets` partitions this broker leads.
 
-    Args: groups: where they are members of. states: where their partitions' states are kept. replicas: topics.
+    Args:
+        groups: The group coordinator, which stores the membership.
+        states: The client for the share coordinators, which store the partition state.
+        replicas: The source of topic metadata.
     """
 
     def __init__(self, groups: GroupCoordinator, states: ShareStates, replicas: ReplicaManager) -> None:
@@ -65,20 +67,20 @@ class ShareGroupCoordinator:
         self._states = states
         self._replicas = replicas
         self._beginning: dict[str, asyncio.Task[None]] = {}
-        """Groups some of whose partitions are getting their states."""
+        """The running initialization task of each group."""
 
     async def stop(self) -> None:
-        """End what is under way; whoever coordinates the groups next begins anew."""
+        """Cancel the running initializations. The next coordinator of the groups restarts them."""
         tasks = list(self._beginning.values())
         for task in tasks:
             task.cancel()
         if tasks:
             await asyncio.wait(tasks)
 
-    # --- members ---------------------------------------------------------------------------------------------------
+    # --- Membership ---
 
     def heartbeat(self, request: ShareGroupHeartbeatRequest, client: Client) -> Reply[ShareGroupHeartbeatResponse]:
-        """ShareGroupHeartbeat."""
+        """Handle ShareGroupHeartbeat, and start initializing any new partitions."""
         invalid = _why_invalid(request)
         if invalid is not None:
             return refused_heartbeat(ErrorCode.INVALID_REQUEST, invalid)
@@ -102,7 +104,7 @@ class ShareGroupCoordinator:
     async def _join(
         self, request: ShareGroupHeartbeatRequest, client: Client, reply: Reply[ShareGroupHeartbeatResponse]
     ) -> ShareGroupHeartbeatResponse:
-        """A member's first heartbeat, and its second at once where there is something to be had by then."""
+        """Handle a join. If partitions are initializing, wait briefly and respond with a second heartbeat's result."""
         response = await reply if isinstance(reply, Awaitable) else reply
         beginning = self._beginning.get(request.group_id)
         if response.error_code or beginning is None:
@@ -114,7 +116,7 @@ class ShareGroupCoordinator:
         return await again if isinstance(again, asyncio.Future) else again
 
     def _begin_states(self, group_id: str) -> None:
-        """Have the share coordinators begin what the group wants begun, unless that is under way."""
+        """Start initializing the group's pending partitions, unless an initialization is already running."""
         group = self._look(group_id, lambda machine: machine.share.group(group_id))
         if group is None or not group.states.beginning or group_id in self._beginning:
             return
@@ -138,10 +140,10 @@ class ShareGroupCoordinator:
         }
         await self._write(group_id, lambda machine: machine.share.begun(group_id, topics))
 
-    # --- what administrators ask -----------------------------------------------------------------------------------
+    # --- Administration ---
 
     def describe(self, group_ids: Iterable[str]) -> list[ShareGroupDescribeResponse.Group]:
-        """ShareGroupDescribe."""
+        """Return the ShareGroupDescribe result for each group."""
 
         def one(group_id: str) -> ShareGroupDescribeResponse.Group:
             return self._groups.runtime.look(
@@ -153,7 +155,7 @@ class ShareGroupCoordinator:
         return [one(group_id) for group_id in group_ids]
 
     def partitions(self, group_id: str) -> dict[bytes, StateTopic] | ErrorCode:
-        """The partitions whose state the group has."""
+        """Return a group's initialized partitions by topic ID, or an error code."""
         error = ErrorCode.NONE
 
         def refuse(why: ErrorCode) -> ShareGroup | None:
@@ -166,11 +168,11 @@ class ShareGroupCoordinator:
         return error or ({} if group is None else dict(group.states.begun))
 
     async def summarize(self, keys: Sequence[ShareKey]) -> dict[ShareKey, Summary]:
-        """Where a group stands."""
+        """Read the state summary of each given share partition."""
         return await self._states.summarize(list(keys))
 
     async def alter_offsets(self, request: AlterShareGroupOffsetsRequest) -> AlterShareGroupOffsetsResponse:
-        """AlterShareGroupOffsets: the group, which must be empty, begins elsewhere."""
+        """Handle AlterShareGroupOffsets, which sets the start offsets of an empty group."""
         group_id = request.group_id
         response = AlterShareGroupOffsetsResponse(error_code=ErrorCode.NONE, responses=[])
         starts: dict[ShareKey, int] = {}
@@ -217,7 +219,7 @@ class ShareGroupCoordinator:
         return _not_altered(noted) if isinstance(noted, Refused) else response
 
     async def delete_offsets(self, request: DeleteShareGroupOffsetsRequest) -> DeleteShareGroupOffsetsResponse:
-        """DeleteShareGroupOffsets: the group, which must be empty, forgets topics."""
+        """Handle DeleteShareGroupOffsets, which deletes an empty group's state for whole topics."""
         group_id = request.group_id
         response = DeleteShareGroupOffsetsResponse(error_code=ErrorCode.NONE, responses=[])
         wanted: dict[bytes, str] = {}
@@ -255,7 +257,7 @@ class ShareGroupCoordinator:
         return response
 
     async def forget(self, group_id: str) -> ErrorCode:
-        """Before the group is deleted: its states go first."""
+        """Delete all share state of a group, before the group itself is deleted."""
         keys: list[ShareKey] = []
 
         def intend(machine: GroupMachine, ticket: RequestTicket[int | Refused], _: int) -> Decision:
@@ -278,7 +280,7 @@ class ShareGroupCoordinator:
         return next(iter((await self._end(group_id, keys)).values()), ErrorCode.NONE)
 
     async def _end(self, group_id: str, keys: list[ShareKey]) -> dict[bytes, ErrorCode]:
-        """Have states forgotten. Returns the topics where that failed."""
+        """Delete the state of the given share partitions. Return the error of each topic that failed."""
         failed: dict[bytes, ErrorCode] = {}
         for key, answer in (await self._states.delete(keys)).items():
             if answer.error_code:
@@ -293,7 +295,7 @@ class ShareGroupCoordinator:
         await self._write(group_id, write)
         return failed
 
-    # --- the way into the runtime ----------------------------------------------------------------------------------
+    # --- Access to the runtime ---
 
     def _look(self, group_id: str, look: Callable[[GroupMachine], R | None]) -> R | None:
         return self._groups.runtime.look(self._groups.partition_for(group_id), look, lambda _: None)
@@ -313,7 +315,7 @@ class ShareGroupCoordinator:
         return await reply if isinstance(reply, asyncio.Future) else reply
 
     async def _write(self, group_id: str, decide: Callable[[GroupMachine], Decision]) -> int | Refused:
-        """Write what has been done, and wait until it is committed."""
+        """Write the records of a decision and wait until they are committed."""
 
         def and_answer(machine: GroupMachine, ticket: RequestTicket[int | Refused], _: int) -> Decision:
             return decide(machine)._replace(answers=[Answer(ticket, 0)], settled=True)

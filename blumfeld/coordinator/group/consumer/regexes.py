@@ -1,7 +1,7 @@
-"""Topics by regular expression: resolved by the coordinator for all members alike, and again when topics come.
+"""Resolve regular expression subscriptions on the coordinator, and refresh them when topics change.
 
-Owns when that is done, and does it in slices: a cluster may have many topics. What an expression stands for is a record
-of the group; members that have the same expression share it.
+Matching is time-sliced because a cluster can have many topics. The result is stored as a group record, which all
+members with the same expression share.
 """
 
 from __future__ import annotations
@@ -24,15 +24,15 @@ if TYPE_CHECKING:
     from blumfeld.coordinator.runtime.decision import LogRecord
 
 REFRESH_INTERVAL_MS = 600_000
-"""They are resolved that often even if no topic has come. Kafka has an option for it that it does not document."""
+"""The interval of refreshes when no topic has changed. Kafka has an undocumented config for this."""
 
 
 class RegexChange(NamedTuple):
-    """What a member's new subscription means for its group's expressions."""
+    """The effect of a member update on the group's regular expressions."""
 
     has_changed: bool = False
     is_resolved: bool = False
-    """It has changed, and it is known what that means for the group's topics."""
+    """Whether the expression has changed and its topics are already known."""
 
 
 class _Resolving(NamedTuple):
@@ -43,7 +43,7 @@ class _Resolving(NamedTuple):
 
 
 class Regexes:
-    """The regular expressions of all consumer groups of a partition."""
+    """The regular expression resolver for the consumer groups of one shard."""
 
     def __init__(self, partition: Partition) -> None:
         self._partition = partition
@@ -52,12 +52,12 @@ class Regexes:
         self._asked_by: dict[str, Callable[[str], bool]] = {}
 
     def asked_by(self, group_id: str, sees_topic: Callable[[str], bool]) -> None:
-        """Expressions stand for no topics but those that the member may know of who has them resolved."""
+        """Limit the pending resolution to the topics that the requesting member is authorized to describe."""
         if group_id in self._under_way and self._under_way[group_id] is None:
             self._asked_by[group_id] = sees_topic
 
     def topics_changed(self) -> None:
-        """There are other topics: expressions are resolved again, each with its group's next heartbeat."""
+        """Mark all resolved expressions as stale, so that each group refreshes them on a later heartbeat."""
         self._topics_version = self._partition.metadata.version
 
     def change(
@@ -68,7 +68,7 @@ class Regexes:
         now_ms: int,
         to_write: list[LogRecord],
     ) -> RegexChange:
-        """A member subscribes, perhaps by another expression than before."""
+        """Handle a member's possibly changed expression, and schedule a resolution if one is needed."""
         old, new = before.subscribed_regex or None, after.subscribed_regex or None
         is_resolved = must_resolve = False
         if old != new:
@@ -88,7 +88,7 @@ class Regexes:
         return RegexChange(old != new, is_resolved)
 
     def _is_old(self, group: ConsumerGroup, now_ms: int) -> bool:
-        """Not more often than every second heartbeat, which is Kafka's 10 s by its defaults."""
+        """Return whether a refresh is due. Refreshes are at least two heartbeat intervals apart (10 s by default)."""
         if group.group_id in self._under_way:
             return False
         last = next(iter(group.regexes.values()), None)
@@ -103,7 +103,7 @@ class Regexes:
         )
 
     def go_on(self, group: ConsumerGroup | None, group_id: str, now_ms: int) -> Decision:
-        """The deadline is due: the next slice, and in the end the records."""
+        """Run the next slice of a resolution. After the last slice, return the records to write."""
         work = self._under_way.pop(group_id, None)
         sees = self._asked_by.pop(group_id, None)
         if group is None or not group.regex_subscribers:

@@ -1,8 +1,8 @@
-"""Target assignments on their way into the log: at once for small groups, in slices for large ones.
+"""Compute and write target assignments: within the request for small groups, in slices for large ones.
 
-Owns when a target may be made (`*.assignment.interval.ms` after the one before), and the work in progress. A slice is
-less than a millisecond of computing, or some records. A large group's targets are written member by member, its epoch
-last: until then members go on with what they had, and after a crash the work begins anew.
+A slice is less than a millisecond of computation or a limited number of records. For a large group, the members'
+targets are written first and the assignment epoch last. Until then the members keep their assignments, and after a
+crash the computation starts again.
 """
 
 from __future__ import annotations
@@ -21,21 +21,21 @@ if TYPE_CHECKING:
     from blumfeld.coordinator.runtime.decision import LogRecord, Timers
 
 RETRY_MS = 1_000
-"""When to begin anew where a slice could not be written."""
+"""The delay before the computation restarts after a failed write."""
 
 G = TypeVar("G", bound=ModernGroup[Any])
 G_contra = TypeVar("G_contra", bound=ModernGroup[Any], contravariant=True)
 
 
 class Assignments(Protocol[G_contra]):
-    """What is different from kind to kind."""
+    """The parts of target assignment that differ between group types."""
 
     def spec(self, group: G_contra, members: Mapping[str, Any]) -> GroupSpec:
-        """What the assignor is given, if these were the group's members."""
+        """Return the assignor's input for the group with the given members."""
         ...
 
     def assignor(self, group: G_contra, members: Mapping[str, Any]) -> Assignor:
-        """Which assignor they wish for."""
+        """Return the assignor that the members prefer."""
         ...
 
     def target_record(self, group_id: str, member_id: str, target: Assignment) -> LogRecord: ...
@@ -44,7 +44,7 @@ class Assignments(Protocol[G_contra]):
 
 
 class Made(NamedTuple):
-    """A target assignment that is not written yet."""
+    """A computed target assignment and the records that will persist it."""
 
     targets: Mapping[str, Assignment]
     records: list[LogRecord]
@@ -57,9 +57,11 @@ class _Work(NamedTuple):
 
 
 class Assigner(Generic[G]):
-    """Makes the targets of one kind's groups.
+    """The builder of target assignments for the groups of one type.
 
-    Args: kind: the first part of its deadlines, ("consumer", "assign", group). assignments: what the kind knows.
+    Args:
+        kind: The group type, which starts the timer keys, as in ("consumer", "assign", group).
+        assignments: The operations that are specific to the group type.
     """
 
     def __init__(self, kind: str, assignments: Assignments[G], timers: Timers) -> None:
@@ -69,7 +71,7 @@ class Assigner(Generic[G]):
         self._work: dict[str, _Work] = {}
 
     def make(self, group: G, epoch: int, members: Mapping[str, Any], now_ms: int) -> Made | None:
-        """The target for these members, in that epoch of the group; None: it is made in slices, from now on."""
+        """Compute the target assignment for `epoch`. Return None if it is computed in the background instead."""
         if group.group_id in self._work:
             return None
         spec = self._assignments.spec(group, members) if len(members) <= budgets.INLINE_ASSIGNMENT_MEMBERS else None
@@ -81,7 +83,7 @@ class Assigner(Generic[G]):
         return Made(targets, [*changed, self._assignments.epoch_record(group.group_id, epoch, now_ms)])
 
     def go_on(self, group: G | None, group_id: str, now_ms: int) -> Decision:
-        """The deadline is due: the next slice."""
+        """Run the next slice of a background computation when its timer fires."""
         work = self._work.pop(group_id, None)
         if group is None or (work is None and group.assignment_epoch >= group.epoch):
             return NOTHING
@@ -108,7 +110,7 @@ class Assigner(Generic[G]):
         return Decision(records, then=go_on)
 
     def _in_slices(self, group: G) -> Generator[list[LogRecord], int, None]:
-        """Records to write, or none for a pause; is sent the time."""
+        """Yield the records to write, or an empty list to end a slice. The caller sends in the current time."""
         yield []
         epoch, members = group.epoch, dict(group.members)
         parts: list[GroupSpec] = []
@@ -132,13 +134,13 @@ class Assigner(Generic[G]):
                 now_ms = yield records
                 records = []
         if group.epoch == epoch and group.members.keys() != members.keys():
-            return  # somebody has taken a static member's place meanwhile: the next heartbeat begins anew
+            return  # A static member was replaced; the next heartbeat restarts the computation.
         yield [*records, self._assignments.epoch_record(group.group_id, epoch, now_ms)]
 
     def _changed(
         self, group: G, members: Iterable[str], targets: Mapping[str, Assignment], present: Container[str]
     ) -> Iterator[LogRecord]:
-        """Records of those targets that are new. Who has left meanwhile has none."""
+        """Yield a record for each changed target, skipping members that have left in the meantime."""
         for member_id in members:
             target = targets.get(member_id, NO_PARTITIONS)
             if group.targets.get(member_id) != target and member_id in present:
@@ -152,7 +154,7 @@ def _portions(members: Mapping[str, Any], size: int) -> Iterator[dict[str, Any]]
 
 
 def _joined(parts: list[GroupSpec]) -> GroupSpec:
-    """One group's members, looked at portion by portion."""
+    """Merge the specs that were built from batches of one group's members."""
     members = {member_id: member for part in parts for member_id, member in part.members.items()}
     counts = {topic_id: count for part in parts for topic_id, count in part.partition_counts.items()}
     firsts = [next(iter(part.members.values())).topic_ids for part in parts]
