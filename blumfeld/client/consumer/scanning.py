@@ -339,7 +339,10 @@ class Scan(Generic[T]):
                     f"partition {strand.partition}, offsets {batch.base_offset} to {batch.last_offset}: {error}"
                 )
         if read.following <= at:
-            raise ClientError(f"broker {strand.extent.leader} sends no whole batch of {strand.partition} at {at}")
+            raise ClientError(
+                f"broker {strand.extent.leader} returned no complete batch for partition {strand.partition} at "
+                f"offset {at}"
+            )
         return read
 
     async def _open(self, batch: RecordBatch, wanted: range, read: _Read) -> None:
@@ -372,10 +375,12 @@ class Scan(Generic[T]):
                 if answers:
                     break  # A response without partitions means that a quota throttles this client.
             else:
-                raise ClientError(f"broker {leader} sends nothing of {place[0]}-{place[1]}: a quota holds us back")
+                raise ClientError(
+                    f"broker {leader} returned no data for {place[0]}-{place[1]}: the client is throttled by a quota"
+                )
             (answer,) = answers
             if answer.code != ErrorCode.OFFSET_OUT_OF_RANGE:
-                check(answer.code, f"reading {place[0]}-{place[1]} at {at}")
+                check(answer.code, f"fetching {place[0]}-{place[1]} at offset {at}")
             if len(answer.batches) > LEAST_FETCH_BYTES:
                 now = self._clock.monotonic()
                 self._rest_ends[leader] = now + min(now - asked, LONGEST_REST_S)

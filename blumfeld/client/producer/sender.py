@@ -199,7 +199,7 @@ class Delivery:
         """Advance a partition: bump the epoch, look up the leader, or send the batches that are ready."""
         lane = route.lane
         for parcel, fate in lane.renumber():
-            before = ClientError(f"what was sent to {_name(route)} before it did not arrive")
+            before = ClientError(f"an earlier batch for {_name(route)} was not delivered")
             self._settle(route, parcel, fate, parcel.error or before)
         if not lane.is_busy:
             route.place = None  # The leader may change before the next batch is queued.
@@ -255,7 +255,7 @@ class Delivery:
             if self._identity is None or self._identity == before:
                 request = InitProducerIdRequest(transactional_id=None, transaction_timeout_ms=NO_TRANSACTION_TIMEOUT_MS)
                 given = await self._cluster.any_broker(request)
-                check(given.error_code, "asking for a producer id")
+                check(given.error_code, "requesting a producer ID")
                 self._identity = Identity(given.producer_id, given.producer_epoch)
             return self._identity
 
@@ -335,7 +335,9 @@ class Delivery:
 
     def _expire(self, route: Route, parcel: Parcel) -> None:
         """Fail a batch whose delivery timeout has expired."""
-        error = RequestFailed(ErrorCode.REQUEST_TIMED_OUT, f"producing to {_name(route)}", "no acknowledgement in time")
+        error = RequestFailed(
+            ErrorCode.REQUEST_TIMED_OUT, f"producing to {_name(route)}", "the delivery timeout expired"
+        )
         error.__cause__ = parcel.error
         self._settle(route, parcel, route.lane.drop(parcel), error)
         # Let other batches with the same deadline expire first.

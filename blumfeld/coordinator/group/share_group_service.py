@@ -131,7 +131,9 @@ class ShareGroupCoordinator:
             (await self._states.initialize(starts, epoch)).items(), budgets.SHARE_INITIALIZE_PARTITIONS
         ):
             if answer.error_code:
-                _log.warning("group %s has no state of %s yet: %s", group_id, key.text, answer.error_message)
+                _log.warning(
+                    "Group %s could not initialize the share state of %s: %s", group_id, key.text, answer.error_message
+                )
                 failed.setdefault(key.topic_id, set()).add(key.partition)
         topics = {
             topic_id: topic._replace(partitions=begun)
