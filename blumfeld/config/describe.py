@@ -71,7 +71,7 @@ def describe_broker(config: Config) -> Iterator[ConfigEntry]:
 
 
 def describe_others(config: Config) -> Iterator[ConfigEntry]:
-    """Yield an entry for each listener-specific or unknown property. Unknown values are hidden, as they may be secrets."""
+    """Yield an entry for each listener-specific or unknown property. Unknown values may be secrets and are hidden."""
     for name in sorted(config.unknown):
         option = option_behind(name)
         is_hidden = option is None or option.sensitive
@@ -120,7 +120,7 @@ def describe_topic(config: Config, overrides: Mapping[str, str]) -> Iterator[Con
 
 
 def _settings(config: Config, names: Sequence[str]) -> list[Synonym]:
-    """Return the configured and default values of equivalent broker properties, ordered by source and then by `names`."""
+    """Return the configured and default values of equivalent broker properties, ordered by source, then by `names`."""
     found = []
     for name in names:
         option = BROKER_OPTIONS[name]

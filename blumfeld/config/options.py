@@ -67,7 +67,7 @@ def is_standard_plugin(name: str, text: str) -> bool:
 
 
 def is_known(name: str) -> bool:
-    """Return whether a property is a broker option, a listener override, or an authorizer or config provider setting."""
+    """Return whether a property is a broker option, a listener override, or an authorizer or provider setting."""
     return name in OF_AUTHORIZERS or name.startswith("config.providers.") or option_behind(name) is not None
 
 

@@ -19,7 +19,7 @@ from blumfeld.protocol.primitives import Buffer
 
 
 class Codec(IntEnum):
-    """A compression codec, with the id used in batch attributes. The lower-case name is its `compression.type` value."""
+    """A compression codec, with its id in batch attributes. The lower-case name is its `compression.type` value."""
 
     NONE = 0
     GZIP = 1

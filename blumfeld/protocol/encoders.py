@@ -48,7 +48,7 @@ class _Lengths(dict[int, bytes]):
 
 
 class _Packers(dict[int, Any]):
-    """Functions that pack a length prefix and an array of numbers or UUIDs, by element count; cached for short arrays."""
+    """Functions that pack an array of numbers or UUIDs with its length. Those for short arrays are cached."""
 
     def __init__(self, compact: bool, code: str) -> None:
         super().__init__()
@@ -143,7 +143,7 @@ class _EncoderSource:
         return f"{pack}({', '.join(value for _, value in pending)})"
 
     def _flush_with_length(self, length: str, compact: bool, code: str) -> None:
-        """Emit the pending writes and a length prefix, in one `struct` call if the length is fixed-width or one byte."""
+        """Emit the pending writes and a length prefix, in one `struct` call unless the prefix is a long varint."""
         if not compact:
             self._write(code, length)
             self._flush()

@@ -164,7 +164,7 @@ class ErrorCode(IntEnum):
     INVALID_REGISTRATION = 119, "The controller does not accept the broker's registration."
     TRANSACTION_ABORTABLE = (
         120,
-        ("The transaction failed and must be aborted; the producer can then continue with the same transactional id."),
+        ("The transaction failed and must be aborted; the transactional id can still be used afterwards."),
     )
     INVALID_RECORD_STATE = 121, "The record's state does not allow that acknowledgement."
     SHARE_SESSION_NOT_FOUND = 122, "There is no such share session.", True

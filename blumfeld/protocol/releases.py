@@ -116,7 +116,7 @@ RELEASES: Final = tuple(reversed(_LOWERED))
 
 
 def version_limits(release: str) -> dict[ApiKey, int]:
-    """Return the highest version, or `ABSENT`, of each API for which the release supports fewer versions than Blumfeld."""
+    """Return the highest version, or `ABSENT`, of each API that ends lower in the release than in Blumfeld."""
     limits: dict[ApiKey, int] = {}
     for name in reversed(RELEASES[RELEASES.index(release) :]):
         limits |= _LOWERED[name]

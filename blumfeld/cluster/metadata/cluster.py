@@ -22,7 +22,7 @@ _Node = TypeVar("_Node")
 
 
 class Endpoint(NamedTuple):
-    """A listener endpoint of a node. `security_protocol` is 0 (PLAINTEXT), 1 (SSL), 2 (SASL_PLAINTEXT) or 3 (SASL_SSL)."""
+    """A node's endpoint. `security_protocol` is 0 (PLAINTEXT), 1 (SSL), 2 (SASL_PLAINTEXT) or 3 (SASL_SSL)."""
 
     name: str
     host: str

@@ -25,7 +25,7 @@ from blumfeld.protocol.schema import Record
 
 
 class UnknownMetadataRecordError(AssertionError):
-    """A metadata record that this version cannot replay. The node stops, because its metadata would otherwise diverge."""
+    """A metadata record that this version cannot replay. The node stops so that its metadata cannot diverge."""
 
 
 class MetadataDelta:

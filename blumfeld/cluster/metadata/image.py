@@ -31,7 +31,7 @@ class MetadataImage(NamedTuple):
     security: SecurityImage = SecurityImage()
 
     def to_records(self) -> Iterator[Record]:
-        """Yield the records of a snapshot. Features come first, because they determine how the other records are read."""
+        """Yield the records of a snapshot. Features come first, because they determine how the others are read."""
         yield from self.features.to_records()
         yield from self.cluster.to_records()
         yield from self.topics.to_records()

@@ -48,7 +48,7 @@ class SecurityImage(NamedTuple):
 
 
 class SecurityDelta:
-    """Changes to credentials, ACLs, tokens and quotas. They are rare and small, so the delta copies whole dictionaries."""
+    """Changes to credentials, ACLs, tokens and quotas. They are rare, so the delta copies whole dictionaries."""
 
     __slots__ = ("acls", "quotas", "scram", "tokens")
 

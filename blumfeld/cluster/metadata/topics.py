@@ -109,7 +109,7 @@ class PartitionRegistration(NamedTuple):
         )
 
     def directory(self, replica: int) -> bytes:
-        """Return the id of the log directory of `replica`, or UNASSIGNED_DIRECTORY if it is unknown or not a replica."""
+        """Return the log directory id of `replica`, or UNASSIGNED_DIRECTORY if it is unknown or not a replica."""
         try:
             return self.directories[self.replicas.index(replica)]
         except ValueError:

@@ -407,7 +407,7 @@ class StreamsGroupCurrentMemberAssignmentKey(Record, key=22, versions="0"):
 
 
 class StreamsGroupCurrentMemberAssignmentValue(Record, key=22, versions="0", flexible="0+"):
-    """A streams group member's assigned tasks and tasks pending revocation, with the active tasks' assignment epochs."""
+    """A streams group member's assigned tasks and tasks pending revocation, with the epochs of its active tasks."""
 
     member_epoch: Int32
     previous_member_epoch: Int32

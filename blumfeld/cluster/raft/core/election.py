@@ -76,7 +76,7 @@ def refusal_by_epoch(core: RaftCore, node_id: int, epoch: int) -> ErrorCode | No
 
 
 def is_meant_for(core: RaftCore, voter: ReplicaKey | None) -> bool:
-    """Return whether a request's voter key matches this replica. Older request versions have no key and always match."""
+    """Return whether a request's voter key matches this replica. Older versions have no key and always match."""
     return voter is None or core.is_me(voter)
 
 

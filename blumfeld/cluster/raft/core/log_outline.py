@@ -80,7 +80,7 @@ class LogOutline:
 
     @property
     def last_epoch(self) -> int:
-        """The epoch of the last record, or that of the latest snapshot if the log is empty, or 0 if there is neither."""
+        """The epoch of the last record, or of the latest snapshot if the log is empty, or 0 if there is neither."""
         if self.epochs:
             return self.epochs[-1][0]
         return self.snapshots[-1].epoch if self.snapshots else 0

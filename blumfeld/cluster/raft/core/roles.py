@@ -74,7 +74,7 @@ class Unattached:
 
 @dataclass(slots=True)
 class Prospective:
-    """The role of a replica that collects pre-votes to learn whether it could win before it bumps the epoch (KIP-996)."""
+    """The role of a replica that collects pre-votes before it bumps the epoch for an election (KIP-996)."""
 
     epoch: int
     election_deadline: float
@@ -206,7 +206,7 @@ class Leader:
 
 @dataclass(slots=True)
 class Resigned:
-    """The role of a leader that has resigned. It sends EndQuorumEpoch to the voters and grants no vote in this epoch."""
+    """The role of a resigned leader. It sends EndQuorumEpoch to the voters and grants no vote in this epoch."""
 
     epoch: int
     leader_id: int

@@ -208,7 +208,7 @@ class RaftCore:
 
     @property
     def may_vote(self) -> bool:
-        """Whether this replica is a voter or could be added as one, and must therefore flush its log before fetching."""
+        """Whether this replica is a voter or could become one, and must therefore flush its log before fetching."""
         return self.is_voter or bool(self.endpoints)
 
     def is_me(self, voter: ReplicaKey) -> bool:

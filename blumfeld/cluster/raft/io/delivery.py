@@ -51,13 +51,13 @@ class Delivery:
         self._positions.append(_Position(listener))
 
     def leader_changed(self, change: LeaderChanged) -> None:
-        """Report a new leader to the listeners. If this node leads, listeners that lag are notified once they catch up."""
+        """Report a new leader to the listeners. If this node leads, each is notified once it has caught up."""
         self._leader = change
         for position in self._positions:
             self._tell(position)
 
     def deliver(self, log: Log, outline: LogOutline, high_watermark: int) -> int:
-        """Deliver batches up to the high watermark to every listener, and return the bytes that the first one received."""
+        """Deliver batches up to the high watermark to every listener, and return the bytes that the first received."""
         delivered = 0
         read: _Read = {}
         for position in self._positions:

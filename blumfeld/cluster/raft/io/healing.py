@@ -55,7 +55,7 @@ def discard_damaged_log(
 
 
 def _remove_outdated_backups(disk: Disk, directory: str, latest: str) -> None:
-    """Limit the backups of damaged logs, keeping `latest` and those with the newest metadata, so the disk cannot fill."""
+    """Delete excess backups of damaged logs, keeping `latest` and those with the newest metadata."""
     earlier = [p for p in backups.list_backups(disk, directory) if p.endswith(backups.DAMAGED) and p != latest]
     if len(earlier) >= MAX_DAMAGED_BACKUPS:
         earlier.sort(key=lambda path: marks.in_log_order(salvage(disk, path).end), reverse=True)
