@@ -27,7 +27,7 @@ def test_who_need_not_be_in_the_lists() -> None:
 @pytest.mark.parametrize(
     ("given", "error"),
     [
-        (config(authorizer="org.example.Guard"), r"org.example.Guard.*StandardAuthorizer: there is no other"),
+        (config(authorizer="org.example.Guard"), r"org.example.Guard.*StandardAuthorizer, which is the only"),
         (config("super.users=admin"), r"super.users.*User:name, separated by semicolons"),
         (config("controller.quorum.voters=1@a:1,2@b:1"), r"super.users.*User:ANONYMOUS.*listener CONTROLLER"),
     ],
@@ -38,7 +38,7 @@ def test_what_cannot_be_is_refused_with_the_cure(given: Config, error: str) -> N
 
 
 def test_controllers_that_may_do_nothing_would_never_be_a_quorum() -> None:
-    with pytest.raises(ConfigError, match="before they are a quorum"):
+    with pytest.raises(ConfigError, match="until they have formed a quorum"):
         check_served(config(), alone=False)
     for cure in ("super.users=User:ANONYMOUS", "allow.everyone.if.no.acl.found=true"):
         check_served(config(cure), alone=False)
@@ -48,6 +48,6 @@ def test_controllers_that_may_do_nothing_would_never_be_a_quorum() -> None:
 def test_advice() -> None:
     everybody = "allow.everyone.if.no.acl.found=true"
     assert not [*advice(config()), *config("super.users=User:a").warnings]
-    assert "followed as by" in next(advice(config(everybody, authorizer="kafka.security.authorizer.AclAuthorizer")))
-    assert "one long name" in next(advice(config("super.users=User:a,User:b")))
+    assert "enforced as by" in next(advice(config(everybody, authorizer="kafka.security.authorizer.AclAuthorizer")))
+    assert "a single principal" in next(advice(config("super.users=User:a,User:b")))
     assert "no effect without authorizer.class.name" in next(advice(load(settings=["super.users=User:a"])))

@@ -11,7 +11,9 @@ _PAGE = Path(__file__).parents[2] / "docs" / "reference" / "configuration.md"
 
 
 def test_the_page_is_up_to_date() -> None:
-    assert _PAGE.read_text() == markdown(), "write it again: python -m blumfeld.config.document > docs/reference/configuration.md"
+    assert _PAGE.read_text() == markdown(), (
+        "write it again: python -m blumfeld.config.document > docs/reference/configuration.md"
+    )
 
 
 def test_the_page_has_every_option() -> None:
@@ -22,9 +24,9 @@ def test_the_page_has_every_option() -> None:
 def test_one_option_in_plain_text() -> None:
     assert describe_option(BROKER_OPTIONS["num.partitions"]).splitlines() == [
         "num.partitions (int)",
-        "  Partitions of a topic made without a count.",
+        "  The default number of partitions for new topics.",
         "  default: 1",
         "  allowed: a whole number, at least 1",
         "  environment: KAFKA_NUM_PARTITIONS",
     ]
-    assert describe_option(BROKER_OPTIONS["num.io.threads"]).endswith("nothing here depends on it")
+    assert describe_option(BROKER_OPTIONS["num.io.threads"]).endswith("accepted but has no effect.")

@@ -56,5 +56,5 @@ def test_months_and_years_are_rejected(text):
 
 @pytest.mark.parametrize("text", ["", "P", "T", "PT", "5", "-5m", "PT-5M", "soon", "9" * 400 + "d"])
 def test_other_text_is_rejected(text):
-    with pytest.raises(ValueError, match="is not written as"):
+    with pytest.raises(ValueError, match="is not a duration such as"):
         duration(text)

@@ -64,7 +64,7 @@ def test_an_option_with_effect_is_read_somewhere_and_one_without_nowhere() -> No
 
 def test_own_options_say_so_in_their_names() -> None:
     own = {row.name for row in BROKER_OPTIONS.values() if is_own(row)}
-    assert own == {row.name for row in SECTIONS["Blumfeld's own"]}
+    assert own == {row.name for row in SECTIONS["Blumfeld-specific properties"]}
 
 
 @pytest.mark.parametrize(

@@ -19,15 +19,15 @@ REFUSED: list[tuple[dict[str, str], str]] = [
         r"replica\.lag\.time\.max\.ms: '100' .*at least replica\.fetch\.wait\.max\.ms",
     ),
     ({"replica.fetch.wait.max.ms": "30001"}, r"replica\.fetch\.wait\.max\.ms: '30001' .*at most replica\.socket"),
-    ({"log.cleaner.dedupe.buffer.size": "1048576"}, r"more than 1048576 for each of log\.cleaner\.threads, 1"),
+    ({"log.cleaner.dedupe.buffer.size": "1048576"}, r"more than 1048576 bytes per cleaner thread .* is 1"),
     ({"log.cleaner.threads": "200"}, r"log\.cleaner\.dedupe\.buffer\.size"),
     ({"log.cleaner.threads": "0"}, r"log\.cleaner\.threads: '0'"),
     ({"queued.max.request.bytes": "1000"}, r"at least socket\.request\.max\.bytes, 104857600"),
-    ({"max.connections.per.ip": "0"}, r"at least 1 where max\.connections\.per\.ip\.overrides"),
+    ({"max.connections.per.ip": "0"}, r"at least 1 unless max\.connections\.per\.ip\.overrides"),
     ({"connections.max.idle.ms": "100"}, r"more than connection\.failed\.authentication\.delay\.ms, 100"),
-    ({"cordoned.log.dirs": "/nowhere"}, r"of directories in log\.dirs: /tmp/kafka-logs"),
+    ({"cordoned.log.dirs": "/nowhere"}, r"of the directories in log\.dirs: /tmp/kafka-logs"),
     ({"cordoned.log.dirs": "*,/tmp/kafka-logs"}, r"\* alone"),
-    ({"group.coordinator.rebalance.protocols": "consumer"}, "with classic among them"),
+    ({"group.coordinator.rebalance.protocols": "consumer"}, "a list that includes classic"),
     ({"group.consumer.session.timeout.ms": "30000"}, r"at least group\.consumer\.min\.session\.timeout\.ms, 45000"),
     ({"group.consumer.heartbeat.interval.ms": "15001"}, r"at most group\.consumer\.max\.heartbeat\.interval\.ms"),
     (
@@ -37,7 +37,7 @@ REFUSED: list[tuple[dict[str, str], str]] = [
     ({"group.consumer.assignment.interval.ms": "15001"}, r"group\.consumer\.max\.assignment\.interval\.ms"),
     ({"log.cleaner.max.compaction.lag.ms": "5", "log.cleaner.min.compaction.lag.ms": "6"}, "compaction"),
     ({"broker.id": "2"}, r"broker\.id: '2' .*the same as node\.id, 1"),
-    ({"early.start.listeners": "OTHER"}, "of names in listeners: CONTROLLER, PLAINTEXT"),
+    ({"early.start.listeners": "OTHER"}, "of the names in listeners: CONTROLLER, PLAINTEXT"),
 ]
 """Properties of a broker that are each allowed, but not together, and the complaint."""
 

@@ -77,19 +77,19 @@ def test_a_wrong_value_is_refused_by_every_source(sources: dict[str, object], or
 
 
 def test_a_comment_behind_a_value_is_named_as_the_cause() -> None:
-    with pytest.raises(ConfigError, match=r"at least 1; a comment needs a line of its own$"):
+    with pytest.raises(ConfigError, match=r"at least 1; a comment must be on its own line$"):
         load(file=("my.properties", b"num.partitions=4 # four"))
     config = load(file=("my.properties", b"# fine\nlog.dirs=/data # here\nbroker.rack=r#1\n"))
     assert config.list("log.dirs") == ["/data # here"]
-    assert config.warnings == ["log.dirs (my.properties) has a value with `#` in it: a comment needs a line of its own"]
+    assert config.warnings == ["log.dirs (my.properties) has a value with `#` in it: a comment must be on its own line"]
 
 
 def test_an_unknown_property_is_kept_and_warned_of() -> None:
     config = load(settings=["log.segment.byte=1", "remote.log.reader.threads=2"])
     assert config.unknown == {"log.segment.byte": "1", "remote.log.reader.threads": "2"}
     assert config.warnings == [
-        "log.segment.byte (--set) is not known here and has no effect; did you mean log.segment.bytes?",
-        "remote.log.reader.threads (--set) is not known here and has no effect",
+        "log.segment.byte (--set) is not a known property and has no effect; did you mean log.segment.bytes?",
+        "remote.log.reader.threads (--set) is not a known property and has no effect",
     ]
     listener = load(settings=["listener.name.internal.max.connections=2"])
     assert (listener.warnings, len(listener.unknown)) == ([], 1)

@@ -19,7 +19,7 @@ MENDED = """\
 def test_a_drive_is_only_a_name_here() -> None:
     config = load(file=("from-windows.properties", b"log.dirs=C:\\kafka\\logs,/data/a:b\r\n"))
     assert list(advice(config)) == [
-        "C:kafkalogs is no drive here, but a directory with that name: write the path as /path/to/data"
+        "C:kafkalogs is treated as a directory name, not as a Windows drive; write the path as /path/to/data"
     ]
 
 
@@ -28,7 +28,7 @@ def test_a_segment_of_an_internal_topic_is_no_smaller_than_one_may_be() -> None:
     assert internal_segment_bytes(config, "offsets.topic.segment.bytes") == "1048576"
     assert internal_segment_bytes(config, "transaction.state.log.segment.bytes") == "104857600"
     assert list(advice(config)) == [
-        "offsets.topic.segment.bytes=1000 is less than a topic may have: it is made with 1048576"
+        "offsets.topic.segment.bytes=1000 is below the minimum segment size; the topic is created with 1048576"
     ]
 
 
@@ -58,7 +58,7 @@ def test_variables_that_speak_of_several_brokers_are_told_how_those_find_each_ot
     config = load(environment=environment, brokers=3)
     with pytest.raises(ConfigError) as refusal:
         check_served(config)
-    assert "offsets.topic.replication.factor=3 speaks of several" in str(refusal.value)
+    assert "offsets.topic.replication.factor=3 suggests several" in str(refusal.value)
     assert "\n  KAFKA_PROCESS_ROLES=broker,controller\n" in str(refusal.value)
     assert "\n  KAFKA_CONTROLLER_QUORUM_VOTERS=1@HOST:9093," in str(refusal.value)
     check_served(config, alone=False)
@@ -72,5 +72,5 @@ def test_classes_that_name_users_are_refused_where_users_have_names() -> None:
     own = "principal.builder.class=com.example.Mine"
     check(own)
     check("principal.builder.class=org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder")
-    with pytest.raises(ConfigError, match=r"ssl.principal.mapping.rules make names of certificates"):
+    with pytest.raises(ConfigError, match=r"ssl.principal.mapping.rules to map certificates"):
         check(own, "listeners=SSL://:9093", "security.inter.broker.protocol=SSL")

@@ -123,7 +123,7 @@ def test_a_tagged_field_that_is_not_as_long_as_it_says_is_refused() -> None:
 
 def test_a_version_without_the_field_refuses_a_value_unless_it_is_ignorable() -> None:
     message = Everything(flag=False, small=0, numbers=[], names=[], blob=b"", added=5)
-    with pytest.raises(UnsupportedFieldError, match="Everything v2 has no field added, which is 5"):
+    with pytest.raises(UnsupportedFieldError, match="Everything v2 has no field added, but it is set to 5"):
         message.encode(2)
     assert Everything.decode(message.encode(3), 3).added == 5
     message = Everything(flag=False, small=0, numbers=[], names=[], blob=b"", cache=5)
@@ -212,11 +212,11 @@ class Legacy(Data, versions="0"):
         ("8000", "length -32768"),
         ("0002 c328", "utf-8"),
         ("0000 ffffffff", "items is null or has length -1"),
-        ("0000 7fffffff", "items has 2147483647 elements, in 0 bytes"),
-        ("0000 00000002 0000000000000001 00000000", "items has 2 elements, in 12 bytes"),
+        ("0000 7fffffff", "items has 2147483647 elements, but 0 bytes remain"),
+        ("0000 00000002 0000000000000001 00000000", "items has 2 elements, but 12 bytes remain"),
         ("0000 00000000 80000000", "blob is null or has length -2147483648"),
         ("0000 00000000 00000005 aa", "4 bytes are missing"),
-        ("0000 00000000 00000000 00", "1 bytes too many"),
+        ("0000 00000000 00000000 00", "1 unexpected trailing bytes"),
         ("00", "Legacy v0"),
     ],
 )

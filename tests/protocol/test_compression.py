@@ -53,7 +53,7 @@ def test_cut_off_data_is_corrupt(codec: Codec) -> None:
 
 @pytest.mark.parametrize("codec", [5, 6, 7])
 def test_codecs_that_do_not_exist(codec: int) -> None:
-    with pytest.raises(CorruptCompression, match="no codec"):
+    with pytest.raises(CorruptCompression, match="unknown compression codec"):
         decompress(codec, b"", 10)
     with pytest.raises(ValueError):
         compress(codec, b"")

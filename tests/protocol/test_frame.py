@@ -106,7 +106,7 @@ def test_a_header_has_64_tagged_fields_at_most() -> None:
     assert header.unknown_tagged_fields is not None
     assert len(header.unknown_tagged_fields) == 64
     assert len(body) == 0
-    with pytest.raises(ProtocolError, match="65 tagged fields; 64 are allowed"):
+    with pytest.raises(ProtocolError, match="65 tagged fields, but at most 64 are allowed"):
         decode_request_header(start + b"\x41" + tags)
 
 

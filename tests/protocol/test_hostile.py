@@ -123,13 +123,13 @@ def test_a_message_may_have_a_million_elements_and_no_more() -> None:
     decoded = MetadataRequest.decode(names(MAX_ELEMENTS), 4)
     assert decoded.topics is not None
     assert len(decoded.topics) == MAX_ELEMENTS
-    with pytest.raises(ProtocolError, match="1000001 elements, where 1000000 are possible"):
+    with pytest.raises(ProtocolError, match="1000001 elements exceed the limit of 1000000"):
         MetadataRequest.decode(names(MAX_ELEMENTS + 1), 4)
 
 
 def test_nested_elements_and_tagged_fields_count_too() -> None:
     half = b"\0\1a" + (500_000).to_bytes(4) + bytes(500_000 * 8)
-    with pytest.raises(ProtocolError, match="500000 elements, where 499998 are possible"):
+    with pytest.raises(ProtocolError, match="500000 elements exceed the limit of 499998"):
         ProduceRequest.decode(bytes.fromhex("ffff 0001 00000000 00000002") + half + half, 3)
     tags = bytes.fromhex("00 0001 00000000 01") + bytes.fromhex("c1843d") + bytes.fromhex("0500") * 1_000_001
     with pytest.raises(ProtocolError, match="tagged fields: 1000001 elements"):

@@ -350,7 +350,7 @@ def test_repacked_a_batch_says_the_same(codec: Codec) -> None:
 
 def test_what_cannot_be_unpacked_cannot_be_repacked() -> None:
     batch = build_batch([Record(0, 1000, b"k", bytes(1000))], codec=Codec.ZSTD)
-    with pytest.raises(CorruptBatch, match=r"(more than|at most) 500"):
+    with pytest.raises(CorruptBatch, match=r"(more than|limited to) 500"):
         repack(RecordBatch(batch), Codec.NONE, max_bytes=500)
     with pytest.raises(CorruptBatch):
         repack(RecordBatch(batch[:61] + bytes(len(batch) - 61)), Codec.GZIP)
@@ -359,5 +359,5 @@ def test_what_cannot_be_unpacked_cannot_be_repacked() -> None:
 def test_so_many_records_may_be_opened_and_no_more() -> None:
     batch = RecordBatch(build_batch([Record(i, 1000, b"k", b"v") for i in range(10)]))
     assert len(list(read_records(batch, max_records=10))) == 10
-    with pytest.raises(CorruptBatch, match="10 records, where 9 may be opened"):
+    with pytest.raises(CorruptBatch, match="10 records, but at most 9 may be decoded"):
         list(read_records(batch, max_records=9))

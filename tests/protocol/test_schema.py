@@ -182,9 +182,9 @@ def test_a_record_has_a_type_number_or_none() -> None:
     ("annotation", "given", "reason"),
     [
         ("Int23", None, "neither a primitive nor a Struct"),
-        ("dict[str, int]", None, "no type of a field"),
-        ("Array[Array[Int32]]", None, "no type of a field"),
-        ("String", field(nullable="1+"), "does not admit None"),
+        ("dict[str, int]", None, "not a valid field type"),
+        ("Array[Array[Int32]]", None, "not a valid field type"),
+        ("String", field(nullable="1+"), "does not allow None"),
     ],
 )
 def test_a_wrong_declaration_is_said_at_its_first_use(annotation: str, given: Any, reason: str) -> None:

@@ -100,7 +100,7 @@ async def test_appends_that_cannot_be() -> None:
     for epoch in (0, 2):
         with pytest.raises(NotLeaderError):
             node.driver.append([b"a"], epoch)
-    with pytest.raises(ValueError, match="nothing to append"):
+    with pytest.raises(ValueError, match="empty batch"):
         node.driver.append([], 1)
     for records in ([bytes(9 << 20)], [bytes(1000)] * 9_000):
         with pytest.raises(BatchTooLargeError):

@@ -83,17 +83,17 @@ def test_a_voter_goes_and_is_not_asked_any_more(quorum: Quorum) -> None:
 @pytest.mark.parametrize(
     ("request_", "error", "text"),
     [
-        (add(3), ErrorCode.DUPLICATE_VOTER, "node 3 is a voter already"),
-        (AddVoterRequest(Voter(ReplicaKey(3, OTHER), (endpoint_of(3),))), ErrorCode.DUPLICATE_VOTER, "a voter already"),
+        (add(3), ErrorCode.DUPLICATE_VOTER, "node 3 is already a voter"),
+        (AddVoterRequest(Voter(ReplicaKey(3, OTHER), (endpoint_of(3),))), ErrorCode.DUPLICATE_VOTER, "already a voter"),
         (AddVoterRequest(Voter(ReplicaKey(4), (endpoint_of(4),))), ErrorCode.INVALID_REQUEST, "meta.properties"),
-        (AddVoterRequest(Voter(ReplicaKey(-1, OTHER), (endpoint_of(4),))), ErrorCode.INVALID_REQUEST, "node's id"),
+        (AddVoterRequest(Voter(ReplicaKey(-1, OTHER), (endpoint_of(4),))), ErrorCode.INVALID_REQUEST, "node id"),
         (AddVoterRequest(Voter(key_of(4), ())), ErrorCode.INVALID_REQUEST, "listener CONTROLLER"),
         (AddVoterRequest(Voter(key_of(4), (Endpoint("X", "h", 1),))), ErrorCode.INVALID_REQUEST, "listener CONTROLLER"),
         (AddVoterRequest(Voter(ReplicaKey(4, OTHER), (endpoint_of(4),))), ErrorCode.REQUEST_TIMED_OUT, "not caught up"),
-        (add(5), ErrorCode.REQUEST_TIMED_OUT, "nobody listens there"),
-        (add(6), ErrorCode.INVALID_REQUEST, "node 6 knows kraft.version 0 to 0"),
-        (remove(4), ErrorCode.VOTER_NOT_FOUND, "is no voter: those are node 1 with directory"),
-        (RemoveVoterRequest(ReplicaKey(3, OTHER)), ErrorCode.VOTER_NOT_FOUND, "is no voter"),
+        (add(5), ErrorCode.REQUEST_TIMED_OUT, "the connection was refused"),
+        (add(6), ErrorCode.INVALID_REQUEST, "node 6 supports kraft.version 0 to 0"),
+        (remove(4), ErrorCode.VOTER_NOT_FOUND, "is not a voter; the voters are node 1 with directory"),
+        (RemoveVoterRequest(ReplicaKey(3, OTHER)), ErrorCode.VOTER_NOT_FOUND, "is not a voter"),
         (RemoveVoterRequest(ReplicaKey(3)), ErrorCode.INVALID_REQUEST, "meta.properties"),
     ],
 )
@@ -308,7 +308,7 @@ def test_a_static_quorum_becomes_one_that_can_change(quorum: Quorum) -> None:
     quorum.static_voters = static
     leader, _, third, _ = quorum.of(3, observers=1).with_leader(1)
     assert leader.receive(remove(3)).error == ErrorCode.UNSUPPORTED_VERSION
-    assert "controller 2 has not told yet" in voters_told(leader.core, leader.as_a(Leader))
+    assert "controller 2 has not reported its directory id" in voters_told(leader.core, leader.as_a(Leader))
     quorum.settle(2 * quorum.options.fetch_timeout_ms)
     leader.step(Upgrade(leader.core.epoch))
     quorum.settle(600)

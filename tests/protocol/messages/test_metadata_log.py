@@ -49,14 +49,14 @@ def test_every_type_that_is_declared_is_in_the_table() -> None:
 @pytest.mark.parametrize(
     ("value", "reason"),
     [
-        ("", "cut off"),
-        ("01", "cut off"),
+        ("", "truncated"),
+        ("01", "truncated"),
         ("02 0c 00", "frame version 2"),
-        ("01 06 00 00", "type 6, version 0 is not known"),
+        ("01 06 00 00", r"unknown metadata record type 6 \(version 0\)"),
         ("01 7f 00 00", "type 127"),
         ("01 14 01 00", "no version 1"),
         ("01 14 00", "NoOpRecord v0"),
-        ("01 14 00 00 00", "1 bytes too many"),
+        ("01 14 00 00 00", "1 unexpected trailing bytes"),
     ],
 )
 def test_what_we_do_not_know_is_never_skipped(value: str, reason: str) -> None:
