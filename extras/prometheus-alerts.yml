@@ -1,4 +1,4 @@
-# Alerts for a cluster whose nodes Prometheus scrapes as job "kafka": see docs/metrics.md.
+# Alerting rules for a Blumfeld cluster whose nodes Prometheus scrapes as the job "kafka".
 groups:
   - name: kafka
     rules:
@@ -7,16 +7,16 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          description: Start it again; its log says why it ended.
+          summary: "{{ $labels.instance }} is down"
+          description: Prometheus cannot scrape the node. Check its log and restart it.
 
       - alert: KafkaNoActiveController
         expr: sum(kafka_controller_kafkacontroller_activecontrollercount) != 1
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} controllers are active, where one should be"
-          description: Topics and leaders cannot change. A majority of the controllers has to run and reach each other.
+          summary: "{{ $value }} controllers are active, but exactly one is expected"
+          description: Topic changes and leader elections are blocked. Check that a majority of the controllers is running and connected.
 
       - alert: KafkaPartitionsOffline
         expr: sum(kafka_controller_kafkacontroller_offlinepartitionscount) > 0
@@ -24,74 +24,74 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} partitions have no leader"
-          description: They can be neither written nor read until one of their replicas that was in sync is back.
+          description: Clients cannot produce to or consume from these partitions until an in-sync replica is back online.
 
       - alert: KafkaPartitionsUnderMinIsr
         expr: kafka_server_replicamanager_underminisrpartitioncount > 0
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} refuses acks=all for {{ $value }} partitions"
-          description: Fewer replicas are in sync than min.insync.replicas. Brokers are down, or too slow to follow.
+          summary: "{{ $labels.instance }} rejects acks=all writes to {{ $value }} partitions"
+          description: The ISR is smaller than min.insync.replicas. Check for followers that are down or lagging.
 
       - alert: KafkaPartitionsUnderReplicated
         expr: kafka_server_replicamanager_underreplicatedpartitions > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} partitions led by {{ $labels.instance }} lack replicas in sync"
-          description: Brokers are down, or too slow to follow.
+          summary: "{{ $value }} partitions led by {{ $labels.instance }} are under-replicated"
+          description: Some replicas are out of sync. Check for followers that are down or lagging.
 
       - alert: KafkaUncleanElection
         expr: increase(kafka_controller_controllerstats_uncleanleaderelections_total[10m]) > 0
         labels: {severity: critical}
         annotations:
-          summary: A replica that was not in sync leads a partition
-          description: Records that were acknowledged may be lost. unclean.leader.election.enable allows it.
+          summary: An out-of-sync replica was elected as a partition leader
+          description: Acknowledged records may have been lost. Check the unclean.leader.election.enable setting.
 
       - alert: KafkaLogDirectoryOffline
         expr: kafka_log_logmanager_offlinelogdirectorycount > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has lost {{ $value }} log directories"
-          description: A disk failed, or is full. The broker's log says which; it comes back when the broker starts anew.
+          summary: "{{ $labels.instance }} has {{ $value }} offline log directories"
+          description: A disk has failed or is full. Find it in the broker's log, fix it and restart the broker.
 
       - alert: KafkaProduceFails
         expr: sum by (instance, topic) (rate(kafka_server_brokertopicmetrics_failedproducerequests_total{topic!=""}[5m])) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} refuses records for {{ $labels.topic }}"
-          description: Too few replicas are in sync, or what a producer sends is not valid.
+          summary: "{{ $labels.instance }} is rejecting produce requests for {{ $labels.topic }}"
+          description: Too few replicas are in sync, or a producer is sending invalid records.
 
       - alert: KafkaNodeBusy
         expr: kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent < 0.1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has hardly a free moment"
-          description: Move leaders to other brokers, or have clients send larger batches.
+          summary: "{{ $labels.instance }} is more than 90% busy"
+          description: Move leaders to other brokers, or configure producers to send larger batches.
 
       - alert: KafkaFilesRunOut
         expr: process_open_fds{job="kafka"} / process_max_fds{job="kafka"} > 0.9
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has nearly as many files and connections open as it may"
-          description: Raise the limit of open files (ulimit -n) before new connections are refused.
+          summary: "{{ $labels.instance }} uses more than 90% of its file descriptors"
+          description: Raise the open file limit (ulimit -n) before new connections are refused.
 
       - alert: KafkaGroupFallsBehind
         expr: kafka_consumergroup_lag_sum > 1000 and deriv(kafka_consumergroup_lag_sum[15m]) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.consumergroup }} is {{ $value }} records behind in {{ $labels.topic }}, and falls further back"
-          description: Its members are too few or too slow.
+          summary: "{{ $labels.consumergroup }} has a lag of {{ $value }} records on {{ $labels.topic }}, and the lag is growing"
+          description: The group consumes more slowly than producers write. Add consumers or speed them up.
 
       - alert: KafkaGroupStandsStill
         expr: kafka_consumergroup_lag_sum > 0 and changes(kafka_consumergroup_current_offset_sum[10m]) == 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.consumergroup }} does not read {{ $labels.topic }}, where {{ $value }} records wait"
-          description: It has no members, or they are stuck.
+          summary: "{{ $labels.consumergroup }} has stopped consuming {{ $labels.topic }} with a lag of {{ $value }} records"
+          description: The group's offsets have not changed for 10 minutes. It has no members, or its consumers are stuck.

@@ -16,8 +16,8 @@ LATELY_MS: Final = 60_000
 """How long an error or a throttle counts as recent."""
 
 _CURES: Final[Mapping[str, str]] = {
-    "NOT_ENOUGH_REPLICAS": "The write was rejected because fewer replicas are in sync than min.insync.replicas requires.",
-    "NOT_ENOUGH_REPLICAS_AFTER_APPEND": "The records were written, but to fewer in-sync replicas than min.insync.replicas requires.",
+    "NOT_ENOUGH_REPLICAS": "The write was rejected because the ISR is smaller than min.insync.replicas.",
+    "NOT_ENOUGH_REPLICAS_AFTER_APPEND": "The records were written, but the ISR shrank below min.insync.replicas.",
     "NOT_LEADER_OR_FOLLOWER": "The partition has a new leader. Clients refresh their metadata and retry automatically.",
     "OFFSET_OUT_OF_RANGE": (
         "The fetch offset is outside the log. The consumer's auto.offset.reset setting decides where it resumes."

@@ -48,7 +48,7 @@ class Disturbances:
         """The state of each node's clock, by node ID."""
 
     async def look(self) -> None:
-        """Refresh the faults unless a recent result is cached. A slow broker's response appears on the next page load."""
+        """Refresh the faults unless a recent result is cached. Slow responses appear on the next page load."""
         if self._controls:
             with suppress(TimeoutError):
                 async with asyncio.timeout(MOMENT_S):

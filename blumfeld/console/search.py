@@ -99,7 +99,7 @@ class Search:
         return self.way == "newest" or (self.way == "live" and not self.on)
 
     def url(self, **changes: object) -> str:
-        """Return the URL of this search's first page with some parameters changed. An empty value removes a parameter."""
+        """Return the URL of this search's first page with changed parameters. An empty value removes a parameter."""
         fresh = {"on", "read", "found", "wait"}
         query = {name: value for name, value in self.query.items() if name not in fresh} | changes
         return url("topics", self.topic, "messages", **{name: value for name, value in query.items() if value != ""})
@@ -381,7 +381,7 @@ def whole(record: Consumed) -> Consumed:
 
 
 async def one_record(visit: Visit, name: str, partition: int, offset: int) -> Consumed:
-    """Fetch one complete record. Raises ValueError if it does not exist, and `ClientError` or `LinkError` on failure."""
+    """Fetch one complete record. Raises ValueError if it does not exist, or `ClientError` or `LinkError`."""
 
     async def attempt() -> Consumed | None:
         topic = await look_up(visit.cluster, name)

@@ -51,7 +51,7 @@ class _Connection(H11Protocol):
 
 
 class _Server(uvicorn.Server):
-    """A uvicorn server that installs no signal handlers and waits for an event instead of polling ten times a second."""
+    """A uvicorn server that installs no signal handlers and waits for an event instead of polling."""
 
     def __init__(self, config: uvicorn.Config, stopping: asyncio.Event) -> None:
         super().__init__(config)

@@ -24,7 +24,7 @@ def apis_named(names: str) -> frozenset[ApiKey]:
 
 
 def error_named(name: str) -> ErrorCode:
-    """Return the error code with the given name, number or Java exception name. Raises `BadRequest` if there is none."""
+    """Return the error code with the given name, number or Java exception name. Raises `BadRequest` if unknown."""
     found = _named(ErrorCode, name.strip().removesuffix("Exception") or name, "error")
     if found is ErrorCode.NONE:
         raise Refused("NONE is not an error code that can be injected")

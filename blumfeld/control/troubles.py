@@ -23,7 +23,7 @@ class Troubles:
         node.at_the_end.append(self.end_all)
 
     def begin(self, what: Described, mend: Callable[[], None]) -> Described:
-        """Register a newly injected fault with the function that removes it, and return its description with a new ID."""
+        """Register a fault with the function that removes it, and return its description with a new ID."""
         described = {"id": self._entropy.token(4).hex(), **what}
         self._known[described["id"]] = described, mend
         return described

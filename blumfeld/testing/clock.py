@@ -67,7 +67,7 @@ class Clock:
         return datetime.fromtimestamp(self._ask("clock")["time_ms"] / 1000, UTC)
 
     def _ask(self, verb: str, **what: Any) -> dict[str, Any]:
-        """Call an endpoint on all running brokers and return the first response. Paused brokers apply it on resuming."""
+        """Call an endpoint on all running brokers and return the first response. Paused brokers apply it later."""
         first, *others = sorted(running(self._cluster), key=lambda broker: broker.is_paused)
         shown = first.control.ask(verb, **what)
         for broker in others:

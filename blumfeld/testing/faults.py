@@ -48,7 +48,7 @@ class Fault(Undoing):
 
 
 def add(cluster: Cluster, api: str | Sequence[str], broker: int | None, what: Mapping[str, Any]) -> Fault:
-    """Add a fault to one broker or to all running brokers. If any broker raises `ControlError`, none keeps the fault."""
+    """Add a fault to one or all running brokers. If any broker raises `ControlError`, none keeps the fault."""
     asked: dict[str, Any] = {"api": names(api)}
     for name, value in what.items():
         if isinstance(value, timedelta) or name in ("delay", "throttle"):

@@ -82,7 +82,7 @@ def delay(cluster: Cluster, one: int, other: int, seconds: Seconds) -> Undoing:
 
 
 def hold_isr(cluster: Cluster, topic: str, partition: int, isr: Sequence[int]) -> Undoing:
-    """Restrict a partition's ISR. Followers are stopped first, so that they cannot rejoin after the leader drops them."""
+    """Restrict a partition's ISR. Followers stop first, so that they cannot rejoin after the leader drops them."""
     leader = cluster.kafka.leaders(topic)[partition]
     replicas = sorted(cluster.kafka.replicas(topic, partition), key=lambda broker: (broker == leader, broker in isr))
     given = {"topic": topic, "partition": partition, "isr": list(isr)}

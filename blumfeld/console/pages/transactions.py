@@ -122,7 +122,7 @@ async def abort(visit: Visit) -> Response:
 
 @page.post("/transactions/hanging", on=transactions, changes=False)
 async def hanging(visit: Visit) -> Response:
-    """Search all partitions for transactions that no coordinator tracks. This is expensive, so it runs only on request."""
+    """Search all partitions for hanging transactions. This is expensive, so it runs only on request."""
     found = [
         (transaction, topic, partition)
         for transaction in await Transactions(visit.cluster).hanging()

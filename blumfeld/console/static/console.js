@@ -1,22 +1,22 @@
-/* What makes pages quicker. Without it all of them work: links, forms and a reload do the same.
+/* Progressive enhancements for all pages. Every page also works without JavaScript.
  *
- * [data-live="5"]    a part with an id, kept up to date every 5 seconds while the page is seen; none within another.
- *                    Pages are told by a header, x-live, that they may leave the rest out
- * form[data-quick]   a search that shows what it finds while one types
- * button[data-copy]  copies the code before it
- * time[datetime]     a time in UTC, shown as the reader's
- * "/"                goes to the search
+ * [data-live="5"]    refreshed every 5 seconds while the page is visible. It needs an id and cannot be nested.
+ *                    Refreshes send the x-live header, so that the server can omit the rest of the page.
+ * form[data-quick]   a search form that updates its results as the user types
+ * button[data-copy]  copies the adjacent code element to the clipboard
+ * time[datetime]     a UTC time, shown in the browser's time zone
+ * "/"                focuses the search box
  */
 "use strict";
 
 (() => {
   const root = document.documentElement;
-  const USUAL_S = 5;
-  let waiting; // for the next refresh
-  let asking; // the request that is on its way
+  const DEFAULT_REFRESH_S = 5;
+  let refreshTimer;
+  let inFlight; // the AbortController of the request in flight
 
-  /** What a page says, made ready to be seen. */
-  const dress = (page) => {
+  /** Rewrite the page's time elements in the browser's time zone. */
+  const localizeTimes = (page) => {
     for (const time of page.querySelectorAll("time[datetime]")) {
       const moment = new Date(time.dateTime);
       if (!isNaN(moment)) {
@@ -29,7 +29,7 @@
     }
   };
 
-  /** Whether somebody is at work in a part of the page: it is left alone then. */
+  /** Return whether the user is typing or selecting text in an element, which must then not be replaced. */
   const isInUse = (part) => {
     const focused = document.activeElement;
     const selection = getSelection();
@@ -39,19 +39,19 @@
     );
   };
 
-  /** How to find an element again in what comes in its place: a link, or the summary of details that have an id. */
-  const trace = (element) => {
-    const around = element.parentElement.id;
+  /** Return a selector that finds a link, or a child of an element with an id, in the refreshed content. */
+  const selectorFor = (element) => {
+    const parentId = element.parentElement.id;
     if (element.hasAttribute("href")) return `a[href="${CSS.escape(element.getAttribute("href"))}"]`;
-    return around && `#${CSS.escape(around)} > ${element.localName}`;
+    return parentId && `#${CSS.escape(parentId)} > ${element.localName}`;
   };
 
-  /** Put what is new in its place. The focus stays where it is, and so does what was opened. */
-  const put = (page) => {
+  /** Replace the live elements with those of `page`, keeping the focus and any open details elements. */
+  const replaceLiveParts = (page) => {
     for (const part of document.querySelectorAll("[data-live]")) {
       const fresh = page.getElementById(part.id);
       if (!fresh) {
-        // Another page by now: what failed works, or the other way round. Who is typing is not disturbed.
+        // The page changed to or from an error page. Reload it unless the user is typing.
         if (!document.activeElement.matches("input, select, textarea")) location.reload();
         return;
       }
@@ -59,42 +59,42 @@
         fresh.querySelector(`#${CSS.escape(opened.id)}`)?.setAttribute("open", "");
       }
       if (isInUse(part) || part.isEqualNode(fresh)) continue;
-      const focused = part.contains(document.activeElement) && trace(document.activeElement);
+      const focused = part.contains(document.activeElement) && selectorFor(document.activeElement);
       part.replaceWith(document.adoptNode(fresh));
       if (focused) fresh.querySelector(focused)?.focus({ preventScroll: true });
     }
   };
 
-  /** Have the page of an address in place of this one's live parts. */
+  /** Have the page of an adlocalizeTimes in place of this one's live parts. */
   const load = async (url) => {
-    asking?.abort();
-    const mine = (asking = new AbortController());
+    inFlight?.abort();
+    const request = (inFlight = new AbortController());
     try {
-      const answer = await fetch(url, { signal: mine.signal, headers: { "x-live": "1" } });
-      const text = await answer.text();
-      if (mine.signal.aborted) return;
-      if (new URL(answer.url).pathname !== new URL(url, location.href).pathname) {
-        location.reload(); // it wants the password again
+      const response = await fetch(url, { signal: request.signal, headers: { "x-live": "1" } });
+      const text = await response.text();
+      if (request.signal.aborted) return;
+      if (new URL(response.url).pathname !== new URL(url, location.href).pathname) {
+        location.reload(); // redirected to the login page
         return;
       }
       const page = new DOMParser().parseFromString(text, "text/html");
-      dress(page);
-      put(page);
+      localizeTimes(page);
+      replaceLiveParts(page);
       root.classList.remove("stale");
     } catch {
-      if (!mine.signal.aborted) root.classList.add("stale"); // the console itself does not answer
+      if (!request.signal.aborted) root.classList.add("stale"); // the console is unreachable
     } finally {
-      if (asking === mine) asking = undefined;
+      if (inFlight === request) inFlight = undefined;
     }
   };
 
   const refresh = async () => {
-    clearTimeout(waiting);
+    clearTimeout(refreshTimer);
     const parts = [...document.querySelectorAll("[data-live]")];
     if (!("refresh" in document.body.dataset) || !parts.length) return;
-    const every = Math.min(...parts.map((part) => Number(part.dataset.live) || USUAL_S));
-    waiting = setTimeout(async () => {
-      if (document.visibilityState === "visible" && !asking) await load(location.href);
+    const every = Math.min(...parts.map((part) => Number(part.dataset.live) || DEFAULT_REFRESH_S));
+    refreshTimer = setTimeout(async () => {
+      if (document.visibilityState === "visible" && !inFlight) await load(location.href);
       refresh();
     }, every * 1000);
   };
@@ -109,8 +109,8 @@
     if (!form?.matches("[data-quick]")) return;
     clearTimeout(typing);
     typing = setTimeout(() => {
-      const words = String(new URLSearchParams([...new FormData(form)].filter(([, value]) => value)));
-      history.replaceState(null, "", words ? `?${words}` : location.pathname);
+      const query = String(new URLSearchParams([...new FormData(form)].filter(([, value]) => value)));
+      history.replaceState(null, "", query ? `?${query}` : location.pathname);
       load(location.href);
     }, 150);
   });
@@ -119,7 +119,7 @@
     const form = event.target;
     if (form.method !== "post") return;
     if ("sent" in form.dataset) {
-      event.preventDefault(); // once is enough
+      event.preventDefault(); // prevent a double submission
       return;
     }
     form.dataset.sent = "";
@@ -140,7 +140,7 @@
       await navigator.clipboard.writeText(code.textContent);
       button.textContent = "Copied";
     } catch {
-      getSelection().selectAllChildren(code); // only pages of this host may write to the clipboard
+      getSelection().selectAllChildren(code); // the clipboard API requires a secure context
       button.textContent = "Selected";
     }
     setTimeout(() => (button.textContent = "Copy"), 1500);
@@ -154,10 +154,10 @@
     search.select();
   });
 
-  document.addEventListener("fresh", () => dress(document)); // another script has put something there
+  document.addEventListener("fresh", () => localizeTimes(document)); // another script added content
 
-  document.querySelector("[autofocus]")?.focus(); // browsers wait with it for the first picture, and lose what is typed before
+  document.querySelector("[autofocus]")?.focus(); // autofocus waits for the first paint, which loses early keystrokes
   root.classList.add("scripted");
-  dress(document);
+  localizeTimes(document);
   refresh();
 })();

@@ -1,28 +1,28 @@
-/* What makes searching records quicker. Without it the same links lead on, page by page.
+/* Automatic paging and live tail for the record browser. Without JavaScript, the same links work one page at a time.
  *
- * a[data-follow="append"]   followed by itself until a page is full, or nothing is left: a search
- * a[data-follow="prepend"]  followed for as long as the page is seen: new records, put on top
- * textarea[data-file]       takes a file that is dropped there
+ * a[data-follow="append"]   a search: followed until the page is full or the scan ends
+ * a[data-follow="prepend"]  a live tail: followed while the page is visible, with new records on top
+ * textarea[data-file]       accepts a dropped file
  */
 "use strict";
 
 (() => {
   const PAGE = 100;
-  const KEPT = 500; // rows of those that come
-  const AGAIN_MS = 1000;
+  const MAX_TAIL_ROWS = 500; // the number of rows that a live tail keeps
+  const RETRY_MS = 1000;
   const reading = () => document.getElementById("reading");
   const rows = () => document.querySelector("#records tbody");
   let wanted = PAGE;
-  let asking; // what is on its way
+  let inFlight; // the AbortController of the request in flight
 
-  /** Have the records of a page among ours, and its way to go on instead of ours. */
-  const take = (page, isOnTop) => {
+  /** Add the records of a fetched page to the table, and adopt its progress bar and continuation link. */
+  const merge = (page, isOnTop) => {
     const fresh = page.getElementById("reading");
     const found = [...(page.querySelectorAll("#records tbody > tr") ?? [])];
     if (!fresh) return false;
     for (const input of fresh.querySelectorAll("input[name=low], input[name=high]")) {
-      const ours = reading().querySelector(`input[name=${input.name}]`);
-      if (ours && !("moves" in input.dataset)) input.value = ours.value;
+      const current = reading().querySelector(`input[name=${input.name}]`);
+      if (current && !("moves" in input.dataset)) input.value = current.value;
     }
     const all = reading().querySelector("input[name=all]");
     if (all?.checked) fresh.querySelector("input[name=all]")?.setAttribute("checked", "");
@@ -30,44 +30,44 @@
     if (found.length) {
       document.getElementById("records").hidden = false;
       rows()[isOnTop ? "prepend" : "append"](...found.map((row) => document.adoptNode(row)));
-      while (isOnTop && rows().rows.length > KEPT) rows().lastElementChild.remove();
+      while (isOnTop && rows().rows.length > MAX_TAIL_ROWS) rows().lastElementChild.remove();
     }
-    document.dispatchEvent(new Event("fresh")); // console.js shows times as the reader's
+    document.dispatchEvent(new Event("fresh")); // console.js converts the new times to local time
     return true;
   };
 
   const follow = async () => {
     const link = reading()?.querySelector("a[data-follow]");
     const isOnTop = link?.dataset.follow === "prepend";
-    if (!link || asking || (!isOnTop && rows().rows.length >= wanted)) return;
-    if (isOnTop && document.visibilityState !== "visible") return; // until it is seen again
-    const mine = (asking = new AbortController());
+    if (!link || inFlight || (!isOnTop && rows().rows.length >= wanted)) return;
+    if (isOnTop && document.visibilityState !== "visible") return; // resumes on visibilitychange
+    const request = (inFlight = new AbortController());
     const stop = reading().querySelector("[data-stop]");
     stop.hidden = false;
     link.hidden = true;
-    let isWell = false;
+    let succeeded = false;
     try {
-      const answer = await fetch(`${link.href}&wait=1`, { signal: mine.signal });
-      if (answer.redirected) location.reload(); // it wants the password again
-      const page = new DOMParser().parseFromString(await answer.text(), "text/html");
-      isWell = !mine.signal.aborted && take(page, isOnTop);
+      const response = await fetch(`${link.href}&wait=1`, { signal: request.signal });
+      if (response.redirected) location.reload(); // redirected to the login page
+      const page = new DOMParser().parseFromString(await response.text(), "text/html");
+      succeeded = !request.signal.aborted && merge(page, isOnTop);
     } catch {
-      // the console does not answer, or we were stopped
+      // the console is unreachable, or the user pressed Stop
     }
-    asking = undefined;
-    if (mine.signal.aborted) {
+    inFlight = undefined;
+    if (request.signal.aborted) {
       stop.hidden = true;
       link.hidden = false;
-    } else if (isWell) {
+    } else if (succeeded) {
       follow();
     } else {
-      setTimeout(follow, AGAIN_MS);
+      setTimeout(follow, RETRY_MS);
     }
   };
 
   document.addEventListener("click", (event) => {
     if (event.target.closest("[data-stop]")) {
-      asking?.abort();
+      inFlight?.abort();
       return;
     }
     const link = event.target.closest("a[data-follow]");
