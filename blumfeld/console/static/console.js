@@ -65,7 +65,7 @@
     }
   };
 
-  /** Have the page of an adlocalizeTimes in place of this one's live parts. */
+  /** Fetch a URL and update the live elements from it. */
   const load = async (url) => {
     inFlight?.abort();
     const request = (inFlight = new AbortController());
