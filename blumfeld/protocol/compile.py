@@ -1,11 +1,11 @@
-"""Declarations made into functions: straight-line Python source for one message in one version.
+"""Shared code for generating the encoder and decoder of one message in one version as straight-line Python.
 
-Owns what the generators of `decoders.py` and `encoders.py` share: the layout of a struct in a version, source
-being written, and what the generated code calls. Sources are made of declarations alone, never of input, when
-a message is first used in a version; `schema.Message` keeps the functions.
+`encoders.py` and `decoders.py` use the struct layouts and the source builder defined here. Code is generated when a
+version of a message is first used, only from the schema and never from input. `schema.Message` caches the functions.
 
-Invariants: adjacent fields of fixed width are one `struct` call, which the length that follows them joins; no
-generated function calls another one per field, and none recurses: nested structs are written out in place.
+Invariants:
+- Adjacent fixed-width fields, together with a length that follows them, use a single `struct` call.
+- Generated functions neither recurse nor call each other per field: nested structs are inlined.
 """
 
 from __future__ import annotations
@@ -30,17 +30,17 @@ FIXED: Final = {
     "Float64": "d",
     "Uuid": "16s",
 }
-"""The primitives of fixed width, and how `struct` writes them."""
+"""The `struct` format code of each fixed-width primitive type."""
 
 _MISSING: Any = object()
 
 
 class Layout(NamedTuple):
-    """Where a struct's fields are in one version."""
+    """The fields of a struct in one version, divided into sequential, tagged and absent fields."""
 
     sequence: list[Field]
     tagged: list[Field]
-    """By ascending tag."""
+    """The tagged fields, in ascending tag order."""
     absent: list[Field]
 
 
@@ -58,20 +58,23 @@ def layout_of(struct: StructMeta, version: int) -> Layout:
 
 
 class Dialect(NamedTuple):
-    """A message's version, and whether that is flexible (KIP-482)."""
+    """A message version, and whether it is a flexible version (KIP-482)."""
 
     version: int
     flexible: bool
 
     def compact(self, field: Field) -> bool:
-        """Whether the field's length is a varint that counts from one."""
+        """Return whether the field uses the compact encoding, whose length prefix is a varint of the length plus one."""
         return self.flexible if field.flexible is None else self.version in field.flexible
 
     def nullable(self, field: Field) -> bool:
         return self.version in field.nullable
 
     def tagged(self, field: Field) -> bool:
-        """Whether it is one now. A struct that may be null is marked by int8 1 or -1, but 1 or 0 where tagged."""
+        """Return whether the field is tagged in this version.
+
+        A nullable struct is prefixed by the int8 1 or -1 (null), but by 1 or 0 (null) if it is tagged.
+        """
         return self.version in field.tagged
 
 
@@ -80,7 +83,7 @@ def dialect_of(message: type[Message], version: int) -> Dialect:
 
 
 class Source:
-    """Python source being written: lines, indentation, names that are not taken, and the globals it needs."""
+    """A builder for generated Python source, which tracks its lines, indentation, unique names and globals."""
 
     def __init__(self) -> None:
         self._lines: list[str] = []
@@ -93,7 +96,7 @@ class Source:
 
     @contextmanager
     def block(self, line: str) -> Iterator[None]:
-        """An indented block under `line`."""
+        """Add `line`, and indent the lines that are added inside the context."""
         self.add(line)
         self._depth += 1
         first = len(self._lines)
@@ -103,25 +106,25 @@ class Source:
         self._depth -= 1
 
     def name(self, stem: str) -> str:
-        """A name not used before."""
+        """Return a new unique identifier that begins with `stem`."""
         self._names += 1
         return f"{stem}{self._names}"
 
     def constant(self, stem: str, value: object) -> str:
-        """A global of that value."""
+        """Define a global with `value` for the generated code, and return its name."""
         name = self.name(stem)
         self.globals[name] = value
         return name
 
     def format(self, method: str, codes: str) -> str:
-        """The global that is `struct.Struct(codes).method`; one per format."""
+        """Return the name of a global bound to `struct.Struct(codes).method`, defining it on first use."""
         name = f"{method}_{codes.replace('?', 't')}"
         if name not in self.globals:
             self.globals[name] = getattr(Format(">" + codes), method)
         return name
 
     def default(self, field: Field) -> str:
-        """An expression of the field's default."""
+        """Return a Python expression for the field's default value."""
         value = default_of(field)
         if callable(value):
             return "[]" if value is list else self.constant("make_", value) + "()"
@@ -130,9 +133,9 @@ class Source:
         return self.constant("default_", value)
 
     def function(self, name: str, file: str) -> Callable[..., Any]:
-        """What `def name` of the source defines."""
+        """Compile the source and return the function called `name`."""
         code = compile("\n".join(self._lines) + "\n", f"<{file}>", "exec")
-        exec(code, self.globals)  # noqa: S102  # the source is made of declarations, never of input
+        exec(code, self.globals)  # noqa: S102  the source is generated from the schema, never from input
         made: Callable[..., Any] = self.globals[name]
         return made
 
@@ -141,16 +144,16 @@ class Source:
 
 
 def default_of(field: Field) -> Any:
-    """The field's default: a value, or a callable that makes a fresh one. Of a struct: the shared one."""
+    """Return a field's default value, or a factory for a mutable default. A struct's default is a shared instance."""
     if isinstance(field.type, type) and field.default is field.type:
         return shared_default(field.type)
     return field.default
 
 
 def shared_default(struct: StructMeta) -> Struct:
-    """The one instance that stands for "the default" of a struct's fields: it refuses assignments.
+    """Return the immutable default instance of a struct, which all fields of that type share.
 
-    A response of 1,000 partitions would otherwise make thousands of structs only to leave them out again.
+    Without it, a response with 1,000 partitions would create thousands of structs that are never encoded.
     """
     found = struct.__dict__.get("_shared_default")
     if found is None:
@@ -172,7 +175,7 @@ def _refuse(self: object, name: str, value: object) -> None:
 
 
 def make_constructor(struct: StructMeta) -> Callable[..., None]:
-    """`__init__` with a keyword for each field, and Kafka's defaults."""
+    """Generate an `__init__` with a keyword argument for each field, using Kafka's default values."""
     source = Source()
     source.globals["MISSING"] = _MISSING
     parameters, assignments = [], []

@@ -1,24 +1,25 @@
-"""A broker's life in the eyes of the controller: registration, heartbeats, fencing, controlled shutdown (KIP-631).
+"""Broker lifecycle: registration with the controller, heartbeats, fencing and controlled shutdown (KIP-631).
 
-Owns the broker's state and incarnation, and the one task that talks to the controller about them.
+This module holds the broker's state, its incarnation id and the task that sends these requests to the controller.
 
     NOT_RUNNING ──start──> STARTING ──caught up──> RECOVERY ──ready, unfenced──> RUNNING
-        any of them ──controlled_shutdown──> PENDING_CONTROLLED_SHUTDOWN ──released, or nobody left to──> SHUTTING_DOWN
+    any state ──controlled_shutdown──> PENDING_CONTROLLED_SHUTDOWN ──approved, or no controller──> SHUTTING_DOWN
 
-Invariants
-- One incarnation id per process; one registration per incarnation, repeated until the controller accepts it.
-- DUPLICATE_BROKER_REGISTRATION is waited out: an earlier incarnation's session is still alive at the controller.
-- A broker whose epoch the controller does not know (any more) registers again, as the same incarnation: a late
-  request of its predecessor may have come after its own. (Apache Kafka's brokers stay outside then.) Where that is
-  refused it has no broker epoch, and so fetches nothing, until it is taken back.
-- A broker is superseded when the metadata shows a later registration of another process under its id; while it is
-  still starting, only once that process is unfenced. It never registers again: its logs lack what its successor
-  acknowledged. Because a rejected heartbeat does not tell a successor from an unregistration, a broker that has caught
-  up waits for the metadata before it registers again.
-- A process that was frozen for longer than a session may have been replaced, so it accepts no writes until the
-  controller has accepted a new heartbeat. An unreachable controller alone does not stop writes.
-- Unfencing is asked for only when the broker is ready and has applied the metadata up to its own registration.
-- A heartbeat leaves at least each broker.heartbeat.interval.ms, at once when something changed, and reports the
+Invariants:
+- Each process has one incarnation id. Its registration is retried until the controller accepts it.
+- DUPLICATE_BROKER_REGISTRATION is retried, because it means that the session of an earlier incarnation has not yet
+  expired on the controller.
+- If the controller does not recognize the broker epoch, the broker registers again with the same incarnation id,
+  because a delayed request from the previous process may have replaced its registration. (Apache Kafka's brokers do not
+  register again.) While that registration is rejected, the broker has no epoch and does not fetch.
+- A broker is superseded when the metadata shows a later registration of another process under its id. A broker that is
+  still starting is superseded only once that process is unfenced. A superseded broker never registers again, because
+  its logs lack the records that its successor acknowledged. A rejected heartbeat does not distinguish a successor from
+  an unregistration, so a broker that has caught up waits for the metadata before it registers again.
+- A process that was frozen for longer than the session timeout may have been replaced, so it accepts no writes until
+  the controller has accepted a new heartbeat. An unreachable controller alone does not stop writes.
+- The broker asks to be unfenced only when it is ready and has applied the metadata up to its own registration.
+- A heartbeat is sent at least every broker.heartbeat.interval.ms, and immediately after a state change. It reports the
   metadata offset applied at that moment.
 """
 
@@ -48,7 +49,7 @@ _log = logging.getLogger("blumfeld.cluster.lifecycle")
 FIRST_RETRY_S: Final = 0.05
 LAST_RETRY_S: Final = 1.0
 SHUTDOWN_HEARTBEAT_S: Final = 0.05
-"""While the controller moves our leaderships away, it is asked this often whether it is done."""
+"""The heartbeat interval during a controlled shutdown, while the controller moves leadership off this broker."""
 FATAL: Final = frozenset(
     {
         ErrorCode.INCONSISTENT_CLUSTER_ID,
@@ -57,13 +58,13 @@ FATAL: Final = frozenset(
         ErrorCode.CLUSTER_AUTHORIZATION_FAILED,
     }
 )
-"""Registrations that trying again will not mend."""
+"""Registration errors that are not retriable."""
 FORGOTTEN: Final = frozenset({ErrorCode.STALE_BROKER_EPOCH, ErrorCode.BROKER_ID_NOT_REGISTERED})
-"""Heartbeats of a broker that the controller does not know under this epoch."""
+"""Heartbeat errors which mean that the controller has no registration for this broker epoch."""
 
 
 class State(Enum):
-    """Where in its life the broker is."""
+    """The lifecycle state of a broker, like Kafka's `BrokerState`."""
 
     NOT_RUNNING = auto()
     STARTING = auto()
@@ -74,8 +75,10 @@ class State(Enum):
 
 
 class Identity(NamedTuple):
-    """What a broker registers with, beside its listeners. `log_directories`: ids. `previous_broker_epoch`: −1 unless it
-    stopped cleanly."""
+    """The fields of a broker's registration, except for its listeners.
+
+    `log_directories` holds directory ids. `previous_broker_epoch` is -1 unless the last shutdown was clean.
+    """
 
     node_id: int
     cluster_id: str
@@ -86,23 +89,24 @@ class Identity(NamedTuple):
 
 
 class RegistrationRefused(Exception):
-    """The controller will never accept this broker as it is."""
+    """The controller rejected the broker's registration with an error that is not retriable."""
 
 
 class BrokerLifecycle:
-    """The life of one broker.
+    """Registers a broker with the controller and sends its heartbeats, like Kafka's `BrokerLifecycleManager`.
 
     Args:
-        env: clock and entropy.
-        identity: what it registers with.
-        channel: the way to the controller.
-        config: broker.heartbeat.interval.ms, broker.session.timeout.ms, initial.broker.registration.timeout.ms.
-        metadata_offset: the offset of the last metadata record applied here.
-        on_registered: called with the broker epoch; with −1 where the controller does not take this broker back.
-        offline_directories: ids of log directories that failed since the start.
-        cordoned_directories: ids of those that take no new replicas; None where the metadata can't say it.
-        log_ends: returns the report on leaderless partitions (`cluster/log_ends.py`); None: this broker sends no
-        reports.
+        env: provides the clock and randomness.
+        identity: the fields of the registration.
+        channel: the channel to the active controller.
+        config: provides broker.heartbeat.interval.ms, broker.session.timeout.ms and
+            initial.broker.registration.timeout.ms.
+        metadata_offset: returns the offset of the last metadata record that this broker applied.
+        on_registered: called with the broker epoch, or with -1 if the controller rejects a repeated registration.
+        offline_directories: returns the ids of the log directories that have failed since startup.
+        cordoned_directories: returns the ids of the log directories that accept no new replicas, or None if the
+            metadata version does not support cordoning.
+        log_ends: returns the report on the log ends of leaderless partitions. If it is None, no reports are sent.
         on_superseded: called once, with an error message, when another process has taken over this broker's id.
     """
 
@@ -125,7 +129,7 @@ class BrokerLifecycle:
         self.incarnation_id = env.entropy.uuid()
         self.is_fenced = True
         self.refusal = ""
-        """What the controller said last to a registration that it may accept later."""
+        """The last retriable error that the controller returned for a registration."""
         self._clock = env.clock
         self._identity = identity
         self._listeners: Sequence[Endpoint] = ()
@@ -156,10 +160,10 @@ class BrokerLifecycle:
         self._moved = asyncio.Condition()
         self._task: asyncio.Task[None] | None = None
 
-    # --- what the broker says ----------------------------------------------------------------------------------
+    # --- Public interface ---
 
     def start(self, listeners: Sequence[Endpoint]) -> None:
-        """Register with these listeners, as others are to reach them, then send heartbeats until `stop`."""
+        """Register the broker with these advertised listeners, then send heartbeats until `stop` is called."""
         assert self.state is State.NOT_RUNNING
         self._listeners = listeners
         self.state = State.STARTING
@@ -205,39 +209,46 @@ class BrokerLifecycle:
         return True
 
     def metadata_applied(self, offset: int) -> None:
-        """More metadata is applied here: a heartbeat may be worth sending now."""
+        """Record that the metadata is applied up to `offset`, and send a heartbeat early if the broker was waiting for
+        that.
+        """
         waiting = self.state is State.STARTING or (self.is_fenced and self._ready)
         if waiting and 0 <= self.broker_epoch <= offset:
             self._wake.set()
 
     def hurry(self) -> None:
-        """Somebody waits to hear of us: send a heartbeat now, not when the next regular one is due."""
+        """Send a heartbeat immediately instead of waiting for the next interval, if the broker is running."""
         if self.state is State.RUNNING:
             self._wake.set()
 
     def ready(self) -> None:
-        """The broker can serve: ask to be unfenced."""
+        """Mark the broker as ready to serve clients, so that the next heartbeat asks the controller to unfence it."""
         self._ready = True
         self._wake.set()
 
     async def caught_up(self) -> None:
-        """Return when the metadata is applied up to our own registration.
+        """Wait until the broker has applied the metadata up to its own registration.
 
-        Raises RegistrationRefused, and ControllerUnavailable when initial.broker.registration.timeout.ms is over.
+        Raises:
+            RegistrationRejected: the controller rejected the registration permanently.
+            ControllerUnavailable: initial.broker.registration.timeout.ms expired.
         """
         await self._until(lambda: self.state not in (State.NOT_RUNNING, State.STARTING) and not self._is_superseded)
 
     async def unfenced(self) -> None:
-        """Return when the controller lets clients come to us. Raises as `caught_up`."""
+        """Wait until the controller unfences the broker. Raises the same exceptions as `caught_up`."""
         await self._until(lambda: not self.is_fenced)
 
     @property
     def unanswered_s(self) -> float:
-        """For how long the controller has answered no heartbeat, while this broker leaves."""
+        """The seconds since the last heartbeat response, or since the controlled shutdown began if that is later."""
         return self._clock.monotonic() - self._answered_at
 
     async def controlled_shutdown(self, timeout_s: float) -> bool:
-        """Have our leaderships moved away; False where that was not done in time. Heartbeats end either way."""
+        """Ask the controller to move partition leadership off this broker, then stop sending heartbeats.
+
+        Returns whether the controller approved the shutdown within `timeout_s`.
+        """
         if self._task is None or self._task.done() or self.broker_epoch < 0 or self._is_superseded:
             await self.stop()
             return False
@@ -256,14 +267,16 @@ class BrokerLifecycle:
         return released
 
     async def stop(self) -> None:
-        """Send no more heartbeats."""
+        """Stop sending heartbeats."""
         self.state = State.SHUTTING_DOWN
         if self._task is not None and not self._task.done():
             self._task.cancel()
             await asyncio.wait([self._task])
 
     async def _until(self, reached: Callable[[], bool]) -> None:
-        """Wait for a state; what ended the task ends the waiting."""
+        """Wait until `reached` returns True. If the lifecycle task ends first, raise its exception or
+        ControllerUnavailable.
+        """
         assert self._task is not None, "start it first"
         async with self._moved:
             while not reached():
@@ -272,7 +285,7 @@ class BrokerLifecycle:
                     raise ControllerUnavailable("the broker's lifecycle has ended")
                 await self._moved.wait()
 
-    # --- what it tells the controller --------------------------------------------------------------------------
+    # --- Requests to the controller ---
 
     async def _live(self) -> None:
         try:
@@ -280,7 +293,7 @@ class BrokerLifecycle:
             while self.state is not State.SHUTTING_DOWN:
                 try:
                     delay_s = await self._heartbeat()
-                except Exception:  # noqa: BLE001  a defect of ours must not make this broker dead to the others
+                except Exception:  # noqa: BLE001  a bug here must not stop heartbeats and get the broker fenced
                     _log.exception("a heartbeat failed")
                     delay_s = min(self._interval_s, LAST_RETRY_S)
                 if delay_s > 0:
@@ -317,7 +330,7 @@ class BrokerLifecycle:
                 _log.info("registered as broker %d, epoch %d", self._identity.node_id, self.broker_epoch)
                 self._on_registered(self.broker_epoch)
                 return
-            if self.broker_epoch >= 0:  # as a rule another process has its place
+            if self.broker_epoch >= 0:  # usually another process has registered with this id
                 self.broker_epoch = -1
                 self._on_registered(-1)
             if error in FATAL:
@@ -352,10 +365,10 @@ class BrokerLifecycle:
         )
 
     async def _heartbeat(self) -> float:
-        """One heartbeat; returns how long to wait for the next one."""
+        """Send one heartbeat and return the delay in seconds before the next one."""
         offset = self._metadata_offset()
         if self.state is State.STARTING and offset < self.broker_epoch:
-            return self._interval_s  # `metadata_applied` wakes us
+            return self._interval_s  # `metadata_applied` ends this delay early
         leaving = self.state is State.PENDING_CONTROLLED_SHUTDOWN
         is_ready = self._ready and not (self._has_new_listeners and self.state is State.RECOVERY)
         request = BrokerHeartbeatRequest(
@@ -427,7 +440,10 @@ class BrokerLifecycle:
         return True
 
     async def _register_again(self) -> float:
-        """Come back under a new broker epoch. A broker that serves does not stop because that takes long."""
+        """Register again to get a new broker epoch, and return the delay before the next heartbeat.
+
+        A failure is only logged, so that a running broker does not stop when the registration takes long.
+        """
         try:
             await self._register()
         except (ControllerUnavailable, RegistrationRefused) as error:
@@ -436,7 +452,7 @@ class BrokerLifecycle:
         return 0.0
 
     async def _shut_down(self) -> None:
-        """Without a word: there is no controller that could take our leaderships away."""
+        """Enter SHUTTING_DOWN without approval, because no controller is available to move partition leadership."""
         async with self._moved:
             self.state = State.SHUTTING_DOWN
             self._moved.notify_all()

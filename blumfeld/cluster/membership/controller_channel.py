@@ -1,18 +1,16 @@
-"""The way from a broker to the active controller, wherever that is.
+"""The channel through which a broker sends requests to the active controller.
 
-Owns the search for the active controller (from the raft leader this node knows), one link to it, the wrapping of
-clients' admin requests in Envelope (v0, KIP-590), and the retries while leadership moves. Where the active controller
-is this very process, requests are handed over without a wire.
+The channel finds the active controller from the Raft leader that this node knows, keeps one connection to it, wraps
+forwarded admin requests in Envelope v0 (KIP-590), and retries while leadership moves. If the active controller runs in
+the same process, it is called directly. The channel inspects responses only for NOT_CONTROLLER.
 
-Must never know what the requests mean, except for the codes that say NOT_CONTROLLER.
-
-Invariants
-- A request is tried until its time is up while there is no leader, the leader is not reachable, or answers
-  NOT_CONTROLLER; every other answer is final. Requests are idempotent or fenced by epochs, so trying again is safe (a
-  CreateTopics that was carried out unheard is answered TOPIC_ALREADY_EXISTS, as by Apache Kafka).
-- A request that waits for a controller which is no longer the leader is given up and sent to the new one.
-- Requests of this broker and of clients share the link but never wait for each other's answers, and the little time
-  that a client has ends nobody else's conversation.
+Invariants:
+- A request is retried until its timeout while there is no leader, the leader is unreachable, or the response is
+  NOT_CONTROLLER. Every other response is final. Retries are safe because requests are idempotent or fenced by epochs.
+  As in Apache Kafka, a CreateTopics whose response was lost fails with TOPIC_ALREADY_EXISTS on the retry.
+- A request that is in flight to a former leader is abandoned and sent to the new leader.
+- The broker's own requests and forwarded requests share the connection but never wait for each other's responses. A
+  client's short timeout does not close the connection for other requests.
 """
 
 from __future__ import annotations
@@ -45,63 +43,65 @@ ALLOCATE_TIMEOUT_MS: Final = 5_000.0
 SMALLEST_TIMEOUT_MS: Final = 1.0
 NEVER: Final = float("inf")
 PATIENCE_MS: Final = 1_000.0
-"""A client's request that is not answered for so long ends the conversation: the connection may be dead. A client that
-has less time just leaves."""
+"""The minimum time that a forwarded request waits before its timeout closes the shared connection as dead.
+
+A forwarded request with a shorter timeout fails without closing the connection.
+"""
 
 
 class ControllerUnavailable(Exception):
-    """No active controller answered in time; clients are told REQUEST_TIMED_OUT or another retriable code."""
+    """No active controller responded in time. Clients receive REQUEST_TIMED_OUT or another retriable error."""
 
 
 class NoController(ControllerUnavailable):
-    """Most controllers are gone, so none can be active."""
+    """A majority of the controllers is down, so no controller can become active."""
 
 
 class LocalController(Protocol):
-    """The controller in this process, if it has that role: `cluster.controller.shell.QuorumController`."""
+    """The controller that runs in this process on a combined node; implemented by `QuorumController`."""
 
     @property
     def is_active(self) -> bool:
-        """Whether it leads the quorum now."""
+        """Whether this controller is currently the quorum leader."""
         ...
 
     def handle(self, request: Request, context: ControllerContext) -> Awaitable[Any]:
-        """Answer one request; refusals, NOT_CONTROLLER among them, are error codes in the answer."""
+        """Handle one request. Errors, including NOT_CONTROLLER, are returned as error codes in the response."""
         ...
 
 
 class QuorumView(Protocol):
-    """What the channel needs of the raft driver: who leads, and where that node's controller listener is."""
+    """The part of the Raft driver that the channel uses to find the leader and its controller listener."""
 
     @property
     def leader_id(self) -> int | None:
-        """The raft leader as far as this node knows."""
+        """The id of the Raft leader, or None if this node knows of no leader."""
         ...
 
     @property
     def kraft_version(self) -> int:
-        """0 where the voters stand in configurations."""
+        """The kraft.version of the quorum: 0 for a static voter set, 1 for a dynamic one."""
         ...
 
     @property
     def majority_is_gone(self) -> bool:
-        """Whether so many controllers refuse connections that none can be active."""
+        """Whether so many controllers refuse connections that no leader can be elected."""
         ...
 
     def controller_endpoint(self, node_id: int) -> tuple[str, int] | None:
-        """Host and port of that node's controller listener."""
+        """Return the host and port of a node's controller listener, or None if they are unknown."""
         ...
 
 
 class ControllerChannel:
-    """One broker's requests to the active controller.
+    """Sends one broker's requests to the active controller, like Kafka's `NodeToControllerChannelManager`.
 
     Args:
-        env: clock and network.
-        node_id: this broker.
-        quorum: who leads.
+        env: provides the clock and the network.
+        node_id: the id of this broker.
+        quorum: provides the current Raft leader.
         local: the controller in this process, or None.
-        access: how nodes are let in by controllers.
+        access: the TLS and SASL settings for connections to controllers.
     """
 
     def __init__(
@@ -121,27 +121,27 @@ class ControllerChannel:
         self.broker_epoch = -1
         """Set by the lifecycle when the broker has registered."""
         self.trouble: str | None = None
-        """Why the last request of any kind was in vain, until another one is answered."""
+        """The reason why the last attempt to reach the controller failed, or None once a request has succeeded."""
         self._producer_ids = ProducerIds(self._allocate_producer_ids)
 
     @property
     def leader_id(self) -> int | None:
-        """The node whose controller is active, as far as this node knows."""
+        """The id of the active controller, or None if this node knows of none."""
         return self._quorum.leader_id
 
     @property
     def kraft_version(self) -> int:
-        """The quorum's own feature level."""
+        """The kraft.version feature level of the metadata quorum."""
         return self._quorum.kraft_version
 
     async def send(self, request: Request, *, timeout_ms: float, while_possible: bool = False) -> Any:
-        """Send a broker's own request (registration, heartbeat, AlterPartition, …) and return its answer.
+        """Send one of the broker's own requests, such as a heartbeat or AlterPartition, and return the response.
 
-        `while_possible`: give up before time is up when most controllers are gone, so that none can become active.
+        With `fail_fast`, the request fails before its timeout if a majority of the controllers is down.
 
         Raises:
-            ControllerUnavailable: no active controller answered in time.
-            NoController: with `while_possible`, there can be none.
+            ControllerUnavailable: no active controller responded in time.
+            NoController: `fail_fast` is set and no controller can become active.
         """
         context = ControllerContext(type(request).VERSIONS.high)
         return await self._until_answered(request, request, context, timeout_ms, while_possible=while_possible)
@@ -155,11 +155,11 @@ class ControllerChannel:
         timeout_ms: float,
         principal: Principal = ANONYMOUS,
     ) -> Any:
-        """Pass a client's admin request on, in the version the client used, and return the controller's answer.
+        """Forward a client's admin request to the controller in the client's API version, and return the response.
 
         Raises:
-            ControllerUnavailable: no active controller answered in time.
-            EnvelopeRefused: it takes nothing that this broker passes on.
+            ControllerUnavailable: no active controller responded in time.
+            EnvelopeRejected: the controller rejected the Envelope request itself.
         """
         context = ControllerContext(
             header.request_api_version,
@@ -172,16 +172,16 @@ class ControllerChannel:
         return await self._until_answered(request, enveloped, context, timeout_ms)
 
     async def next_producer_id(self) -> int | ErrorCode:
-        """A producer id that nobody had before (AllocateProducerIds, in blocks of 1000); or the controller's refusal.
+        """Return an unused producer id, or the controller's error code if it rejects AllocateProducerIds.
 
         Raises:
-            ControllerUnavailable: a new block was needed and not had in time.
+            ControllerUnavailable: a new block of ids was needed and the controller did not respond in time.
         """
         taken = self._producer_ids.take()
         return taken if taken is not None else await self._producer_ids.next()
 
     def close(self) -> None:
-        """Close the link; requests in flight fail and are tried again until their time is up."""
+        """Close the connection. In-flight requests fail and are retried until they time out."""
         if self._link is not None:
             self._link.close()
 
@@ -222,7 +222,7 @@ class ControllerChannel:
             await asyncio.sleep(backoff.delay_s)
 
     async def _ask(self, request: Request, on_the_wire: Request, context: ControllerContext, timeout_ms: float) -> Any:
-        """One try at whoever leads now."""
+        """Make one attempt to send the request to the current leader."""
         if self._local is not None and self._local.is_active:
             return await self._local.handle(request, context)
         leader = self._quorum.leader_id
@@ -231,7 +231,7 @@ class ControllerChannel:
             raise NoLeader("no active controller is known")
         link = self._link_to(*endpoint)
         now = self._env.clock.monotonic
-        leaves_at = NEVER  # the link tells of its time
+        leaves_at = NEVER  # the connection enforces the timeout
         if on_the_wire is not request and timeout_ms < PATIENCE_MS:
             leaves_at = now() + timeout_ms / 1000
         link_timeout_ms = max(timeout_ms, SMALLEST_TIMEOUT_MS) if leaves_at == NEVER else PATIENCE_MS
@@ -256,11 +256,14 @@ class ControllerChannel:
 
 
 class NoLeader(Exception):
-    """There is nobody to ask at the moment."""
+    """No active controller is known at the moment."""
 
 
 def says_not_controller(answer: Any) -> bool:
-    """Whether an answer as a whole says NOT_CONTROLLER: at its top or, without such a field, in its first part."""
+    """Return whether a response has the error NOT_CONTROLLER.
+
+    A response without a top-level error code is judged by its first entry.
+    """
     code = getattr(answer, "error_code", None)
     if code is not None:
         return bool(code == ErrorCode.NOT_CONTROLLER)

@@ -54,15 +54,15 @@ _DIFFERENT = (
 
 
 class HistoryConflictError(StorageError):
-    """This replica's log cannot be continued by the quorum's. The message names the fix."""
+    """This replica's metadata log is incompatible with the quorum's. The message states the fix."""
 
 
 class Admission:
-    """Opens one replica's log and checks it against the quorum.
+    """Opens a replica's metadata log and checks that it is compatible with the quorum's.
 
     Args:
         servers: the configured addresses of other controllers.
-        listener: the name of the listener that voters are called on.
+        listener: the name of the listener used to connect to voters.
         on_conflict: stops a running replica.
     """
 
@@ -154,7 +154,8 @@ class Admission:
                 static_voters=self._static_voters,
                 has_other_servers=bool(self._servers),
             )
-            if not is_discarded and isinstance(error, CorruptLog):  # its advice is about partitions
+            # the fix in its message applies only to topic partitions
+            if not is_discarded and isinstance(error, CorruptLog):
                 raise DamagedLogError(str(error).partition(": ")[0]) from error
             if not is_discarded:
                 raise

@@ -1,22 +1,19 @@
-"""The metadata quorum on a real loop, log and network.
+"""The Raft driver, which runs a replica of the metadata log with a real event loop, disk and network.
 
-Owns one replica of `__cluster_metadata-0`: it feeds events to the pure core (`cluster/raft/core/state_machine.py`, by
-`cluster/raft/io/event_pump.py`), has its effects carried out (`cluster/raft/io/effect_executor.py`), and delivers what
-is committed to the listeners. Knows nothing of what the records mean.
-
-Public face, for the controller, the broker and `launch/`:
+The driver passes events to the pure Raft core through the event pump, executes the resulting effects, and delivers
+committed records to its listeners. It does not interpret the records. Typical use:
 
     driver = RaftDriver(env, directory, node_id=…, directory_id=…, cluster_id=…, links=…, options=…)
-    driver.register(listener)             # controller, broker: replayed from the newest snapshot on, whenever they come
-    await driver.start()                  # a quorum of one leads when this returns
-    offset = driver.append([record, …], epoch)      # leader only; committed when `high_watermark > offset`
+    driver.register(listener)  # replays from the latest snapshot; allowed at any time
+    await driver.start()  # a single voter is the leader when this returns
+    offset = driver.append([record, …], epoch)  # leader only; committed when `high_watermark > offset`
     await driver.write_snapshot(snapshot_id, timestamp_ms, (encode(record) for record in image.to_records()))
-    response = await driver.handle(request, api_version)        # Vote, Fetch, … of the metadata partition
+    response = await driver.handle(request, api_version)  # Vote, Fetch and the other Raft APIs
     await driver.stop()
 
-Invariants
-- Listeners are never called within `append`: it returns before anything it appended is delivered.
-- A disk error ends the replica's part in the quorum: it falls silent, and the node is told to stop.
+Invariants:
+- Listeners are never called from within `append`, which returns before its records are delivered.
+- After a disk error, the replica stops participating in the quorum and asks the node to shut down.
 """
 
 from __future__ import annotations
@@ -79,21 +76,22 @@ BATCH_OVERHEAD_BYTES = 128
 
 
 class NotLeaderError(Exception):
-    """An append was asked of a replica that does not lead (any more) in that epoch."""
+    """A write was attempted on a replica that is not the leader of the given epoch."""
 
 
 class RaftDriver:
-    """One replica: a voter, where the voter set names its id and directory, otherwise an observer.
+    """A replica of the metadata log: a voter if the voter set has its node id and directory id, otherwise an observer.
 
     Args:
-        directory: of `__cluster_metadata-0` itself; made where it is missing.
-        listeners: this node's controller endpoints (a voter's).
-        derived: those of them for which configuration does not say by which host others find them, with one that was
-            worked out: the voter set's word, if it has an address that they can use, counts more.
-        dials: the name of the listener by which controllers are called.
-        bootstrap: (host, port) of controllers to ask while the leader is unknown.
-        static_voters: the set of a kraft.version 0 quorum; otherwise the set comes from checkpoint 0-0 or the log.
-        on_fault: called with what happened when the replica cannot go on, and neither can the node.
+        directory: the path of `__cluster_metadata-0`, which is created if it is missing.
+        listeners: the controller endpoints of this node, if it is a controller.
+        derived: inferred endpoints for the listeners that have no configured advertised host. A usable address in the
+            voter set takes precedence over them.
+        peer_listener: the name of the listener used to connect to controllers.
+        bootstrap: the (host, port) pairs of the controllers used to discover the leader.
+        static_voters: the voter set of a kraft.version 0 quorum. Otherwise the set comes from checkpoint 0-0 or the
+            log.
+        on_fault: called with an error message when the replica fails; it must stop the node.
     """
 
     def __init__(
@@ -152,22 +150,22 @@ class RaftDriver:
         self._bytes_since_snapshot = 0
         self._last_snapshot_at = 0.0
         self._known_voters = NO_VOTERS
-        self._uncommitted: tuple[int, float] | None = None  # an offset, and when it was appended
+        self._uncommitted: tuple[int, float] | None = None  # the offset and append time of the sampled batch
         self.commits = 0
-        """How many appends were looked at until they were committed, one at a time."""
+        """The number of appends whose commit latency was measured. One append is sampled at a time."""
         self.commits_s = 0.0
-        """How long that took in all."""
+        """The total commit latency of the sampled appends, in seconds."""
 
-    # ------------------------------------------------------------ starting, stopping
+    # --- Startup and shutdown ---
 
     def register(self, listener: RaftListener) -> None:
-        """Deliver to `listener` from now on: first the newest snapshot and what follows it up to the high watermark."""
+        """Register a listener, which first receives the latest snapshot and all committed records after it."""
         self._delivery.register(listener)
         if self._core is not None:
             asyncio.get_running_loop().call_soon(self._deliver)
 
     async def start(self) -> None:
-        """Open the log, recover, take part. A quorum of one has elected itself when this returns.
+        """Open and recover the log, then join the quorum. A single voter has elected itself when this returns.
 
         Raises OSError, CorruptBatch, CorruptQuorumStateError or InconsistentLogError.
         """
@@ -209,11 +207,16 @@ class RaftDriver:
             raise OSError("the metadata log failed while it started")
 
     def _own_endpoints(self, voters: VoterSet) -> tuple[Endpoint, ...]:
-        """Where others find this one. Where configuration has no address, it is the voter set's that they can use."""
+        """Return the endpoints that this replica advertises to its peers.
+
+        A listener without a configured address uses its entry in the voter set if peers can reach that, and otherwise
+        the derived address.
+        """
         known = voters.get(self._key.id)
         told = {} if known is None else {end.name: end for end in known.endpoints if _is_dialable(end)}
         if len(told) == 1 and self._endpoints and not any(end.name in told for end in self._endpoints):
-            [only], first = told.values(), self._endpoints[0].name  # formatting knew its address, not its name
+            # formatting recorded the address under another listener name
+            [only], first = told.values(), self._endpoints[0].name
             told = {first: only._replace(name=first)}
         derived = {end.name: end for end in self._derived}
         found = []
@@ -228,9 +231,9 @@ class RaftDriver:
         return tuple(found)
 
     async def stop(self, *, timeout_ms: float = 2_000) -> None:
-        """Leave gracefully: a leader resigns in favour of the best successor; then close the log.
+        """Shut down gracefully: resign the leadership in favor of the best successor, then close the log.
 
-        Where the start was given up, what it had begun is waited for: when this returns, nobody is at the files.
+        If `start` was cancelled, this waits for its disk operations, so that no thread uses the files afterwards.
         """
         if self._stopping:
             return
@@ -253,13 +256,16 @@ class RaftDriver:
         else:
             await run_in_thread(self._storage.close)
 
-    # ------------------------------------------------------------ what others use
+    # --- Public interface ---
 
     def append(self, records: Sequence[bytes], epoch: int) -> int:
-        """Append `records` as one atomic batch; returns the offset of the last one.
+        """Append `records` as one atomic batch and return the offset of the last record.
 
-        It is committed when `high_watermark` passes that offset, and then delivered through `on_commit`.
-        Raises NotLeaderError where this replica does not lead in `epoch`; BatchTooLargeError.
+        The batch is committed when `high_watermark` passes that offset, and is then delivered through `on_commit`.
+
+        Raises:
+            NotLeaderError: this replica is not the leader of `epoch`.
+            BatchTooLargeError: the records exceed the maximum batch size.
         """
         core, pump = self._core, self._pump
         if core is None or pump is None or self._over:
@@ -280,12 +286,12 @@ class RaftDriver:
         return last_offset
 
     def resign(self, epoch: int) -> None:
-        """Give up leadership of `epoch`, if it is still held: the controller could not go on."""
+        """Resign the leadership of `epoch` if this replica still holds it."""
         self._post(Resign(epoch))
 
     @property
     def leader_and_epoch(self) -> LeaderAndEpoch:
-        """The leader as this replica knows it now (listeners may learn of it later, see `RaftListener`)."""
+        """The leader and epoch that this replica currently knows. Listeners may be notified later; see `RaftListener`."""
         return LeaderAndEpoch(None, 0) if self._core is None else self._core.leader_and_epoch
 
     @property
@@ -294,45 +300,48 @@ class RaftDriver:
 
     @property
     def state(self) -> str:
-        """What this replica is now, in Kafka's words."""
+        """The name of this replica's current role, as in Kafka's `current-state` metric."""
         return "unattached" if self._core is None else state_of(self._core)
 
     @property
     def vote(self) -> int | None:
-        """For whom it voted in this epoch."""
+        """The id of the candidate that this replica voted for in the current epoch, or None."""
         voted = None if self._core is None else self._core.role.voted
         return None if voted is None else voted.id
 
     @property
     def hears_leader(self) -> bool:
-        """Whether this replica leads, or is answered by whom it follows. (One that is cut off remembers its leader.)"""
+        """Whether this replica is the leader or has fetched from it. `leader_id` alone may be stale on an isolated
+        node.
+        """
         role = None if self._core is None else self._core.role
         return isinstance(role, Leader) or (isinstance(role, Follower) and role.has_fetched)
 
     @property
     def high_watermark(self) -> int:
-        """Everything below it is committed; 0 while nothing is known."""
+        """The offset below which all records are committed, or 0 while it is unknown."""
         return 0 if self._core is None else self._core.high_watermark
 
     @property
     def log_end_offset(self) -> int:
-        """The offset of the next record appended."""
+        """The offset of the next record to be appended."""
         return 0 if self._core is None else self._core.log.end_offset
 
     @property
     def voters(self) -> VoterSet:
-        """The voter set in force."""
+        """The current voter set."""
         return NO_VOTERS if self._core is None else self._core.log.voters
 
     @property
     def kraft_version(self) -> int:
-        """0: the voters stand in configurations; 1: in the log, and may change."""
+        """The kraft.version: 0 if the voter set is configured statically, 1 if it is stored in the log and can change."""
         return 0 if self._core is None else self._core.log.kraft_version
 
     def upgrade(self, epoch: int, *, is_dry: bool = False) -> str | None:
-        """Raise kraft.version from 0 to 1, as the leader of `epoch`; None: it is raised, or could be, if `is_dry`.
+        """Upgrade kraft.version from 0 to 1 as the leader of `epoch`. With `dry_run`, only check that this is possible.
 
-        Otherwise the reason why not. Raises NotLeaderError.
+        Returns None on success, and otherwise an error message. Raises NotLeaderError if this replica does not lead
+        `epoch`.
         """
         core, pump = self._core, self._pump
         if core is None or pump is None or self._over:
@@ -352,13 +361,13 @@ class RaftDriver:
 
     @property
     def majority_is_gone(self) -> bool:
-        """Whether so many voters refuse connections that nobody can lead: they stopped, or are yet to start."""
+        """Whether so many voters refuse connections that no leader can be elected."""
         voters = self.voters
         gone = self._calls.refusing.intersection(voters.ids) - {self._key.id}
         return len(gone) > len(voters.ids) - voters.majority
 
     def unanswered(self) -> list[str]:
-        """The other controllers from which nothing is heard, as far as this replica needs them: who, where, and why."""
+        """Describe each other controller that has not responded, with its address and the reason."""
         known = [(f"controller {v.id}", v.endpoints[0]) for v in self.voters if v.id != self._key.id and v.endpoints]
         unanswered = []
         for who, end in known or [("a controller", end) for end in self._bootstrap]:
@@ -386,7 +395,7 @@ class RaftDriver:
         return None
 
     def controller_endpoint(self, node_id: int) -> tuple[str, int] | None:
-        """Host and port of that controller: from the voter set, or as the leader told it."""
+        """Return a controller's host and port, from the leader's advertised endpoints or else from the voter set."""
         core = self._core
         if core is None:
             return None
@@ -400,11 +409,11 @@ class RaftDriver:
             return None
         return endpoint.host, endpoint.port
 
-    # ------------------------------------------------------------ snapshots
+    # --- Snapshots ---
 
     @property
     def snapshot_due(self) -> bool:
-        """Whether enough was committed since the last snapshot, or enough time passed: then call `write_snapshot`."""
+        """Whether the bytes committed or the time elapsed since the last snapshot call for `write_snapshot`."""
         options = self._options
         if self._bytes_since_snapshot >= options.snapshot_bytes:
             return True
@@ -414,11 +423,14 @@ class RaftDriver:
     async def write_snapshot(
         self, snapshot_id: OffsetAndEpoch, last_contained_log_timestamp: int, records: Iterable[bytes]
     ) -> bool:
-        """Write a checkpoint of the state before `snapshot_id.offset`, then clean the log where that is due.
+        """Write a snapshot of the state before `snapshot_id.offset`, then clean the log if retention requires it.
 
-        `records` is consumed in a thread: it must not be changed by later deltas (an image is immutable).
-        Returns False where there is such a snapshot, or a newer one, or one is being written. Raises ValueError where
-        the id is not the end of a committed batch, and OSError.
+        `records` is consumed in a thread, so it must come from an immutable image. Returns False without writing if the
+        same or a newer snapshot exists, if one is being written, or if the replica is not running.
+
+        Raises:
+            ValueError: `snapshot_id` is not in the committed log.
+            OSError: the snapshot could not be written.
         """
         core = self._core
         if core is None or self._over or self._writing_snapshot:
@@ -475,20 +487,23 @@ class RaftDriver:
                 core.log.voters.text,
             )
 
-    # ------------------------------------------------------------ requests of others
+    # --- Incoming requests ---
 
     def handle(
         self, request: Request, api_version: int | None = None, listener: str | None = None
     ) -> Awaitable[Response]:
-        """Answer Vote, Begin- and EndQuorumEpoch, Fetch, FetchSnapshot, DescribeQuorum, Add/Remove/UpdateVoter.
+        """Handle a Raft request: Vote, BeginQuorumEpoch, EndQuorumEpoch, Fetch, FetchSnapshot, DescribeQuorum or a
+        voter change.
 
-        `api_version`: what the request came in (default: the newest); older ones are told less. `listener`: by which it
-        came; who asks there is told the leader's address there, too.
+        Args:
+            request: the decoded Kafka request.
+            api_version: the version of the request, which limits the response's fields. Defaults to the latest version.
+            listener: the listener that received the request. The response has the leader's endpoint for that listener.
         """
         future: asyncio.Future[Response] = asyncio.get_running_loop().create_future()
         version = type(request).VERSIONS.high if api_version is None else api_version
         if self._core is None and _is_anonymous_fetch(request):
-            # Replicas that start together ask each other for the leader; none may wait for the others' start.
+            # Replicas that start together query each other for the leader, so waiting for startup here could deadlock.
             future.set_result(apis.refuse(request, ErrorCode.NOT_LEADER_OR_FOLLOWER))
         elif self._core is None:
             return self._handle_when_started(request, version, listener)
@@ -525,7 +540,7 @@ class RaftDriver:
     def _now(self) -> float:
         return self._clock.monotonic() * 1000
 
-    # ------------------------------------------------------------ inside
+    # --- Internals ---
 
     @property
     def _is_running(self) -> bool:
@@ -552,7 +567,7 @@ class RaftDriver:
             self._carrier.deliver()
 
     def _fail(self, error: BaseException) -> None:
-        """The replica cannot go on: fall silent, and have the node stopped."""
+        """Stop participating in the quorum after a fatal error, and ask the node to shut down."""
         if self._over:
             return
         self._over = True
@@ -575,5 +590,5 @@ def _is_anonymous_fetch(request: Request) -> bool:
 
 
 def _is_dialable(endpoint: Endpoint) -> bool:
-    """Whether others could connect to it as it is written: an address of all interfaces, or port 0, cannot be told."""
+    """Return whether peers can connect to the endpoint as written, which rules out wildcard addresses and port 0."""
     return not is_every_address(endpoint.host) and endpoint.port > 0

@@ -1,12 +1,11 @@
-"""Replication: followers and observers fetch, the leader keeps account and moves the high watermark.
+"""Raft log replication: both sides of Fetch, the leader's appends and the high watermark.
 
-Owns Fetch on both sides, appends of the leader's state machine, and the durability gate: a voter asks for what follows
-only what is on its disk, and a leader counts its own log only as far as it is on its disk. Snapshots are in
-`snapshot.py`.
+Only durable records count toward the high watermark. A voter sends its next fetch only after its log is flushed, and a
+leader counts its own log only up to the flushed offset.
 
-Invariants
-- The high watermark rises only past a record of the leader's own epoch, and never falls.
-- A follower never cuts below its high watermark; a leader that asks for it is not obeyed.
+Invariants:
+- The leader advances the high watermark only past a record of its own epoch. The high watermark never decreases.
+- A follower never truncates below its high watermark, even if the leader's response asks for it.
 """
 
 from __future__ import annotations
@@ -41,11 +40,11 @@ OBSERVER_SESSION_MS = 300_000
 MAX_OBSERVERS = 1_000
 
 
-# ---------------------------------------------------------------- the leader's own log
+# --- Leader appends ---
 
 
 def on_append(core: RaftCore, event: Append) -> None:
-    """One atomic batch of the state machine. The driver has checked that this replica leads that epoch."""
+    """Append one atomic batch to the leader's log. The driver has already checked that this replica leads the epoch."""
     role = core.role
     assert isinstance(role, Leader)
     assert role.epoch == event.epoch
@@ -57,13 +56,13 @@ def on_append(core: RaftCore, event: Append) -> None:
 
 
 def appended(core: RaftCore, role: Leader) -> None:
-    """The leader's log has grown: make it durable, and let waiting fetches have it."""
+    """Flush the leader's log after an append, and complete the delayed fetches."""
     request_flush(core)
     answer_parked(core, role)
 
 
 def request_flush(core: RaftCore) -> None:
-    """Have the log made durable, unless that is under way or, for who can never vote, nobody's business."""
+    """Request a log flush, unless one is in progress, the log is already durable, or this replica can never vote."""
     log = core.log
     if not core.flushing and log.durable_offset < log.end_offset and core.may_vote:
         core.flushing = True
@@ -79,7 +78,10 @@ def on_flushed(core: RaftCore, event: Flushed) -> None:
 
 
 def update_high_watermark(core: RaftCore, role: Leader) -> None:
-    """The largest offset that a majority of voters has on disk, if the leader's own epoch reaches it."""
+    """Advance the high watermark to the largest offset that a majority of voters has flushed.
+
+    That offset must be above the start offset of the leader's epoch.
+    """
     voters = core.log.voters
     ends = sorted(
         core.log.durable_offset if core.is_me(voter.key) else role.progress_of(voter.key, voters).end_offset
@@ -102,12 +104,15 @@ def advance_high_watermark(core: RaftCore, offset: int) -> None:
         core.emit(HighWatermark(offset))
 
 
-# ---------------------------------------------------------------- serving fetches
+# --- Serving fetches ---
 
 
 def on_fetch_request(core: RaftCore, request: FetchRequest, token: Any) -> None:
-    """Answers INVALID_REQUEST, FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH, NOT_LEADER_OR_FOLLOWER, BROKER_NOT_AVAILABLE,
-    or records, a diverging epoch, a snapshot id; waits where there is nothing new."""
+    """Handle a Fetch request with records, a diverging epoch or a snapshot id, or delay it if there is no new data.
+
+    The possible errors are INVALID_REQUEST, FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH, NOT_LEADER_OR_FOLLOWER and
+    BROKER_NOT_AVAILABLE.
+    """
     if request.max_wait_ms < 0 or request.offset < 0 or not 0 <= request.last_epoch <= request.epoch:
         error: ErrorCode | None = ErrorCode.INVALID_REQUEST
     else:
@@ -135,13 +140,16 @@ def on_fetch_request(core: RaftCore, request: FetchRequest, token: Any) -> None:
 
 
 def refusal_unless_leader(core: RaftCore, epoch: int, replica: ReplicaKey | None = None) -> ErrorCode | None:
-    """Whether a request to the leader of `epoch` is to be refused; `replica` is who asks for itself."""
+    """Return the error for a request that only the leader of `epoch` may serve, or None if this replica can serve it.
+
+    `replica` is the sender, which must not have the leader's own node id.
+    """
     if epoch < core.epoch:
         return ErrorCode.FENCED_LEADER_EPOCH
     if epoch > core.epoch:
         return ErrorCode.UNKNOWN_LEADER_EPOCH
     if not isinstance(core.role, Leader):
-        # Nobody asks knowingly, but a replica that looks for the leader asks everybody.
+        # This is normal: a replica that is looking for the leader sends fetches to any voter.
         return ErrorCode.NOT_LEADER_OR_FOLLOWER
     if core.shutting_down:
         return ErrorCode.BROKER_NOT_AVAILABLE
@@ -178,7 +186,7 @@ def _answer(core: RaftCore, role: Leader, request: FetchRequest, token: Any) -> 
 
 
 def _note_fetch(core: RaftCore, role: Leader, request: FetchRequest) -> None:
-    """Account for a fetch: the replica has, on disk if it votes, everything below its fetch offset."""
+    """Update a replica's state from its fetch. It has all records below the fetch offset, on disk if it is a voter."""
     voters = core.log.voters
     if request.replica.id < 0 or not _has_room_for(core, role, request.replica):
         return
@@ -198,7 +206,7 @@ def _note_fetch(core: RaftCore, role: Leader, request: FetchRequest) -> None:
 
 
 def _has_room_for(core: RaftCore, role: Leader, replica: ReplicaKey) -> bool:
-    """Whether its progress can be remembered: there may be a thousand observers, and then those that are gone go."""
+    """Return whether the leader can track this replica. At MAX_OBSERVERS, inactive observers are evicted first."""
     if replica in core.log.voters or replica in role.observers or len(role.observers) < MAX_OBSERVERS:
         return True
     forget_observers(core, role)
@@ -206,7 +214,7 @@ def _has_room_for(core: RaftCore, role: Leader, replica: ReplicaKey) -> bool:
 
 
 def note_alive(core: RaftCore, role: Leader, replica: ReplicaKey) -> None:
-    """A voter fetches: with a majority of them the leader goes on leading."""
+    """Record a voter's fetch, and reset the check-quorum timer once a majority has fetched."""
     voters = core.log.voters
     if replica not in voters:
         return
@@ -218,7 +226,7 @@ def note_alive(core: RaftCore, role: Leader, replica: ReplicaKey) -> None:
 
 
 def _release_earlier(core: RaftCore, role: Leader, replica: ReplicaKey) -> None:
-    """A replica that asks again does not wait for its earlier answer; on the same connection that one comes first."""
+    """Complete a replica's earlier delayed fetch, whose response would block the new one on the same connection."""
     if replica.id >= 0:
         for token, parked in list(role.parked.items()):
             if parked.request.replica == replica:
@@ -227,7 +235,7 @@ def _release_earlier(core: RaftCore, role: Leader, replica: ReplicaKey) -> None:
 
 
 def answer_parked(core: RaftCore, role: Leader) -> None:
-    """Answer the fetches that waited for what is there now."""
+    """Complete the delayed fetches for which there are new records or a new high watermark."""
     for token, parked in list(role.parked.items()):
         if _has_news(core, role, parked.request):
             del role.parked[token]
@@ -242,13 +250,13 @@ def expire_parked(core: RaftCore, role: Leader) -> None:
 
 
 def forget_observers(core: RaftCore, role: Leader) -> None:
-    """Drop observers that have not fetched for minutes."""
+    """Remove the observers that have not fetched within OBSERVER_SESSION_MS."""
     for key, progress in list(role.observers.items()):
         if core.now - progress.last_fetch >= OBSERVER_SESSION_MS:
             del role.observers[key]
 
 
-# ---------------------------------------------------------------- fetching
+# --- Sending fetches ---
 
 
 def fetch_request(core: RaftCore) -> FetchRequest:
@@ -265,9 +273,10 @@ def fetch_request(core: RaftCore) -> FetchRequest:
 
 
 def may_fetch(core: RaftCore) -> bool:
-    """The gate: a voter's fetch acknowledges its whole log, so all of it has to be on disk; a snapshot likewise.
+    """Return whether this replica may send a fetch, and request a flush if that is needed first.
 
-    It may be a voter by now and not know it yet.
+    A voter's fetch acknowledges its whole log, so the log and any downloaded snapshot must be durable. A controller
+    that is an observer also flushes, because it may have been added as a voter without knowing it yet.
     """
     if core.installing is not None:
         return False

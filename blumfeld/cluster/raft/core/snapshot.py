@@ -1,12 +1,11 @@
-"""Snapshots: taken here, fetched from the leader, and the log that ends below them.
+"""Snapshot handling in the Raft core: local snapshots, both sides of FetchSnapshot, and log cleaning.
 
-Owns FetchSnapshot on both sides and what snapshots do to the log's shape. The files are
-`cluster/raft/io/checkpoint.py`'s, and what is in them the state machine's.
+The snapshot files are read and written by `cluster/raft/io/checkpoint.py`.
 
-Invariants
-- A snapshot holds committed records only: its end is at or below the high watermark.
-- The log starts at 0 or at the end of a snapshot that is on disk.
-- Checkpoint 0-0 is never sent: the first leader writes what it says into the log.
+Invariants:
+- A snapshot contains only committed records, so its end offset is at or below the high watermark.
+- The log starts at 0 or at the end offset of a snapshot that is on disk.
+- The bootstrap checkpoint 0-0 is never sent. The first leader copies its contents into the log.
 """
 
 from __future__ import annotations
@@ -37,7 +36,7 @@ if TYPE_CHECKING:
     from blumfeld.cluster.raft.core.state_machine import RaftCore
 
 
-# ---------------------------------------------------------------- taken here
+# --- Local snapshots ---
 
 
 def on_snapshot_taken(core: RaftCore, event: SnapshotTaken) -> None:
@@ -48,17 +47,20 @@ def on_snapshot_taken(core: RaftCore, event: SnapshotTaken) -> None:
 
 
 def on_clean(core: RaftCore, event: Clean) -> None:
-    """Let the log start at that snapshot. What is below is in it."""
+    """Advance the log start offset to the given snapshot, which covers all earlier records."""
     if event.id in core.log.snapshots and core.log.start_offset < event.id.offset:
         obsolete = core.log.advance_start(event.id)
         core.emit(AdvanceLogStart(event.id.offset, obsolete))
 
 
-# ---------------------------------------------------------------- sent
+# --- Serving snapshots ---
 
 
 def on_fetch_snapshot_request(core: RaftCore, request: FetchSnapshotRequest, token: Any) -> None:
-    """Answers as a fetch does, SNAPSHOT_NOT_FOUND, POSITION_OUT_OF_RANGE, or bytes of the snapshot."""
+    """Handle a FetchSnapshot request with a chunk of the snapshot.
+
+    The possible errors are those of Fetch, SNAPSHOT_NOT_FOUND and POSITION_OUT_OF_RANGE.
+    """
     error = replication.refusal_unless_leader(core, request.epoch, request.replica)
     leader_id, endpoints = core.known_leader
     if error is None and (request.id == BOOTSTRAP_SNAPSHOT or request.id not in core.log.snapshots):
@@ -76,11 +78,11 @@ def on_fetch_snapshot_request(core: RaftCore, request: FetchSnapshotRequest, tok
     return core.emit(ReplyWithSnapshot(token, response, request.id, request.position, max_bytes))
 
 
-# ---------------------------------------------------------------- fetched
+# --- Downloading snapshots ---
 
 
 def begin_download(core: RaftCore, role: Follower, snapshot: OffsetAndEpoch) -> bool:
-    """The leader's log begins after this one's end: fetch its snapshot instead."""
+    """Start downloading the snapshot that the leader named in a fetch response. Return False if its id is invalid."""
     if snapshot.offset < 0 or snapshot.epoch < 0 or snapshot.offset <= core.high_watermark:
         core.complain(f"the leader names snapshot {snapshot}, but {core.high_watermark} is committed here")
         return False
@@ -101,7 +103,7 @@ def on_fetch_snapshot_response(core: RaftCore, response: FetchSnapshotResponse, 
         return False
     download = role.download
     if response.error in (ErrorCode.SNAPSHOT_NOT_FOUND, ErrorCode.POSITION_OUT_OF_RANGE):
-        core.abandon_download(role)  # the leader has a newer one by now: ask again
+        core.abandon_download(role)  # the leader has a newer snapshot, which the next fetch will name
         role.fetch_deadline = core.now + core.options.fetch_timeout_ms
         return True
     if response.error:
@@ -128,9 +130,9 @@ def on_fetch_snapshot_response(core: RaftCore, response: FetchSnapshotResponse, 
 
 
 def on_snapshot_installed(core: RaftCore, event: SnapshotInstalled) -> None:
-    """The downloaded snapshot is durable: it holds committed records, so it replaces a log that ends before it.
+    """Replace the log with a downloaded snapshot, unless the log already reaches the snapshot's end.
 
-    Who leads by now does not matter.
+    A snapshot contains only committed records, so it remains valid even if the leader has changed.
     """
     core.installing = None
     log = core.log
@@ -139,7 +141,7 @@ def on_snapshot_installed(core: RaftCore, event: SnapshotInstalled) -> None:
         return
     log.reset(event.id, event.voters, event.kraft_version)
     core.emit(ResetLog(event.id))
-    if isinstance(core.role, Prospective | Candidate):  # it stands with another log, before voters that may be others
+    if isinstance(core.role, Prospective | Candidate):  # the election was based on the old log and voter set
         core.become_unattached(core.epoch, leader_id=core.role.leader_id)
     replication.advance_high_watermark(core, event.id.offset)
 

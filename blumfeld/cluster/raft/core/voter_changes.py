@@ -1,14 +1,13 @@
-"""Changes of the voter set: who joins, who goes, who listens elsewhere than before (KIP-853).
+"""Voter set changes: both sides of AddRaftVoter, RemoveRaftVoter and UpdateRaftVoter (KIP-853).
 
-Owns AddRaftVoter, RemoveRaftVoter and UpdateRaftVoter on both sides. A leader whose own endpoints have changed writes
-them when its epoch begins (`state_machine.py`).
+A leader whose own endpoints have changed writes them at the start of its epoch instead (`state_machine.py`).
 
-Invariants
-- A set counts from when it is written, for its own commit, too.
-- One change at a time: the next is begun when the last one is committed, and with it something of the leader's own
-  epoch. A change adds or removes one replica. So a majority of one set and one of the next always share a voter.
-- Whoever joins has been caught up with this leader: the others need not wait for it long.
-- A leader that is no voter any more leads until that is committed, then resigns.
+Invariants:
+- A voter set takes effect when it is appended, and it also decides its own commit.
+- Only one change is in progress at a time. The next one starts only after the previous change and a record of the
+  leader's epoch are committed. A change adds or removes one voter, so majorities of consecutive sets always overlap.
+- A new voter must have caught up with the leader, so that it does not delay commits for long.
+- A leader that was removed from the voter set leads until the removal is committed, and then resigns.
 """
 
 from __future__ import annotations
@@ -44,12 +43,14 @@ LATEST_KRAFT_VERSION = 1
 _Refusal: TypeAlias = tuple[ErrorCode, str]
 
 
-# ---------------------------------------------------------------- a leader is asked
+# --- Leader side ---
 
 
 def on_add_voter_request(core: RaftCore, request: AddVoterRequest, token: Any) -> None:
-    """Answers as `_unless_leader`, `_if_unclear`, `_if_early`, and DUPLICATE_VOTER; else asks the new voter which
-    kraft.version it knows."""
+    """Validate an AddRaftVoter request, then ask the new voter for its supported kraft.version range.
+
+    The possible errors are DUPLICATE_VOTER and those of `_check_leader`, `_validate_voter` and `_check_change_allowed`.
+    """
     voter = request.voter
     refusal = _unless_leader(core) or _if_unclear(core, voter.key, voter) or _if_early(core)
     known = core.log.voters.get(voter.id)
@@ -65,7 +66,7 @@ def on_add_voter_request(core: RaftCore, request: AddVoterRequest, token: Any) -
 
 
 def on_versions_response(core: RaftCore, response: VersionsResponse, in_flight: InFlight) -> bool:
-    """The new voter has answered: if it knows this quorum's kraft.version and is caught up, it is one."""
+    """Add the new voter if its ApiVersions response includes the quorum's kraft.version and it has caught up."""
     role = core.role
     change = role.change if isinstance(role, Leader) else None
     if not isinstance(role, Leader) or change is None or change.joining is None:
@@ -107,7 +108,10 @@ def on_versions_failed(core: RaftCore, failure: Failure) -> None:
 
 
 def on_remove_voter_request(core: RaftCore, request: RemoveVoterRequest, token: Any) -> None:
-    """Answers as `_unless_leader`, `_if_unclear`, `_if_early`, and VOTER_NOT_FOUND."""
+    """Validate a RemoveRaftVoter request and append the reduced voter set.
+
+    The possible errors are VOTER_NOT_FOUND and those of `_check_leader`, `_validate_voter` and `_check_change_allowed`.
+    """
     voters = core.log.voters
     refusal = _unless_leader(core) or _if_unclear(core, request.voter) or _if_early(core)
     if refusal is None and request.voter not in voters:
@@ -125,7 +129,11 @@ def on_remove_voter_request(core: RaftCore, request: RemoveVoterRequest, token: 
 
 
 def on_update_voter_request(core: RaftCore, request: UpdateVoterRequest, token: Any) -> None:
-    """Answers as `replication.refusal_unless_leader`, `_if_unclear`, `_if_early`, and VOTER_NOT_FOUND."""
+    """Handle an UpdateRaftVoter request by recording the voter's new endpoints and supported versions.
+
+    The possible errors are VOTER_NOT_FOUND and those of `replication.validate_leader_request`, `_validate_voter` and
+    `_check_change_allowed`.
+    """
     error = replication.refusal_unless_leader(core, request.epoch, request.voter.key) or _update(core, request.voter)
     core.reply(token, UpdateVoterResponse(error or ErrorCode.NONE, core.epoch, *core.known_leader))
 
@@ -140,16 +148,16 @@ def _update(core: RaftCore, voter: Voter) -> ErrorCode | None:
     if voter.key not in voters:
         return ErrorCode.VOTER_NOT_FOUND
     if is_static:
-        role.told[voter.id] = voter  # for when the set may change
+        role.told[voter.id] = voter  # needed for a later upgrade to kraft.version 1
     elif voters.get(voter.id) != voter:
         write(core, role, voters.with_voter(voter))
     return None
 
 
 def on_upgrade(core: RaftCore, event: Upgrade) -> None:
-    """kraft.version 0 becomes 1: the voters, which stood in configurations, are written into the log, and may change.
+    """Upgrade kraft.version from 0 to 1 by writing the static voter set to the log. This cannot be undone.
 
-    The driver has checked that this replica leads that epoch, and has been told what it takes. There is no way back.
+    The driver has already checked that this replica leads the epoch and that every voter has reported its directory id.
     """
     role = core.role
     assert isinstance(role, Leader)
@@ -160,7 +168,10 @@ def on_upgrade(core: RaftCore, event: Upgrade) -> None:
 
 
 def voters_told(core: RaftCore, role: Leader) -> VoterSet | str:
-    """A static set with what its members have said of themselves, once an epoch; or who has not, and what helps."""
+    """Build the voter set for a kraft.version upgrade from the reports that the static voters sent in this epoch.
+
+    Returns an error message instead if a voter has not reported yet or does not support the new version.
+    """
     told = {**role.told, core.key.id: Voter(core.key, core.own_endpoints)}
     for voter_id in sorted(core.log.voters.ids):
         if voter_id not in told:
@@ -176,7 +187,7 @@ def _unless_leader(core: RaftCore) -> _Refusal | None:
 
 
 def _if_unclear(core: RaftCore, key: ReplicaKey, voter: Voter | None = None) -> _Refusal | None:
-    """INVALID_REQUEST where it is not said who is meant, or where the others are to find it."""
+    """Return INVALID_REQUEST if the voter's key, endpoints or kraft.version range is invalid, and otherwise None."""
     if key.id < 0 or key.directory_id == ZERO_UUID:
         return ErrorCode.INVALID_REQUEST, "a voter is a node's id and its directory's, which meta.properties has"
     if voter is None:
@@ -189,8 +200,11 @@ def _if_unclear(core: RaftCore, key: ReplicaKey, voter: Voter | None = None) -> 
 
 
 def _if_early(core: RaftCore) -> _Refusal | None:
-    """REQUEST_TIMED_OUT where another change is under way, or may be; UNSUPPORTED_VERSION where the set stands in
-    configurations."""
+    """Return an error if the voter set cannot change now, and otherwise None.
+
+    The error is REQUEST_TIMED_OUT if another change is or may be uncommitted, and UNSUPPORTED_VERSION for a static
+    quorum.
+    """
     role, log = core.role, core.log
     assert isinstance(role, Leader)
     if role.change is not None:
@@ -205,27 +219,27 @@ def _if_early(core: RaftCore) -> _Refusal | None:
 
 
 def _is_caught_up(core: RaftCore, role: Leader, key: ReplicaKey) -> bool:
-    """Whether it has everything, or had just now, and goes on fetching."""
+    """Return whether an observer has caught up with this leader at some point and has fetched recently."""
     progress = role.observers.get(key)
     silence_ms = core.options.check_quorum_timeout_ms
     return progress is not None and progress.last_caught_up >= 0 and core.now - progress.last_fetch < silence_ms
 
 
 def write(core: RaftCore, role: Leader, voters: VoterSet, *, kraft_version: int | None = None) -> int:
-    """Have that set from now on, and that version, where it changes; returns the offset."""
+    """Append a new voter set, and optionally a new kraft.version, and return the offset of the batch."""
     offset = core.log.end_offset
     last_offset = offset if kraft_version is None else offset + 1
     batch = BatchInfo(offset, last_offset, role.epoch, voters=voters, kraft_version=kraft_version)
     core.log.append(batch)
     core.emit(AppendVoters(batch))
     role.regroup(voters)
-    role.check_quorum_deadline = core.now + core.options.check_quorum_timeout_ms  # others are to fetch than before
+    role.check_quorum_deadline = core.now + core.options.check_quorum_timeout_ms  # give the new majority time to fetch
     replication.appended(core, role)
     return offset
 
 
 def poll_leader(core: RaftCore, role: Leader) -> bool:
-    """See what came of the change under way; whether this leader is still to lead."""
+    """Complete or time out the pending voter change, and return whether this replica should remain the leader."""
     committed = role.high_watermark or 0
     change = role.change
     if change is not None and change.offset is not None and change.offset < committed:
@@ -238,7 +252,7 @@ def poll_leader(core: RaftCore, role: Leader) -> bool:
 
 
 def conclude(core: RaftCore, role: Leader, error: ErrorCode, text: str | None = None) -> None:
-    """The change under way, if there is one, is done with: tell who asked for it."""
+    """End the pending voter change, if there is one, and send its response unless that was already sent."""
     change, role.change = role.change, None
     if change is not None and not change.is_answered:
         _answer(core, change.token, error, text)
@@ -252,17 +266,18 @@ def _named(key: ReplicaKey) -> str:
     return f"node {key.id} with directory {uuid_to_text(key.directory_id)}"
 
 
-# ---------------------------------------------------------------- a follower asks
+# --- Follower side ---
 
 
 def request_due(core: RaftCore, role: Follower) -> UpdateVoterRequest | AddVoterRequest | RemoveVoterRequest | None:
-    """What a follower has to tell its leader now, if the voter set has it elsewhere, or not at all where it is to join
-    by itself: after some fetches, then as often as a fetch may take.
+    """Return the request that a follower must send to correct its entry in the voter set, or None.
 
-    Where the set has this node with another directory, that one is to go first: it is lost.
+    A voter with outdated endpoints sends UpdateRaftVoter, and an observer that joins automatically sends AddRaftVoter.
+    If the set has this node id with another, lost directory, that entry is removed first. The check runs once per fetch
+    timeout.
     """
     log = core.log
-    if core.is_voter and log.end_offset > 0:  # from now on, a removal is meant to last
+    if core.is_voter and log.end_offset > 0:  # after a later removal, rejoin only if auto-join is enabled
         core.joins, core.joins_rebuilt_quorum = core.options.auto_join, False
     if core.now < role.update_deadline or not core.endpoints:
         return None
@@ -278,7 +293,7 @@ def request_due(core: RaftCore, role: Follower) -> UpdateVoterRequest | AddVoter
         return None
     if known is not None:
         return RemoveVoterRequest(known.key)
-    return AddVoterRequest(own, ack_when_committed=False)  # to be committed it may need this one's fetches
+    return AddVoterRequest(own, ack_when_committed=False)  # the commit may depend on this replica's own fetches
 
 
 def on_update_voter_response(core: RaftCore, response: UpdateVoterResponse, in_flight: InFlight) -> bool:
@@ -292,7 +307,7 @@ def on_update_voter_response(core: RaftCore, response: UpdateVoterResponse, in_f
 
 
 def on_change_voters_response(core: RaftCore, response: ChangeVotersResponse, in_flight: InFlight) -> bool:
-    """Where nothing came of it, it is asked again in a while."""
+    """Handle an AddRaftVoter or RemoveRaftVoter response. A failed request is retried at the next periodic check."""
     expected = (
         ErrorCode.NONE,
         ErrorCode.REQUEST_TIMED_OUT,

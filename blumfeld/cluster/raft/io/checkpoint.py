@@ -1,11 +1,11 @@
-"""Snapshot files in Kafka's checkpoint format (KIP-630): `%020d-%010d.checkpoint`, end offset and epoch.
+"""Snapshot files in Kafka's checkpoint format (KIP-630), named `<end offset>-<epoch>.checkpoint`.
 
-Owns name and contents: a control batch with the header (and, with kraft.version 1, KRaftVersion and Voters), batches of
-records with offsets from 0 on, all in the snapshot's epoch, and a control batch with the footer. A file is written as
-`….checkpoint.part`, synced, and renamed: one without the suffix is complete. One that was fetched from the leader is
-`….checkpoint.fetched` in between: complete, and the log, which ends below it, is to begin anew there.
+A file has a header control batch (with KRaftVersion and Voters if kraft.version is 1), data batches and a footer
+control batch. Offsets start at 0, and all batches have the snapshot's epoch.
 
-Must never know what the records mean.
+A file is written as `.checkpoint.part`, synced and renamed, so a file without that suffix is complete. A snapshot from
+the leader is first renamed to `.checkpoint.fetched`, which means that it is complete but the log has yet to be reset to
+its end offset.
 """
 
 from __future__ import annotations
@@ -45,12 +45,12 @@ _BYTES_IN_BATCH = 1 << 20
 
 
 def file_name(id_: OffsetAndEpoch) -> str:
-    """The name of the complete file."""
+    """Return the file name of a complete snapshot."""
     return f"{id_.offset:020d}-{id_.epoch:010d}{SUFFIX}"
 
 
 def parse_name(name: str) -> tuple[OffsetAndEpoch, bool] | None:
-    """(id, whether it is complete) of a checkpoint's name; None for any other file."""
+    """Return the snapshot id of a checkpoint file name and whether the file is complete, or None for other files."""
     match = _NAME.fullmatch(name)
     if match is None:
         return None
@@ -58,7 +58,7 @@ def parse_name(name: str) -> tuple[OffsetAndEpoch, bool] | None:
 
 
 class Contents(NamedTuple):
-    """What a snapshot is made of."""
+    """The data that is written to a snapshot."""
 
     voters: VoterSet
     kraft_version: int
@@ -69,7 +69,7 @@ class Contents(NamedTuple):
 def write(
     disk: Disk, directory: str, id_: OffsetAndEpoch, contents: Contents, *, now_ms: int, name: str | None = None
 ) -> None:
-    """Write a snapshot; durable on return. Takes its time: call it in a thread. `name`: in place of the usual one."""
+    """Write a snapshot durably. This blocks, so call it in a thread. `name` overrides the default file name."""
     path = paths.join(directory, name or file_name(id_))
     try:
         file = disk.open(path + PARTIAL, create=True)
@@ -82,7 +82,7 @@ def write(
             file.close()
         disk.rename(path + PARTIAL, path)
     except Exception:
-        with suppress(OSError):  # a disk that is full has no room for half a snapshot
+        with suppress(OSError):  # remove the partial file, because the disk may be full
             disk.remove(path + PARTIAL)
         raise
     disk.sync_directory(directory)
@@ -115,10 +115,10 @@ def _batches(id_: OffsetAndEpoch, contents: Contents, now_ms: int) -> Iterator[b
 
 
 class Checkpoint:
-    """A snapshot file, read batch by batch. Serves `listener.Snapshot`."""
+    """A reader for a snapshot file. It implements `listener.Snapshot`."""
 
     def __init__(self, disk: Disk, path: str, id_: OffsetAndEpoch) -> None:
-        """Reads the header. Raises CorruptBatch where the file does not begin as a snapshot, and OSError."""
+        """Read the snapshot header. Raises CorruptBatch if the file does not begin with one, and OSError."""
         self._disk = disk
         self._path = path
         self._id = id_
@@ -142,7 +142,7 @@ class Checkpoint:
         return self._timestamp
 
     def batches(self) -> Iterator[Sequence[bytes]]:
-        """The records, batch by batch. Raises CorruptBatch, also where the footer is missing."""
+        """Yield the record values of each data batch. Raises CorruptBatch for an invalid batch or a missing footer."""
         complete = False
         for batch in self._raw_batches():
             if batch.is_control:
@@ -153,7 +153,7 @@ class Checkpoint:
             raise CorruptBatch(f"{self._path} has no footer")
 
     def verify(self) -> None:
-        """Read it all. Raises CorruptBatch."""
+        """Read the whole snapshot, and raise CorruptBatch if it is damaged."""
         for _ in self.batches():
             pass
 
@@ -180,9 +180,10 @@ def _read_batch(file: File, position: int) -> bytes:
 
 
 def found_in(disk: Disk, directory: str) -> dict[OffsetAndEpoch, FoundSnapshot]:
-    """The complete snapshots in `directory`; partial ones and leftovers are removed.
+    """Return the complete snapshots in `directory`, and remove partial and deleted snapshot files.
 
-    Only the newest, and 0-0, are opened: the others' contents are reported as unknown. Raises CorruptBatch, OSError.
+    Only the latest snapshot and checkpoint 0-0 are opened; the voter sets of the others are reported as None. Raises
+    CorruptBatch or OSError.
     """
     found: dict[OffsetAndEpoch, FoundSnapshot] = {}
     for name in disk.list(directory):
@@ -197,6 +198,6 @@ def found_in(disk: Disk, directory: str) -> dict[OffsetAndEpoch, FoundSnapshot]:
 
 
 def fetched_in(disk: Disk, directory: str) -> OffsetAndEpoch | None:
-    """The snapshot at which the log is to begin anew: the replica stopped before it did."""
+    """Return the id of a fetched snapshot whose installation was interrupted, or None if there is none."""
     fetched = [parse_name(n.removesuffix(FETCHED)) for n in disk.list(directory) if n.endswith(FETCHED)]
     return max((parsed[0] for parsed in fetched if parsed is not None), default=None)

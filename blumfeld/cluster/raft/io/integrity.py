@@ -94,7 +94,10 @@ class _Walk:
 
 
 def _looks_flushed(disk: Disk, path: str, position: int, offset: int) -> bool:
-    """Judge an invalid batch by its bytes, for a log from an earlier release or from Apache Kafka."""
+    """Guess from its bytes whether an invalid batch had been flushed, for a log that has no `flushed-offset` file.
+
+    Such logs come from earlier releases or from Apache Kafka.
+    """
     from blumfeld.cluster.raft.io.salvage import is_interrupted_write
 
     return not is_interrupted_write(disk.read_file(path), position, offset)

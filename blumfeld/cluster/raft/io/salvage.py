@@ -45,7 +45,7 @@ class Salvaged:
 
 
 def salvage(disk: Disk, directory: str) -> Salvaged:
-    """Read a metadata directory, starting from the newest snapshot that leaves nothing out. Raises OSError."""
+    """Read a metadata directory, starting from the newest snapshot that gives a result without gaps. Raises OSError."""
     if not disk.exists(directory):
         return Salvaged()
     snapshots = snapshot_files(disk, directory)

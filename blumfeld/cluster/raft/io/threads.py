@@ -1,7 +1,7 @@
-"""Threads for whatever waits for the device, so that the loop never does.
+"""Worker threads for the Raft replica's blocking disk operations, which must not block the event loop.
 
-Owns a few worker threads, made when first needed. On a disk that never waits there are none: the work runs on the loop,
-but later, so that callers see the same order of things.
+The threads are created on first use. With an in-memory disk there are none: the work runs in a later iteration of the
+event loop, so callers see the same ordering.
 """
 
 from __future__ import annotations
@@ -16,19 +16,19 @@ if TYPE_CHECKING:
     from blumfeld.env.threads import Threads as Source
 
 WORKERS = 3
-"""A flush, an election state and a snapshot may be on their way to the disk at once."""
+"""The pool size: a log flush, an election state write and a snapshot write can be in progress at once."""
 
 Then = Callable[[Any], None]
 Otherwise = Callable[[BaseException], None]
 
 
 class Threads:
-    """Runs blocking work.
+    """Runs blocking work off the event loop.
 
     Args:
-        source: where the threads come from.
-        volatile: the disk never waits.
-        on_error: told of errors of work that has no `otherwise`.
+        source: creates the thread pool.
+        volatile: whether the disk is in memory and never blocks.
+        on_error: receives the exceptions of work that has no `otherwise` callback.
     """
 
     def __init__(self, source: Source, *, volatile: bool, on_error: Otherwise) -> None:
@@ -38,7 +38,7 @@ class Threads:
 
     @property
     def used(self) -> bool:
-        """Whether any thread was made."""
+        """Whether the thread pool has been created."""
         return self._pool.is_started
 
     def run(
@@ -48,7 +48,10 @@ class Threads:
         then: Then | None = None,
         otherwise: Otherwise | None = None,
     ) -> None:
-        """Run `work`; then call `then` with its result, or `otherwise` with its error: on the loop, never at once."""
+        """Run `work`, then call `then` with its result or `otherwise` with its exception.
+
+        The callbacks run on the event loop, and never before this method returns.
+        """
         loop = asyncio.get_running_loop()
         if self._volatile:
             loop.call_soon(self._run_here, loop, work, arguments, then, otherwise)
@@ -57,7 +60,7 @@ class Threads:
         future.add_done_callback(lambda done: self._done(done, then, otherwise))
 
     def result_of(self, work: Callable[..., Any], *arguments: Any) -> asyncio.Future[Any]:
-        """Run `work`, for a caller that awaits it."""
+        """Run `work` and return a future for its result."""
         future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
 
         def then(result: Any) -> None:
@@ -72,7 +75,7 @@ class Threads:
         return future
 
     async def close(self) -> None:
-        """Let what is under way be finished."""
+        """Wait for the running work to finish, and shut the thread pool down."""
         await self._pool.close()
 
     def _run_here(
@@ -86,7 +89,7 @@ class Threads:
         future: asyncio.Future[Any] = loop.create_future()
         try:
             future.set_result(work(*arguments))
-        except Exception as error:  # noqa: BLE001  it goes where a thread's would go
+        except Exception as error:  # noqa: BLE001  reported through the future, as it would be from a thread
             future.set_exception(error)
         self._done(future, then, otherwise)
 
