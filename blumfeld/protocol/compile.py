@@ -171,7 +171,9 @@ def shared_default(struct: StructMeta) -> Struct:
 
 
 def _refuse(self: object, name: str, value: object) -> None:
-    raise AttributeError(f"{type(self).__qualname__} is the shared default: assign a new one to change {name}")
+    raise AttributeError(
+        f"cannot set {name} on the shared default {type(self).__qualname__}; assign a new instance to the field instead"
+    )
 
 
 def make_constructor(struct: StructMeta) -> Callable[..., None]:

@@ -259,7 +259,7 @@ class BrokerLifecycle:
             async with asyncio.timeout(timeout_s):
                 await self._until(lambda: self.state is State.SHUTTING_DOWN)
         except TimeoutError:
-            _log.warning("no controlled shutdown within %g s: leaving without", timeout_s)
+            _log.warning("Controlled shutdown did not complete within %g s; shutting down anyway", timeout_s)
         except (RegistrationRefused, ControllerUnavailable):
             pass
         released = self._released
@@ -277,12 +277,12 @@ class BrokerLifecycle:
         """Wait until `reached` returns True. If the lifecycle task ends first, raise its exception or
         ControllerUnavailable.
         """
-        assert self._task is not None, "start it first"
+        assert self._task is not None, "the lifecycle has not been started"
         async with self._moved:
             while not reached():
                 if self._task.done():
                     self._task.result()
-                    raise ControllerUnavailable("the broker's lifecycle has ended")
+                    raise ControllerUnavailable("the broker lifecycle has stopped")
                 await self._moved.wait()
 
     # --- Requests to the controller ---
@@ -294,7 +294,7 @@ class BrokerLifecycle:
                 try:
                     delay_s = await self._heartbeat()
                 except Exception:  # noqa: BLE001  a bug here must not stop heartbeats and get the broker fenced
-                    _log.exception("a heartbeat failed")
+                    _log.exception("Unexpected error while sending a broker heartbeat")
                     delay_s = min(self._interval_s, LAST_RETRY_S)
                 if delay_s > 0:
                     await self._sleep(delay_s)
@@ -327,19 +327,21 @@ class BrokerLifecycle:
             if error is ErrorCode.NONE:
                 self.broker_epoch = self._last_epoch = response.broker_epoch
                 self.refusal = ""
-                _log.info("registered as broker %d, epoch %d", self._identity.node_id, self.broker_epoch)
+                _log.info("Registered as broker %d with broker epoch %d", self._identity.node_id, self.broker_epoch)
                 self._on_registered(self.broker_epoch)
                 return
             if self.broker_epoch >= 0:  # usually another process has registered with this id
                 self.broker_epoch = -1
                 self._on_registered(-1)
             if error in FATAL:
-                raise RegistrationRefused(f"the controller refuses this broker: {error.name}: {error.text}")
+                raise RegistrationRefused(
+                    f"the controller rejected this broker's registration: {error.name}: {error.text}"
+                )
             if self._clock.monotonic() + backoff.next_delay_s() >= deadline:
                 raise ControllerUnavailable(
-                    f"no registration within initial.broker.registration.timeout.ms: {error.name}"
+                    f"the broker could not register within initial.broker.registration.timeout.ms: {error.name}"
                 )
-            _log.info("registration waits: %s", error.name)
+            _log.info("Broker registration failed with %s; retrying", error.name)
             self.refusal = f"{error.name}: {error.text}"
             await asyncio.sleep(backoff.delay_s)
 
@@ -391,12 +393,12 @@ class BrokerLifecycle:
             await self._shut_down()
             return 0.0
         except ControllerUnavailable as error:
-            _log.info("no heartbeat: %s", error)
+            _log.info("Could not send a heartbeat to the controller: %s", error)
             self._extend_unbroken_lease(sent_at)
             return 0.0
         self._answered_at = self._clock.monotonic()
         if response.error_code != ErrorCode.NONE:
-            _log.warning("heartbeat refused: %s", ErrorCode(response.error_code).name)
+            _log.warning("The controller rejected a heartbeat: %s", ErrorCode(response.error_code).name)
             if response.error_code not in FORGOTTEN:
                 self._extend_unbroken_lease(sent_at)
             elif not leaving and self._may_register_again():
@@ -447,7 +449,7 @@ class BrokerLifecycle:
         try:
             await self._register()
         except (ControllerUnavailable, RegistrationRefused) as error:
-            _log.error("this broker is not registered any more, and cannot be: %s", error)
+            _log.error("This broker is no longer registered, and registering again failed: %s", error)
             return LAST_RETRY_S
         return 0.0
 
@@ -467,7 +469,9 @@ class BrokerLifecycle:
             if not response.is_fenced and self.state is State.RECOVERY:
                 self.state = State.RUNNING
             if response.is_fenced != self.is_fenced:
-                _log.info("fenced by the controller" if response.is_fenced else "unfenced")
+                _log.info(
+                    "The controller fenced this broker" if response.is_fenced else "The controller unfenced this broker"
+                )
             self.is_fenced = response.is_fenced
             if leaving and response.should_shut_down:
                 self.state = State.SHUTTING_DOWN

@@ -209,7 +209,7 @@ class ControllerChannel:
                 if not says_not_controller(answer):
                     self.trouble = None
                     return answer
-                reason = "the node that was asked is not the active controller"
+                reason = "the contacted node is not the active controller"
             except UnsupportedByPeer as error:
                 raise ControllerUnavailable(str(error)) from error
             except (LinkError, ProtocolError, NoLeader) as error:
@@ -239,9 +239,9 @@ class ControllerChannel:
         try:
             while not (await asyncio.wait([answering], timeout=min(LOOK_AT_LEADER_S, leaves_at - now())))[0]:
                 if self._quorum.leader_id not in (leader, None):
-                    raise NoLeader(f"controller {leader} was replaced before it answered")
+                    raise NoLeader(f"controller {leader} lost leadership before it responded")
                 if now() >= leaves_at:
-                    raise TimedOut(f"controller {leader} gave no answer within {timeout_ms:g} ms")
+                    raise TimedOut(f"controller {leader} did not respond within {timeout_ms:g} ms")
             return answering.result()
         finally:
             answering.cancel()

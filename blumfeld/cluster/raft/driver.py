@@ -196,7 +196,12 @@ class RaftDriver:
             core, self._clock, carry_out=self._carry_out, persist=self._persist, on_error=self._fail
         )
         self._last_snapshot_at = pump.now()
-        _log.info("replica %d of %s begins at %s", self._key.id, sorted(outline.voters.ids), outline.end)
+        _log.info(
+            "Starting Raft replica %d with voters %s and log end %s",
+            self._key.id,
+            sorted(outline.voters.ids),
+            outline.end,
+        )
         if core.high_watermark > 0:
             self._carrier.deliver()
         self._started.set()
@@ -204,7 +209,7 @@ class RaftDriver:
         if core.log.voters.is_only(self._key) and core.may_stand:
             await self._leading.wait()
         if self._over:
-            raise OSError("the metadata log failed while it started")
+            raise OSError("the metadata log failed during startup")
 
     def _own_endpoints(self, voters: VoterSet) -> tuple[Endpoint, ...]:
         """Return the endpoints that this replica advertises to its peers.
@@ -246,7 +251,7 @@ class RaftDriver:
         try:
             await asyncio.wait_for(self._may_stop.wait(), timeout_ms / 1000)
         except TimeoutError:
-            _log.info("not every voter has heard that replica %d resigned", self._key.id)
+            _log.info("Not all voters acknowledged the resignation of replica %d before shutdown", self._key.id)
         failed, self._over = self._over, True
         self._pump.stop()
         await self._calls.close()
@@ -272,12 +277,16 @@ class RaftDriver:
             raise NotLeaderError("the replica is not running")
         pump.catch_up()
         if not isinstance(core.role, Leader) or core.role.epoch != epoch:
-            raise NotLeaderError(f"{core.leader_and_epoch} now, not this replica in epoch {epoch}")
+            raise NotLeaderError(
+                f"this replica is not the leader of epoch {epoch}; the current state is {core.leader_and_epoch}"
+            )
         if not records:
-            raise ValueError("there is nothing to append")
+            raise ValueError("cannot append an empty batch")
         size = sum(map(len, records)) + len(records) * RECORD_OVERHEAD_BYTES + BATCH_OVERHEAD_BYTES
         if size > self._options.max_batch_bytes:
-            raise BatchTooLargeError(f"{len(records)} records take up to {size} bytes, more than one batch may have")
+            raise BatchTooLargeError(
+                f"{len(records)} records need up to {size} bytes, which exceeds the maximum batch size"
+            )
         pump.step(Append(epoch, len(records), records))
         last_offset = core.log.end_offset - 1
         if self._uncommitted is None:
@@ -348,7 +357,9 @@ class RaftDriver:
             raise NotLeaderError("the replica is not running")
         pump.catch_up()
         if not isinstance(core.role, Leader) or core.role.epoch != epoch:
-            raise NotLeaderError(f"{core.leader_and_epoch} now, not this replica in epoch {epoch}")
+            raise NotLeaderError(
+                f"this replica is not the leader of epoch {epoch}; the current state is {core.leader_and_epoch}"
+            )
         if core.log.kraft_version > 0:
             return None
         voters = voters_told(core, core.role)
@@ -371,7 +382,7 @@ class RaftDriver:
         known = [(f"controller {v.id}", v.endpoints[0]) for v in self.voters if v.id != self._key.id and v.endpoints]
         unanswered = []
         for who, end in known or [("a controller", end) for end in self._bootstrap]:
-            why = self._calls.troubles.get((end.host, end.port), f"{end.host}:{end.port}: no answer yet")
+            why = self._calls.troubles.get((end.host, end.port), f"{end.host}:{end.port}: no response yet")
             if why is not None:
                 unanswered.append(f"{who} at {why}")
         return unanswered
@@ -440,7 +451,7 @@ class RaftDriver:
             return False
         position, _ = core.log.locate(*snapshot_id)
         if position is not Position.VALID or snapshot_id.offset > core.high_watermark:
-            raise ValueError(f"{snapshot_id} is not in the committed log, which goes to {core.high_watermark}")
+            raise ValueError(f"{snapshot_id} is not in the committed log; the high watermark is {core.high_watermark}")
         voters, kraft_version = core.log.voters_at(snapshot_id.offset - 1)
         contents = Contents(voters, kraft_version, last_contained_log_timestamp, records)
         self._bytes_since_snapshot = 0
@@ -479,11 +490,11 @@ class RaftDriver:
         if known == core.log.voters:
             return
         if len(known):
-            _log.info("the voters of the metadata quorum are now %s", core.log.voters.text)
+            _log.info("The voters of the metadata quorum are now %s", core.log.voters.text)
         if core.may_vote and not core.is_voter and core.log.kraft_version > 0 and not core.joins:
             _log.info(
-                "this controller is none of them (%s): it may lead once it is added, by kafka-metadata-quorum.sh"
-                " add-controller, or by itself with controller.quorum.auto.join.enable=true",
+                "This controller is not one of the voters (%s) and cannot become active. Add it with "
+                "kafka-metadata-quorum.sh add-controller, or set controller.quorum.auto.join.enable=true",
                 core.log.voters.text,
             )
 
@@ -576,7 +587,7 @@ class RaftDriver:
         self._may_stop.set()
         self._leading.set()
         _log.critical(
-            "the metadata log of node %d: %s",
+            "The metadata log of node %d failed: %s",
             self._key.id,
             error,
             exc_info=None if isinstance(error, OSError | HistoryConflictError) else error,

@@ -84,7 +84,9 @@ def on_fetch_snapshot_request(core: RaftCore, request: FetchSnapshotRequest, tok
 def begin_download(core: RaftCore, role: Follower, snapshot: OffsetAndEpoch) -> bool:
     """Start downloading the snapshot that the leader named in a fetch response. Return False if its id is invalid."""
     if snapshot.offset < 0 or snapshot.epoch < 0 or snapshot.offset <= core.high_watermark:
-        core.complain(f"the leader names snapshot {snapshot}, but {core.high_watermark} is committed here")
+        core.complain(
+            f"the leader offered snapshot {snapshot}, but the local high watermark is already {core.high_watermark}"
+        )
         return False
     role.download = Download(snapshot)
     return True
@@ -114,7 +116,10 @@ def on_fetch_snapshot_response(core: RaftCore, response: FetchSnapshotResponse, 
         or response.position != download.position
         or not response.position < end <= response.size
     ):
-        core.complain(f"part {response.position}–{end} of {response.size} of {response.id} is not what was asked for")
+        core.complain(
+            f"received bytes {response.position}–{end} of {response.size} of snapshot {response.id}, which do "
+            "not match the request"
+        )
         core.abandon_download(role)
         return False
     core.emit(WriteSnapshotPart(download.id, download.position, response.data))
@@ -148,6 +153,6 @@ def on_snapshot_installed(core: RaftCore, event: SnapshotInstalled) -> None:
 
 def on_snapshot_rejected(core: RaftCore, event: SnapshotRejected) -> None:
     core.installing = None
-    core.complain(f"snapshot {event.id} from the leader does not read as one")
+    core.complain(f"snapshot {event.id} from the leader is corrupt")
     if isinstance(core.role, Follower):
         core.peers.failed(core.role.leader_id, core.now)

@@ -55,9 +55,12 @@ def on_add_voter_request(core: RaftCore, request: AddVoterRequest, token: Any) -
     refusal = _unless_leader(core) or _if_unclear(core, voter.key, voter) or _if_early(core)
     known = core.log.voters.get(voter.id)
     if refusal is None and known is not None:
-        refusal = ErrorCode.DUPLICATE_VOTER, f"node {voter.id} is a voter already: {_named(known.key)}"
+        refusal = ErrorCode.DUPLICATE_VOTER, f"node {voter.id} is already a voter: {_named(known.key)}"
     if refusal is None and not core.peers.is_ready(voter.id, core.now):
-        refusal = ErrorCode.REQUEST_TIMED_OUT, f"node {voter.id} has not answered just now: ask again"
+        refusal = (
+            ErrorCode.REQUEST_TIMED_OUT,
+            f"a recent request to node {voter.id} failed or is still pending; try again",
+        )
     if refusal is not None:
         return _answer(core, token, *refusal)
     assert isinstance(core.role, Leader)
@@ -73,18 +76,19 @@ def on_versions_response(core: RaftCore, response: VersionsResponse, in_flight: 
         return True
     voter, log = change.joining.voter, core.log
     if response.error:
-        text = f"node {voter.id} answers ApiVersions with {response.error.name}"
+        text = f"the ApiVersions request to node {voter.id} failed with {response.error.name}"
         conclude(core, role, ErrorCode.REQUEST_TIMED_OUT, text)
     elif not response.min_version <= log.kraft_version <= response.max_version:
         text = (
-            f"node {voter.id} knows kraft.version {response.min_version} to {response.max_version},"
-            f" and this quorum has {log.kraft_version}"
+            f"node {voter.id} supports kraft.version {response.min_version} to {response.max_version}, but "
+            f"this quorum uses {log.kraft_version}"
         )
         conclude(core, role, ErrorCode.INVALID_REQUEST, text)
     elif not _is_caught_up(core, role, voter.key):
         text = (
-            f"{_named(voter.key)} is not caught up with the metadata log: see that it runs, that it finds this quorum"
-            " (controller.quorum.bootstrap.servers), and that the directory is its own (meta.properties)"
+            f"{_named(voter.key)} is not caught up with the metadata log. Check that the node is running, "
+            "that its controller.quorum.bootstrap.servers points to this quorum, and that the directory id "
+            "matches its meta.properties"
         )
         conclude(core, role, ErrorCode.REQUEST_TIMED_OUT, text)
     else:
@@ -103,7 +107,7 @@ def on_versions_failed(core: RaftCore, failure: Failure) -> None:
     if isinstance(role, Leader) and role.change is not None and role.change.joining is not None:
         voter = role.change.joining.voter
         end = core.pick_endpoint(voter.endpoints)
-        text = f"node {voter.id} does not answer at {end.host}:{end.port}: {failure.value}"
+        text = f"cannot reach node {voter.id} at {end.host}:{end.port}: {failure.value}"
         conclude(core, role, ErrorCode.REQUEST_TIMED_OUT, text)
 
 
@@ -116,9 +120,9 @@ def on_remove_voter_request(core: RaftCore, request: RemoveVoterRequest, token: 
     refusal = _unless_leader(core) or _if_unclear(core, request.voter) or _if_early(core)
     if refusal is None and request.voter not in voters:
         names = ", ".join(_named(voter.key) for voter in voters)
-        refusal = ErrorCode.VOTER_NOT_FOUND, f"{_named(request.voter)} is no voter: those are {names}"
+        refusal = ErrorCode.VOTER_NOT_FOUND, f"{_named(request.voter)} is not a voter; the voters are {names}"
     if refusal is None and len(voters) == 1:
-        refusal = ErrorCode.VOTER_NOT_FOUND, "the last voter cannot go: add another one first"
+        refusal = ErrorCode.VOTER_NOT_FOUND, "cannot remove the last voter; add another voter first"
     if refusal is not None:
         return _answer(core, token, *refusal)
     role = core.role
@@ -175,9 +179,11 @@ def voters_told(core: RaftCore, role: Leader) -> VoterSet | str:
     told = {**role.told, core.key.id: Voter(core.key, core.own_endpoints)}
     for voter_id in sorted(core.log.voters.ids):
         if voter_id not in told:
-            return f"controller {voter_id} has not told yet which directory it has: see that it runs, and ask again"
+            return (
+                f"controller {voter_id} has not reported its directory id yet; check that it is running and try again"
+            )
         if not told[voter_id].min_version <= LATEST_KRAFT_VERSION <= told[voter_id].max_version:
-            return f"controller {voter_id} does not know kraft.version {LATEST_KRAFT_VERSION}"
+            return f"controller {voter_id} does not support kraft.version {LATEST_KRAFT_VERSION}"
     return VoterSet(told[voter_id] for voter_id in core.log.voters.ids)
 
 
@@ -189,13 +195,19 @@ def _unless_leader(core: RaftCore) -> _Refusal | None:
 def _if_unclear(core: RaftCore, key: ReplicaKey, voter: Voter | None = None) -> _Refusal | None:
     """Return INVALID_REQUEST if the voter's key, endpoints or kraft.version range is invalid, and otherwise None."""
     if key.id < 0 or key.directory_id == ZERO_UUID:
-        return ErrorCode.INVALID_REQUEST, "a voter is a node's id and its directory's, which meta.properties has"
+        return (
+            ErrorCode.INVALID_REQUEST,
+            "a voter must have a node id and a directory id; both are in its meta.properties",
+        )
     if voter is None:
         return None
     if not voter.endpoints or (core.listener and all(end.name != core.listener for end in voter.endpoints)):
-        return ErrorCode.INVALID_REQUEST, f"a voter needs an address at the listener {core.listener}"
+        return ErrorCode.INVALID_REQUEST, f"a voter must have an endpoint for the listener {core.listener}"
     if not 0 <= voter.min_version <= core.log.kraft_version <= voter.max_version:
-        return ErrorCode.INVALID_REQUEST, f"this quorum has kraft.version {core.log.kraft_version}"
+        return (
+            ErrorCode.INVALID_REQUEST,
+            f"the voter does not support this quorum's kraft.version {core.log.kraft_version}",
+        )
     return None
 
 
@@ -208,13 +220,16 @@ def _if_early(core: RaftCore) -> _Refusal | None:
     role, log = core.role, core.log
     assert isinstance(role, Leader)
     if role.change is not None:
-        return ErrorCode.REQUEST_TIMED_OUT, "another change of the voters is under way: ask again"
+        return ErrorCode.REQUEST_TIMED_OUT, "another voter change is in progress; try again"
     if role.high_watermark is None:
-        return ErrorCode.REQUEST_TIMED_OUT, "this controller has just been elected: ask again"
+        return ErrorCode.REQUEST_TIMED_OUT, "this controller has just been elected; try again"
     if log.kraft_version == 0:
-        return ErrorCode.UNSUPPORTED_VERSION, "the voters of this cluster stand in controller.quorum.voters"
+        return (
+            ErrorCode.UNSUPPORTED_VERSION,
+            "this cluster has a static voter set, configured in controller.quorum.voters",
+        )
     if log.voters_offset >= role.high_watermark:
-        return ErrorCode.REQUEST_TIMED_OUT, "the last change of the voters is not committed yet: ask again"
+        return ErrorCode.REQUEST_TIMED_OUT, "the previous voter change is not committed yet; try again"
     return None
 
 
@@ -246,8 +261,12 @@ def poll_leader(core: RaftCore, role: Leader) -> bool:
         conclude(core, role, ErrorCode.NONE)
     elif change is not None and core.now >= change.deadline:
         is_written = change.offset is not None
-        text = "the change is written, but a majority of the new voters does not have it yet" if is_written else None
-        conclude(core, role, ErrorCode.REQUEST_TIMED_OUT, text or "the new voter has not answered in time")
+        text = (
+            "the change was appended, but a majority of the new voter set has not replicated it yet"
+            if is_written
+            else None
+        )
+        conclude(core, role, ErrorCode.REQUEST_TIMED_OUT, text or "the new voter did not respond in time")
     return core.is_voter or core.log.voters_offset >= committed
 
 

@@ -164,7 +164,7 @@ class Checkpoint:
             while position < file.size:
                 batch = RecordBatch(_read_batch(file, position))
                 if not batch.is_valid_crc():
-                    raise CorruptBatch(f"{self._path}: {batch!r} has a wrong CRC")
+                    raise CorruptBatch(f"{self._path}: {batch!r} has an invalid CRC")
                 yield batch
                 position += batch.length
         finally:
@@ -175,7 +175,7 @@ def _read_batch(file: File, position: int) -> bytes:
     prefix = bytes(file.read_at(position, PREFIX_SIZE))
     length = int.from_bytes(prefix[8:12], "big", signed=True) + PREFIX_SIZE if len(prefix) == PREFIX_SIZE else 0
     if not PREFIX_SIZE < length <= file.size - position:
-        raise CorruptBatch(f"{file.path}: no whole batch at {position}")
+        raise CorruptBatch(f"{file.path}: incomplete batch at byte {position}")
     return bytes(file.read_at(position, length))
 
 
