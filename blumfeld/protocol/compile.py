@@ -64,7 +64,7 @@ class Dialect(NamedTuple):
     flexible: bool
 
     def compact(self, field: Field) -> bool:
-        """Return whether the field uses the compact encoding, whose length prefix is a varint of the length plus one."""
+        """Return whether the field uses the compact encoding, whose prefix is a varint of the length plus one."""
         return self.flexible if field.flexible is None else self.version in field.flexible
 
     def nullable(self, field: Field) -> bool:

@@ -300,7 +300,7 @@ class RaftDriver:
 
     @property
     def leader_and_epoch(self) -> LeaderAndEpoch:
-        """The leader and epoch that this replica currently knows. Listeners may be notified later; see `RaftListener`."""
+        """The leader and epoch that this replica knows. Listeners may be notified later; see `RaftListener`."""
         return LeaderAndEpoch(None, 0) if self._core is None else self._core.leader_and_epoch
 
     @property
@@ -343,7 +343,7 @@ class RaftDriver:
 
     @property
     def kraft_version(self) -> int:
-        """The kraft.version: 0 if the voter set is configured statically, 1 if it is stored in the log and can change."""
+        """The kraft.version: 0 if the voter set is configured statically, 1 if it is in the log and can change."""
         return 0 if self._core is None else self._core.log.kraft_version
 
     def upgrade(self, epoch: int, *, is_dry: bool = False) -> str | None:

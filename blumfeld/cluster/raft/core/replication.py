@@ -1,11 +1,11 @@
-"""Raft log replication: both sides of Fetch, the leader's appends and the high watermark.
+"""Raft log replication: serving and building Fetch requests, the leader's appends and the high watermark.
 
 Only durable records count toward the high watermark. A voter sends its next fetch only after its log is flushed, and a
 leader counts its own log only up to the flushed offset.
 
 Invariants:
 - The leader advances the high watermark only past a record of its own epoch. The high watermark never decreases.
-- A follower never truncates below its high watermark, even if the leader's response asks for it.
+- A replica that can vote acknowledges only flushed records.
 """
 
 from __future__ import annotations
