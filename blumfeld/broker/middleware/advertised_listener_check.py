@@ -1,15 +1,15 @@
-"""Clients that were told where this broker is and never come there get a line in the log.
+"""Log a warning when a client receives this broker's advertised address but never connects to it.
 
-It names the address, and the setting that says where clients are sent. Which address a client dials is not to be seen
-from here (there may be a forwarded port between us), but what it does is. Who gets on opens a second connection, or
-wants what only the right broker has. Who does not asks once and is never heard of again, or begins anew and anew.
+The broker cannot see which address a client uses, because ports may be forwarded, so it infers success from the
+client's behavior. A working client opens a second connection or sends a request that only the right broker can serve. A
+failing client requests metadata once and disappears, or keeps bootstrapping again.
 
-Where other brokers are told of too, clients may well have gone there. Then only who needs this very one is waited for:
-whose coordinator it is, or who asks again and again for topics that nobody else leads.
+In a cluster, a client may have moved to another broker. It is then tracked only if this broker is its coordinator, or
+if it repeatedly requests topics that only this broker leads. Only listeners in `advertised.listeners` are checked.
 
-Owns the clients that are waited for at one listener. Only one that has `advertised.listeners` is looked after.
-
-Invariants: one line at most. While nobody is waited for, no request but Metadata costs anything.
+Invariants:
+- At most one warning is logged.
+- While no client is tracked, only Metadata and FindCoordinator requests have any overhead.
 """
 
 from __future__ import annotations
@@ -36,19 +36,19 @@ _log = logging.getLogger("blumfeld.broker")
 PATIENCE_S: Final = 10.0
 MOST_CLIENTS: Final = 1000
 OUR_COMMANDS: Final = b"blumfeld"
-"""They say themselves what they cannot reach."""
+"""The client ID prefix of Blumfeld's own commands, which report unreachable addresses themselves."""
 ANYBODY_ANSWERS: Final = frozenset(
     {ApiKey.API_VERSIONS, ApiKey.METADATA, ApiKey.FIND_COORDINATOR, ApiKey.INIT_PRODUCER_ID}
 )
-"""What a client asks the broker that it knows first, before it goes to the right one."""
+"""The APIs that a client sends to its bootstrap broker before it connects to the right one."""
 AGAIN_AND_AGAIN: Final = 3
-"""So often nobody asks for the same topics in that time who can go to their leader."""
+"""The number of metadata requests within the timeout that indicates a client cannot reach the leader."""
 MOST_TOPICS: Final = 10
 _CLIENT_ID_AT: Final = 10
 
 
 class _Sent(NamedTuple):
-    """A client that was told to come to an address, and what it did since."""
+    """A client that was given the advertised address, with its connections and discovery requests since then."""
 
     client_host: str
     dialled: tuple[str, int]
@@ -93,7 +93,7 @@ class LostClients(Middleware):
         def metadata(
             broker: Broker, context: Context, request: MetadataRequest
         ) -> Answer | Awaitable[Answer | None] | None:
-            if request.topics is not None:  # who wants a list of all has what it came for
+            if request.topics is not None:  # a client that lists all topics may need nothing more
                 self._note(context, ApiKey.METADATA, request.topics)
             return handle(broker, context, request)
 
@@ -122,7 +122,7 @@ class LostClients(Middleware):
         return coordinator
 
     def _note(self, context: Context, question: ApiKey, topics: list[MetadataRequest.Topic] | None = None) -> None:
-        """Somebody asked where to go; `topics`: for their sake."""
+        """Start or continue tracking a client that looked up its coordinator or the leaders of `topics`."""
         client = context.client_id.encode()
         if self._telling is not None or client in self._get_on or client.startswith(OUR_COMMANDS):
             return
@@ -142,29 +142,29 @@ class LostClients(Middleware):
         return len(self._broker.image.cluster.brokers) == 1
 
     def _leads_all(self, topics: list[MetadataRequest.Topic]) -> bool:
-        """Whether there is nobody else to produce these topics to, or to consume them from."""
+        """Return whether this broker leads every partition of these topics."""
         if len(topics) > MOST_TOPICS:
             return False
         found = [self._broker.image.topics.get(topic.name or "") for topic in topics]
         return {p.leader for topic in found if topic for p in topic.partitions.values()} == {self._broker.node_id}
 
     def _has_come(self, sent: _Sent) -> bool:
-        """One connection to ask, one where it was sent to; with more, it asks again and again."""
+        """Return whether a client probably connected. Exactly two connections mean a bootstrap and a success."""
         if self._is_alone or len(sent.connections) == 2:
             return len(sent.connections) == 2
         if ApiKey.FIND_COORDINATOR in sent.questions and len(sent.connections) == 1:
             return False
-        return len(sent.questions) < AGAIN_AND_AGAIN  # else it may have gone to another broker
+        return len(sent.questions) < AGAIN_AND_AGAIN  # with few requests, it may have moved to another broker
 
     def _see(self, peer: Peer, frame: bytearray) -> None:
-        """A request, while somebody is waited for."""
+        """Inspect a request, and stop tracking its client if the request shows that it reached this broker."""
         size = int.from_bytes(frame[_CLIENT_ID_AT - 2 : _CLIENT_ID_AT], "big", signed=True)
         client = bytes(frame[_CLIENT_ID_AT : _CLIENT_ID_AT + size])
         sent = self._waited_for.get(client)
         if sent is not None:
             sent.connections.add(peer.connection_id)
             key = int.from_bytes(frame[:2], "big")
-            # The id of a transactional producer is its coordinator's to give.
+            # Only the coordinator serves InitProducerId for a transactional producer.
             is_coordinated = key == ApiKey.INIT_PRODUCER_ID and ApiKey.FIND_COORDINATOR in sent.questions
             if key not in ANYBODY_ANSWERS or is_coordinated:
                 del self._waited_for[client]
@@ -190,7 +190,7 @@ class LostClients(Middleware):
         except (OSError, ValueError):
             addresses = []
         if sent.dialled in [(address, port) for address in addresses]:
-            self._gets_on(client)  # by another name it had come to that very address
+            self._gets_on(client)  # the advertised name resolves to the address that it already uses
             self._telling = None
             return
         _log.warning(

@@ -1,18 +1,16 @@
-"""Clients held to their quotas: stands between requests and handlers while there are any (KIP-13, KIP-124, KIP-219).
+"""Middleware that enforces client quotas (KIP-13, KIP-124, KIP-219).
 
-Owns what is counted against which quota, and what a client over it is told and gets: the answer says how long, and for
-so long its connection's next requests are not started; nobody else notices. Whose quota it is and how long one waits
-is `security/quotas/`'s.
+It is installed only while quotas exist. A client over its quota gets a throttle time in the response, and its
+connection is muted for that long. Quota lookup and rate arithmetic are in `security/quotas/`.
 
-Counted are bytes of produce requests and of answers to fetches, and the time for which the event loop worked on a
-request (100 % is one loop). Followers and transaction markers are exempt, and produce requests without an answer from
-the quota for time.
+The quotas count the bytes of Produce requests, the bytes of fetch responses, and event loop time (100% is one loop).
+Followers and transaction markers are exempt, and acks=0 requests are exempt from the request time quota.
 
-Invariants
-- Who has no quota is answered as if this were not here.
-- Who has one is served one request after the other, produce requests too.
-- A fetch over the quota is answered without records, and what it would have got does not count. Where a single answer
-  is more than a whole window allows it is sent all the same, and waited for afterwards: else nobody would ever get it.
+Invariants:
+- Clients without a quota are unaffected.
+- A client with a quota has one request in progress per connection, even for Produce.
+- A fetch over the quota gets a response without records, and the withheld bytes are not counted. A single response that
+  exceeds a whole window's quota is sent anyway and throttled afterwards, because it could otherwise never be delivered.
 """
 
 from __future__ import annotations
@@ -50,30 +48,30 @@ MUTATING: Final = frozenset({ApiKey.CREATE_TOPICS, ApiKey.DELETE_TOPICS, ApiKey.
 SESSIONS_VERSION: Final = 7
 PERCENT: Final = 100
 _MAX_INT: Final = 2**31 - 1
-_SESSION_ID: Final = slice(6, 10)  # of an encoded answer to a fetch: behind throttle time and error
+_SESSION_ID: Final = slice(6, 10)  # in an encoded Fetch response, after the throttle time and error code
 
 Settle = Callable[["Answer | None", float], "tuple[Answer | None, int]"]
-"""Given an answer and the seconds of work that it took: what is to be answered, and how long the client has to wait."""
+"""A function from (response, processing seconds) to the response to send and the throttle time in ms."""
 
 
 class Allowance(NamedTuple):
-    """What a client has used of one quota, and the quota."""
+    """A client's measured usage and its limit for one quota."""
 
     used: Rate
     rate: float
 
     def charge(self, amount: float, now_ms: int) -> int:
-        """Count it, and say how long the client has to wait."""
+        """Record usage and return the throttle time in milliseconds."""
         self.used.record(amount, now_ms)
         return self.used.throttle_ms(self.rate, now_ms)
 
 
 class Throttling(Middleware):
-    """The quotas of one broker's clients.
+    """The middleware that enforces one broker's client quotas.
 
     Args:
-        monotonic: the clock, in seconds.
-        config: says over which window rates are taken.
+        monotonic: The clock, in seconds.
+        config: The configuration with the quota window settings.
     """
 
     def __init__(self, monotonic: Callable[[], float], config: Config) -> None:
@@ -86,13 +84,13 @@ class Throttling(Middleware):
         }
 
     def follow(self, quotas: Mapping[Entity, Mapping[str, float]]) -> None:
-        """Go by these quotas from now on. What was used stays used."""
+        """Replace the quotas. Recorded usage is kept."""
         made = {kind: Limits(kind, quotas) for kind in KINDS}
         self._limits = {kind: limits for kind, limits in made.items() if limits}
 
     @property
     def kinds(self) -> frozenset[str]:
-        """The kinds of quotas that there are."""
+        """The quota types that are currently configured."""
         return frozenset(self._limits)
 
     def wrap_handler(self, key: ApiKey, handler: Handler) -> Handler:
@@ -108,7 +106,7 @@ class Throttling(Middleware):
             return self._other(handler)
         return handler
 
-    # --- by kind of request ------------------------------------------------------------------------------------
+    # Handler wrappers by request type.
 
     def _produce(self, handler: Handler) -> Handler:
         def produce(broker: Broker, context: Context, request: ProduceRequest) -> Any:
@@ -158,7 +156,7 @@ class Throttling(Middleware):
         return fetch
 
     def _share_fetch(self, handler: Handler) -> Handler:
-        """Records are the member's once they are acquired, so they are sent, and waited for afterwards."""
+        """Wrap the ShareFetch handler. Acquired records are always sent, and the client is throttled afterwards."""
 
         def share_fetch(broker: Broker, context: Context, request: ShareFetchRequest) -> Any:
             consumed, time = self._allowance(CONSUMED, context), self._allowance(TIME, context)
@@ -186,17 +184,17 @@ class Throttling(Middleware):
             time = self._allowance(TIME, context)
 
             def settle(answer: Answer | None, spent_s: float) -> tuple[Answer | None, int]:
-                told_ms = getattr(answer, "throttle_time_ms", 0)  # by the controller
+                told_ms = getattr(answer, "throttle_time_ms", 0)  # set by the controller
                 return answer, told_ms if time is None else max(told_ms, self._charge_time(time, spent_s))
 
             return self._do(handler, subject, context, request, settle)
 
         return other
 
-    # --- what they have in common ------------------------------------------------------------------------------
+    # Shared helpers.
 
     def _do(self, handler: Handler, subject: Any, context: Context, request: Any, settle: Settle) -> Any:
-        """Have the request handled, and settle for it when it is answered."""
+        """Call the handler, measure its time, and charge the quotas when the response is ready."""
         since = self._monotonic()
         found = handler(subject, context, request)
         spent_s = self._monotonic() - since
@@ -214,7 +212,7 @@ class Throttling(Middleware):
         return await self._answer_and_mute(context, answer, wait_ms) if wait_ms else answer
 
     async def _answer_and_mute(self, context: Context, answer: Answer | None, wait_ms: int) -> Answer | None:
-        """A coroutine, so that the connection knows of this request, and the pause comes behind its answer."""
+        """Throttle the client. This is a coroutine so that the pause is queued after the request's own response."""
         return told_to_wait(context, answer, wait_ms)
 
     def _allowance(self, kind: str, context: Context) -> Allowance | None:
@@ -223,11 +221,11 @@ class Throttling(Middleware):
         return None if limit is None else Allowance(self._used[kind].of(limit.share, self._now_ms()), limit.rate)
 
     def _charge_time(self, allowance: Allowance, spent_s: float) -> int:
-        """For time nobody waits longer than one sample lasts."""
+        """Charge processing time and return the throttle time, which is capped at one sample length."""
         return min(allowance.charge(spent_s * PERCENT, self._now_ms()), self._window.sample_ms)
 
     def _most_at_once(self, allowance: Allowance) -> int:
-        """What may be had in a window in which there was nothing else."""
+        """Return the number of bytes that the quota allows in one whole window."""
         return int(min(allowance.rate * self._window.full_ms / MS, _MAX_INT))
 
     def _now_ms(self) -> int:
@@ -235,7 +233,7 @@ class Throttling(Middleware):
 
 
 def told_to_wait(context: Context, answer: Answer | None, wait_ms: int) -> Answer | None:
-    """The answer, which says for how long its connection is muted behind it."""
+    """Mute the connection for `wait_ms` and return the response with its throttle time set."""
     context.peer.mute(wait_ms / MS)
     if isinstance(answer, EncodedResponse):
         return answer.throttled(context.api_version, min(wait_ms, _MAX_INT))
@@ -245,7 +243,7 @@ def told_to_wait(context: Context, answer: Answer | None, wait_ms: int) -> Answe
 
 
 def _frame_bytes(request: ProduceRequest) -> int:
-    """The size of a request: its records are views of the frame that it came in."""
+    """Return the size of a Produce request. Its records are views of the received frame."""
     for topic in request.topic_data:
         for partition in topic.partition_data:
             if isinstance(partition.records, memoryview):
@@ -254,7 +252,10 @@ def _frame_bytes(request: ProduceRequest) -> int:
 
 
 def _nothing(broker: Broker, request: FetchRequest, answer: Answer, version: int) -> FetchResponse:
-    """In place of `answer`. What is in that one is still to be told; a session that it would begin is not begun."""
+    """Return an empty Fetch response in place of a throttled one.
+
+    An existing session is marked to resend its data. A session that the request would have created is dropped.
+    """
     session_id = 0
     if version >= SESSIONS_VERSION:
         if isinstance(answer, EncodedResponse):
@@ -270,7 +271,7 @@ def _nothing(broker: Broker, request: FetchRequest, answer: Answer, version: int
 
 
 class _Timed:
-    """Awaits something, and adds up for how long the event loop works on it."""
+    """An awaitable wrapper that measures the event loop time spent on the wrapped awaitable."""
 
     __slots__ = ("_coming", "_monotonic", "spent_s")
 
@@ -294,5 +295,5 @@ class _Timed:
             thrown = None
             try:
                 yield awaited
-            except BaseException as error:  # noqa: BLE001  what is awaited is to have it, a cancellation above all
+            except BaseException as error:  # noqa: BLE001  forwarded to the awaitable, especially cancellation
                 thrown = error

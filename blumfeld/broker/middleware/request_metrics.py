@@ -1,15 +1,14 @@
-"""How many requests came, and how long they took: kept by dispatchers where somebody wants metrics.
+"""Count requests by API and version, and measure the latency of a sample of them.
 
-Owns the numbers by API and version, and the times by Kafka's names for them. Every request is counted, and of each kind
-about `A_SECOND` are timed, from their arrival to the socket:
+About `SAMPLES_PER_SECOND` requests per API version are timed, in phases with Kafka's names:
 
-    requestqueue   until the connection's turn came
-    local          until the handler had answered, or begun to wait
-    remote         until it need not wait any more: for replicas, records, members, the controller, a thread
-    responsequeue  until the answer was written: behind those before it, and when it was the connection's turn again
-    responsesend   until the system had taken it, or all but a MiB of it
+- `requestqueue`: until the scheduler runs the connection.
+- `local`: until the handler returns or starts to wait.
+- `remote`: until the wait for replicas, records, members, the controller or a thread ends.
+- `responsequeue`: until the response is written, after earlier responses and the connection's next turn.
+- `responsesend`: until the operating system has accepted all but 1 MiB of the response.
 
-Invariant: which requests are timed depends on how many come, and how fast, never on how long they take.
+Invariant: sampling depends on the number and rate of requests, never on their duration.
 """
 
 from __future__ import annotations
@@ -30,14 +29,14 @@ if TYPE_CHECKING:
 
 KINDS: Final = ("requestqueue", "local", "remote", "responsequeue", "responsesend")
 Timed: TypeAlias = tuple[float, float, float, float, float, float]
-"""When it ended, and how long it took, by `KINDS`; in seconds."""
+"""A request's end time followed by the duration of each phase, in seconds."""
 KEPT: Final = 1024
 A_SECOND: Final = 10
 _REPLICA_STATE_VERSION: Final = 15
 
 
 class Counted:
-    """Requests of one API and version."""
+    """The request count and sampling state of one API version."""
 
     __slots__ = ("name", "next", "number", "timed", "timed_at", "version")
 
@@ -46,13 +45,13 @@ class Counted:
         self.version = version
         self.number = 0
         self.next = 1
-        """The number of the one that is timed next."""
+        """The sequence number of the next request to time."""
         self.timed = 0
-        """That of the last one, and when it came."""
+        """The sequence number of the last timed request. `timed_at` is its arrival time."""
         self.timed_at = 0.0
 
     def time_next(self, now: float) -> None:
-        """This one is timed: settle which is the next. More are passed over only step by step."""
+        """Choose the next request to time. The sampling interval at most doubles each time."""
         since, elapsed_s = self.number - self.timed, now - self.timed_at
         wanted = int(since / elapsed_s / A_SECOND) if elapsed_s > 0 else 2 * since
         self.next = self.number + min(max(wanted, 1), 2 * since)
@@ -60,34 +59,34 @@ class Counted:
 
 
 class Requests:
-    """What dispatchers of one node have counted and timed."""
+    """The request counts and latency samples of one node."""
 
     def __init__(self, monotonic: Callable[[], float]) -> None:
         self.monotonic = monotonic
         self.counted: dict[int, list[Counted]] = {}
-        """By API key, and in it by version."""
+        """The counters by API key and version."""
         self.by_followers: dict[int, int] = {}
-        """Fetches that were followers', by version."""
+        """The number of follower fetches by version."""
         self.timed: dict[str, deque[Timed]] = {}
-        """The last ones, by name."""
+        """The most recent latency samples by request name."""
 
     def counted_of(self, api: Api) -> list[Counted]:
-        """The numbers of an API, from version 0 on."""
+        """Return the counters of an API, indexed by version."""
         if api.key not in self.counted:
             self.counted[api.key] = [Counted(api.key.title, version) for version in range(api.last_version + 1)]
         return self.counted[api.key]
 
     def add(self, names: list[str], timed: Timed) -> None:
-        """One more was timed, and has these names."""
+        """Record a latency sample under each of the given request names."""
         for name in names:
             if name not in self.timed:
                 self.timed[name] = deque(maxlen=KEPT)
             self.timed[name].append(timed)
 
     def numbers(self) -> list[tuple[str, int, int]]:
-        """Name, version and number of all requests. Fetches are there twice, as by Apache Kafka: by who asked, too.
+        """Return (name, version, count) for all requests. As in Kafka, Fetch is also split by follower and consumer.
 
-        The next request of each kind is timed: few may come after many.
+        This also selects the next request of each type for timing, in case the request rate has dropped.
         """
         found = []
         for counted in [each for of_api in self.counted.values() for each in of_api if each.number]:
@@ -154,8 +153,7 @@ class RequestMetrics(Middleware):
 
 
 class _Timed(Started):
-    """A request that is timed, until its answer is sent. One that is not answered, as its client has gone, is left
-    out."""
+    """A pending response that records its latency when it is sent. Responses that are never sent are not recorded."""
 
     __slots__ = ("_began", "_done", "_names", "_requests", "_returned", "_taken", "_waited_s")
     is_timed = True

@@ -1,11 +1,10 @@
-"""What clients wrote and read, by topic, and how many requests they sent: counted where somebody wants metrics.
+"""Per-topic counters of produced and fetched data, which `metrics/` exports.
 
-Owns the counts; `metrics/` reads them. A broker that is not asked for metrics has no meter. How long requests took is
-measured by `request_metrics.py`, which keeps its figures here too.
+A broker has a meter only if metrics are enabled. The meter also holds the results of `request_metrics.py`.
 
-Invariants
-- Counts only rise. Those of a topic go with it, and stay in the sum; one that is made anew goes on with them.
-- Names that no topic has are counted in the sum alone: clients can make no more counts than there are topics.
+Invariants:
+- Counters never decrease. A deleted topic's counts move into the total, unless it is re-created first.
+- Unknown topics are counted only in the total, so clients cannot create unlimited counters.
 """
 
 from __future__ import annotations
@@ -37,13 +36,13 @@ EXPECTED_TO_FAIL: Final = frozenset(
         ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
     }
 )
-"""What Apache Kafka does not count among failed requests either: clients deal with it."""
+"""The errors that clients handle routinely. As in Apache Kafka, they do not count as failed requests."""
 
 SPARE: Final = 100
 
 
 class Counts:
-    """Of one topic. Requests are counted for each partition that they are about, as by Apache Kafka."""
+    """The counters of one topic. As in Apache Kafka, a request counts once for each of its partitions."""
 
     __slots__ = (
         "appends",
@@ -62,21 +61,21 @@ class Counts:
 
     @property
     def produces(self) -> int:
-        """Partitions that produce requests were about."""
+        """The number of partition appends attempted."""
         return self.appends + self.refused
 
     def add(self, other: Counts) -> None:
-        """Take over what another has counted."""
+        """Add another set of counters to this one."""
         for name in self.__slots__:
             setattr(self, name, getattr(self, name) + getattr(other, name))
 
 
 class Meter:
-    """The counts of one node.
+    """The topic and request metrics of one node.
 
     Args:
-        topics: gives the topics that there are now.
-        requests: what `request_metrics.py` measures.
+        topics: A function that returns the current topics.
+        requests: The request counts and latencies.
     """
 
     def __init__(self, topics: Callable[[], TopicsImage], requests: Requests) -> None:
@@ -86,20 +85,20 @@ class Meter:
         self._others = Counts()
 
     def appended(self, topic: str, size: int, result: AppendResult) -> None:
-        """A client's batch of so many bytes was appended."""
+        """Count an appended client batch of `size` bytes."""
         counts = self._by_name.get(topic) or self._counts_of(topic)
         counts.appends += 1
         counts.bytes_in += size
         counts.messages_in += result.last_offset - result.base_offset + 1
 
     def refused(self, topic: str | bytes, error: int) -> None:
-        """A client's batch was not appended. `topic`: its name or id."""
+        """Count a rejected client batch. `topic` is a name or an ID."""
         counts = self._counts_of(topic)
         counts.refused += 1
         counts.failed_produces += error not in EXPECTED_TO_FAIL
 
     def fetched(self, topic: str | bytes, size: int, error: int) -> None:
-        """A client was told of a partition: so many bytes of records, or an error."""
+        """Count one partition of a consumer's fetch response, with `size` bytes of records or an error."""
         counts = self._counts_of(topic)
         counts.fetches += 1
         counts.bytes_out += size
@@ -107,11 +106,11 @@ class Meter:
             counts.failed_fetches += error not in EXPECTED_TO_FAIL
 
     def given(self, topic: bytes, size: int) -> None:
-        """A member of a share group was given so many bytes of records."""
+        """Count `size` bytes of records delivered to a share group member."""
         self._counts_of(topic).bytes_out += size
 
     def by_topic(self) -> tuple[list[tuple[str, Counts]], Counts]:
-        """Those of topics that there are, and of all else."""
+        """Return the counters of each existing topic, and the combined counters of deleted and unknown topics."""
         self._forget_missing()
         return list(self._by_name.items()), self._others
 
