@@ -194,8 +194,8 @@ class LostClients(Middleware):
             self._telling = None
             return
         _log.warning(
-            "client %r at %s was told that this broker is at %s:%d, and has not come there yet. If it cannot connect,"
-            " advertised.listeners must name an address that it can reach",
+            "Client %r at %s was given the advertised address %s:%d but has not connected to it. If the "
+            "client cannot connect, set advertised.listeners to an address that it can reach",
             client.decode(),
             sent.client_host,
             host,
