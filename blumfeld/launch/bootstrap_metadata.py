@@ -1,10 +1,10 @@
-"""What a new cluster's metadata begin with: `bootstrap.checkpoint` in the metadata directory.
+"""The initial metadata of a new cluster, stored as `bootstrap.checkpoint` in the metadata directory.
 
-Apache Kafka's `kafka-storage format` writes that file, too: features by `--release-version` and `--feature`, users by
-`--add-scram`. It is read by the controller that becomes the first one active, and never again. Owns the file and what
-these options say.
+As with `kafka-storage format`, the file holds the feature levels of `--release-version` and `--feature` and the users
+of `--add-scram`. Only the first active controller of the cluster applies it. This module reads and writes the file and
+parses those options.
 
-Invariant: a password never gets there, only what proves it.
+Invariant: the file contains salted SCRAM credentials, never passwords.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ _PARTS: Final = {"name", "password", "iterations", "salt", "saltedpassword"}
 
 
 def read_first_records(disk: Disk, directory: str) -> list[Record]:
-    """The records of the file there. Raises CorruptBatch, ProtocolError, OSError."""
+    """Return the records of the bootstrap checkpoint in `directory`. Raises CorruptBatch, ProtocolError and OSError."""
     batches = checkpoint.Checkpoint(disk, join(directory, checkpoint.BOOTSTRAP_FILE), BOOTSTRAP_SNAPSHOT).batches()
     return [decode_metadata_record(value) for batch in batches for value in batch]
 
@@ -57,8 +57,7 @@ def read_first_records(disk: Disk, directory: str) -> list[Record]:
 def write_first_records(
     env: Env, directory: str, records: Sequence[Record], levels: Mapping[str, int] | None = None
 ) -> None:
-    """Write the file, complete or not at all, so that Apache Kafka reads it, too. `levels`: of features, if not the
-    latest."""
+    """Atomically write the bootstrap checkpoint in Kafka's format. The feature `levels` default to the latest."""
     levels = levels or first_levels()
     version = levels[METADATA_VERSION]
     values = [encode_record(record, version) for record in (*feature_records(levels), *records)]
@@ -70,8 +69,10 @@ def write_first_records(
 
 
 def parse_levels(release: str | None, features: Sequence[str]) -> dict[str, int] | None:
-    """The features of `--release-version 4.0` and `--feature name=level`, others as that release has them; None where
-    neither is given. Raises StartError."""
+    """Return the feature levels selected by `--release-version` and `--feature`, or None if neither is given.
+
+    Features that are not named get the default level of the release. Raises StartError.
+    """
     if release is None and not features:
         return None
     metadata_version = LATEST_METADATA_VERSION if release is None else level_of(release)
@@ -94,7 +95,7 @@ def parse_levels(release: str | None, features: Sequence[str]) -> dict[str, int]
 
 
 def parse_acl(line: str, entropy: Entropy) -> AccessControlEntryRecord:
-    """The ACL of one line of `blumfeld.create.acls`. Raises StartError."""
+    """Parse one line of `blumfeld.create.acls` into an ACL record. Raises StartError."""
     try:
         rule = Rule.of_words(line.split("\t"))
     except (KeyError, ValueError):
@@ -106,7 +107,7 @@ def parse_acl(line: str, entropy: Entropy) -> AccessControlEntryRecord:
 
 
 def parse_user(text: str, entropy: Entropy) -> UserScramCredentialRecord:
-    """The user of one `--add-scram`, in Apache Kafka's form. Raises StartError."""
+    """Parse an `--add-scram` value, in Kafka's syntax, into a credential record. Raises StartError."""
     found = _USER.fullmatch(text.strip())
     kind = KINDS.get(found["mechanism"]) if found else None
     if found is None or kind is None:

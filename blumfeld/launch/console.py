@@ -1,6 +1,6 @@
-"""The console beside a cluster that `up` starts: a process of its own, started again when it dies, ended with us.
+"""The web console child process of `blumfeld up`, which is restarted if it exits and stops with its parent.
 
-Owns the listening socket, which outlives that process: the address stays, and browsers wait where one begins anew.
+The parent owns the listening socket, so the address stays the same and browser connections queue during a restart.
 """
 
 from __future__ import annotations
@@ -29,21 +29,21 @@ _log = logging.getLogger("blumfeld")
 
 HOST: Final = "127.0.0.1"
 PORT: Final = 9080
-PASSWORD: Final = "BLUMFELD_CONSOLE_PASSWORD"  # noqa: S105  a variable's name
+PASSWORD: Final = "BLUMFELD_CONSOLE_PASSWORD"  # noqa: S105  a variable name, not a secret
 _OF_OTHER_CLUSTERS: Final = (
     "KAFKA_BOOTSTRAP_SERVERS",
     "BLUMFELD_BOOTSTRAP",
     "BLUMFELD_COMMAND_CONFIG",
     "BLUMFELD_TOKEN",
 )
-"""Variables that are not meant for it."""
+"""Environment variables that could point the console at another cluster. They are not passed on."""
 AGAIN_S, LONGEST_AGAIN_S = 1.0, 30.0
-"""Until a console that died is started again; twice as long each time."""
+"""The initial and maximum backoff before the console is restarted. The backoff doubles each time."""
 FAREWELL_S: Final = 5.0
 
 
 def is_loopback(host: str) -> bool:
-    """Whether only this machine reaches that address."""
+    """Return whether `host` is a loopback address or `localhost`."""
     try:
         return ip_address(host).is_loopback
     except ValueError:
@@ -51,7 +51,7 @@ def is_loopback(host: str) -> bool:
 
 
 def open_socket(host: str, port: int | None) -> socket.socket:
-    """A socket that listens. Without a port it is PORT, or any free one where that is taken. Raises StartError."""
+    """Return a listening socket. If `port` is None, use `PORT`, or a free port if that is taken. Raises StartError."""
     try:
         family = socket.getaddrinfo(host, port or 0, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)[0][0]
     except OSError as error:
@@ -73,20 +73,20 @@ def open_socket(host: str, port: int | None) -> socket.socket:
 
 
 def url_of(listening: socket.socket) -> str:
-    """What to open in a browser."""
+    """Return the browser URL of a listening socket."""
     host, port = listening.getsockname()[:2]
-    if host in ("0.0.0.0", "::"):  # noqa: S104  told, not bound
+    if host in ("0.0.0.0", "::"):  # noqa: S104  compared, not bound
         host = HOST
     return f"http://{f'[{host}]' if ':' in host else host}:{port}"
 
 
 class Console:
-    """The console of one `up`. Its address is there at once; raises StartError where it cannot be had.
+    """The console process of one `up` command. The constructor binds the port and raises StartError on failure.
 
     Args:
-        address: `[HOST:]PORT`; empty: the usual one.
-        has_logins: clients of the cluster have to log in. The console does so for whoever opens it, so it needs a
-            password then.
+        address: `[HOST:]PORT`, or empty for the default address.
+        has_authentication: Whether the cluster requires authentication. If so, the console needs a password, because
+            its users act with its credentials.
     """
 
     def __init__(self, address: str = "", *, has_logins: bool = False) -> None:
@@ -94,14 +94,14 @@ class Console:
         host = host.strip("[]") or HOST
         if address and not (port.isascii() and port.isdecimal() and int(port) < 65536):
             raise StartError(f"--console {address}: expected a port, or HOST:PORT")
-        self._password = os.environ.pop(PASSWORD, "")  # brokers' processes need not have it
+        self._password = os.environ.pop(PASSWORD, "")  # do not pass the password on to broker processes
         if not self._password and (has_logins or not is_loopback(host)):
             why = "clients of this cluster have to log in" if has_logins else f"others reach {host}"
             raise StartError(f"--console needs a password, as {why}: say it by ${PASSWORD}")
         self._socket = open_socket(host, int(port) if port else None)
         self.url = url_of(self._socket)
         self.properties: Mapping[str, str] = {}
-        """How it gets in at the cluster."""
+        """The client properties with which the console connects to the cluster."""
         self._scratch = tempfile.mkdtemp(prefix="blumfeld-")
         self._stopping = threading.Event()
         self._child: subprocess.Popen[bytes] | None = None
@@ -114,7 +114,7 @@ class Console:
         self.stop()
 
     def start(self, ready: Ready, ready_files: Sequence[str] = ()) -> None:
-        """Start it, for a cluster that serves. `ready_files`: of its nodes, where they write them themselves."""
+        """Start the console for a running cluster. `ready_files` are the nodes' own ready files, if they write any."""
         files = list(ready_files)
         if not files:
             files = [os.path.join(self._scratch, "ready.json")]
@@ -129,7 +129,7 @@ class Console:
         self._keeper.start()
 
     def _keep(self, command: Sequence[str]) -> None:
-        """Have it run until we stop."""
+        """Run the console process, and restart it with exponential backoff until `stop` is called."""
         backoff = Backoff(AGAIN_S, LONGEST_AGAIN_S)
         descriptor = self._socket.fileno()
         environment = {
@@ -139,18 +139,18 @@ class Console:
         while not self._stopping.is_set():
             delay_s = backoff.next_delay_s()
             try:
-                self._child = subprocess.Popen(  # noqa: S603  our own module
+                self._child = subprocess.Popen(  # noqa: S603  runs Blumfeld itself
                     [*command, "--socket", str(descriptor), "--stop-with-stdin"],
                     stdin=subprocess.PIPE,
                     stdout=subprocess.DEVNULL,
-                    start_new_session=True,  # a terminal's Ctrl-C is for us
+                    start_new_session=True,  # keep the terminal's Ctrl-C from reaching the child
                     pass_fds=[descriptor],
                     env=environment,
                 )
             except OSError as error:
                 _log.warning("the console cannot be started: %s", error)
             else:
-                if self._stopping.is_set():  # it was, while this one began
+                if self._stopping.is_set():  # `stop` was called while the child was starting
                     self._end()
                 code = self._child.wait()
                 if not self._stopping.is_set():
@@ -158,12 +158,12 @@ class Console:
             self._stopping.wait(delay_s)
 
     def _end(self) -> None:
-        """Tell the process that runs."""
+        """Ask the console process to exit by closing its standard input."""
         if self._child is not None and self._child.stdin is not None:
             self._child.stdin.close()
 
     def stop(self) -> None:
-        """End it, and give its address back."""
+        """Stop the console process and close its socket."""
         self._stopping.set()
         self._end()
         if self._keeper is not None:
@@ -176,5 +176,5 @@ class Console:
 
 
 def _written(value: str) -> str:
-    """A value as a properties file has it."""
+    """Escape a value for a Java properties file."""
     return value.replace("\\", "\\\\").replace("\n", "\\n")

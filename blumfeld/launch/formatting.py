@@ -1,12 +1,12 @@
-"""What makes directories a node's: `blumfeld format`, and the same without being told when a node starts.
+"""Formatting of a node's directories, by `blumfeld format` or automatically at startup.
 
-Owns two files: `meta.properties` in each log directory, and checkpoint 0-0 of the metadata log, which holds the first
-voters of a quorum (KIP-853). What is there already stays as it is.
+This module writes `meta.properties` in each log directory, and the bootstrap snapshot (offset 0, epoch 0) of the
+metadata log, which holds the initial voters (KIP-853). Existing files are left unchanged.
 
-Who the first voters are, where nobody says it: the nodes of the plan; of a node that properties describe, the node
-itself, if it is a controller and its `controller.quorum.bootstrap.servers` name no other. A broker alone never has any,
-nor has a quorum with `controller.quorum.voters` (kraft.version 0): it needs no such checkpoint.
-`blumfeld.initial.controllers` names the first voters explicitly, like `format --initial-controllers`.
+`blumfeld.initial.controllers` and `format --initial-controllers` set the initial voters explicitly. Otherwise they are
+the nodes of the plan. A controller configured by properties is the only initial voter if its
+`controller.quorum.bootstrap.servers` lists no other controller. Broker-only nodes and static quorums
+(`controller.quorum.voters`, kraft.version 0) need no bootstrap snapshot.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 
 METADATA_DIRECTORY = "__cluster_metadata-0"
 VOTES_AS = "voter.directory.id"
-"""A line of ours in meta.properties; Apache Kafka passes it over."""
+"""A Blumfeld-specific key in `meta.properties` for the directory ID to vote with. Apache Kafka ignores it."""
 
 
 def _metadata_root(config: Config) -> str:
@@ -49,7 +49,7 @@ def _metadata_root(config: Config) -> str:
 
 
 def metadata_directory(config: Config) -> str:
-    """Where the metadata log is."""
+    """Return the directory of the metadata log."""
     return join(_metadata_root(config), METADATA_DIRECTORY)
 
 
@@ -60,7 +60,7 @@ def separate_metadata_root(config: Config) -> str | None:
 
 
 def first_records(config: Config, env: Env) -> tuple[Record, ...]:
-    """What a controller there writes first, if it is the first of its cluster; nothing as a rule."""
+    """Return the bootstrap records that this node writes if it is the cluster's first active controller."""
     directory = _metadata_root(config)
     users = config.optional_str("blumfeld.create.users")
     acls = config.optional_str("blumfeld.create.acls")
@@ -75,10 +75,11 @@ def first_records(config: Config, env: Env) -> tuple[Record, ...]:
 
 
 def format_directory(plan: Plan, node_id: int, config: Config, env: Env) -> None:
-    """Give the first log directory the identity that the plan has for it, unless it has one already.
+    """Write `meta.properties` with the planned IDs to the first log directory, unless it is already formatted.
 
-    Where that one was lost, the next is another: for the quorum it is a replica that has never been there. But of two
-    nodes the other one is not elected without it: there it votes by its former id, for who has all that was committed.
+    A directory that replaces a lost one gets a new directory ID, so that the quorum treats it as a new replica. In a
+    two-node cluster the survivor cannot be elected without it, so it votes with its former ID. That is safe because the
+    survivor has every committed record.
     """
     disk, directory, own_id = env.disk, config.log_dirs[0], plan.node(node_id).directory_id
     home = parent(directory)
@@ -110,7 +111,7 @@ def _initial_directory_id(plan: Plan, node_id: int, config: Config) -> bytes:
 
 
 def format_quorum(env: Env, directory: str, voters: VoterSet) -> None:
-    """Write checkpoint 0-0 with these voters, where there are any and no metadata log is yet."""
+    """Write the bootstrap snapshot with `voters`, unless there are none or a metadata log already exists."""
     if len(voters) and is_blank(env.disk, directory):
         write_bootstrap_checkpoint(env.disk, directory, voters, now_ms=env.clock.time_ms())
 
@@ -127,14 +128,14 @@ def format_node(
     users: Sequence[Record] = (),
     levels: Mapping[str, int] | None = None,
 ) -> list[str]:
-    """Format all directories of a node before its first start; the ones that were not formatted yet.
+    """Format a node's directories before its first start, and return those that were newly formatted.
 
     Args:
-        voters: the first voters of the quorum; None: whoever they are by the rule above.
-        standalone: the node itself is the first voter, whoever else is named; others may join it.
-        ignore_formatted: leave alone what is formatted. Otherwise a StartError is raised, and nothing changed.
-        users: credentials that the cluster begins with.
-        levels: its features; None: the latest.
+        voters: The initial voters, or None to derive them from the plan and the configuration.
+        standalone: Make this node the only initial voter, even if other controllers are configured.
+        ignore_formatted: Skip formatted directories. Otherwise they cause a StartError and nothing is changed.
+        users: The initial SCRAM credential records.
+        levels: The initial feature levels, or None for the latest.
     """
     if standalone and ("controller" not in config.list("process.roles") or parse_voters(config)):
         raise StartError(
@@ -174,9 +175,9 @@ def require_unformatted(disk: Disk, directories: Sequence[str]) -> None:
 
 
 def first_voters(plan: Plan, node_id: int, config: Config, directory_id: bytes, *, is_alone: bool = True) -> VoterSet:
-    """The voters of a new quorum by plan and properties; none where they are not this node's to say.
+    """Return the initial voters from the plan and the configuration, or none if this node is not an initial voter.
 
-    `is_alone`: the properties of a single node name no other controller.
+    `is_alone` is true if the configuration of a single node lists no other controller.
     """
     initial = initial_controllers(plan, config)
     if len(initial):
@@ -201,9 +202,9 @@ def _planned_voters(plan: Plan, node_id: int, config: Config, directory_id: byte
 
 
 def parse_initial_controllers(text: str, listener: str = "CONTROLLER") -> VoterSet:
-    """The voters of `id@host:port:directory-id,…`, as Apache Kafka's tool takes them. Raises StartError.
+    """Parse `id@host:port:directory-id,…`, as in `kafka-storage format`, into voters. Raises StartError.
 
-    `listener`: the name of the one that they have there.
+    `listener` is the name of the voters' controller listener.
     """
     voters = {}
     for item in text.split(","):
@@ -221,7 +222,7 @@ def parse_initial_controllers(text: str, listener: str = "CONTROLLER") -> VoterS
 
 
 def former_id(disk: Disk, directory: str) -> bytes | None:
-    """The id by which a replica votes whose directory has another one."""
+    """Return the former directory ID with which a replaced directory votes, or None if it has none."""
     with suppress(OSError, ValueError):
         identity = decode_properties(disk.read_file(join(directory, META_PROPERTIES)))
         return uuid_from_text(identity[VOTES_AS]) if VOTES_AS in identity else None
@@ -243,15 +244,18 @@ def _identify(
 
 
 def _undo_interrupted(disk: Disk, directory: str) -> None:
-    """Remove first voters without an identity, which comes last: an earlier format did not come to its end. They name
-    this node by a directory id that nobody has."""
+    """Remove a bootstrap snapshot left by an interrupted format.
+
+    `meta.properties` is written last. Without it, the snapshot lists this node with a directory ID that was never
+    stored.
+    """
     first = file_name(BOOTSTRAP_SNAPSHOT)
     if _log_files(disk, directory) == [first]:
         disk.remove(join(directory, first))
 
 
 def is_blank(disk: Disk, directory: str) -> bool:
-    """Whether no replica has been at work in that directory."""
+    """Return whether a metadata directory has no log segments or snapshots."""
     return not _log_files(disk, directory)
 
 

@@ -1,12 +1,12 @@
-"""How nodes are let in by each other: they use the security protocol of the listener that they dial.
+"""TLS and SASL settings for connections between nodes, which use the security protocol of the target listener.
 
-Brokers dial the others' inter-broker listener, all nodes the first of controller.listener.names. What they show there
-stands where a listener's own properties stand, as by Apache Kafka: `listener.name.<listener>.ssl.*`, and the user and
-password of `listener.name.<listener>.<mechanism>.sasl.jaas.config`.
+Brokers connect to each other's inter-broker listener, and all nodes connect to the first listener in
+`controller.listener.names`. As in Apache Kafka, the credentials come from that listener's properties:
+`listener.name.<listener>.ssl.*` and `listener.name.<listener>.<mechanism>.sasl.jaas.config`.
 
-Owns what is shown, renewed when its files or the broker's configs change, and what the log is told of refusals. Where
-everything is plain, nothing is here. A node that has nobody to dial need not know how: it is worked out when first
-asked for.
+Credentials are reloaded when their files or the broker's configs change, and authentication failures are logged with a
+rate limit. This module is not used if all listeners are PLAINTEXT. A node without peers needs no credentials, so it
+loads them only on first use.
 """
 
 from __future__ import annotations
@@ -31,13 +31,14 @@ BROKERS: Final = "sasl.mechanism.inter.broker.protocol"
 CONTROLLERS: Final = "sasl.mechanism.controller.protocol"
 _ENABLED: Final = "sasl.enabled.mechanisms"
 PATIENCE_S: Final = 1.0
-"""A refusal may pass, as when a cluster begins and its users are not known everywhere."""
+"""The delay before an authentication failure is logged. Failures are transient while a new cluster's users propagate.
+"""
 SILENCE_S: Final = 300.0
 MOST_REFUSALS: Final = 100
 
 
 def access_to_brokers(config: Config, listeners: Listeners, env: Env, *, is_alone: bool) -> GivesAccess:
-    """How a broker is let in by others. Raises ConfigError, unless it is alone."""
+    """Return the security settings for connecting to other brokers. Raises ConfigError unless the node has no peers."""
     own = next((end for end in listeners.broker if end.name == listeners.inter_broker), None)
     if own is None or own.security_protocol == "PLAINTEXT":
         return OPEN
@@ -50,7 +51,7 @@ def access_to_brokers(config: Config, listeners: Listeners, env: Env, *, is_alon
 
 
 def access_to_controllers(config: Config, listeners: Listeners, env: Env, *, is_alone: bool) -> GivesAccess:
-    """How a node is let in by controllers. Raises ConfigError, unless it is the only one."""
+    """Return the security settings for connecting to controllers. Raises ConfigError unless the node has no peers."""
     name, protocol = controllers_listener(config)
     if protocol == "PLAINTEXT":
         return OPEN
@@ -68,7 +69,7 @@ def access_to_controllers(config: Config, listeners: Listeners, env: Env, *, is_
 
 
 def _check_is_enabled(config: Config, listener: str) -> None:
-    """The others are configured as this one: what it does not take, they do not."""
+    """Raise ConfigError if the inter-broker mechanism is not enabled here. Peers are assumed to be configured alike."""
     mechanism, enabled = config.str(BROKERS), config.for_listener(listener).list(_ENABLED)
     if mechanism not in enabled:
         allowed = f"one of {_ENABLED} of listener {listener}, by which brokers reach each other: {', '.join(enabled)}"
@@ -76,7 +77,7 @@ def _check_is_enabled(config: Config, listener: str) -> None:
 
 
 class NodeAccess:
-    """Access to one listener of other nodes. Serves `GivesAccess`."""
+    """The reloadable security settings for connecting to one listener of other nodes. Implements `GivesAccess`."""
 
     def __init__(self, config: Config, listener: str, protocol: str, mechanism_property: str, env: Env) -> None:
         self._config = config
@@ -87,7 +88,7 @@ class NodeAccess:
         self._access: Access | None = None
         self._thread = ThreadPool(env.threads, "credentials")
         self._files: object = None
-        self._refusals: dict[str, float] = {}  # and when they are to be said
+        self._refusals: dict[str, float] = {}  # the next time at which each error may be logged
 
     def now(self) -> Access:
         if self._access is None:
@@ -113,7 +114,7 @@ class NodeAccess:
 
     @property
     def _own(self) -> Config:
-        """The configuration as that listener has it."""
+        """The configuration with the overrides of the target listener and SASL mechanism applied."""
         return self._config.for_listener(self._listener, self._mechanism)
 
     @property
@@ -131,7 +132,7 @@ class NodeAccess:
         )
 
     def _renew(self) -> None:
-        """In the thread."""
+        """Reload the credentials, and keep the old ones if that fails. Runs in the worker thread."""
         try:
             self._access = self._make()
         except ConfigError as error:

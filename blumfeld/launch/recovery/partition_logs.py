@@ -1,4 +1,4 @@
-"""The partition logs of a stopped node: read without opening them, and moved between their live and stray names."""
+"""Inspection and renaming of a stopped node's partition logs, without opening them through the log manager."""
 
 from __future__ import annotations
 
@@ -106,7 +106,7 @@ def forget_checkpoints(disk: Disk, log_dir: str, keys: Collection[tuple[str, int
 
 
 def make_room(env: Env, log: PartitionLog) -> None:
-    """Free a live log's name. The log becomes a stray unless it is empty."""
+    """Free a live log's directory name: delete the log if it is empty, and otherwise rename it to a stray."""
     if log.is_empty:
         env.disk.remove_tree(log.path)
     else:
