@@ -43,7 +43,9 @@ if TYPE_CHECKING:
     from blumfeld.protocol.messages.metadata_log import UserScramCredentialRecord
     from blumfeld.protocol.schema import Record
 
-_FORM: Final = "written as SCRAM-SHA-512=[name=alice,password=…] (also iterations=, salt= and saltedpassword=)"
+_FORM: Final = (
+    "in the form SCRAM-SHA-512=[name=alice,password=…] (optionally with iterations=, salt= and saltedpassword=)"
+)
 _USER = re.compile(r"(?P<mechanism>[^=]+)=\[(?P<parts>.*)\]", re.DOTALL)
 _PARTS: Final = {"name", "password", "iterations", "salt", "saltedpassword"}
 
@@ -77,19 +79,19 @@ def parse_levels(release: str | None, features: Sequence[str]) -> dict[str, int]
         return None
     metadata_version = LATEST_METADATA_VERSION if release is None else level_of(release)
     if metadata_version is None or metadata_version < MINIMUM_METADATA_VERSION:
-        raise StartError(f"--release-version {release}: known are 3.7-IV2 to 4.3")
+        raise StartError(f"--release-version {release} is not supported. Use a release from 3.7-IV2 to 4.3")
     levels = first_levels(metadata_version)
     for text in features:
         name, _, level = text.partition("=")
         if name == METADATA_VERSION:
-            raise StartError(f"--feature {text}: {METADATA_VERSION} is said by --release-version")
+            raise StartError(f"--feature {text}: use --release-version to set {METADATA_VERSION}")
         highest = len(LEVELS.get(name, ()))
         if not highest:
-            raise StartError(f"--feature {text}: there are {', '.join(LEVELS)}")
+            raise StartError(f"--feature {text}: unknown feature. The features are {', '.join(LEVELS)}")
         if level not in map(str, range(highest + 1)):
-            raise StartError(f"--feature {text}: {name} is 0 to {highest}")
+            raise StartError(f"--feature {text}: the level of {name} must be 0 to {highest}")
         if metadata_version < NEEDS.get((name, int(level)), 0):
-            raise StartError(f"--feature {text}: it depends on {METADATA_VERSION} {NEEDS[name, int(level)]}")
+            raise StartError(f"--feature {text} requires {METADATA_VERSION} {NEEDS[name, int(level)]} or later")
         levels[name] = int(level)
     return {name: level for name, level in levels.items() if level}
 
@@ -116,18 +118,20 @@ def parse_user(text: str, entropy: Entropy) -> UserScramCredentialRecord:
     for part in found["parts"].split(","):
         name, equals, value = part.partition("=")
         if not equals or name.strip() not in _PARTS:
-            raise StartError(f"--add-scram must be {_FORM}: a password with a comma needs kafka-configs instead")
+            raise StartError(f"--add-scram must be {_FORM}. To set a password that contains a comma, use kafka-configs")
         given[name.strip()] = value[1:-1] if len(value) > 1 and value[0] == value[-1] == '"' else value
     try:
         iterations = int(given.get("iterations", FEWEST_ITERATIONS))
         salt, salted = (b64decode(given.get(name, ""), validate=True) for name in ("salt", "saltedpassword"))
     except ValueError:
-        raise StartError("--add-scram: iterations is a whole number, salt and saltedpassword are in base64") from None
+        raise StartError(
+            "--add-scram: iterations must be an integer, and salt and saltedpassword must be base64"
+        ) from None
     if not FEWEST_ITERATIONS <= iterations <= MOST_ITERATIONS:
         raise StartError(f"--add-scram: iterations must be {FEWEST_ITERATIONS} to {MOST_ITERATIONS}")
     user, password = given.get("name"), given.get("password")
     if not user or (password is None and not (salt and salted)):
-        raise StartError("--add-scram needs name, and password (or salt and saltedpassword)")
+        raise StartError("--add-scram requires name and either password, or salt and saltedpassword")
     if password is None:
         return credential(kind, user, salted, salt, iterations)
     if salt:

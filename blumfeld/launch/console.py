@@ -55,7 +55,7 @@ def open_socket(host: str, port: int | None) -> socket.socket:
     try:
         family = socket.getaddrinfo(host, port or 0, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)[0][0]
     except OSError as error:
-        raise StartError(f"the console cannot listen on {host}: {error.strerror or error}") from error
+        raise StartError(f"Cannot start the console on {host}: {error.strerror or error}") from error
     for each in (PORT, 0) if port is None else (port,):
         opened = socket.socket(family, socket.SOCK_STREAM)
         opened.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -66,10 +66,10 @@ def open_socket(host: str, port: int | None) -> socket.socket:
             opened.close()
             if port is not None or each == 0:
                 why = busy_port(host, each, error).replace("`listeners`", "--host")
-                raise StartError(f"the console: {why}") from error
+                raise StartError(f"Cannot start the console: {why}") from error
         else:
             return opened
-    raise AssertionError("the last port returned or raised")
+    raise AssertionError("unreachable: the last iteration returns or raises")
 
 
 def url_of(listening: socket.socket) -> str:
@@ -96,8 +96,8 @@ class Console:
             raise StartError(f"--console {address}: expected a port, or HOST:PORT")
         self._password = os.environ.pop(PASSWORD, "")  # do not pass the password on to broker processes
         if not self._password and (has_logins or not is_loopback(host)):
-            why = "clients of this cluster have to log in" if has_logins else f"others reach {host}"
-            raise StartError(f"--console needs a password, as {why}: say it by ${PASSWORD}")
+            why = "the cluster requires authentication" if has_logins else f"{host} is reachable from other machines"
+            raise StartError(f"--console needs a password because {why}. Set ${PASSWORD}.")
         self._socket = open_socket(host, int(port) if port else None)
         self.url = url_of(self._socket)
         self.properties: Mapping[str, str] = {}
@@ -148,13 +148,13 @@ class Console:
                     env=environment,
                 )
             except OSError as error:
-                _log.warning("the console cannot be started: %s", error)
+                _log.warning("Cannot start the console: %s", error)
             else:
                 if self._stopping.is_set():  # `stop` was called while the child was starting
                     self._end()
                 code = self._child.wait()
                 if not self._stopping.is_set():
-                    _log.warning("the console ended with %s; it is started again in %.0f s", code, delay_s)
+                    _log.warning("The console exited with code %s. Restarting it in %.0f s", code, delay_s)
             self._stopping.wait(delay_s)
 
     def _end(self) -> None:

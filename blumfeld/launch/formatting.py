@@ -139,8 +139,8 @@ def format_node(
     """
     if standalone and ("controller" not in config.list("process.roles") or parse_voters(config)):
         raise StartError(
-            "--standalone is for a controller whose quorum can change: process.roles needs controller, and"
-            " controller.quorum.voters is to be left out (controller.quorum.bootstrap.servers takes its place)"
+            "--standalone requires a controller with a dynamic quorum. Add controller to process.roles, "
+            "and use controller.quorum.bootstrap.servers instead of controller.quorum.voters"
         )
     if voters is None and not standalone and len(initial_controllers(plan, config)):
         voters = first_voters(plan, node_id, config, _initial_directory_id(plan, node_id, config))
@@ -171,7 +171,9 @@ def require_unformatted(disk: Disk, directories: Sequence[str]) -> None:
     """Raise StartError if one of the log directories is formatted."""
     done = [path for path in directories if disk.exists(join(path, META_PROPERTIES))]
     if done:
-        raise StartError(f"{done[0]} is formatted already: leave it alone with --ignore-formatted; nothing was changed")
+        raise StartError(
+            f"{done[0]} is already formatted. Nothing was changed. Use --ignore-formatted to skip formatted directories"
+        )
 
 
 def first_voters(plan: Plan, node_id: int, config: Config, directory_id: bytes, *, is_alone: bool = True) -> VoterSet:
@@ -216,7 +218,7 @@ def parse_initial_controllers(text: str, listener: str = "CONTROLLER") -> VoterS
         except ValueError:
             key = None
         if key is None or key.id in voters or not (at and colon and host and port):
-            raise StartError(f"{item.strip()!r} is not id@host:port:directory-id with an id of its own")
+            raise StartError(f"{item.strip()!r} must have the form id@host:port:directory-id, with a unique node ID")
         voters[key.id] = Voter(key, (Endpoint(listener, host, port),))
     return VoterSet(voters.values())
 

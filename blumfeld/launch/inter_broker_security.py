@@ -60,8 +60,9 @@ def access_to_controllers(config: Config, listeners: Listeners, env: Env, *, is_
         mechanism = config.str(CONTROLLERS)
         if protocol.startswith("SASL_") and listeners.controller and mechanism.startswith("SCRAM-"):
             allowed = (
-                "another mechanism, such as PLAIN, where there are several controllers: SCRAM users are known only"
-                " when the quorum has a leader, and these logins come before"
+                "another mechanism, such as PLAIN, if there are several controllers: SCRAM users are "
+                "available only after the quorum has elected a leader, and controllers must authenticate "
+                "before that"
             )
             raise ConfigError(CONTROLLERS, mechanism, config.origin(CONTROLLERS), allowed)
         access.now()
@@ -72,7 +73,7 @@ def _check_is_enabled(config: Config, listener: str) -> None:
     """Raise ConfigError if the inter-broker mechanism is not enabled here. Peers are assumed to be configured alike."""
     mechanism, enabled = config.str(BROKERS), config.for_listener(listener).list(_ENABLED)
     if mechanism not in enabled:
-        allowed = f"one of {_ENABLED} of listener {listener}, by which brokers reach each other: {', '.join(enabled)}"
+        allowed = f"one of the {_ENABLED} of the inter-broker listener {listener}: {', '.join(enabled)}"
         raise ConfigError(BROKERS, mechanism, config.origin(BROKERS), allowed)
 
 
@@ -110,7 +111,7 @@ class NodeAccess:
             self._refusals.clear()
         if now >= self._refusals.setdefault(why, now + PATIENCE_S):
             self._refusals[why] = now + SILENCE_S
-            _log.warning("this node is not let in by another one: %s", why)
+            _log.warning("Cannot authenticate with another node: %s", why)
 
     @property
     def _own(self) -> Config:
@@ -136,7 +137,9 @@ class NodeAccess:
         try:
             self._access = self._make()
         except ConfigError as error:
-            _log.warning("connections to other nodes go on as before: %s", error)
+            _log.warning(
+                "Cannot reload the credentials for connections to other nodes; keeping the previous ones: %s", error
+            )
 
     def _files_now(self) -> object:
         if not self._protocol.endswith("SSL"):
