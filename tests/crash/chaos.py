@@ -1,10 +1,10 @@
-"""Chaos: three broker processes under steady load, and a nemesis; afterwards it is proved that nothing was lost.
+"""Injects faults into three broker processes under steady load, then verifies that no data was lost.
 
     python -m tests.crash.chaos --seconds 180 --seed 7
 
-A run counts only with enough of everything (`Quota`). Where the machine is too slow to get there in its time, it goes
-on up to five times as long, with more time between faults. A run that fails keeps its directory: data, broker logs,
-and what the nemesis did when.
+A run is valid only if it reaches a minimum number of faults, acknowledgements and transactions. On a slow machine it
+continues for up to five times the requested duration, with longer intervals between faults. A failed run keeps its
+directory, which contains the data, the broker logs and a journal of the faults.
 """
 
 from __future__ import annotations
@@ -56,24 +56,24 @@ CONFIG = {
 }
 TOPICS = {"exact": 6, "loose": 3, "source": 3}
 TARGET = "target"
-"""What is transformed out of `source`, in transactions, into as many partitions."""
+"""The output topic of the transactional processors. It has as many partitions as `source`."""
 ALL = {**TOPICS, TARGET: TOPICS["source"]}
 SOURCE = 10_000
-"""Records to transform: more than anybody gets to."""
+"""The number of input records, chosen so that no processor reaches the end."""
 EACH = 10
-"""Transformers of each client: a transaction is mostly waiting, the more so on a busy machine."""
+"""The number of processors per client library. Transactions mostly wait, so several run concurrently."""
 START_S = 120.0
 NEIGHBOURS_S = 4.0
-"""How long heavy neighbours stay away at most: they are there to be noticed, not to have the machine to themselves."""
+"""The longest interval between rounds of noisy clients, long enough that they do not saturate the machine."""
 MOST = 5
-"""How many times its time a run may take."""
+"""The factor by which a run may exceed its requested duration."""
 REST = 2.0
-"""In overtime: how much longer than before the pauses between faults are."""
+"""The factor by which intervals between faults grow after the requested duration has elapsed."""
 
 
 @dataclass(frozen=True)
 class Quota:
-    """What a run must have had to count; by default a short one, on a machine that may be busy."""
+    """The minimum activity of a valid run. The defaults suit a short run on a busy machine."""
 
     faults: int = 12
     each_kind: int = 1
@@ -83,7 +83,7 @@ class Quota:
     aborted: int = 1
 
     def missing(self, history: History) -> list[str]:
-        """What it lacks."""
+        """Describe each minimum that the run has not reached."""
         kinds = history.kinds()
         lacking = []
         if len(history.faults) < self.faults:
@@ -103,7 +103,7 @@ class Quota:
 
 @dataclass
 class Outcome:
-    """One run."""
+    """The result of one chaos run."""
 
     seed: int
     history: History
@@ -119,7 +119,7 @@ class Outcome:
 def run(
     seconds: float, seed: int, directory: Path, quota: Quota, transforming: Sequence[str] = ("confluent-kafka",)
 ) -> Outcome:
-    """One run in `directory`; `transforming`: the clients of which there is a transformer."""
+    """Perform one run in `directory`, with transactional processors for each client library in `transforming`."""
     os.environ.setdefault("BLUMFELD_LOG", "INFO")
     history = History()
     with ProxiedCluster(directory, CONFIG) as cluster:
@@ -147,7 +147,7 @@ def run(
                 history.ended = time.monotonic()
                 if history.ended < look_at:
                     return False
-                look_at = history.ended + 1.0  # counting takes time, which the clients need
+                look_at = history.ended + 1.0  # Counting takes CPU time away from the clients.
                 nemesis.rest = REST
                 return history.ended - history.started >= MOST * seconds or not quota.missing(history)
 
@@ -189,7 +189,7 @@ def _clients(
 
 
 def report(outcome: Outcome) -> str:
-    """What a run was, in a few lines."""
+    """Return a short summary of a run."""
     history, checked = outcome.history, outcome.checked
     lines = [
         (
@@ -223,7 +223,7 @@ def report(outcome: Outcome) -> str:
 
 
 def journal(outcome: Outcome) -> str:
-    """What the nemesis did, with wall-clock times as in the brokers' logs."""
+    """Return the list of injected faults, with wall-clock times that match the broker logs."""
     offset = time.time() - time.monotonic()
     lines = []
     for fault in outcome.history.faults:
@@ -243,7 +243,7 @@ def journal(outcome: Outcome) -> str:
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run once, or with `--runs` several seeds one after the other; 0 where all passed."""
+    """Run one or more consecutive seeds, and return 0 if all of them pass."""
     parser = argparse.ArgumentParser(prog="tests.crash.chaos", description=__doc__.split("\n", 1)[0])
     parser.add_argument("--seconds", type=float, default=180.0)
     parser.add_argument("--seed", type=int, default=None, help="default: another one each time")

@@ -1,14 +1,14 @@
-"""What must be so after a run, from the logs on disk and what clients noted. Pure, but for reading the logs.
+"""Checks the logs on disk against the history that the clients recorded during a chaos run.
 
-Proves, or says what is not so:
-- replicas are equal byte by byte, offsets follow each other without gaps;
-- the metadata log, `__consumer_offsets` and `__transaction_state` have one history: what two replicas have up to the
-  last batch that both have is the same, byte by byte (their ends may differ: nobody waited for them);
-- what was acknowledged with acks=all by an idempotent producer is there, where it was said to be, once and in order;
-- what was acknowledged with acks=1 is there, but for what was acknowledged shortly before or during a fault;
-- there is nothing that nobody sent;
-- each group has seen every record at least once, and nothing else;
-- transactions are whole and exactly once, and only committed ones were read (`exactly_once.py`).
+Invariants:
+- Replicas are byte-for-byte identical, and offsets have no gaps.
+- Replicas of the metadata log, `__consumer_offsets` and `__transaction_state` are identical up to their last common
+  batch. Their ends may differ, because the run does not wait for them to catch up.
+- Every record acknowledged to an idempotent acks=all producer is stored once, in order, at its acknowledged offset.
+- Every record acknowledged with acks=1 is stored, unless it was acknowledged during or close to a fault.
+- Every stored record was sent by a producer.
+- Every group has consumed every stored record at least once, and no other record.
+- Transactions are atomic and exactly-once, and consumers read only committed ones (`exactly_once.py`).
 """
 
 from __future__ import annotations
@@ -25,28 +25,30 @@ from tests.crash.history import Consuming, Fault, History, Place, Producing
 from tests.crash.workload import parse
 
 BEFORE_S = 2.25
-"""acks=1: how long before a fault an acknowledged record may not have been replicated yet: a follower that lags
-leaves the ISR after replica.lag.time.max.ms, which is looked at twice in that time."""
+"""The window before a fault in which an acks=1 record may still be unreplicated. A lagging follower leaves the ISR
+after replica.lag.time.max.ms, which the leader checks twice per period.
+"""
 AFTER_S = 6.0
-"""acks=1: how long after a fault a leader may go on that was deposed meanwhile, or yet be deposed, where the machine is
-so busy that heartbeats come late."""
+"""The window after a fault in which a deposed leader may still accept acks=1 records, or in which late heartbeats on a
+busy machine may depose a leader.
+"""
 INTERNAL = ("__cluster_metadata-0", "__consumer_offsets-*", "__transaction_state-*")
 SHOWN = 5
 
 
 class Checked(NamedTuple):
-    """What was found."""
+    """The violations and record counts that `check` found."""
 
     violations: list[str]
     records: int
     lost_tail: int
-    """Records acknowledged with acks=1 that are gone, as they may be."""
+    """The number of lost acks=1 records."""
     acknowledged_once: int
-    """Records acknowledged with acks=1."""
+    """The number of records acknowledged with acks=1."""
 
 
 def check(history: History, directories: list[Path], partitions: dict[str, int]) -> Checked:
-    """Check one run. `directories`: the data of each node, stopped; `partitions`: how many each topic has."""
+    """Check one run, given the data directories of the stopped nodes and the partition count of each topic."""
     violations = [f"{what} ({count} times)" if count > 1 else what for what, count in Counter(history.broken).items()]
     content: dict[Place, bytes] = {}
     written: list[Written] = []
@@ -81,7 +83,7 @@ def check(history: History, directories: list[Path], partitions: dict[str, int])
     return Checked(violations, len(content) + len(written), lost, tail)
 
 
-# --- the logs --------------------------------------------------------------------------------------------------
+# Logs
 
 
 def _log(directory: Path, name: str) -> bytes:
@@ -97,7 +99,7 @@ def _differences(name: str, logs: list[bytes]) -> list[str]:
 
 
 def _forks(name: str, logs: list[bytes]) -> list[str]:
-    """Where two histories part although both have a batch of the same offset and leader epoch further on."""
+    """Report replicas that diverge before a batch that both have with the same offset and leader epoch."""
     histories = [
         {(batch.base_offset, batch.leader_epoch): bytes(batch.view) for batch in iterate_batches(log)} for log in logs
     ]
@@ -134,13 +136,13 @@ def _records(topic: str, partition: int, log: bytes) -> tuple[dict[Place, bytes]
     return found, complaints
 
 
-# --- what was sent ---------------------------------------------------------------------------------------------
+# Produced records
 
 
 def _exactly_once(producing: Producing, content: dict[Place, bytes]) -> list[str]:
     violations = [f"{producing.name}: {failure}" for failure in producing.failures[:SHOWN]]
     numbers: dict[int, list[int]] = {partition: [] for partition in producing.sent}
-    for (topic, partition, _), value in content.items():  # ascending offsets within each partition
+    for (topic, partition, _), value in content.items():  # Offsets ascend within each partition.
         if topic == producing.topic:
             name, meant, number = parse(value)
             if name == producing.name:
@@ -199,7 +201,7 @@ def _invented(producers: list[Producing], content: dict[Place, bytes]) -> list[s
     return violations[:SHOWN]
 
 
-# --- what was seen ---------------------------------------------------------------------------------------------
+# Consumed records
 
 
 def _seen(group: Consuming, content: dict[Place, bytes]) -> list[str]:

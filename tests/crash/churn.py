@@ -1,17 +1,17 @@
-"""Churn: members of groups of every kind come, go and are killed, and so are the brokers that coordinate them.
+"""Joins, stops and kills members of every group type, and kills their coordinators.
 
     python -m tests.crash.churn --seconds 60 --members 20 --seed 7
 
-The members are real clients, a process each (`churn_member.py`), on three brokers. What must hold all the time:
+Each member is a real client in its own process (`churn_member.py`), connected to three brokers. The seed determines the
+sequence of actions, but not their timing.
 
-- in one epoch (or generation) no partition is given to two members. Classic members tell; of consumer and streams
-  groups the coordinator's log does (`owners.py`). As in Apache Kafka epochs begin again when an empty group gets a
-  member of the other protocol;
-- what a group has committed does not go back;
-- no record comes again to a share group after somebody was told that it is done with.
-
-And when nobody comes or goes any more: every partition is one living member's, everything is read and committed, and
-all records of a share group are done with. The seed chooses who does what and in which order; time is the machine's.
+Invariants:
+- No partition is assigned to two members in the same epoch or generation. Classic members report their assignments; for
+  consumer and streams groups the coordinator's log is checked (`owners.py`). As in Apache Kafka, epochs restart when a
+  member of the other protocol joins an empty group.
+- Committed offsets never decrease.
+- A share group never redelivers a record after confirming its acknowledgement.
+- After the churn ends, each partition belongs to one live member, and all records are committed or acknowledged.
 """
 
 from __future__ import annotations
@@ -53,9 +53,9 @@ GROUPS: dict[str, tuple[str, ...]] = {
     "share": ("share",),
     "streams": (),
 }
-"""Groups, and which clients they have. Only Kafka Streams is in streams groups."""
+"""The Python client kinds of each group. Only Kafka Streams can join a streams group."""
 BOTH = "both"
-"""Whose members speak either protocol."""
+"""The group whose members use both the classic and the consumer protocol."""
 FOREIGN: dict[str, dict[str, str]] = {
     "java": {
         "eager": "RangeAssignor",
@@ -66,8 +66,7 @@ FOREIGN: dict[str, dict[str, str]] = {
     "go": {"eager": "range", "cooperative": "cooperative-sticky", "both": "range"},
     "streams": {"streams": "application"},
 }
-"""What Java's consumer, franz-go's and Kafka Streams are in each group. They come where they are asked for: all start
-slowly."""
+"""The mode of the Java consumer, franz-go and Kafka Streams in each group. They start slowly, so they are opt-in."""
 SETTINGS = {
     "group.consumer.session.timeout.ms": "6000",
     "group.share.session.timeout.ms": "6000",
@@ -79,11 +78,11 @@ SETTINGS = {
 
 PYTHON = (sys.executable, "-m", "tests.crash.churn_member")
 Programs: TypeAlias = Mapping[str, Sequence[str]]
-"""How foreign members are started, by their kind."""
+"""The command that starts each kind of non-Python member."""
 
 
 def foreign_programs(kinds: Sequence[str], directory: str) -> Programs:
-    """Those of these kinds, built where that is needed."""
+    """Return the command for each kind of non-Python member, building the Go program if needed."""
     programs: dict[str, Sequence[str]] = {}
     for kind, program in (("java", "ChurnMember.java"), ("streams", "ChurnStreams.java")):
         if kind in kinds:
@@ -95,7 +94,7 @@ def foreign_programs(kinds: Sequence[str], directory: str) -> Programs:
 
 
 class Member:
-    """One process, and what it has told."""
+    """A member process and the assignment that it last reported."""
 
     def __init__(self, group: Group, kind: str, programs: Programs, servers: str, name: str) -> None:
         self.owned: list[int] = []
@@ -119,7 +118,7 @@ class Member:
         for line in self._process.stdout:
             if line.startswith('["'):
                 self._group.hears(self, *json.loads(line))
-            else:  # Java's log
+            else:  # Log output of the Java client.
                 self.errors += line
 
     def kill(self) -> None:
@@ -127,7 +126,7 @@ class Member:
         self._end()
 
     def leave(self) -> None:
-        """Begin to leave; `ends` waits for it."""
+        """Ask the member to leave the group, without waiting for it to exit."""
         assert self._process.stdin is not None
         self._process.stdin.close()
 
@@ -143,7 +142,7 @@ class Member:
         if not self._process.stderr.closed:
             self.errors = (self.errors + self._process.stderr.read())[-2000:]
         with self._process:
-            pass  # closes its streams
+            pass  # Closes the pipes.
 
     @property
     def is_alive(self) -> bool:
@@ -152,7 +151,7 @@ class Member:
 
 @dataclass
 class Group:
-    """One group: what its members have told, and what is wrong with that."""
+    """The state that the members of one group have reported, and the violations found in it."""
 
     name: str
     topic: str
@@ -160,18 +159,18 @@ class Group:
     leaving: list[Member] = field(default_factory=list)
     wrong: list[str] = field(default_factory=list)
     owners: dict[tuple[int, int], Member] = field(default_factory=dict)
-    """By epoch and partition."""
+    """The owner of each (epoch, partition)."""
     committed: dict[tuple[str, int], int] = field(default_factory=dict)
     done: dict[str, int] = field(default_factory=dict)
-    """Records of a share group that were accepted, with the number of that delivery."""
+    """The accepted records of a share group, with their delivery count when accepted."""
     taken: set[str] = field(default_factory=set)
-    """Records of a share group that somebody got."""
+    """The records of a share group that were delivered at least once."""
     last: set[str] = field(default_factory=set)
-    """Those that were delivered as often as they may be."""
+    """The records that reached the delivery count limit."""
     lock: threading.Lock = field(default_factory=threading.Lock)
 
     def hears(self, member: Member, what: str, *told: object) -> None:
-        """One line of a member."""
+        """Handle one event that a member printed."""
         with self.lock:
             getattr(self, f"_{what}")(member, *told)
 
@@ -187,7 +186,7 @@ class Group:
                 self.wrong.append(f"{self.name}: partition {partition} is two members', {both}, in epoch {epoch}")
 
     def _may_have_been_empty(self, comes: Member) -> bool:
-        """Whether the group's epochs may have begun again: nobody else who stays has anything."""
+        """Return whether the group's epochs may have restarted, because no other remaining member owns a partition."""
         return self.name == BOTH and not any(member.owned for member in self.members if member is not comes)
 
     def _took(self, _: Member, records: list[tuple[str, int]]) -> None:
@@ -202,7 +201,7 @@ class Group:
         self.done.update(records)
 
     def look(self, kafka: Kafka, patience_s: float = 0.0) -> None:
-        """What is committed now; it may seem to have gone back for so long."""
+        """Check that no committed offset has decreased, tolerating stale offsets for `patience_s` seconds."""
         offsets, began = kafka.committed(self.name), time.monotonic()
         while time.monotonic() - began < patience_s and any(
             offset < self.committed.get(place, 0) for place, offset in offsets.items()
@@ -215,7 +214,7 @@ class Group:
             self.committed[place] = offset
 
     def is_settled(self, kafka: Kafka, produced: int) -> bool:
-        """Whether all is read, and every partition one member's."""
+        """Return whether all records are consumed and each partition has exactly one owner."""
         if self.name == "share":
             return len(self.done.keys() | self.last) == produced
         self.look(kafka)
@@ -223,8 +222,10 @@ class Group:
         return owned == list(range(PARTITIONS)) and sum(self.committed.values()) == produced
 
     def is_done_with(self, server: str, produced: int) -> bool:
-        """Whether a share group's coordinator says so: who accepts a record may be killed, or its leader go, before it
-        is told."""
+        """Return whether the coordinator reports no lag for a share group.
+
+        A member or partition leader may be killed before the member learns that its acknowledgement succeeded.
+        """
         if self.name != "share" or len(self.taken) < produced:
             return False
         with Raw(server, PATIENCE_S) as raw:
@@ -237,7 +238,7 @@ class Group:
 
 
 class Churn:
-    """A run: who comes and goes, and which broker dies."""
+    """One run, which randomly adds and removes members and kills coordinators."""
 
     def __init__(self, cluster: Cluster, seed: int, groups: tuple[str, ...], most: int, programs: Programs) -> None:
         self._cluster, self._kafka, self._random, self._most = cluster, cluster.kafka, random.Random(seed), most
@@ -250,7 +251,7 @@ class Churn:
             set_group_config(cluster.bootstrap_servers, "share", share_auto_offset_reset="earliest")
 
     def run(self, seconds: float) -> None:
-        """Churn for so long, then let them settle. Raises AssertionError with all that was wrong."""
+        """Churn for `seconds`, then wait for the groups to stabilize. Raise AssertionError with all violations."""
         wrong: list[str] = []
         try:
             for group in self.groups:
@@ -320,7 +321,7 @@ class Churn:
 
     def _kill_coordinator(self, group: Group) -> None:
         for broker in self._cluster.brokers.values():
-            broker.wait_ready()  # one at a time: two of three must be there
+            broker.wait_ready()  # Kill one broker at a time; the quorum needs two of three.
         with Raw(self._cluster.bootstrap_servers.split(",")[0], PATIENCE_S) as raw:
             node = raw.ask(FindCoordinatorRequest(key=group.name), 2).node_id
         if node in self._cluster.brokers:
@@ -328,7 +329,7 @@ class Churn:
             self._cluster.brokers[node].start()
 
     def _settle(self) -> list[str]:
-        """Wait until all have, and let everybody leave; what was wrong until then."""
+        """Wait for all groups to stabilize, stop all members, and return the violations."""
         deadline = time.monotonic() + PATIENCE_S
         waiting = list(self.groups)
         server = self._cluster.bootstrap_servers.split(",")[0]
@@ -354,7 +355,7 @@ class Churn:
         return [what for group in self.groups for what in group.wrong]
 
     def _owned_twice(self) -> list[str]:
-        """What the coordinators have written of consumer and streams groups, and what is wrong with that."""
+        """Return the conflicting assignments of consumer and streams groups in `__consumer_offsets`."""
         log = (decode(record.key or b"", record.value) for record in self._kafka.consume("__consumer_offsets"))
         return check_owners(record for record in log if record is not None)
 
@@ -366,7 +367,7 @@ def run(
     members: int = 20,
     foreign: Sequence[str] = (),
 ) -> dict[str, int]:
-    """A whole run on brokers of its own; how often what happened."""
+    """Perform a run on a new cluster, and return how often each action and member kind occurred."""
     with TemporaryDirectory() as directory, Cluster(3, timeout_s=PATIENCE_S, config=SETTINGS) as cluster:
         served = tuple(name for name in groups if GROUPS[name] or any(name in FOREIGN[kind] for kind in foreign))
         churn = Churn(cluster, seed, served, members, foreign_programs(foreign, directory))
@@ -375,7 +376,6 @@ def run(
 
 
 def main() -> None:
-    """Run as the arguments say."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--seconds", type=float, default=60, help="how long members come and go")
     parser.add_argument("--members", type=int, default=20, help="at most so many at a time")

@@ -1,13 +1,13 @@
-"""A member of a group in a process of its own, to be killed at any time; it tells of what it has.
+"""Runs a group member that reports its assignment and can be killed at any time.
 
-`python -m tests.crash.churn_member KIND SERVERS GROUP TOPIC NAME` writes a line of JSON for each change, and leaves the
-group when its standard input ends. A member with a NAME is static. Lines are:
+`python -m tests.crash.churn_member KIND SERVERS GROUP TOPIC NAME` prints a line of JSON for each change, and leaves the
+group when standard input closes. A member with a NAME is static. The lines are:
 
-    ["owns", GENERATION, GAINED, ALL]    partitions that it got in that generation, and all that it has now
-    ["took", [[VALUE, DELIVERIES], …]], ["confirmed", [[VALUE, DELIVERIES], …]]    of share groups
+    ["owns", GENERATION, GAINED, ALL]    the partitions gained in that generation, and all owned partitions
+    ["took", [[VALUE, DELIVERIES], …]], ["confirmed", [[VALUE, DELIVERIES], …]]    share groups only
 
-With the consumer protocol a member may be in the next epoch when it takes in what it got in the one before: it says -1
-and nothing for the first two.
+With the consumer protocol, a member may be in the next epoch by the time it applies an assignment. It therefore reports
+GENERATION as -1 and GAINED as empty.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from contextlib import suppress
 from typing import Any
 
 GENERATION = slice(7, 11)
-"""Where librdkafka's group metadata have it, after `CGMDv2:`."""
+"""The position of the generation in librdkafka's serialized group metadata, after `CGMDv2:`."""
 SESSION_MS = 6_000
 LIBRDKAFKA: dict[str, dict[str, Any]] = {
     "eager": {"partition.assignment.strategy": "range", "session.timeout.ms": SESSION_MS},
@@ -35,12 +35,12 @@ def say(*words: object) -> None:
 
 
 def is_over() -> bool:
-    """Whether standard input has ended."""
+    """Return whether standard input has closed."""
     return bool(select.select([sys.stdin], [], [], 0)[0])
 
 
 def confluent(kind: str, servers: str, group: str, topic: str, name: str) -> None:
-    """librdkafka's consumer: what is read is committed."""
+    """Consume and commit with librdkafka."""
     from confluent_kafka import Consumer, KafkaException
 
     settings = {"bootstrap.servers": servers, "group.id": group, "enable.auto.commit": False, "log_level": 2}
@@ -69,14 +69,14 @@ def confluent(kind: str, servers: str, group: str, topic: str, name: str) -> Non
     while not is_over():
         has_read |= any(message.error() is None for message in consumer.consume(50, 0.05))
         if has_read:
-            with suppress(KafkaException):  # too late, or nobody coordinates just now
+            with suppress(KafkaException):  # The generation has ended or the coordinator is unavailable.
                 consumer.commit(asynchronous=False)
                 has_read = False
     consumer.close()
 
 
 def aio(_: str, servers: str, group: str, topic: str, name: str) -> None:
-    """aiokafka's consumer."""
+    """Consume and commit with aiokafka."""
     from aiokafka import AIOKafkaConsumer, ConsumerRebalanceListener
     from aiokafka.coordinator.assignors.range import RangePartitionAssignor
     from aiokafka.errors import KafkaError
@@ -119,7 +119,7 @@ def aio(_: str, servers: str, group: str, topic: str, name: str) -> None:
 
 
 def share(_: str, servers: str, group: str, topic: str, __: str) -> None:
-    """librdkafka's share consumer: it accepts what it gets, and gives some back the first time."""
+    """Consume with librdkafka's share consumer. Release some records on first delivery and accept the rest."""
     from tests.interop.clients.shares import ConfluentMember
 
     member = ConfluentMember(servers, group, [topic], {"share_acknowledgement_mode": "explicit"})

@@ -1,11 +1,11 @@
-"""What must be so of transactions, from the target's log, the source's records, and what clients noted. Pure.
+"""Checks transactions against the output log, the input records and the history that the clients recorded.
 
-- A transaction is visible whole or not at all, as its client was told; none is open in the end.
-- Each record of the source was transformed once, by each transformer, up to the offsets that its group has committed,
-  and none beyond: so offsets were committed with the transaction.
-- Records that became others in the same partition have kept their order.
-- No transaction stood open for much longer than its timeout: it would hold up readers.
-- Readers of committed records saw all of those and nothing else, and nothing before its client asked for the commit.
+Invariants:
+- A transaction is visible completely or not at all, matches the result that its client received, and is not left open.
+- Each processor handled each input record below its group's committed offsets exactly once, and no record beyond them.
+- Records with the same input and output partition keep their order.
+- No transaction stays open much longer than its timeout, because that would block consumers.
+- read_committed consumers read all committed records and no others, and none before the commit was requested.
 """
 
 from __future__ import annotations
@@ -19,37 +19,37 @@ from blumfeld.protocol.records import ControlType, control_type, read_records
 from tests.crash.history import History, Place, Reading, Transforming
 
 LONGEST_MS = 20_000
-"""How long a transaction may stand open while others are served: its timeout, and an election or two."""
+"""How long a transaction may stay open while the cluster is available: its timeout plus one or two elections."""
 SHOWN = 5
 
 
 class Written(NamedTuple):
-    """A record of a transaction, and what became of it."""
+    """A transactional record and the outcome of its transaction."""
 
     place: Place
     value: bytes
     committed: bool | None
-    """None while it is open."""
+    """None while the transaction is open."""
     open_ms: int
-    """From its writing to the marker."""
+    """The time between the record and its transaction marker."""
     ended_ms: int
-    """When that was."""
+    """The timestamp of the transaction marker."""
 
     @property
     def transaction(self) -> tuple[str, int]:
-        """Whose, and the how manieth."""
+        """The processor's name and the transaction's sequence number."""
         name, number, _, _ = self.value.split(b":")
         return name.decode(), int(number)
 
     @property
     def source(self) -> tuple[int, int]:
-        """Partition and offset of what it was made from."""
+        """The partition and offset of the input record."""
         _, _, partition, offset = self.value.split(b":")
         return int(partition), int(offset)
 
 
 def read_fates(topic: str, partition: int, log: bytes) -> list[Written]:
-    """The records of a partition in their order, each with what the marker after it says."""
+    """Return the records of a partition in order, each with the outcome from its transaction marker."""
     batches = list(iterate_batches(log))
     ends: dict[int, tuple[bool, int]] = {}
     written: list[Written] = []
@@ -69,7 +69,7 @@ def _with_fate(topic: str, partition: int, batch: RecordBatch, ends: dict[int, t
 
 
 def check_transactions(history: History, written: list[Written], source: Iterable[Place]) -> list[str]:
-    """Check one run; `source`: the places of all records that were to be transformed, and of others."""
+    """Return the violations of one run. `source` has the positions of all input records and may include other topics."""
     violations = []
     left_open = [record for record in written if record.committed is None]
     if left_open:

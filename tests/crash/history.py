@@ -1,4 +1,4 @@
-"""What happened in a run, as the clients and the nemesis saw it: sent, acknowledged, failed, seen, broken."""
+"""Records the sends, acknowledgements, consumed records and faults of a chaos run."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ Place = tuple[str, int, int]
 
 
 class Ack(NamedTuple):
-    """One record that was acknowledged."""
+    """An acknowledged record."""
 
     place: Place
     value: bytes
@@ -23,7 +23,7 @@ class Ack(NamedTuple):
 
 
 class Fault(NamedTuple):
-    """Something that the nemesis did; `until` is when it was undone."""
+    """An injected fault. `until` is the time at which it was healed."""
 
     kind: str
     what: str
@@ -33,31 +33,31 @@ class Fault(NamedTuple):
 
 @dataclass
 class Producing:
-    """What one producer did. Its values are `name:partition:number`, with numbers rising by one in each partition."""
+    """The history of one producer. Values are `name:partition:number`, numbered consecutively in each partition."""
 
     name: str
     topic: str
     exact: bool
-    """Idempotent with acks=all; otherwise acks=1."""
+    """True for an idempotent acks=all producer, False for acks=1."""
     sent: Counter[int] = field(default_factory=Counter)
-    """Partition → how many."""
+    """The number of records sent to each partition."""
     acks: list[Ack] = field(default_factory=list)
     failures: list[str] = field(default_factory=list)
 
 
 @dataclass
 class Consuming:
-    """What one group saw."""
+    """The records that one group consumed."""
 
     name: str
     seen: dict[Place, bytes] = field(default_factory=dict)
     again: int = 0
-    """Records that were seen more than once."""
+    """The number of duplicate deliveries."""
     contradictions: list[str] = field(default_factory=list)
     lock: threading.Lock = field(default_factory=threading.Lock)
 
     def saw(self, topic: str, partition: int, offset: int, value: bytes) -> None:
-        """A member got this record."""
+        """Record that a member consumed this record."""
         place = (topic, partition, offset)
         with self.lock:
             before = self.seen.setdefault(place, value)
@@ -69,7 +69,7 @@ class Consuming:
 
 
 class Reading(Consuming):
-    """What one group saw of committed transactions, and when first."""
+    """The records that one read_committed group consumed, with the time of each first delivery."""
 
     def __init__(self, name: str) -> None:
         super().__init__(name)
@@ -82,35 +82,35 @@ class Reading(Consuming):
 
 @dataclass
 class Transaction:
-    """One transaction, as its client knows it."""
+    """A transaction from its client's point of view."""
 
     taken: tuple[tuple[int, int], ...]
-    """Partition and offset of each record of the source that it transforms."""
+    """The partition and offset of each input record."""
     committing: float = math.inf
-    """When the client first asked for the commit."""
+    """The time at which the client first requested the commit."""
     committed: bool | None = None
-    """What the client was told; None where it was told nothing, and went on as the group's offsets said."""
+    """The result that the client received, or None if it received none and resumed from the committed offsets."""
     left: bool = False
-    """Open, for good: only its timeout ends it."""
+    """Whether the client abandoned the transaction, so that only its timeout can end it."""
 
 
 @dataclass
 class Transforming:
-    """What one transformer did: each record of `source` becomes one of `target`."""
+    """The history of one processor, which turns each record of `source` into one record of `target`."""
 
     name: str
     source: str
     target: str
     transactions: list[Transaction] = field(default_factory=list)
     setbacks: list[str] = field(default_factory=list)
-    """Why it had to begin anew: no violations, but good to know."""
+    """The errors after which the processor restarted. They are informational, not violations."""
     failures: list[str] = field(default_factory=list)
     offsets: dict[int, int] = field(default_factory=dict)
-    """Partition of the source → what its group had committed in the end."""
+    """The group's final committed offset for each input partition."""
 
 
 class History:
-    """One run."""
+    """The history of all clients and faults in one run."""
 
     def __init__(self) -> None:
         self.started = time.monotonic()
@@ -121,21 +121,21 @@ class History:
         self.readers: list[Reading] = []
         self.faults: list[Fault] = []
         self.broken: list[str] = []
-        """What is a violation by itself: a broker that ended of its own accord, say."""
+        """Violations detected during the run, such as an unexpected broker exit."""
 
     def seconds_with_acks(self) -> float:
-        """The share of the run's seconds in which something was acknowledged with acks=all."""
+        """Return the fraction of the run's seconds that had at least one acks=all acknowledgement."""
         times = (ack.time for producing in self.producers if producing.exact for ack in producing.acks)
         seconds = {int(time - self.started) for time in times if self.started <= time < self.ended}
         return len(seconds) / max(int(self.ended - self.started), 1)
 
     def longest_outage(self) -> tuple[float, float]:
-        """The longest time without an acknowledgement with acks=all, and when it began."""
+        """Return the length and start time of the longest gap between acks=all acknowledgements."""
         times = sorted(ack.time for producing in self.producers if producing.exact for ack in producing.acks)
         return max(((b - a, a) for a, b in pairwise(times)), default=(0.0, self.started))
 
     def down_ms(self, since_ms: float, until_ms: float) -> float:
-        """For how much of that time (Unix ms) nothing was acknowledged with acks=all; pauses of over a second count."""
+        """Return how much of an interval (Unix ms) falls into gaps of over a second between acks=all acknowledgements."""
         offset = time.time() - time.monotonic()
         times = sorted(ack.time + offset for producing in self.producers if producing.exact for ack in producing.acks)
         pauses = ((1000 * a, 1000 * b) for a, b in pairwise(times) if b - a > 1)
@@ -145,7 +145,7 @@ class History:
         return sum(len(p.acks) for p in self.producers)
 
     def transactions(self, *, committed: bool) -> int:
-        """How many were committed, or aborted, as clients were told."""
+        """Return the number of transactions that clients saw committed, or aborted."""
         return sum(t.committed is committed for transformer in self.transformers for t in transformer.transactions)
 
     def kinds(self) -> Counter[str]:

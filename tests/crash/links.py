@@ -1,18 +1,18 @@
-"""The network between brokers: a process of TCP proxies that can stop the bytes from one node to another.
+"""Runs TCP proxies between brokers that can block traffic from one node to another.
 
     python -m tests.crash.links
 
-Owns one proxy for each listener by which nodes reach each other. Takes commands on standard input, one JSON object a
-line, and answers each with a line:
+There is one proxy for each inter-broker and controller listener. The process reads one JSON command per line from
+standard input and prints a line when the command is done:
 
-    {"do": "route", "node": 1, "listen": 1234, "to": 5678}   a listener of node 1; answered when it listens
-    {"do": "close", "node": 1}     nobody listens any more, as after a crash; connections are left to their ends
-    {"do": "open", "node": 1}      listen again
-    {"do": "cut", "from": 1, "to": 2}                    bytes in that direction wait, on old and new connections
-    {"do": "heal", "reset": false}                       everything flows again; or all connections are reset
+    {"do": "route", "node": 1, "listen": 1234, "to": 5678}   add a proxy for a listener of node 1
+    {"do": "close", "node": 1}                               stop listening, but keep existing connections
+    {"do": "open", "node": 1}                                listen again
+    {"do": "cut", "from": 1, "to": 2}                        hold back traffic in that direction
+    {"do": "heal", "reset": false}                           resume traffic, or reset all connections
 
-Who called is told by the client id in the first request (`raft-1`, `broker-1`, `broker-1-fetcher`). A cut is silent, as
-a broken cable: connections stay, and what was sent arrives when it is healed. The end of a connection waits as well.
+The client ID of the first request (`raft-1`, `broker-1`, `broker-1-fetcher`) identifies the source node. A cut is
+silent: connections stay open, and both data and disconnects are delivered after healing.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _NODE = re.compile(rb"(?:raft|broker)-(\d+)")
 
 
 class Network:
-    """All proxies."""
+    """The proxies of all nodes."""
 
     def __init__(self) -> None:
         self.routes: dict[int, dict[int, int]] = {}
@@ -44,7 +44,7 @@ class Network:
         self._tasks: set[asyncio.Task[None]] = set()
 
     async def command(self, command: dict[str, Any]) -> None:
-        """Carry one out."""
+        """Execute one command."""
         match command["do"]:
             case "route":
                 self.routes.setdefault(command["node"], {})[command["listen"]] = command["to"]
@@ -90,12 +90,12 @@ class Network:
                 both.create_task(self._pump(source, node, caller, to_node, first))
                 both.create_task(self._pump(node, source, from_node, to_caller))
         except* (OSError, RuntimeError):
-            pass  # one side is gone, or reset by `heal`: so is the connection
+            pass  # One side disconnected, or `heal` reset the connection.
         finally:
             for writer in (to_caller, to_node):
                 if writer is not None:
                     self._writers.discard(writer)
-                    writer.close()  # what was read is still delivered
+                    writer.close()  # Buffered data is still delivered.
 
     async def _pump(
         self, source: int, target: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, first: bytes = b""
@@ -115,13 +115,13 @@ class Network:
 
 
 def _caller(first: bytes) -> int:
-    """The node that sent this first request; 0 for anybody else."""
+    """Return the ID of the node that sent this first request, or 0 for any other client."""
     found = _NODE.match(first, CLIENT_ID_AT + 2)
     return int(found[1]) if found else 0
 
 
 async def main() -> None:
-    """Serve commands until standard input ends."""
+    """Execute commands until standard input closes."""
     loop = asyncio.get_running_loop()
     network = Network()
     commands = asyncio.StreamReader()

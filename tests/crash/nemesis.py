@@ -1,14 +1,12 @@
-"""Seeded harm: brokers killed, stopped and started again, paused, cut off from each other; elections; all at once.
+"""Injects random faults: broker kills, restarts and pauses, network partitions, elections and lost disks.
 
-Brokers are controllers, too: one of them votes no more, or has lost its disk, and joins again by itself.
+Each broker is also a controller. A controller that is removed from the quorum or loses its disk rejoins automatically.
+The seed determines the fault types, targets and durations, but not the state of the brokers at those moments.
 
-Owns the order of faults and their undoing. One seed gives one sequence of kinds, victims and durations; what the
-brokers are doing at those moments is theirs.
-
-Invariants
-- When `run` returns, every node runs and votes, none is paused, and the network is whole.
-- A vote is taken away, or a disk lost, only where all vote with the disks that they have: a majority that can't be
-  there decides nothing any more. A disk, only where all replicas are in sync: what two of three have lost is gone.
+Invariants:
+- When `run` returns, every node is running, unpaused and a voter, and the network is healed.
+- A voter is removed or a disk is lost only while all nodes vote with their current directories, because the quorum
+  could otherwise lose its majority. Losing a disk also requires all replicas to be in sync.
 """
 
 from __future__ import annotations
@@ -51,20 +49,20 @@ KINDS = (
     "lose a disk",
 )
 TWICE_AT_ONCE = 0.15
-"""How often a second fault comes while one lasts, or while nodes start."""
+"""The probability of injecting a fault while another one is active or nodes are starting."""
 START_S = 0.5
-"""How often it is looked whether nodes that start serve by now."""
+"""The interval between readiness checks of starting nodes."""
 ASK_S = 1.0
 CALM_S = 20.0
-"""How long to wait until a vote or a disk may be lost; otherwise other faults come first."""
+"""How long to wait until a voter or disk can safely be lost before trying other faults first."""
 JOINED_S = 60.0
 
 
 class Nemesis:
-    """The harm of one run.
+    """The fault injector of one run.
 
     Args:
-        pace: of a run; 1: pauses between faults are of 0.7 s on average, pauses and cuts last up to 5 s.
+        pace: The time scale. At 1, faults are about 0.7 s apart, and pauses and partitions last up to 5 s.
     """
 
     def __init__(self, cluster: ProxiedCluster, history: History, seed: int, topic: str, pace: float = 1.0) -> None:
@@ -74,7 +72,7 @@ class Nemesis:
         self._topic = topic
         self._pace = pace
         self.rest = 1.0
-        """How much longer than that the pauses between faults are."""
+        """An additional factor for the interval between faults."""
         self._bag: list[str] = []
         self._undoing: list[tuple[float, Fault, Callable[[], None]]] = []
         self._undone: list[int] = []
@@ -82,14 +80,14 @@ class Nemesis:
         self._nodes = list(cluster.nodes.values())
 
     def run(self, until: Callable[[], bool]) -> None:
-        """Do harm until told to end, then undo all of it and wait until every node serves."""
+        """Inject faults until `until` returns true, then heal them and wait for every node to be ready."""
         next_at = time.monotonic() + 1.0
         while not until():
             now = time.monotonic()
             self._undo(now)
             self._look_after()
             if self._undone and not self._is_starting():
-                for index in self._undone:  # over when everybody serves again
+                for index in self._undone:  # A fault ends when all nodes are ready again.
                     self._history.faults[index] = self._history.faults[index]._replace(until=now)
                 self._undone.clear()
             if now >= next_at:
@@ -114,7 +112,7 @@ class Nemesis:
         return self._chance.uniform(0.15, 1.4) * self._pace * self.rest
 
     def _is_starting(self) -> bool:
-        """Whether a node does not serve yet: on a busy machine that takes seconds."""
+        """Return whether any node is still starting, which takes seconds on a busy machine."""
         return any(
             node.process.is_running and not node.is_down and not node.is_paused and node.process.poll_ready() is None
             for node in self._nodes
@@ -130,7 +128,7 @@ class Nemesis:
             self._undone.append(index)
 
     def _look_after(self) -> None:
-        """A broker that ends by itself is a violation."""
+        """Record a violation for each broker that exited unexpectedly, and restart it."""
         for node in self._nodes:
             if not node.is_down and not node.process.is_running:
                 self._history.broken.append(f"broker {node.id} ended with {node.process.exit_code}")
@@ -156,7 +154,7 @@ class Nemesis:
             self._undoing.append((now + lasts_s, fault, undo))
             self._undoing.sort(key=lambda entry: entry[0])
 
-    # --- the kinds ---------------------------------------------------------------------------------------------
+    # Fault types
 
     def _kill(self, kind: str, fine: list[Node]) -> None:
         self._kill_one(kind, self._chance.choice(fine))
@@ -178,7 +176,7 @@ class Nemesis:
         victim = self._chance.choice(fine)
         lasts_s = self._chance.uniform(0.05, 1.0)
         code = victim.stop()
-        if code not in (0, -signal.SIGTERM):  # the latter: it was told before it could heed
+        if code not in (0, -signal.SIGTERM):  # SIGTERM may arrive before its handler is installed.
             self._history.broken.append(f"broker {victim.id} ended with {code} when told to stop")
         self._note(kind, f"broker {victim.id}", lasts_s, victim.start)
 
@@ -253,11 +251,11 @@ class Nemesis:
         aside = self._cluster.directory / f"lost-{len(self._history.faults)}"
         self._cluster.data_of(victim.id).rename(
             aside
-        )  # at once, however busy the disk; and a failed run has it to look at
+        )  # Renaming is fast on a busy disk and keeps the data for debugging.
         self._note(kind, f"broker {victim.id}", self._chance.uniform(0.05, 2.0), victim.start)
 
     def _is_calm(self, kind: str, condition: Callable[[], bool]) -> bool:
-        """Whether that becomes true without faults; if not, this kind comes later."""
+        """Heal all faults and wait for `condition`. If it stays false, postpone this fault type and return False."""
         self._undo(float("inf"))
         is_calm = self._comes_true(condition, CALM_S)
         self._struck = time.monotonic()
@@ -265,7 +263,7 @@ class Nemesis:
             self._bag.insert(0, kind)
         return is_calm
 
-    # --- who is what -------------------------------------------------------------------------------------------
+    # Cluster state
 
     def _among(self, nodes: list[Node], node_id: int | None) -> Node | None:
         return next((node for node in nodes if node.id == node_id), None)
@@ -284,7 +282,7 @@ class Nemesis:
         return None if answer is None or not answer.topics else answer.topics[0].partitions[0]
 
     def _voters(self) -> dict[int, bytes]:
-        """Who votes, with which directory."""
+        """Return the directory ID of each voter, by node ID."""
         quorum = self._describe_quorum()
         return {} if quorum is None else {v.replica_id: v.replica_directory_id for v in quorum.current_voters}
 
@@ -297,7 +295,7 @@ class Nemesis:
         return True
 
     def _all_vote(self) -> bool:
-        """Whether everybody votes, with the disk that it has."""
+        """Return whether every node is a voter with its current directory ID."""
         found = {node: uuid_to_text(directory) for node, directory in self._voters().items()}
         return found == {node.id: self._directory_id(node) for node in self._nodes}
 

@@ -1,9 +1,10 @@
-"""Who was given what, by the log of those who coordinate consumer and streams groups. Pure.
+"""Checks the assignments of consumer and streams groups in the coordinator's log.
 
-- What one member has, or has yet to give up, is not given to another one.
-- In one epoch nothing is given to two members. A group that was forgotten begins with its epochs again.
+Members cannot check this themselves, because they may be in the next epoch by the time they apply an assignment.
 
-Members cannot tell this: when they have taken in what they were given, they may already be in the next epoch.
+Invariants:
+- A partition that one member owns or has yet to revoke is not assigned to another member.
+- No partition is assigned to two members in the same epoch. Epochs restart after a group is deleted.
 """
 
 from __future__ import annotations
@@ -25,18 +26,18 @@ from blumfeld.protocol.messages.offsets_log import (
 )
 
 Place: TypeAlias = tuple[bytes | str, int]
-"""A partition with its topic's id, or a task with its sub-topology's."""
+"""A topic ID and partition, or the subtopology ID and partition of a task."""
 
 
 class _Group:
     def __init__(self) -> None:
         self.names: dict[str, str] = {}
-        """Members by id; a static one is its instance, whoever that is now."""
+        """The name of each member ID. A static member is named by its instance ID."""
         self._holders: dict[Place, str] = {}
         self._given: dict[tuple[int, Place], str] = {}
 
     def has(self, member_id: str, held: Mapping[Place, int]) -> list[str]:
-        """What a member has now, with the epochs in which it got that. Returns what is wrong with it."""
+        """Record a member's partitions and their assignment epochs, and return the violations."""
         name = self.names.get(member_id, member_id)
         before = {place for place, holder in self._holders.items() if holder == name}
         wrong = []
@@ -54,7 +55,7 @@ class _Group:
 
 
 def check_owners(log: Iterable[LogRecord]) -> list[str]:
-    """Check the records of `__consumer_offsets`, in their order within each group."""
+    """Return the violations in the records of `__consumer_offsets`, which must be in log order for each group."""
     groups: defaultdict[str, _Group] = defaultdict(_Group)
     wrong: list[str] = []
     for key, value, *_ in log:
@@ -71,7 +72,7 @@ def check_owners(log: Iterable[LogRecord]) -> list[str]:
 def _held(
     value: ConsumerGroupCurrentMemberAssignmentValue | StreamsGroupCurrentMemberAssignmentValue | None,
 ) -> dict[Place, int]:
-    """All that a member has, also what it has yet to give up."""
+    """Return the assignment epoch of each partition of a member, including those pending revocation."""
     if value is None:
         return {}
     parts: list[tuple[bytes | str, list[int], list[int] | None]]

@@ -1,7 +1,7 @@
-"""Three broker processes that reach each other only through proxies; clients reach them directly.
+"""Runs three broker processes that reach each other through proxies, while clients connect directly.
 
-Every broker has three listeners: CLIENT for clients, INTERNAL for replication and CONTROLLER for raft, heartbeats and
-forwarded requests. The latter two are advertised under the addresses of proxies (`links.py`).
+Every broker has three listeners: CLIENT for clients, INTERNAL for replication, and CONTROLLER for Raft, heartbeats and
+forwarded requests. The last two advertise the addresses of the proxies (`links.py`).
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ READY_S = 60.0
 
 
 class Links:
-    """The proxies, in a process of their own."""
+    """A handle to the proxy process."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -34,7 +34,7 @@ class Links:
         )
 
     def do(self, **command: Any) -> None:
-        """Have a command carried out; returns when it is."""
+        """Send a command to the proxy process and wait for it to complete."""
         assert self._process.stdin is not None
         assert self._process.stdout is not None
         with self._lock:
@@ -43,7 +43,7 @@ class Links:
             assert self._process.stdout.readline() == "done\n", "the network is gone"
 
     def close(self) -> None:
-        """End the process."""
+        """Stop the proxy process."""
         self._process.terminate()
         self._process.wait(10)
         for pipe in (self._process.stdin, self._process.stdout):
@@ -63,7 +63,7 @@ class Node:
         self._links = links
 
     def start(self) -> None:
-        """Start it; does not wait."""
+        """Start the broker without waiting for it to be ready."""
         self._links.do(do="open", node=self.id)
         self.process.start()
         self.is_down = False
@@ -72,13 +72,13 @@ class Node:
         self.process.wait_ready(READY_S)
 
     def kill(self) -> None:
-        """kill -9; whoever connects from now on is refused."""
+        """Kill the broker with SIGKILL and refuse new connections to its proxies."""
         self.is_down, self.is_paused = True, False
         self._links.do(do="close", node=self.id)
         self.process.kill()
 
     def stop(self) -> int:
-        """Controlled shutdown; the exit code."""
+        """Perform a controlled shutdown and return the exit code."""
         self.is_down = True
         code = self.process.stop()
         self._links.do(do="close", node=self.id)
@@ -94,7 +94,7 @@ class Node:
 
 
 class ProxiedCluster:
-    """`with ProxiedCluster(directory, config) as cluster: …`; data and logs stay in `directory`."""
+    """A context manager that runs the brokers and proxies. Data and logs remain in `directory`."""
 
     def __init__(self, directory: Path, config: Mapping[str, str], brokers: int = 3) -> None:
         self.directory = directory
@@ -140,18 +140,18 @@ class ProxiedCluster:
         return ",".join(f"{HOST}:{node.client_port}" for node in self.nodes.values())
 
     def data_of(self, node: int) -> Path:
-        """Where a node's logs are."""
+        """Return a node's log directory."""
         return self.directory / "data" / str(node)
 
     def start(self) -> None:
-        """Start all and wait until they serve."""
+        """Start all nodes and wait until they are ready."""
         for node in self.nodes.values():
             node.start()
         for node in self.nodes.values():
             node.wait_ready()
 
     def stop(self) -> None:
-        """Stop all that runs, at once."""
+        """Stop all running nodes concurrently."""
         running = [node for node in self.nodes.values() if node.process.is_running]
         for node in running:
             node.process.signal(signal.SIGCONT)

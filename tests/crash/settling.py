@@ -1,4 +1,4 @@
-"""The end of a run under load: all is healed, clients come to their end, and history learns where that was."""
+"""Finishes a run under load: stops the clients and records their final offsets."""
 
 from __future__ import annotations
 
@@ -24,8 +24,10 @@ def settle(
     transformers: list[Transformers],
     members: list[Load],
 ) -> None:
-    """Let everybody finish; what can't is noted. `topics`: how many partitions each has that producers write to;
-    `brokers`: those that have every replica."""
+    """Stop the producers and wait for replicas and consumers to catch up. Record a timeout as a violation.
+
+    `topics` has the partition count of each produced topic. `brokers` is the expected ISR of every partition.
+    """
     for load in (*transformers, *producers):
         load.finish()
     places = [

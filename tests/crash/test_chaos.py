@@ -1,4 +1,4 @@
-"""Chaos for 30 seconds; `make chaos SECONDS=…` does the same for longer, and with other seeds."""
+"""Runs the chaos test for 30 seconds; `make chaos SECONDS=…` runs it for longer and with other seeds."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ SEED = int(os.environ.get("CHAOS_SEED", "7"))
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(600)  # on a slow machine a run takes up to five times as long
+@pytest.mark.timeout(600)  # A run takes up to five times as long on a slow machine.
 def test_nothing_acknowledged_is_lost_doubled_or_moved_whatever_happens_to_the_brokers(tmp_path: Path) -> None:
     outcome = run(SECONDS, SEED, tmp_path, Quota())
     print(report(outcome))

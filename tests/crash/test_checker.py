@@ -1,4 +1,4 @@
-"""The checkers of chaos and churn find what they look for: every kind of violation, planted into what was fine."""
+"""Tests that the chaos and churn checkers detect each kind of violation."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ COUNT = 20
 
 
 class Run:
-    """A run of two producers with one partition each, in which all went well; tests spoil it."""
+    """A valid run of two producers with one partition each, which the tests then corrupt."""
 
     def __init__(self, home: Path) -> None:
         self.home = home
@@ -194,13 +194,13 @@ def test_a_tail_acknowledged_with_acks_1_may_be_lost_in_a_fault(run: Run) -> Non
     assert run.violations() == []
 
 
-# --- transactions ----------------------------------------------------------------------------------------------
+# Transactions
 
 
 class Transactions:
-    """A transformer whose first transaction was committed, the second aborted, and the third did the second's work.
+    """A valid history in which the first transaction commits, the second aborts, and the third retries the second.
 
-    Each takes two records of the source, and writes one into each partition of the target; tests spoil it.
+    Each transaction reads two input records and writes one to each output partition. The tests then corrupt it.
     """
 
     def __init__(self) -> None:
@@ -218,7 +218,7 @@ class Transactions:
             for number, transaction in enumerate(self.transactions)
             for partition in range(2)
         }
-        """Transaction and partition → whether the marker commits; None where there is none."""
+        """Whether the marker of each (transaction, partition) is a commit, or None if there is no marker."""
         self.marked_after_ms = 100
         self.reader = Reading("reader")
         self.history.readers.append(self.reader)
@@ -364,23 +364,23 @@ def test_a_record_that_nobody_wrote_in_a_transaction_is_found() -> None:
     assert any("never wrote" in violation for violation in check_transactions(run.history, written, run.source))
 
 
-# --- owners of partitions --------------------------------------------------------------------------------------
+# Partition ownership
 
 
 def has(name: str, owned: dict[int, int], giving_up: dict[int, int] | None = None) -> LogRecord:
-    """A member of a consumer group has these partitions, each since an epoch."""
+    """Return the current assignment record of a consumer group member, given each partition's assignment epoch."""
     member = ConsumerMember(name, owned={b"t" * 16: owned}, revoking={b"t" * 16: giving_up or {}})
     return consumer_records.current("group", member)
 
 
 def runs(name: str, tasks: dict[int, int], giving_up: dict[int, int] | None = None) -> LogRecord:
-    """The same of a member of a streams group."""
+    """Return the current assignment record of a streams group member."""
     member = StreamsMember(name, owned=Owned(active={"0": tasks}), revoking=Owned(active={"0": giving_up or {}}))
     return streams_records.current("group", member)
 
 
 def instance(name: str) -> LogRecord:
-    """A static member."""
+    """Return the metadata record of a static member."""
     return consumer_records.member("group", ConsumerMember(name, instance_id="static"))
 
 

@@ -1,4 +1,4 @@
-"""Churn in its smallest size; `python -m tests.crash.churn` does more, for longer, and with other seeds."""
+"""Runs a minimal churn test; `python -m tests.crash.churn` runs larger ones with other seeds."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def test_members_come_and_go(groups: tuple[str, ...]) -> None:
     ids=["it was empty", "its owner is there", "another member is there", "of one protocol"],
 )
 def test_a_partition_is_two_members_in_one_epoch(group: str, stays: tuple[str, ...], is_wrong: bool) -> None:
-    """Unless epochs have begun again, which they do in groups of both protocols when nobody was there."""
+    """Epochs restart in a group with both protocols after it has been empty."""
     members: dict[str, Any] = {name: SimpleNamespace(kind=name, owned=[]) for name in ("ada", "bob", "eve")}
     told = Group(group, "topic", members=list(members.values()))
     told.hears(members["ada"], "owns", 2, [0], [0])

@@ -1,8 +1,7 @@
-"""`kill -9` under load, again and again ($KILLS), on one data directory: what was acknowledged is there afterwards.
+"""Kills a broker under load $KILLS times and checks that acknowledged records and offsets survive.
 
-Two producers with requests in flight: one with acks=1 (nothing acknowledged is lost; it may double what it had to send
-again), one idempotent with acks=all (nothing lost, doubled or out of order). A group commits all the while: its commits
-are there after each restart, and it goes on.
+Two producers have requests in flight at each kill. The acks=1 producer may duplicate records but must lose none. The
+idempotent acks=all producer must not lose, duplicate or reorder any. A group commits offsets throughout.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ PARTITIONS = 2
 
 
 class NumberedProducer(threading.Thread):
-    """Sends 0, 1, 2, … to each partition in turn, and remembers which were acknowledged."""
+    """A thread that sends 0, 1, 2, … round-robin to the partitions and records the acknowledged numbers."""
 
     def __init__(self, servers: str, topic: str, settings: dict[str, Any]) -> None:
         super().__init__(daemon=True)
@@ -66,18 +65,18 @@ class NumberedProducer(threading.Thread):
 
     @property
     def under_way(self) -> int:
-        """How many records are sent or about to be, and not acknowledged."""
+        """The number of queued or in-flight records."""
         return len(self._producer)
 
     def finish(self) -> None:
-        """Send no more, and wait until everything sent is acknowledged."""
+        """Stop sending and wait for all outstanding acknowledgements."""
         self._stop_sending.set()
         self.join(60)
         assert self._producer.flush(60) == 0
 
 
 class CommittingMember(threading.Thread):
-    """A group member that commits what it has read."""
+    """A thread that consumes in a group and commits its offsets."""
 
     def __init__(self, servers: str, group: str, topic: str) -> None:
         super().__init__(daemon=True)
@@ -109,7 +108,7 @@ class CommittingMember(threading.Thread):
                         self.committed[placed.partition] = placed.offset
                         self.commits += 1
             except KafkaException:
-                continue  # the broker is down: the next commit says the same again
+                continue  # The broker is down; the next commit covers these offsets.
         self._consumer.close()
 
     def finish(self) -> None:
@@ -126,7 +125,7 @@ def _read(cluster: Cluster, topic: str) -> dict[int, list[int]]:
     return read
 
 
-@pytest.mark.timeout(600)  # on a slow machine every start takes its time, and there are many
+@pytest.mark.timeout(600)  # The many restarts take long on a slow machine.
 def test_nothing_acknowledged_is_lost_when_the_broker_is_killed_under_load(tmp_path: Path) -> None:
     with Cluster(data=tmp_path / "data") as cluster:
         servers = cluster.bootstrap_servers

@@ -1,4 +1,4 @@
-"""Transformers are listened to, and started again when they hang."""
+"""Tests that processor output is recorded and that a hung processor is restarted."""
 
 from __future__ import annotations
 

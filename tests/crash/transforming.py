@@ -1,12 +1,12 @@
-"""Consume, transform, produce, exactly once: foreign clients that turn each record of a topic into one of another.
+"""Supervises the exactly-once consume-transform-produce processors of a chaos run.
 
-Each transformer has a transactional id and a group of its own, and transforms everything. Those with the same client
-are one process (`transformers/`), for a transaction is mostly waiting. Some transactions are aborted, and a few are
-left open for good: only their timeout ends those. Records are `name:transaction:source partition:source offset`, spread
-over all partitions of the target.
+Each processor has its own transactional ID and group, and processes the whole input. Processors that use the same
+client library share a process (`transformers/`), because transactions mostly wait. Some transactions are aborted, and a
+few are left open until they time out. Output values are `name:transaction:source partition:source offset`, spread over
+all output partitions.
 
-Here they are started, listened to, and, when nothing is heard of one for long, killed and started again, as their user
-would. They end by `kill -9`, too, whatever they are doing.
+This module starts the processes, records their output, and restarts a process that is silent for too long. It always
+stops them with SIGKILL.
 """
 
 from __future__ import annotations
@@ -28,19 +28,20 @@ from tests.interop.java import java_command
 JAVA = "java"
 PROGRAM = Path(__file__).parent / "transformers" / "Transformer.java"
 PATIENCE_S = 30.0
-"""So long a transformer may say nothing. It waits for nothing longer than 10 s, unless its client or the machine hangs:
-no violation, for what hangs in the cluster is seen by transactions that stand open."""
+"""How long a processor may be silent before it is restarted. Its own timeouts are at most 10 s, so silence means that
+the client or machine hangs. That is not a violation; a hung cluster shows up as transactions that stay open.
+"""
 LOOK_S = 1.0
 ABANDONED = 0.002
-"""How many of the transactions are left open for good."""
+"""The fraction of transactions that are left open."""
 START_S = 60.0
-"""What a process may take to start: there may be much to do."""
+"""The additional time allowed for a process to start on a busy machine."""
 FORGETFUL = {"kafka-python": 10.0}
-"""The same for clients that are known to hang: no violation."""
+"""Shorter silence timeouts for clients that are known to hang."""
 
 
 def has_java() -> bool:
-    """Whether there can be one that is Apache Kafka's own."""
+    """Return whether Java and the Apache Kafka client JARs are available."""
     if shutil.which(JAVA) is None:
         return False
     try:
@@ -51,7 +52,7 @@ def has_java() -> bool:
 
 
 class Transformers:
-    """Those with one client, a name of `transformers/clients.py` or `java`. `log`: for what they say of themselves."""
+    """The processors of one client library: a key of `CLIENTS` or `java`. Their standard error goes to `log`."""
 
     def __init__(
         self,
@@ -88,7 +89,7 @@ class Transformers:
 
     @property
     def have_begun(self) -> bool:
-        """Whether one of them has committed something."""
+        """Whether any of the processors has committed a transaction."""
         return any(transaction.committed for one in self._all.values() for transaction in one.transactions)
 
     def _command(self) -> list[str]:
@@ -115,7 +116,7 @@ class Transformers:
                 next(iter(self._all.values())).failures.append(f"{self._client} ended")
 
     def _listen(self, process: subprocess.Popen[bytes], output: IO[bytes], patience_s: float) -> Transforming | None:
-        """Until it ends; for whose silence it was killed."""
+        """Read events until the process exits. Return the processor whose silence caused a kill, if any."""
         silent, rest = None, b""
         self._heard_at = dict.fromkeys(self._all, time.monotonic() + START_S)
         while True:

@@ -1,7 +1,7 @@
-"""Steady load by foreign clients: idempotent producers, producers with acks=1, and groups; every ack is noted.
+"""Generates steady load with real producers and consumer groups, and records every acknowledgement.
 
-Each client has a thread. Producers send at their own rate while they have less than `BACKLOG` records under way, so
-that after an outage the load comes back by itself. Values are `name:partition:number:padding`.
+Each client has a thread. A producer sends at a fixed rate while it has fewer than `BACKLOG` records in flight, so the
+load resumes after an outage. Values are `name:partition:number:padding`.
 """
 
 from __future__ import annotations
@@ -22,12 +22,13 @@ from tests.crash.history import Ack, Consuming, History, Producing
 
 BACKLOG = 4000
 TURN_S = 0.25
-"""Between what a producer sends: the machine's time goes by requests, not by records."""
+"""The interval between sends. CPU cost depends on the number of requests, not records."""
 HASTE = 0.2
-"""How often it sends before all is acknowledged. Until then librdkafka's idempotent producer polls without a pause."""
+"""The probability of sending while records are in flight. librdkafka's idempotent producer busy-polls in that state.
+"""
 PADDING = b"." * 60
 GIVE_UP_MS = 600_000
-"""No record is given up in a run: what is not acknowledged is under way until the end."""
+"""The delivery timeout, long enough that no record expires during a run."""
 QUICK = {
     "reconnect.backoff.ms": 20,
     "reconnect.backoff.max.ms": 200,
@@ -39,32 +40,31 @@ QUICK = {
 
 LOGGER = logging.getLogger("rdkafka")
 DEBUG = {"debug": os.environ["CHAOS_DEBUG"], "log_level": 7} if "CHAOS_DEBUG" in os.environ else {}
-"""What librdkafka's consumers shall say, for looking into a run: `CHAOS_DEBUG=cgrp,fetch,topic,metadata`."""
+"""Debug settings for librdkafka's consumers, for example from `CHAOS_DEBUG=cgrp,fetch,topic,metadata`."""
 
 
 def value_of(name: str, partition: int, number: int) -> bytes:
-    """The value of a producer's record."""
     return b"%s:%d:%d:%s" % (name.encode(), partition, number, PADDING)
 
 
 def parse(value: bytes) -> tuple[str, int, int]:
-    """(producer, partition, number)."""
+    """Return the producer name, partition and sequence number in a value."""
     name, partition, number, _ = value.split(b":", 3)
     return name.decode(), int(partition), int(number)
 
 
 class Load(Protocol):
-    """One client under load."""
+    """A client that generates load in the background."""
 
     def start(self) -> None: ...
 
     def finish(self) -> None:
-        """End: a producer waits for what is under way, a consumer leaves its group."""
+        """Stop the client. A producer waits for in-flight records, and a consumer leaves its group."""
         ...
 
 
 class _Sender:
-    """The common half of producers: when to send what."""
+    """The base class of the producers, which paces the sends."""
 
     def __init__(
         self,
@@ -108,7 +108,7 @@ class _Sender:
                 self._under_way += 1
                 self.send(partition, value_of(self.producing.name, partition, number))
             if count <= 0:
-                began = time.monotonic() - total / self._rate  # an outage is not made up for
+                began = time.monotonic() - total / self._rate  # Do not catch up after an outage.
             total += max(count, 0)
             self.turn()
         self.flush()
@@ -132,7 +132,7 @@ class _Sender:
 
 
 class ConfluentProducer(_Sender):
-    """librdkafka. `more`: settings of this one."""
+    """A librdkafka producer. `more` overrides its configuration."""
 
     def __init__(
         self, history: History, servers: str, *args: Any, exact: bool, haste: float = HASTE, **more: Any
@@ -158,7 +158,7 @@ class ConfluentProducer(_Sender):
 
     def _delivered(self, error: Any, message: Any) -> None:
         if error is None:
-            offset = message.offset()  # none where a retry was found to be a duplicate
+            offset = message.offset()  # None if the broker detected a duplicate retry.
             self.acknowledged(message.partition(), -1 if offset is None else offset, message.value())
         else:
             self.failed(error)
@@ -174,7 +174,7 @@ class ConfluentProducer(_Sender):
 
 
 class KafkaPythonProducer(_Sender):
-    """kafka-python."""
+    """A kafka-python producer."""
 
     def __init__(self, history: History, servers: str, *args: Any, exact: bool) -> None:
         super().__init__(history, *args, exact=exact)
@@ -215,7 +215,7 @@ class KafkaPythonProducer(_Sender):
 
 
 class ConfluentMember:
-    """A member of a group that commits what it has seen. `more`: settings of this one."""
+    """A librdkafka group member that commits its offsets. `more` overrides its configuration."""
 
     def __init__(
         self, servers: str, consuming: Consuming, topics: list[str], isolation: str = "read_uncommitted", **more: Any
@@ -255,7 +255,7 @@ class ConfluentMember:
                 try:
                     self._consumer.commit(asynchronous=True)
                 except KafkaException:
-                    continue  # there is no coordinator at the moment: the next commit says more
+                    continue  # The coordinator is unavailable; the next commit covers these offsets.
         self._consumer.close()
 
     def finish(self) -> None:
@@ -264,7 +264,7 @@ class ConfluentMember:
 
 
 class KafkaPythonMember:
-    """The same by kafka-python."""
+    """A kafka-python group member that commits its offsets."""
 
     def __init__(
         self, servers: str, consuming: Consuming, topics: list[str], isolation: str = "read_uncommitted"

@@ -1,6 +1,6 @@
-"""Processes that transform records exactly once, each with another client."""
+"""Exactly-once processors that run as subprocesses, one for each client library."""
 
 
 def value_of(name: str, transaction: int, partition: int, offset: int) -> bytes:
-    """What a record of the source becomes."""
+    """Return the output value for an input record."""
     return f"{name}:{transaction}:{partition}:{offset}".encode()

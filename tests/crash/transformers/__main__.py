@@ -1,18 +1,18 @@
-"""Transformers in a process of their own: each reads a topic and writes each record into another, in transactions.
+"""Runs processors that copy each record of one topic to another in transactions.
 
     python -m tests.crash.transformers CLIENT SERVERS SOURCE TARGET PARTITIONS ABANDONED NAME:LIVES:TRANSACTIONS …
 
-ABANDONED: how many of the transactions are left open for good. The processes never end by themselves. What one does, it
-says on standard output, a line each, before or after the fact:
+ABANDONED is the fraction of transactions that are left open. The process runs until it is killed or standard input
+closes. Each processor prints one line per event:
 
-    NAME took 0:12 0:13 2:5      a transaction begins, which transforms these (partition and offset)
-    NAME committing 123.456      now its commit is asked for (seconds of the machine's monotonic clock)
-    NAME committed, aborted      what the client was told; nothing where it was told nothing
-    NAME left open               for good, as by a process that died; from now on it has another transactional id
-    NAME setback why             something failed: the transaction is aborted, or a new producer goes on
-    NAME waits                   there is nothing to take
+    NAME took 0:12 0:13 2:5      a transaction begins with these input records (partition:offset)
+    NAME committing 123.456      the commit is about to be requested (monotonic clock, in seconds)
+    NAME committed, aborted      the result that the client received, if any
+    NAME left open               the transaction is abandoned, and the processor takes a new transactional ID
+    NAME setback why             an error occurred; the transaction is aborted or a new producer takes over
+    NAME waits                   there is no input
 
-Where one goes on, the group's committed offsets say. `Transformer.java` does the same with Apache Kafka's own client.
+A processor resumes from its group's committed offsets. `Transformer.java` does the same with the Java client.
 """
 
 from __future__ import annotations
@@ -28,13 +28,13 @@ from tests.crash.transformers.clients import CLIENTS
 from tests.crash.transformers.source import Source
 
 SIZES = (1, 1, 1, 2, 5)
-"""How many records a transaction takes at most."""
+"""The choices for the maximum number of records in a transaction."""
 ABORTED = 0.15
 REST_S = 0.05
 
 
 class Transformer:
-    """What to transform when; how is the client's."""
+    """The consume-transform-produce loop, independent of the client library."""
 
     def __init__(
         self,
@@ -59,11 +59,11 @@ class Transformer:
         self._chance = random.Random(f"{name} {number}")
 
     def _tell(self, what: str) -> None:
-        """Say what happens: what is so short is written at once, or not at all."""
+        """Print an event. A write this short is atomic."""
         os.write(1, f"{self._name} {what}\n".encode())
 
     def run(self) -> None:
-        """For ever."""
+        """Process records forever, and recreate the producer after an error."""
         while True:
             try:
                 self._producer.open(f"{self._name}-{self._lives}")
@@ -76,7 +76,7 @@ class Transformer:
             self._producer.close()
 
     def _transform(self) -> bool:
-        """One transaction; whether the producer can do more."""
+        """Run one transaction, and return whether the producer is still usable."""
         taken = self._source.take(self._chance.choice(SIZES))
         if not taken:
             self._tell("waits")
@@ -108,7 +108,7 @@ class Transformer:
 
 
 def _end_with_input() -> None:
-    """Whoever started it is gone."""
+    """Exit when the parent process closes standard input."""
     while os.read(0, 1):
         pass
     os._exit(0)

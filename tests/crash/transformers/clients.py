@@ -1,4 +1,7 @@
-"""Transactional producers of Python clients behind one face. Whatever fails raises; `open` begins anew."""
+"""Wraps the transactional producers of the Python clients in one interface.
+
+Every method raises on failure, after which `open` creates a new producer.
+"""
 
 from __future__ import annotations
 
@@ -19,18 +22,18 @@ from tests.crash.transformers.source import Source
 from tests.crash.workload import QUICK
 
 TIMEOUT_MS = 5000
-"""How long a transaction may take."""
+"""The transaction timeout."""
 
 
 class TransactionalProducer(ABC):
-    """One client's."""
+    """The common interface of the transactional producers."""
 
     def __init__(self, servers: str) -> None:
         self._servers = servers
 
     @abstractmethod
     def open(self, transactional_id: str) -> None:
-        """Begin anew: what is open under that id is aborted."""
+        """Create a new producer, which aborts any open transaction with this transactional ID."""
 
     @abstractmethod
     def write(self, topic: str, values: Iterable[tuple[int, bytes]]) -> None:
@@ -47,11 +50,11 @@ class TransactionalProducer(ABC):
 
     @abstractmethod
     def close(self) -> None:
-        """End no transaction: it is left as it is."""
+        """Close the producer without ending its open transaction."""
 
 
 def _insist(ask: Callable[..., Any], *arguments: Any) -> Any:
-    """Ask librdkafka until it says yes, or something that asking again does not change."""
+    """Call a librdkafka method until it succeeds or raises a non-retriable error."""
     while True:
         try:
             return ask(*arguments)
@@ -61,7 +64,7 @@ def _insist(ask: Callable[..., Any], *arguments: Any) -> Any:
 
 
 class Confluent(TransactionalProducer):
-    """librdkafka."""
+    """The confluent-kafka (librdkafka) producer."""
 
     _producer: Producer | None = None
 
@@ -93,7 +96,7 @@ class Confluent(TransactionalProducer):
         _insist(self._producer.commit_transaction, 10)
 
     def abort(self) -> None:
-        self._producer.flush(10)  # as docs/guides/migration.md says
+        self._producer.flush(10)  # The migration guide recommends flushing before an abort.
         _insist(self._producer.abort_transaction, 10)
 
     def close(self) -> None:
@@ -101,10 +104,10 @@ class Confluent(TransactionalProducer):
 
 
 class KafkaPython(TransactionalProducer):
-    """kafka-python 3.0 forgets a request whose coordinator refuses the connection, and waits for its answer.
+    """The kafka-python producer.
 
-    It has the transaction aborted when it could not send something, and then says that it was committed, unless
-    somebody waits for what was sent.
+    Version 3.0 drops a request whose coordinator refuses the connection and then waits for the response. After a failed
+    send it aborts the transaction but reports a commit, unless the caller waits for each send.
     """
 
     _producer: Any = None
@@ -144,7 +147,7 @@ class KafkaPython(TransactionalProducer):
 
 
 class Aio(TransactionalProducer):
-    """aiokafka commits without what it could not send, unless somebody awaits that."""
+    """The aiokafka producer. It commits despite a failed send unless the caller awaits each send."""
 
     _producer: Any = None
 
@@ -186,7 +189,7 @@ class Aio(TransactionalProducer):
 
     def close(self) -> None:
         async def stop() -> None:
-            with suppress(Exception):  # of what could not be sent
+            with suppress(Exception):  # Errors of unsent records.
                 await asyncio.wait_for(self._producer.stop(), 1)
 
         if self._producer is not None:

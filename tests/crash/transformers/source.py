@@ -1,4 +1,4 @@
-"""What is transformed, read by librdkafka for every Python client: aiokafka takes a refusal for "nothing committed"."""
+"""Reads the input with librdkafka for all clients, because aiokafka treats an OffsetFetch error as no offset."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ EMPTY_S = 0.1
 
 
 class Source:
-    """The partitions of a topic from where a group's committed offsets are."""
+    """A reader of all partitions of a topic that starts at a group's committed offsets."""
 
     def __init__(self, servers: str, group: str, topic: str, partitions: int) -> None:
         self.group = group
@@ -24,19 +24,19 @@ class Source:
                 "auto.offset.reset": "earliest",
                 "isolation.level": "read_committed",
                 "fetch.queue.backoff.ms": 10,
-                "fetch.message.max.bytes": 10_000,  # who goes back reads again what it had fetched
+                "fetch.message.max.bytes": 10_000,  # Small fetches, because a rewind discards prefetched records.
                 "queued.min.messages": 20,
                 **QUICK,
             }
         )
 
     def go_back(self) -> None:
-        """Read on where the group's offsets are."""
+        """Seek to the group's committed offsets."""
         while True:
             try:
                 offsets = self.consumer.committed(self._places, 5)
             except KafkaException:
-                continue  # no coordinator, or it waits for a transaction's end
+                continue  # The coordinator is unavailable, or a transaction is pending.
             if any(place.error for place in offsets):
                 continue
             for place in offsets:
@@ -45,7 +45,7 @@ class Source:
             return
 
     def take(self, most: int) -> list[tuple[int, int]]:
-        """Partition and offset of some records."""
+        """Return the partition and offset of up to `most` records."""
         first = self.consumer.consume(1, EMPTY_S)
         messages = first + (self.consumer.consume(most - 1, 0) if first and most > 1 else [])
         return [(message.partition(), message.offset()) for message in messages if message.error() is None]
