@@ -15,7 +15,7 @@ SEED = int(os.environ.get("CHAOS_SEED", "7"))
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)  # A run takes up to five times as long on a slow machine.
-def test_nothing_acknowledged_is_lost_doubled_or_moved_whatever_happens_to_the_brokers(tmp_path: Path) -> None:
+def test_acknowledged_records_survive_random_broker_faults_exactly_once(tmp_path: Path) -> None:
     outcome = run(SECONDS, SEED, tmp_path, Quota())
     print(report(outcome))
     assert outcome.passed, f"{report(outcome)}\n{journal(outcome)}"

@@ -70,7 +70,7 @@ def run(tmp_path: Path) -> Run:
     return Run(tmp_path)
 
 
-def test_a_run_in_which_all_went_well(run: Run) -> None:
+def test_valid_run_has_no_violations(run: Run) -> None:
     assert run.violations() == []
 
 
@@ -165,19 +165,19 @@ PLANTED: dict[Callable[[Run], None], str] = {
 
 
 @pytest.mark.parametrize("spoil", PLANTED, ids=lambda spoil: spoil.__name__)
-def test_what_is_wrong_is_found(run: Run, spoil: Callable[[Run], None]) -> None:
+def test_checker_detects_violation(run: Run, spoil: Callable[[Run], None]) -> None:
     spoil(run)
     assert any(PLANTED[spoil] in violation for violation in run.violations()), run.violations()
 
 
-def test_the_ends_of_internal_logs_may_differ(run: Run) -> None:
+def test_internal_log_replicas_may_have_different_end_offsets(run: Run) -> None:
     values = [b"%d" % n for n in range(6)]
     for node in range(NODES):
         run.write(node, "__cluster_metadata", values[: 4 + node])
     assert run.violations() == []
 
 
-def test_what_a_leader_took_after_a_pause_may_be_lost(run: Run) -> None:
+def test_acks_1_record_may_be_lost_shortly_after_a_broker_pause(run: Run) -> None:
     run.history.faults[0] = run.history.faults[0]._replace(kind="pause")
     run.write_everywhere("loose", run.loose[:-1])
     del run.group.seen["loose", 0, COUNT - 1]
@@ -186,7 +186,7 @@ def test_what_a_leader_took_after_a_pause_may_be_lost(run: Run) -> None:
     assert run.violations() == []
 
 
-def test_a_tail_acknowledged_with_acks_1_may_be_lost_in_a_fault(run: Run) -> None:
+def test_acks_1_record_may_be_lost_shortly_before_a_fault(run: Run) -> None:
     run.write_everywhere("loose", run.loose[:-1])
     del run.group.seen["loose", 0, COUNT - 1]
     lost = run.history.producers[1].acks[-1]
@@ -260,7 +260,7 @@ class Transactions:
         return check_transactions(self.history, written, self.source)
 
 
-def test_transactions_of_which_all_are_whole() -> None:
+def test_valid_transactions_have_no_violations() -> None:
     assert Transactions().violations() == []
 
 
@@ -342,13 +342,13 @@ BROKEN: dict[Callable[[Transactions], None], str] = {
 
 
 @pytest.mark.parametrize("spoil", BROKEN, ids=lambda spoil: spoil.__name__)
-def test_what_is_wrong_with_transactions_is_found(spoil: Callable[[Transactions], None]) -> None:
+def test_checker_detects_transaction_violation(spoil: Callable[[Transactions], None]) -> None:
     run = Transactions()
     spoil(run)
     assert any(BROKEN[spoil] in violation for violation in run.violations()), run.violations()
 
 
-def test_a_transaction_may_stand_open_while_nobody_is_served() -> None:
+def test_transaction_may_stay_open_during_an_outage() -> None:
     run = Transactions()
     run.marked_after_ms = LONGEST_MS + 5000
     began = time.monotonic() - time.time()
@@ -357,7 +357,7 @@ def test_a_transaction_may_stand_open_while_nobody_is_served() -> None:
     assert run.violations() == []
 
 
-def test_a_record_that_nobody_wrote_in_a_transaction_is_found() -> None:
+def test_checker_detects_a_record_of_an_unknown_transaction() -> None:
     run = Transactions()
     written = read_fates("target", 0, run.log(0))
     del run.transactions[2]
@@ -418,5 +418,5 @@ OWNERS: dict[str, tuple[list[LogRecord], list[str]]] = {
 
 
 @pytest.mark.parametrize(("log", "wrong"), OWNERS.values(), ids=OWNERS)
-def test_partitions_that_were_given_to_two_members(log: list[LogRecord], wrong: list[str]) -> None:
+def test_checker_detects_a_partition_assigned_to_two_members(log: list[LogRecord], wrong: list[str]) -> None:
     assert check_owners(log) == wrong

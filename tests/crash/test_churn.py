@@ -11,7 +11,7 @@ from tests.crash.churn import Group, run
 
 
 @pytest.mark.parametrize("groups", [("eager", "consumer"), ("share",)], ids=" and ".join)
-def test_members_come_and_go(groups: tuple[str, ...]) -> None:
+def test_groups_stay_consistent_while_members_join_and_leave(groups: tuple[str, ...]) -> None:
     run(3, seed=7, groups=groups, members=5)
 
 
@@ -25,7 +25,9 @@ def test_members_come_and_go(groups: tuple[str, ...]) -> None:
     ],
     ids=["it was empty", "its owner is there", "another member is there", "of one protocol"],
 )
-def test_a_partition_is_two_members_in_one_epoch(group: str, stays: tuple[str, ...], is_wrong: bool) -> None:
+def test_two_owners_in_one_epoch_are_a_violation_unless_epochs_restarted(
+    group: str, stays: tuple[str, ...], is_wrong: bool
+) -> None:
     """Epochs restart in a group with both protocols after it has been empty."""
     members: dict[str, Any] = {name: SimpleNamespace(kind=name, owned=[]) for name in ("ada", "bob", "eve")}
     told = Group(group, "topic", members=list(members.values()))

@@ -126,7 +126,7 @@ def _read(cluster: Cluster, topic: str) -> dict[int, list[int]]:
 
 
 @pytest.mark.timeout(600)  # The many restarts take long on a slow machine.
-def test_nothing_acknowledged_is_lost_when_the_broker_is_killed_under_load(tmp_path: Path) -> None:
+def test_acknowledged_records_and_offsets_survive_sigkill_under_load(tmp_path: Path) -> None:
     with Cluster(data=tmp_path / "data") as cluster:
         servers = cluster.bootstrap_servers
         plain, exact = cluster.kafka.topic(partitions=PARTITIONS), cluster.kafka.topic(partitions=PARTITIONS)

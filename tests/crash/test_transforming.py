@@ -24,7 +24,7 @@ while True:
 """
 
 
-def test_what_a_transformer_says_becomes_history_and_a_silent_one_begins_anew(
+def test_processor_output_is_recorded_and_a_silent_processor_is_restarted(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     begun: list[list[str]] = []
