@@ -87,17 +87,17 @@ class Quota:
         kinds = history.kinds()
         lacking = []
         if len(history.faults) < self.faults:
-            lacking.append(f"{len(history.faults)} faults of {self.faults}")
+            lacking.append(f"{len(history.faults)} of {self.faults} faults")
         lacking += [f"{kinds[kind]} × {kind!r}" for kind in KINDS if kinds[kind] < self.each_kind]
         if history.acknowledged() < self.acks:
-            lacking.append(f"{history.acknowledged():,} acks of {self.acks:,}")
+            lacking.append(f"{history.acknowledged():,} of {self.acks:,} acks")
         for wanted, committed, what in ((self.committed, True, "committed"), (self.aborted, False, "aborted")):
             transactions = history.transactions(committed=committed)
             if transactions < wanted:
-                lacking.append(f"{transactions:,} {what} transactions of {wanted:,}")
+                lacking.append(f"{transactions:,} of {wanted:,} {what} transactions")
         share = history.seconds_with_acks()
         if share < self.seconds_with_acks:
-            lacking.append(f"acks in {share:.0%} of its seconds")
+            lacking.append(f"acks in only {share:.0%} of the seconds")
         return lacking
 
 
@@ -129,12 +129,14 @@ def run(
             producers, transformers, members = _clients(history, cluster.bootstrap_servers, directory, transforming)
             source = ConfluentProducer(history, cluster.bootstrap_servers, "source", "source", 3, 10_000, exact=True)
             source.start()
-            kafka.wait_until(lambda: len(source.producing.acks) >= SOURCE, "there is something to transform")
+            kafka.wait_until(lambda: len(source.producing.acks) >= SOURCE, "the source topic is filled")
             source.finish()
             for load in (*members, *transformers):
                 load.start()
             kafka.wait_until(
-                lambda: all(transforming.have_begun for transforming in transformers), "all clients transform", START_S
+                lambda: all(transforming.have_begun for transforming in transformers),
+                "every client library has committed a transaction",
+                START_S,
             )
             for load in producers:
                 load.start()
@@ -199,7 +201,7 @@ def report(outcome: Outcome) -> str:
         "  " + ", ".join(f"{count} × {kind}" for kind, count in sorted(history.kinds().items())),
     ]
     gap, since = history.longest_outage()
-    lines.append(f"  longest time without an ack of acks=all: {gap:.1f} s from {since - history.started:.1f} s on")
+    lines.append(f"  longest gap between acks=all acks: {gap:.1f} s, starting at {since - history.started:.1f} s")
     lines.append(
         f"  {history.transactions(committed=True):,} transactions committed,"
         f" {history.transactions(committed=False):,} aborted"
@@ -209,16 +211,18 @@ def report(outcome: Outcome) -> str:
         committed, aborted = (
             sum(t.committed is told for one in known for t in one.transactions) for told in (True, False)
         )
-        lines.append(f"    {client}: {committed:,} and {aborted:,}; {sum(len(t.setbacks) for t in known)} setbacks")
+        lines.append(
+            f"    {client}: {committed:,} committed, {aborted:,} aborted, {sum(len(t.setbacks) for t in known)} errors"
+        )
     if checked is not None:
-        again = ", ".join(f"{group.name} saw {group.again:,} records again" for group in history.groups)
+        again = ", ".join(f"{group.name} received {group.again:,} duplicates" for group in history.groups)
         lines.append(
             f"  {checked.records:,} records in the logs; acks=1 lost {checked.lost_tail:,} of"
             f" {checked.acknowledged_once:,}; {again}"
         )
         lines += [f"  VIOLATION {violation}" for violation in checked.violations]
     if outcome.lacking:
-        lines.append(f"  DOES NOT COUNT: {'; '.join(outcome.lacking)}")
+        lines.append(f"  TOO LITTLE ACTIVITY: {'; '.join(outcome.lacking)}")
     return "\n".join(lines)
 
 
@@ -236,9 +240,7 @@ def journal(outcome: Outcome) -> str:
         )
     times = sorted(ack.time for producing in outcome.history.producers if producing.exact for ack in producing.acks)
     began = outcome.history.started
-    lines += [
-        f"no ack of acks=all from {a - began:6.2f} s to {b - began:6.2f} s" for a, b in pairwise(times) if b - a > 1
-    ]
+    lines += [f"no acks=all ack from {a - began:6.2f} s to {b - began:6.2f} s" for a, b in pairwise(times) if b - a > 1]
     return "\n".join(lines) + "\n"
 
 
@@ -246,9 +248,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Run one or more consecutive seeds, and return 0 if all of them pass."""
     parser = argparse.ArgumentParser(prog="tests.crash.chaos", description=__doc__.split("\n", 1)[0])
     parser.add_argument("--seconds", type=float, default=180.0)
-    parser.add_argument("--seed", type=int, default=None, help="default: another one each time")
-    parser.add_argument("--runs", type=int, default=1, help="how many seeds, counting from the first")
-    parser.add_argument("--keep", action="store_true", help="keep the directory of a run that passed, too")
+    parser.add_argument("--seed", type=int, default=None, help="Random seed (default: chosen at random)")
+    parser.add_argument("--runs", type=int, default=1, help="Number of consecutive seeds to run")
+    parser.add_argument("--keep", action="store_true", help="Keep the directory even if the run passes")
     options = parser.parse_args(arguments)
     seed = random.SystemRandom().randrange(1 << 31) if options.seed is None else options.seed
     share = options.seconds / 180

@@ -126,7 +126,7 @@ def _records(topic: str, partition: int, log: bytes) -> tuple[dict[Place, bytes]
     expected = 0
     for batch in iterate_batches(log):
         if batch.base_offset != expected or not batch.is_valid_crc():
-            complaints.append(f"{topic}-{partition}: {batch} where offset {expected} follows")
+            complaints.append(f"{topic}-{partition}: expected a valid batch at offset {expected}, found {batch}")
         expected = batch.next_offset
         if batch.is_control:
             continue
@@ -159,15 +159,15 @@ def _exactly_once(producing: Producing, content: dict[Place, bytes]) -> list[str
         if missing:
             violations.append(f"{where}: {len(missing)} of {wanted} records are lost: {missing[:SHOWN]}")
         if doubled:
-            violations.append(f"{where}: {len(doubled)} records are doubled: {doubled[:SHOWN]}")
+            violations.append(f"{where}: {len(doubled)} records are duplicated: {doubled[:SHOWN]}")
         if found != sorted(found):
             violations.append(f"{where}: records are out of order")
     wrong = [ack for ack in producing.acks if ack.place[2] >= 0 and content.get(ack.place) != ack.value]
     if wrong:
         first = wrong[0]
         violations.append(
-            f"{producing.name}: {len(wrong)} acknowledged records are not where it was said: at {first.place} is"
-            f" {content.get(first.place, b'nothing')[:40]!r}, not {first.value[:40]!r}"
+            f"{producing.name}: {len(wrong)} records are not at their acknowledged offsets: {first.place} "
+            f"holds {content.get(first.place, b'nothing')[:40]!r}, expected {first.value[:40]!r}"
         )
     return violations
 
@@ -197,7 +197,7 @@ def _invented(producers: list[Producing], content: dict[Place, bytes]) -> list[s
     for place, value in content.items():
         name, partition, number = parse(value)
         if name not in sent or number >= sent[name][partition]:
-            violations.append(f"nobody sent what is at {place}: {value[:40]!r}")
+            violations.append(f"no producer sent the record at {place}: {value[:40]!r}")
     return violations[:SHOWN]
 
 

@@ -182,8 +182,8 @@ class Group:
         for partition in gained:
             other = self.owners.setdefault((epoch, partition), member)
             if other is not member:
-                both = f"{other.kind}'s and {member.kind}'s"
-                self.wrong.append(f"{self.name}: partition {partition} is two members', {both}, in epoch {epoch}")
+                both = f"{other.kind} and {member.kind}"
+                self.wrong.append(f"{self.name}: partition {partition} has two owners ({both}) in epoch {epoch}")
 
     def _may_have_been_empty(self, comes: Member) -> bool:
         """Return whether the group's epochs may have restarted, because no other remaining member owns a partition."""
@@ -193,7 +193,7 @@ class Group:
         for value, deliveries in records:
             self.taken.add(value)
             if deliveries > self.done.get(value, deliveries):
-                self.wrong.append(f"{self.name}: record {value} came again after it was done with")
+                self.wrong.append(f"{self.name}: record {value} was redelivered after it was accepted")
             if deliveries >= MOST_DELIVERIES:
                 self.last.add(value)
 
@@ -210,7 +210,9 @@ class Group:
             offsets = kafka.committed(self.name)
         for place, offset in offsets.items():
             if offset < self.committed.get(place, 0):
-                self.wrong.append(f"{self.name}: {place} went back from {self.committed[place]} to {offset}")
+                self.wrong.append(
+                    f"{self.name}: the committed offset of {place} decreased from {self.committed[place]} to {offset}"
+                )
             self.committed[place] = offset
 
     def is_settled(self, kafka: Kafka, produced: int) -> bool:
@@ -377,14 +379,16 @@ def run(
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--seconds", type=float, default=60, help="how long members come and go")
-    parser.add_argument("--members", type=int, default=20, help="at most so many at a time")
+    parser.add_argument("--seconds", type=float, default=60, help="Duration of the churn")
+    parser.add_argument("--members", type=int, default=20, help="Maximum number of members at a time")
     parser.add_argument("--seed", type=int, default=7)
     parser.add_argument("--groups", nargs="+", choices=list(GROUPS), default=list(GROUPS))
-    parser.add_argument("--foreign", nargs="+", choices=list(FOREIGN), default=[], help="other languages' clients, too")
+    parser.add_argument(
+        "--foreign", nargs="+", choices=list(FOREIGN), default=[], help="Also use these non-Python clients"
+    )
     options = parser.parse_args()
     if options.groups == ["streams"] and "streams" not in options.foreign:
-        parser.error("a streams group has members with --foreign streams only")
+        parser.error("A streams group needs --foreign streams")
     print(run(options.seconds, options.seed, tuple(options.groups), options.members, options.foreign))
 
 

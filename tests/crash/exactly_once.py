@@ -94,7 +94,7 @@ def check_transactions(history: History, written: list[Written], source: Iterabl
         violations += _whole(transforming, visible)
         violations += _once(transforming, visible, sources[transforming.source])
         violations += _in_order(transforming, visible)
-    violations += [f"nobody is {name}, whose records are in the log" for name in of]
+    violations += [f"the log has records of the unknown processor {name}" for name in of]
     for reader in history.readers:
         violations += _read(reader, history, written)
     return violations

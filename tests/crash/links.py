@@ -111,7 +111,7 @@ class Network:
             if not data:
                 while (source, target) in self._cuts:
                     await self._healed.wait()
-                raise ConnectionResetError("the other side has ended")
+                raise ConnectionResetError("the peer closed the connection")
 
 
 def _caller(first: bytes) -> int:

@@ -106,7 +106,9 @@ class Nemesis:
             except StartFailed as error:
                 self._history.broken.append(f"broker {node.id}: {error}")
         if not self._comes_true(self._all_vote, JOINED_S):
-            self._history.broken.append(f"after {JOINED_S:g} s not all vote, but {sorted(self._voters())}")
+            self._history.broken.append(
+                f"not all nodes are voters after {JOINED_S:g} s; the voters are {sorted(self._voters())}"
+            )
 
     def _pause_s(self) -> float:
         return self._chance.uniform(0.15, 1.4) * self._pace * self.rest
@@ -131,7 +133,7 @@ class Nemesis:
         """Record a violation for each broker that exited unexpectedly, and restart it."""
         for node in self._nodes:
             if not node.is_down and not node.process.is_running:
-                self._history.broken.append(f"broker {node.id} ended with {node.process.exit_code}")
+                self._history.broken.append(f"broker {node.id} exited with code {node.process.exit_code}")
                 node.start()
 
     def _strike(self) -> None:
@@ -177,7 +179,7 @@ class Nemesis:
         lasts_s = self._chance.uniform(0.05, 1.0)
         code = victim.stop()
         if code not in (0, -signal.SIGTERM):  # SIGTERM may arrive before its handler is installed.
-            self._history.broken.append(f"broker {victim.id} ended with {code} when told to stop")
+            self._history.broken.append(f"broker {victim.id} exited with code {code} on controlled shutdown")
         self._note(kind, f"broker {victim.id}", lasts_s, victim.start)
 
     def _pause(self, kind: str, fine: list[Node]) -> None:

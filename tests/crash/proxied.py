@@ -40,7 +40,7 @@ class Links:
         with self._lock:
             self._process.stdin.write(json.dumps(command) + "\n")
             self._process.stdin.flush()
-            assert self._process.stdout.readline() == "done\n", "the network is gone"
+            assert self._process.stdout.readline() == "done\n", "the proxy process exited"
 
     def close(self) -> None:
         """Stop the proxy process."""

@@ -36,7 +36,9 @@ def settle(
         for partition in range(count)
     ]
     try:
-        kafka.wait_until(lambda: all(kafka.isr(*place) == brokers for place in places), "all are in sync", SETTLE_S)
+        kafka.wait_until(
+            lambda: all(kafka.isr(*place) == brokers for place in places), "all replicas are in sync", SETTLE_S
+        )
         ends = {(topic, partition): end for topic in topics for partition, end in kafka.offsets(topic).items()}
         total = sum(ends.values())
         kafka.wait_until(

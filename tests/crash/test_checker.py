@@ -147,11 +147,11 @@ def fail(run: Run) -> None:
 
 PLANTED: dict[Callable[[Run], None], str] = {
     lose_one: "1 of 20 records are lost",
-    double_one: "1 records are doubled",
+    double_one: "1 records are duplicated",
     swap_two: "out of order",
     differ: "replicas differ",
     lag: "replicas differ",
-    invent: "nobody sent",
+    invent: "no producer sent",
     lose_without_a_fault: "though there was no fault",
     lose_after_a_kill: "though there was no fault",
     fork_metadata: "__cluster_metadata-0: replicas 1 and 3 share (5, 1) and differ at [(3, 1)]",
@@ -386,27 +386,27 @@ def instance(name: str) -> LogRecord:
 
 IS_GONE = consumer_records.current_tombstone("group", "ada")
 OWNERS: dict[str, tuple[list[LogRecord], list[str]]] = {
-    "given up first, whatever epoch its owner is in by then": (
+    "revoked before reassignment": (
         [has("ada", {0: 2, 1: 2}), has("ada", {0: 2}, {1: 2}), has("ada", {0: 2}), has("bob", {1: 3})],
         [],
     ),
-    "not given up yet": (
+    "revocation pending": (
         [has("ada", {0: 2, 1: 2}), has("ada", {0: 2}, {1: 2}), has("bob", {1: 3})],
         ["group: partition 1 was given to bob in epoch 3 while ada had it"],
     ),
-    "not even asked for": (
+    "never revoked": (
         [has("ada", {1: 3}), has("bob", {1: 3})],
         ["group: partition 1 was given to bob in epoch 3 while ada had it"],
     ),
-    "one after the other in one epoch": (
+    "reassigned within one epoch": (
         [has("ada", {1: 3}), IS_GONE, has("bob", {1: 3})],
         ["group: partition 1 was given to both ada and bob in epoch 3"],
     ),
-    "epochs begin again": (
+    "epochs restart": (
         [has("ada", {1: 3}), IS_GONE, consumer_records.group_tombstone("group"), has("bob", {1: 3})],
         [],
     ),
-    "an instance that came back": (
+    "static member rejoins": (
         [instance("ada"), has("ada", {1: 3}), IS_GONE, instance("bob"), has("bob", {1: 3})],
         [],
     ),

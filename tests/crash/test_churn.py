@@ -23,7 +23,7 @@ def test_groups_stay_consistent_while_members_join_and_leave(groups: tuple[str, 
         ("both", ("bob",), True),
         ("eager", (), True),
     ],
-    ids=["it was empty", "its owner is there", "another member is there", "of one protocol"],
+    ids=["group was empty", "owner remains", "another member remains", "single protocol"],
 )
 def test_two_owners_in_one_epoch_are_a_violation_unless_epochs_restarted(
     group: str, stays: tuple[str, ...], is_wrong: bool

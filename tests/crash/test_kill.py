@@ -139,8 +139,10 @@ def test_acknowledged_records_and_offsets_survive_sigkill_under_load(tmp_path: P
             thread.start()
         for _ in range(KILLS):
             acknowledged, commits = [len(p.acknowledged) for p in producers], member.commits
-            _wait_until(lambda before=acknowledged: _all_beyond(producers, before), "acknowledgements go on")
-            _wait_until(lambda before=commits: member.commits > before, "the group goes on")
+            _wait_until(
+                lambda before=acknowledged: _all_beyond(producers, before), "producers receive new acknowledgements"
+            )
+            _wait_until(lambda before=commits: member.commits > before, "the group commits new offsets")
             time.sleep(LOAD_S)
             _wait_until(lambda: all(p.under_way for p in producers), "requests are in flight")
             cluster.broker.kill()
@@ -152,14 +154,17 @@ def test_acknowledged_records_and_offsets_survive_sigkill_under_load(tmp_path: P
             producer.finish()
             assert not producer.failed, producer.failed[:5]
         ends = cluster.kafka.offsets(exact)
-        _wait_until(lambda: all(member.committed.get(p, 0) == end for p, end in ends.items()), "the group went on")
+        _wait_until(
+            lambda: all(member.committed.get(p, 0) == end for p, end in ends.items()),
+            "the group has committed the end offsets",
+        )
         member.finish()
 
         survived = _read(cluster, plain)
         assert set(producers[0].acknowledged) <= {n for numbers in survived.values() for n in numbers}
         for partition, numbers in _read(cluster, exact).items():
             expected = sorted(n for n in producers[1].acknowledged if n % PARTITIONS == partition)
-            assert numbers == expected, "lost, doubled or out of order"
+            assert numbers == expected, "records were lost, duplicated or reordered"
 
 
 def _all_beyond(producers: list[NumberedProducer], counts: list[int]) -> bool:
@@ -169,5 +174,5 @@ def _all_beyond(producers: list[NumberedProducer], counts: list[int]) -> bool:
 def _wait_until(condition: Any, what: str, timeout_s: float = 60) -> None:
     deadline = time.monotonic() + timeout_s
     while not condition():
-        assert time.monotonic() < deadline, f"still not so: {what}"
+        assert time.monotonic() < deadline, f"Timed out waiting until {what}"
         time.sleep(0.01)

@@ -51,7 +51,7 @@ def test_processor_output_is_recorded_and_a_silent_processor_is_restarted(
         Transaction(((0, 2),), committed=False),
         Transaction(((0, 2),), left=True),
     ]
-    assert [setback.split(" ", 1)[1] for setback in found.setbacks] == ["Why: not", "said nothing for 1 s"]
+    assert [setback.split(" ", 1)[1] for setback in found.setbacks] == ["Why: not", "no output for 1 s"]
     assert not found.failures + other.failures
     assert [words[-2:] for words in begun] == [
         ["aiokafka-0:0:0", "aiokafka-1:0:0"],

@@ -111,9 +111,9 @@ class Transformers:
                 assert process.stdout is not None
                 silent = self._listen(process, process.stdout, patience_s)
             if silent is not None:
-                self._note(silent, f"said nothing for {patience_s:.0f} s")
+                self._note(silent, f"no output for {patience_s:.0f} s")
             elif not self._ending:
-                next(iter(self._all.values())).failures.append(f"{self._client} ended")
+                next(iter(self._all.values())).failures.append(f"the {self._client} process exited")
 
     def _listen(self, process: subprocess.Popen[bytes], output: IO[bytes], patience_s: float) -> Transforming | None:
         """Read events until the process exits. Return the processor whose silence caused a kill, if any."""
@@ -158,7 +158,7 @@ class Transformers:
             case ["waits"]:
                 pass
             case _:
-                one.failures.append(f"{one.name} said {line!r}")
+                one.failures.append(f"{one.name} printed an unknown event: {line!r}")
 
     @staticmethod
     def _note(one: Transforming, why: str) -> None:

@@ -93,7 +93,7 @@ class _Sender:
         self._ending.set()
         self._thread.join(120)
         if self._thread.is_alive():
-            self.producing.failures.append("it did not end within 120 s")
+            self.producing.failures.append("the producer did not stop within 120 s")
 
     def _run(self) -> None:
         total, began, chance = 0, time.monotonic(), random.Random(self.producing.name)
