@@ -52,9 +52,9 @@ def test_a_cluster_may_begin_with_the_features_of_an_older_apache_kafka() -> Non
         ("3.6", "group.version=1", "Use a release from 3.7-IV2 to 4.3"),
         (None, "metadata.version=25", "use --release-version to set"),
         (None, "test.feature.version=1", "there are eligible.leader.replicas.version, group.version"),
-        (None, "group.version=2", "group.version is 0 to 1"),
-        (None, "group.version", "group.version is 0 to 1"),
-        ("3.9", "eligible.leader.replicas.version=1", "depends on metadata.version 23"),
+        (None, "group.version=2", "group.version must be 0 to 1"),
+        (None, "group.version", "group.version must be 0 to 1"),
+        ("3.9", "eligible.leader.replicas.version=1", "requires metadata.version 23"),
     ],
 )
 def test_features_that_cannot_be_are_said(release: str | None, feature: str, says: str) -> None:

@@ -31,7 +31,7 @@ def test_within_a_brokers_logs_the_place_of_the_cluster_is_named(place: str, tmp
     with pytest.raises(PlanError, match=f"inside a broker's log directory. Use --data {home}$"):
         found(data=str(home / place))
     (home / PLAN_FILE).unlink()
-    with pytest.raises(PlanError, match=f"name {home / '1'}$"):
+    with pytest.raises(PlanError, match=f"Use --data {home / '1'}$"):
         found(data=str(home / place))
 
 

@@ -37,5 +37,5 @@ def test_what_cannot_be_made_is_warned_of_and_the_rest_is_made(tmp_path: Path, m
     with running(tmp_path) as broker:
         assert broker.kafka.topics() == ["last", "many", "orders"]
         assert len(broker.kafka.leaders("orders")) == 2
-        for warned in "bad/name", "names orders twice", "many gets 1 replica", "sometimes":
+        for warned in "bad/name", "lists orders twice", "many with only 1 replica", "sometimes":
             assert warned in broker.said

@@ -176,7 +176,10 @@ ALL = {
 @pytest.mark.parametrize(
     ("changes", "said"),
     [
-        ({"sasl__mechanism__inter__broker__protocol": "GSSAPI"}, "sasl.enabled.mechanisms of listener SASL_SSL"),
+        (
+            {"sasl__mechanism__inter__broker__protocol": "GSSAPI"},
+            "sasl.enabled.mechanisms of the inter-broker listener SASL_SSL",
+        ),
         ({"sasl__mechanism__controller__protocol": "SCRAM-SHA-256"}, "users are available only after"),
         ({"sasl__jaas__config": "x.PlainLoginModule required user_a=b;"}, "with a user and a password"),
         ({"ssl__truststore__location": "/nowhere"}, "ssl.truststore.location"),

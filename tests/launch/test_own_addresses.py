@@ -53,7 +53,7 @@ async def test_a_name_that_is_no_use_to_others_gives_way_to_the_address_towards_
 
 async def test_where_no_name_resolves_it_is_said(caplog: pytest.LogCaptureFixture) -> None:
     await host(KnownNames(), EVERYWHERE, VOTERS)
-    assert "set advertised.listeners" in caplog.text
+    assert "Set advertised.listeners" in caplog.text
 
 
 async def test_a_controller_that_others_may_find_later() -> None:

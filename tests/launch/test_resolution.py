@@ -167,7 +167,7 @@ def test_variables_of_other_images_mean_the_same() -> None:
 
 def test_several_nodes_do_not_start_as_several_clusters(tmp_path: Path) -> None:
     for data in None, str(tmp_path):
-        with pytest.raises(ConfigError, match=r"broker\.id=2 speaks of several"):
+        with pytest.raises(ConfigError, match=r"broker\.id=2 suggests several"):
             found({"KAFKA_BROKER_ID": "2", "KAFKA_ZOOKEEPER_CONNECT": "zookeeper:2181"}, data=data)
     assert found({"KAFKA_BROKER_ID": "1", "KAFKA_ZOOKEEPER_CONNECT": "zookeeper:2181"}).node_id == 1
     several = {"KAFKA_MIN_INSYNC_REPLICAS": "2", "KAFKA_ZOOKEEPER_CONNECT": "zookeeper:2181"}

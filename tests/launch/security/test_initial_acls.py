@@ -29,5 +29,5 @@ def test_acls_go_into_the_metadata_that_a_cluster_begins_with_and_stay(tmp_path:
 
 
 def test_a_cluster_without_acls_gets_none_later(tmp_path: Path) -> None:
-    with pytest.raises(StartError, match="choose another --data"):
+    with pytest.raises(StartError, match="Choose another --data"):
         permit(Guard.beside(str(tmp_path)), RULES, is_new=False)

@@ -46,7 +46,7 @@ def test_scram_users_begin_with_a_cluster_and_stay(tmp_path: Path) -> None:
     for again in ({}, {"alice": 's"e\\c ü'}):
         assert saved(tmp_path, again, is_new=False).mechanisms == ["SCRAM-SHA-512"]
     for users, mechanism in (({"alice": "other"}, None), ({"carol": "c"}, None), ({}, "SCRAM-SHA-256")):
-        with pytest.raises(StartError, match=r"it has alice, bob.*kafka-configs"):
+        with pytest.raises(StartError, match=r"with the users alice, bob.*kafka-configs"):
             saved(tmp_path, users, mechanism, is_new=False)
 
 

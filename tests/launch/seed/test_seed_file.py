@@ -80,9 +80,9 @@ def test_files_as_people_save_them(tmp_path: Path, name: str, content: bytes) ->
         ("topics: [orders", "line 1: invalid YAML"),
         ('{"topics": {"orders": {"records": [{"key": "a"}]}}}', "topics.orders.records[0]: the object has no `value`"),
         ('{"topics": {"orders": {"records": "a"}}}', "topics.orders.records: expected a list"),
-        ("orders", "names with values are expected with topics, users, acls"),
+        ("orders", "expected a mapping with the keys topics, users, acls"),
         ("", "expected a mapping"),
-        ("users: [alice]", "users.alice: needs a password"),
+        ("users: [alice]", "users.alice: a user needs a password"),
     ],
 )
 def test_mistakes_are_said_with_their_place(tmp_path: Path, content: str, text: str) -> None:
@@ -126,5 +126,5 @@ def test_the_fixture_takes_seeds(kafka: Kafka) -> None:
     assert kafka.seed({"topics": {"seeded": {"records": ["a tea"]}}}) == ["seeded"]
     assert kafka.seed({"topics": {"seeded": {"records": ["a tea"]}}}) == []
     kafka.assert_produced("seeded", "a tea", times=1)
-    with pytest.raises(ValueError, match="new cluster"):
+    with pytest.raises(ValueError, match="when a cluster is created"):
         kafka.seed({"users": {"alice": "secret"}})
