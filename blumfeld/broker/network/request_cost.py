@@ -11,6 +11,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from blumfeld.protocol.keys import ApiKey
+
 QUICK_S: Final = 0.0005
 PATIENCE: Final = 4
 """So many long turns in a row are no accident."""
@@ -24,7 +26,10 @@ class Habits:
     __slots__ = ("_long", "_long_turns", "_quick")
 
     def __init__(self) -> None:
-        self._quick = self._long = 0  # a bit for each key; neither: nothing is known
+        # Produce starts as quick because the first request is often slow: it creates the partition's files. In the slow
+        # queue of a busy broker, a producer's requests pile up, which makes its later turns slow too.
+        self._quick = 1 << ApiKey.PRODUCE
+        self._long = 0  # both have one bit per API key; a key with neither bit has not been measured
         self._long_turns = 0  # in a row
 
     def is_quick(self, key: int, size: int) -> bool:

@@ -32,3 +32,11 @@ def test_one_quick_turn_is_believed_but_not_one_long_one_after_it(
         habits.took(ApiKey.FETCH, time_s)
     assert habits.is_quick(ApiKey.FETCH, size) == is_quick
     assert habits.is_quick(ApiKey.HEARTBEAT, SHORT)
+
+
+def test_a_slow_first_produce_request_does_not_mark_the_producer_as_slow() -> None:
+    habits = Habits()
+    for _ in range(PATIENCE):
+        assert habits.is_quick(ApiKey.PRODUCE, 0)
+        habits.took(ApiKey.PRODUCE, MUCH)
+    assert not habits.is_quick(ApiKey.PRODUCE, 0)
