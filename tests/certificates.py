@@ -1,4 +1,4 @@
-"""Certificates for a test: an authority, a server's and a client's, in files as clients want them."""
+"""Generates a CA, a server certificate and a client certificate as PEM files for tests."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ HERE = ("localhost", "127.0.0.1", "::1")
 
 
 class Certificates:
-    """`ca`, `server` and `client` are paths of PEM files; the latter two hold a key, too."""
+    """Paths of the PEM files `ca`, `server` and `client`. The last two also contain a private key."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
@@ -27,12 +27,12 @@ class Certificates:
         return str(path)
 
     def issue(self, file: str, name: str, hosts: Iterable[str] = (), *, valid: timedelta = VALID) -> str:
-        """A file with a new key and its certificate."""
+        """Write a new private key and its certificate to `file`, and return the path."""
         issued = self.authority.issue(name, hosts, valid=valid)
         return self.write(file, issued.key + issued.chain)
 
     def server_properties(self, **others: str) -> dict[str, str]:
-        """What a listener needs; names of `others` have underscores for dots."""
+        """Return the broker properties of a TLS listener. Underscores in the names of `others` become dots."""
         return {
             "ssl.keystore.type": "PEM",
             "ssl.keystore.location": self.server,

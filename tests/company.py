@@ -1,6 +1,6 @@
-"""Heavy neighbours for tests that care for somebody else: they ask for much, and leave most of it unread.
+"""Simulates noisy clients that request large responses and leave most of them unread.
 
-Owns a thread and a few connections at a time. Whatever happens to them is fine: they connect again.
+One thread holds a few connections at a time. It ignores connection errors and reconnects.
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ MUCH = 64 << 20
 
 @contextmanager
 def heavy_neighbours(addresses: Sequence[str], topic: str, seed: int = 0, pause_s: float = PAUSE_S) -> Iterator[None]:
-    """Have them about: each time a few ask hundreds of times for all topics, or for all of `topic`, and go.
+    """Run clients in the background that pipeline hundreds of Metadata or Fetch requests and then disconnect.
 
-    `pause_s`: how long at most between their visits.
+    Each round of connections stays open for at most `pause_s` seconds.
     """
     over = threading.Event()
     thread = threading.Thread(target=_trouble, args=(addresses, topic, random.Random(seed), pause_s, over), daemon=True)

@@ -1,4 +1,4 @@
-"""`--full`: also the tests marked so; `--require-java`: where Java is, a test that needs it and skips has failed."""
+"""Adds the pytest options `--full` and `--require-java`, and speeds up parallel collection."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ import pytest
 from bench.bytecode import keep_bytecode
 from tests.interop import java
 
-keep_bytecode()  # tests start hundreds of processes
-signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell has what runs in the background ignore it
+keep_bytecode()  # The tests start hundreds of processes.
+signal.signal(signal.SIGINT, signal.default_int_handler)  # Shells start background jobs with SIGINT ignored.
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -26,18 +26,21 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection(session: pytest.Session) -> None:
-    """Workers of a whole run begin with a part each, so that each module is compiled by one of them, not by all."""
+    """Import a different share of the test modules in each xdist worker, so that each module is compiled only once."""
     worker: dict[str, str] | None = getattr(session.config, "workerinput", None)
     if worker is None or session.config.args != session.config.getini("testpaths"):
         return
     modules = sorted(Path(__file__).parent.rglob("test_*.py"))
     for file in modules[int(worker["workerid"].removeprefix("gw")) :: int(worker["workercount"])]:
-        with suppress(Exception, pytest.skip.Exception):  # it is collected again, and said then
+        with suppress(Exception, pytest.skip.Exception):  # Normal collection reports the error later.
             import_module(".".join(file.relative_to(session.config.rootpath).with_suffix("").parts))
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Names with an address in them differ from process to process: several workers would run nothing."""
+    """Deselect tests marked `full`, and reject test IDs that contain a memory address.
+
+    Such IDs differ between processes, so xdist workers would disagree on the collected tests.
+    """
     unsteady = [item.nodeid for item in items if " at 0x" in item.nodeid]
     if unsteady:
         raise pytest.UsageError(f"tests need names of their own (ids=…): {unsteady[:3]}")
@@ -59,5 +62,5 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
 
 
 def _needs_java(item: pytest.Item, report: pytest.TestReport) -> bool:
-    """By its mark; or by where it was skipped, should it have none."""
+    """Return whether the test has the `java` marker or was skipped by the Java helper module."""
     return item.get_closest_marker("java") is not None or java.__file__ in report.longreprtext

@@ -1,7 +1,7 @@
-"""A broker with every kind of listener there is, and what lets a client in at each.
+"""Provides a broker with a listener for every security protocol, and the matching credentials.
 
-Alice has the same password by every mechanism, and a bearer token. `PLAINTEXT` is open, for the test's own work;
-`SSL` asks for no certificate; `CONTROLLER` wants a login.
+The user alice has the same password for every mechanism, and a bearer token. `PLAINTEXT` is open for test setup, `SSL`
+does not require a client certificate, and `CONTROLLER` requires SASL authentication.
 """
 
 from __future__ import annotations
@@ -25,13 +25,13 @@ _MODULES: Final = {"PLAIN": "plain.PlainLoginModule"}
 
 
 def jaas(mechanism: str, **options: str) -> str:
-    """The login module of a mechanism with a password."""
+    """Return the JAAS configuration of a password-based mechanism."""
     module = _MODULES.get(mechanism, "scram.ScramLoginModule")
     return written(f"org.apache.kafka.common.security.{module}", list(options.items()))
 
 
 class Guarded:
-    """`with Guarded(directory).cluster: …`; `addresses` are those of its listeners, by name."""
+    """A secured, unstarted `cluster` and the `addresses` of its listeners by name."""
 
     def __init__(self, directory: Path, **config: Any) -> None:
         self.certificates = Certificates(directory)

@@ -1,6 +1,6 @@
-"""Commands with a loopback interface of their own: every port is free there, and nobody else is met.
+"""Runs commands in a new network namespace, where every loopback port is free.
 
-Where the machine lends no network namespace, they run in the one there is.
+If network namespaces are unavailable, the commands run in the current one.
 """
 
 from __future__ import annotations
@@ -15,13 +15,13 @@ UNSHARE = ("unshare", "--user", "--map-root-user", "--net")
 
 
 def in_own_network(*command: str) -> list[str]:
-    """The command that runs `command` there."""
+    """Return a command line that runs `command` in a new network namespace, if possible."""
     return [*UNSHARE, sys.executable, "-m", "tests.own_network", *command] if is_possible() else [*command]
 
 
 @functools.cache
 def is_possible() -> bool:
-    """Whether this machine lends namespaces to this user."""
+    """Return whether the current user can create network namespaces."""
     if shutil.which(UNSHARE[0]) is None:
         return False
     return subprocess.run([*UNSHARE, "true"], capture_output=True, timeout=30).returncode == 0
