@@ -18,10 +18,8 @@ signal.signal(signal.SIGINT, signal.default_int_handler)  # Shells start backgro
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption(
-        "--require-java", action="store_true", help="a test that needs Java fails where it would be skipped"
-    )
-    parser.addoption("--full", action="store_true", help="also the long tests whose like run always")
+    parser.addoption("--require-java", action="store_true", help="Fail tests that need Java instead of skipping them")
+    parser.addoption("--full", action="store_true", help="Also run the long test variants marked 'full'")
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -43,7 +41,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     """
     unsteady = [item.nodeid for item in items if " at 0x" in item.nodeid]
     if unsteady:
-        raise pytest.UsageError(f"tests need names of their own (ids=…): {unsteady[:3]}")
+        raise pytest.UsageError(f"Test IDs contain memory addresses; pass ids= to parametrize: {unsteady[:3]}")
     if config.getoption("--full"):
         return
     long = [item for item in items if item.get_closest_marker("full")]
@@ -57,7 +55,7 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
     report = yield
     if item.config.getoption("--require-java") and report.skipped and _needs_java(item, report):
         report.outcome = "failed"
-        report.longrepr = f"Java is required, but this was skipped: {report.longreprtext}"
+        report.longrepr = f"--require-java is set, but this test was skipped: {report.longreprtext}"
     return report
 
 

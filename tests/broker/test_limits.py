@@ -300,7 +300,7 @@ def test_so_many_complaints_of_a_kind_are_written_and_the_others_counted(caplog:
         clock.advance(INTERVAL_S)
         complaints.add("kind", "again")
     assert [record.getMessage() for record in caplog.records[-2:]] == [
-        "kind: 5 more like this in the last 10 s",
+        "kind: suppressed 5 similar messages in the last 10 s",
         "again",
     ]
 

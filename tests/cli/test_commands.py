@@ -183,7 +183,7 @@ def test_a_cluster_that_is_not_there_is_said_with_what_to_do() -> None:
     done = blumfeld("topics", "--bootstrap", "127.0.0.1:1")
     assert done.returncode == 1
     assert done.stderr == (
-        "Error: no broker could be reached: 127.0.0.1:1: nobody listens\n"
+        "Error: no broker could be reached: 127.0.0.1:1: connection refused\n"
         "Tried 127.0.0.1:1. Start a broker there with `blumfeld up`, or choose another address with --bootstrap.\n"
     )
     assert "expected host:port" in blumfeld("topics", "-b", "nonsense:port").stderr

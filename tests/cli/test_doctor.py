@@ -70,7 +70,7 @@ def test_brokers_that_are_not_where_clients_are_sent() -> None:
     }
     with Cluster(config=listeners):
         found = asked(f"{HOST}:{port}")["broker"]
-        assert "nobody listens" in found["found"]
+        assert "connection refused" in found["found"]
         assert "advertised.listeners of broker 1" in found["cure"]
 
         network = RealNetwork()
@@ -83,7 +83,7 @@ def test_brokers_that_are_not_where_clients_are_sent() -> None:
 
 
 def test_what_is_no_broker() -> None:
-    assert "nobody listens" in asked(f"{HOST}:{free_port(HOST)}")["port"]["found"]
+    assert "connection refused" in asked(f"{HOST}:{free_port(HOST)}")["port"]["found"]
     with listening(lambda connection: connection.sendall(b"HTTP/1.1 400 Bad Request\r\n\r\n")) as server:
         found = asked(server)["protocol"]
         assert "not a Kafka broker" in found["found"]

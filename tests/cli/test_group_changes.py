@@ -77,7 +77,7 @@ def test_a_share_group_begins_elsewhere(shell: Shell, kafka: Kafka) -> None:
             assert raw.ask(heartbeat, 1).error_code == 0
             if not epoch:
                 said = shell.fails("groups", group, "--reset", "--to-earliest", "--topic", topic)
-                assert f"group {group} has 1 member, who would go on" in said
+                assert f"group {group} has 1 member and must be inactive" in said
                 assert f"group {group} has members" in shell.fails("groups", group, "--delete")
     shell("groups", group, "--reset", "--to-offset", "1", "--topic", topic, "--execute")
     assert [(row["start"], row["lag"]) for row in shell.json("groups", group)] == [(1, 1)]
@@ -97,7 +97,7 @@ def test_nobody_moves_a_group_with_members(shell: Shell, kafka: Kafka, read: tup
     try:
         kafka.wait_until(lambda: member.poll(0.1) is not None, "it reads", 30)
         for options in (("--reset", "--to-latest"), ("--reset", "--to-latest", "--execute")):
-            assert f"group {group} has 1 member, who would go on as they are" in shell.fails("groups", group, *options)
+            assert f"group {group} has 1 member and must be inactive" in shell.fails("groups", group, *options)
         assert f"group {group} has members" in shell.fails("groups", group, "--delete")
     finally:
         member.close()
@@ -111,13 +111,16 @@ def test_what_does_not_fit_together_is_said(shell: Shell, kafka: Kafka, read: tu
         (("--to-earliest", "--to-latest"), "--to-earliest or --to-latest, not both"),
         (("--delete", "--to-latest"), "--delete cannot be combined with --to-latest"),
         (("--to-latest", "--execute", "--dry-run"), "--execute cannot be combined with --dry-run"),
-        (("--to-latest", "--topic", f"{topic}:x"), "is not written as TOPIC or TOPIC:0,2"),
+        (("--to-latest", "--topic", f"{topic}:x"), "expected TOPIC or TOPIC:0,2"),
         (("--to-latest", "--topic", f"{topic}:7"), "has no partition 7"),
         (("--to-latest", "--topic", "absent"), "no such topic"),
-        (("--shift-by", "1", "--topic", f"{topic}:1"), f"nothing to shift: {group} has no offset of {topic}-1"),
+        (
+            ("--shift-by", "1", "--topic", f"{topic}:1"),
+            f"cannot shift {topic}-1: group {group} has no committed offset",
+        ),
         (("--by-duration", "soon"), "'soon' is not a duration such as PT1H30M"),
         (("--by-duration", "P1M"), "'P1M' uses months or years"),
-        (("--to-datetime", "soon"), "'soon' is not written as 2026-01-31T18:00"),
+        (("--to-datetime", "soon"), "'soon' is not a valid timestamp"),
     ):
         assert said in " ".join(shell.fails("groups", group, *options).split())
     assert "Missing GROUP" in shell.fails("groups", "--reset", "--to-latest")

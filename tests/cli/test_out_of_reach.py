@@ -40,7 +40,7 @@ def listening(behave: Callable[[socket.socket], object]) -> Iterator[str]:
 def test_what_is_no_broker_is_told_as_such() -> None:
     with listening(lambda connection: connection.sendall(b"HTTP/1.1 400 Bad Request\r\n\r\n")) as address:
         said = blumfeld("topics", "-b", address).stderr
-    assert said.startswith(f"Error: what answers there is no Kafka broker: {address}")
+    assert said.startswith(f"Error: the server is not a Kafka broker: {address}")
     assert f"Tried {address}. Start a broker there" in said
 
 
@@ -74,7 +74,7 @@ def test_a_broker_that_advertises_what_can_not_be_reached(tmp_path: Path) -> Non
             said = blumfeld("produce", "topic", "value", "-b", f"127.0.0.1:{port}").stderr
         finally:
             broker.terminate()
-    assert "broker 1 can't be reached where the cluster says it is: 127.0.0.1:1: nobody listens" in said
+    assert "broker 1 cannot be reached at its advertised address: 127.0.0.1:1: connection refused" in said
     assert "advertised.listeners to an address that is reachable from here" in said
 
 

@@ -26,7 +26,7 @@ REFUSED: list[tuple[dict[str, str], str]] = [
     ({"max.connections.per.ip": "0"}, r"at least 1 unless max\.connections\.per\.ip\.overrides"),
     ({"connections.max.idle.ms": "100"}, r"more than connection\.failed\.authentication\.delay\.ms, 100"),
     ({"cordoned.log.dirs": "/nowhere"}, r"of the directories in log\.dirs: /tmp/kafka-logs"),
-    ({"cordoned.log.dirs": "*,/tmp/kafka-logs"}, r"\* alone"),
+    ({"cordoned.log.dirs": "*,/tmp/kafka-logs"}, r"either \* or a list"),
     ({"group.coordinator.rebalance.protocols": "consumer"}, "a list that includes classic"),
     ({"group.consumer.session.timeout.ms": "30000"}, r"at least group\.consumer\.min\.session\.timeout\.ms, 45000"),
     ({"group.consumer.heartbeat.interval.ms": "15001"}, r"at most group\.consumer\.max\.heartbeat\.interval\.ms"),
@@ -105,7 +105,7 @@ def test_stored_dynamic_configs_that_break_a_rule_are_ignored_with_a_warning() -
 
 def test_a_late_heartbeat_is_advised_against() -> None:
     [sentence] = advice(Config([Layer("test", {"broker.heartbeat.interval.ms": "5000"})]))
-    assert "at most half of broker.session.timeout.ms, 9000" in sentence
+    assert "at most half of broker.session.timeout.ms (9000)" in sentence
 
 
 def test_the_tables_speak_of_properties_that_exist() -> None:

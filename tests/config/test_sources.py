@@ -81,7 +81,9 @@ def test_a_comment_behind_a_value_is_named_as_the_cause() -> None:
         load(file=("my.properties", b"num.partitions=4 # four"))
     config = load(file=("my.properties", b"# fine\nlog.dirs=/data # here\nbroker.rack=r#1\n"))
     assert config.list("log.dirs") == ["/data # here"]
-    assert config.warnings == ["log.dirs (my.properties) has a value with `#` in it: a comment must be on its own line"]
+    assert config.warnings == [
+        "log.dirs (my.properties) has a value that contains `#`: a comment must be on its own line"
+    ]
 
 
 def test_an_unknown_property_is_kept_and_warned_of() -> None:

@@ -108,10 +108,10 @@ def test_the_edges_of_a_range_are_allowed() -> None:
         (
             Members(("delete", "compact")),
             "compact,shred",
-            "a comma-separated list without empty members, one of delete",
+            "a comma-separated list without empty elements, one of delete",
         ),
-        (Members(), "/a,/b,", "a comma-separated list without empty members$"),
-        (Members(can_be_none=False), "", "without empty members, at least one$"),
+        (Members(), "/a,/b,", "a comma-separated list without empty elements$"),
+        (Members(can_be_none=False), "", "without empty elements, at least one$"),
         (Members(("delete", "compact"), can_be_none=False), "", "at least one, each one of delete, compact$"),
     ],
 )

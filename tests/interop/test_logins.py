@@ -165,8 +165,8 @@ def test_our_commands_log_in(guarded: Broker, tmp_path: Path) -> None:
         return subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
 
     assert topic in topics("SCRAM-SHA-512", PASSWORD).stdout
-    assert "refuses the login by PLAIN: Authentication failed: Invalid username" in topics("PLAIN", "no").stderr
-    assert "it has no login by" not in topics("SCRAM-SHA-256", PASSWORD).stderr
+    assert "rejected authentication with PLAIN: Authentication failed: Invalid username" in topics("PLAIN", "no").stderr
+    assert "the listener does not support" not in topics("SCRAM-SHA-256", PASSWORD).stderr
 
 
 @pytest.mark.java

@@ -22,7 +22,7 @@ def test_a_removed_api_version(kafka_broker, key, version):
         raw.send(struct.pack(">i", len(frame)) + frame)
         with pytest.raises(Closed):
             raw.receive()
-    expected = f"client 'billing' is too old: {key.name} version {version} is not served"
+    expected = f"client 'billing' is too old: {key.name} version {version} is not supported"
     kafka_broker.kafka.wait_until(lambda: expected in kafka_broker.logs, "the client is named")
     assert "remove its pinned version (api_version in kafka-python, Version in sarama)" in kafka_broker.logs
 

@@ -124,7 +124,7 @@ def test_one_combined_node(services: Services) -> None:
         topic = kafka.topic()
         kafka.produce(topic, b"hello")
         assert [record.value for record in kafka.consume(topic)] == [b"hello"]
-    assert "is not known here" not in services.log("broker")
+    assert "is not a known property" not in services.log("broker")
     assert services.stop("broker") == 0
 
 

@@ -61,7 +61,7 @@ def test_a_second_process_on_a_directory_is_refused_and_the_first_serves_on(tmp_
         assert "Stop it first, or choose another --data" in said
         said = refused("--plan", str(data / "cluster.json"), "--node", "1")
         assert f"log directory {data}/1 is in use by another process" in said
-        assert "Stop that broker first" in said
+        assert "Stop the other broker" in said
         assert (data / "cluster.json").read_bytes() == before
         broker.kafka.produce("t", b"still here")
     assert_serves(data, tmp_path, b"still here")
@@ -78,9 +78,10 @@ def test_a_directory_of_another_cluster_or_node_is_refused(tmp_path: Path, name:
     before = contents(data)
     said = refused("--data", str(data))
     assert (
-        f"{properties} says that log directory {data}/1 belongs to {name} {other}, but this is {name} {value}" in said
-    )
-    assert "name another directory in log.dirs; nothing was changed" in said
+        f"log directory {data}/1 belongs to {name} {other} according to {properties}, but this broker has "
+        f"{name} {value}"
+    ) in said
+    assert "set log.dirs to a different directory; nothing was changed" in said
     assert contents(data) == before
     properties.write_text(ours)
     assert_serves(data, tmp_path, b"kept")
@@ -144,7 +145,7 @@ def test_a_metadata_log_that_does_not_read_is_refused(tmp_path: Path) -> None:
     good = state.read_bytes()
     state.write_text("no election")
     said = refused("--data", str(data))
-    assert f"The metadata log in {state.parent} cannot be used: quorum-state does not read" in said
+    assert f"The metadata log in {state.parent} cannot be used: the quorum-state file cannot be parsed" in said
     assert "restore the directory from a backup" in said
     state.write_bytes(good)
     assert_serves(data, tmp_path, b"kept")
@@ -223,7 +224,7 @@ def test_a_directory_that_fails_goes_offline_and_the_rest_serves(tmp_path: Path)
                 values = [record.value for record in broker.kafka.consume("t", partition=partition)]
                 assert values == [b"kept", b"the rest serves"]
         said = broker.said
-        assert f"log directory {second} is offline" in said
+        assert f"Log directory {second} is offline" in said
         assert "No space left on device" in said
         assert "Traceback" not in said
         assert broker.process.exit_code == 0
@@ -241,7 +242,7 @@ def test_a_directory_that_cannot_be_opened_is_offline_and_the_rest_serves(tmp_pa
     lost = partitions_in(tmp_path / "second")
     assert len(lost) == 2
     with read_only(tmp_path / "second") as mounts, running(tmp_path, *arguments, mounts=mounts) as broker:
-        assert f"log directory {tmp_path}/second is offline" in broker.said
+        assert f"Log directory {tmp_path}/second is offline" in broker.said
         broker.kafka.wait_until(lambda: sorted(leaderless(broker)) == lost, f"{lost} have no leader")
         for partition in {0, 1, 2, 3} - set(lost):
             assert [record.value for record in broker.kafka.consume("t", partition=partition)] == [b"kept"]
@@ -258,7 +259,7 @@ def test_a_voter_whose_first_directory_is_offline_votes_on_by_a_metadata_log_els
     lost = partitions_in(first)
     assert len(lost) == 2
     with read_only(first) as mounts, running(tmp_path, *arguments, mounts=mounts) as broker:
-        assert f"log directory {first} is offline" in broker.said
+        assert f"Log directory {first} is offline" in broker.said
         broker.kafka.wait_until(lambda: sorted(leaderless(broker)) == lost, f"{lost} have no leader")
     (first / "meta.properties").write_text("version=1")
     with read_only(first) as mounts:

@@ -78,7 +78,7 @@ def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Running]:
     ("name", "value", "reason"),
     [
         ("listeners", "nonsense", "NAME://host:port"),
-        ("listeners", "{first},UNKNOWN://127.0.0.1:0", "of names in listener.security.protocol.map"),
+        ("listeners", "{first},UNKNOWN://127.0.0.1:0", "named in listener.security.protocol.map"),
         ("listeners", "NEW://127.0.0.1:0", "inter-broker listener PLAINTEXT"),
         ("listeners", "{first},NEW://127.0.0.1:{busy}", "can bind"),
         ("listeners", "{first},TLS://127.0.0.1:0", "ssl.keystore"),

@@ -157,7 +157,9 @@ def test_a_node_says_for_whom_it_waits_and_stops_though_their_names_do_not_resol
         stopped_at_the_end(*(HostedNode(hosts, tmp_path, name) for name in NODES[:2])) as (first, second),
     ):
         first.start()
-        first.has_said("controller 2 at kafka-2:9093: nobody listens; controller 3 at kafka-3:9093: no answer yet")
+        first.has_said(
+            "controller 2 at kafka-2:9093: connection refused; controller 3 at kafka-3:9093: no response yet"
+        )
         monkeypatch.setenv("CLUSTER_ID", "another")
         second.start()
         first.has_said(

@@ -211,7 +211,7 @@ def test_three_static_voters_tell_their_leader_who_they_are(shop: Shop) -> None:
     port = shop.ports[FIRST, "PLAINTEXT"]
     start_static(shop, 1, 2, 3)
     why_not = raise_kraft_version(port)
-    assert why_not is None or "has not told yet" in why_not
+    assert why_not is None or "has not reported its directory id" in why_not
     wait_until(lambda: raise_kraft_version(port) is None, "all have told", READY_S)
     known = voters(port)
     assert len(set(known.values()) - {ZERO_UUID}) == 3

@@ -229,10 +229,10 @@ def test_roles_that_contradict_the_quorum_are_refused(tmp_path: Path) -> None:
     assert "controller.quorum.bootstrap.servers" in said(process_roles="broker", listeners="PLAINTEXT://127.0.0.1:0")
     voters = {"controller_quorum_voters": "1@127.0.0.1:9"}
     text = said(process_roles="broker", listeners="PLAINTEXT://127.0.0.1:0", **voters)
-    assert "without node 1 where its process.roles is broker alone" in text
+    assert "without node 1, because its process.roles is broker only" in text
     voters = {"controller_quorum_voters": "2@127.0.0.1:9"}
     text = said(process_roles="controller", listeners=f"{NAME}://127.0.0.1:0", **voters)
-    assert "with node 1, since its process.roles contains controller" in text
+    assert "includes node 1, because its process.roles contains controller" in text
     assert not (tmp_path / "data").exists()
 
 

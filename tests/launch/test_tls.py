@@ -139,9 +139,9 @@ def test_our_own_commands(served: Served, tmp_path: Path) -> None:
     assert topic in {found["topic"] for found in json.loads(listed.stdout)}, listed.stderr
     others = Certificates(tmp_path)
     for properties, words in (
-        ({"ssl_truststore_location": others.ca}, "the trust store (ssl.truststore.location) must have its CA"),
-        ({"ssl_keystore_location": ""}, "it asks for a certificate"),
-        ({"ssl_keystore_location": others.client}, "it does not trust our certificate"),
+        ({"ssl_truststore_location": others.ca}, "add its CA to the trust store (ssl.truststore.location)"),
+        ({"ssl_keystore_location": ""}, "the server requires a client certificate"),
+        ({"ssl_keystore_location": others.client}, "the server does not trust the client certificate"),
     ):
         failed = blumfeld(served, tmp_path, "topics", **properties)
         assert failed.returncode == 1

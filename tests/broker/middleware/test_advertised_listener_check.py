@@ -35,7 +35,10 @@ from tests.raw import Raw
 HOST = "127.0.0.1"
 PATIENCE_S = 60.0
 TOPIC = "orders"
-LINE = "has not come there yet. If it cannot connect, advertised.listeners must name an address that it can reach"
+LINE = (
+    "but has not connected to it. If the client cannot connect, set advertised.listeners to an address that it "
+    "can reach"
+)
 
 
 def broker(home: Path, port: int, sent_to: str, *more: str):
@@ -87,7 +90,7 @@ def test_clients_that_are_sent_where_nobody_listens_are_told_of(tmp_path: Path) 
 
     with ThreadPoolExecutor() as threads:
         for said in threads.map(story, (kafka_python, librdkafka, aiokafka)):
-            assert said.count(f"client 'shop' at {HOST} was told that this broker is at {HOST}:NOBODY, and {LINE}") == 1
+            assert said.count(f"Client 'shop' at {HOST} was given the advertised address {HOST}:NOBODY {LINE}") == 1
 
 
 def test_while_somebody_is_waited_for_nobody_may_more_than_before(tmp_path: Path) -> None:
@@ -138,9 +141,7 @@ def test_in_a_cluster_the_broker_that_is_needed_tells_of_them(tmp_path: Path) ->
         while not told_of(serving)():
             consumer.poll(0.1)
         consumer.close()
-        assert re.search(
-            rf"client 'reader' at {HOST} was told that this broker is at {HOST}:\d+, and {LINE}", serving.said
-        )
+        assert re.search(rf"Client 'reader' at {HOST} was given the advertised address {HOST}:\d+ {LINE}", serving.said)
 
 
 def test_in_a_cluster_nobody_is_told_of_who_goes_to_other_brokers(tmp_path: Path) -> None:

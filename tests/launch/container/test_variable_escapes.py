@@ -71,5 +71,5 @@ def test_other_values(variable: str, value: str, applied: str | None) -> None:
 
 
 def test_a_malformed_unicode_escape_names_the_variable() -> None:
-    with pytest.raises(ConfigError, match=r"KAFKA_BROKER_RACK.*four hexadecimal digits"):
+    with pytest.raises(ConfigError, match=r"KAFKA_BROKER_RACK.*four-digit Unicode escape"):
         with_escapes_applied({"KAFKA_BROKER_RACK": r"\\\u12"})
