@@ -1,8 +1,7 @@
-"""What a handler is given: the broker it serves and the request's context.
+"""The arguments of a request handler: the broker and the request context.
 
-Owns no state of its own. `Broker` is the composition root of one serving broker, made in `launch/`; handlers read its
-parts and never construct them. `Member` is what a node without that role knows, too. `Context` lives as long as one
-request.
+`Broker` holds the components of one broker. It is assembled in `launch/`; handlers use its components and never
+construct them. `NodeContext` is the subset that controllers also have. A `Context` lives for one request.
 """
 
 from __future__ import annotations
@@ -38,18 +37,19 @@ if TYPE_CHECKING:
 
 _Response = TypeVar("_Response")
 Reply: TypeAlias = _Response | Awaitable[_Response]
-"""A handler's answer: the response itself, or an awaitable of it where it has to wait.
+"""A handler's result: the response, or an awaitable of it if the handler must wait.
 
-Where the connection breaks, the awaitable is cancelled: whoever completes it later looks whether it is done. (A handler
-returns None, and nothing else, where Kafka sends no reply: Produce with acks=0.)"""
+The awaitable is cancelled if the connection closes, so code that completes it later must check whether it is done. A
+handler returns None only where Kafka sends no response, which is Produce with acks=0.
+"""
 
 
 Nearest: TypeAlias = "Callable[[Partition, int, str, str], int]"
-"""Of a partition, an offset, and a client's rack and listener: the broker to read from, −1 for the leader."""
+"""A function from (partition, offset, client rack, listener) to the broker to read from, or -1 for the leader."""
 
 
 class InTurn(Generic[_Response]):
-    """An awaitable answer before which no later request of its connection starts; not even produce requests."""
+    """An awaitable response that blocks all later requests on its connection, including Produce requests."""
 
     __slots__ = ("answer",)
 
@@ -62,7 +62,7 @@ class InTurn(Generic[_Response]):
 
 @dataclass(slots=True)
 class Member:
-    """A node of a cluster, whatever its roles. `image` is replaced whenever committed metadata has been applied."""
+    """The state shared by all roles of a node. `image` is replaced whenever committed metadata is applied."""
 
     env: Env
     config: Config
@@ -72,7 +72,7 @@ class Member:
     controller: ControllerChannel
     computing: ThreadPool = field(init=False)
     meter: Meter | None = field(default=None, kw_only=True)
-    """None: nobody wants metrics."""
+    """The metrics recorder, or None if metrics are disabled."""
 
     def __post_init__(self) -> None:
         self.computing = ThreadPool(self.env.threads, "computing")
@@ -84,7 +84,7 @@ def _without_transactions() -> TransactionCoordinator:
 
 @dataclass(slots=True)
 class Broker(Member):
-    """The parts of one serving broker."""
+    """The components of one broker."""
 
     replicas: ReplicaManager
     groups: GroupCoordinator
@@ -93,15 +93,15 @@ class Broker(Member):
     recently_fenced: RecentlyFenced
     answers: Answers = field(init=False)
     pace: Pace = field(init=False)
-    """For requests about many partitions."""
+    """The time slicer for requests that cover many partitions."""
     open_transactions: Callable[[], TransactionCoordinator] = _without_transactions
-    """Gives the transaction coordinator, which is made when it is first asked for."""
+    """A function that returns the transaction coordinator, creating it on first use."""
     shares: Shares | None = None
-    """None: share groups are not served."""
+    """The share group components, or None if share groups are not served."""
     nearest: Nearest | None = None
-    """Says whom consumers read from; None: leaders, always."""
+    """The replica selector for follower fetching, or None if consumers always read from the leader."""
     may_accept_writes: Callable[[], bool] = lambda: True
-    """Returns False while another process may have taken over this broker's id."""
+    """A function that returns False while another process may have taken over this broker's ID."""
 
     def __post_init__(self) -> None:
         Member.__post_init__(self)  # super() does not work in a dataclass with slots
@@ -110,33 +110,33 @@ class Broker(Member):
 
     @property
     def transactions(self) -> TransactionCoordinator:
-        """The coordinator of transactional ids."""
+        """The transaction coordinator."""
         return self.open_transactions()
 
     @property
     def sharing(self) -> Sharing:
-        """Partitions led here, as share groups have them."""
+        """The manager of the share-partitions that this broker leads."""
         assert self.shares is not None, "this broker was composed without share groups"
         return self.shares.sharing
 
     @property
     def verifier(self) -> TransactionVerifier:
-        """Asks transactions' coordinators whether a partition belongs to them."""
+        """The component that asks coordinators whether a partition was added to a transaction."""
         return self.open_transactions().verifier
 
 
 @dataclass(slots=True)
 class Context:
-    """One request's surroundings: its header, and the connection that it came by."""
+    """The context of one request: its header and the connection that it arrived on."""
 
     header: RequestHeader
     peer: Peer
     access: Access | None = None
-    """What who asks may do; None: everything, as there is no access control, or it does not count for them."""
+    """The client's permissions, or None if it is unrestricted (no authorizer, or a super user)."""
 
     @classmethod
     def without_header(cls, peer: Peer, key: int, version: int) -> Context:
-        """For a request whose header can't be decoded: ApiVersions of a version that is not known here."""
+        """Create a context for an ApiVersions request of an unknown version, whose header cannot be decoded."""
         from blumfeld.protocol.messages.header import RequestHeader
 
         return cls(
@@ -165,12 +165,12 @@ class Context:
 
     @property
     def principal(self) -> Principal:
-        """Who asks."""
+        """The principal that sent the request."""
         return self.peer.principal
 
     @property
     def local_host(self) -> str:
-        """The address that the client dialled."""
+        """The local IP address that the client connected to."""
         return self.peer.local_host
 
     @property

@@ -1,7 +1,7 @@
-"""CreateTopics 2–7: topics by count or by assignment (KIP-464 defaults, KIP-525 configs in the answer, KIP-516 ids).
+"""CreateTopics 2–7: create topics by partition count or replica assignment (KIP-464, KIP-516, KIP-525).
 
-The controller decides. Differs from Apache Kafka in when it answers: once the new topics' leaders are known and
-served here, so that a client may use what it has just made, unless its timeout is over before.
+Unlike Apache Kafka, the broker responds only once it knows the new partitions' leaders or the wait times out, so a
+client can use a topic immediately after creating it.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ FEW: Final = 50
 async def create_topics(
     broker: Broker, context: Context, request: CreateTopicsRequest
 ) -> CreateTopicsResponse | EncodedResponse:
-    """Pass the request on, and wait for what was made to arrive."""
+    """Forward the request to the controller and wait until this broker's metadata has the new topics."""
     monotonic = broker.env.clock.monotonic
     ends = monotonic() + request.timeout_ms / 1000
     response = CreateTopicsResponse(topics=[])
@@ -40,13 +40,13 @@ async def create_topics(
     if made and not request.validate_only:
         wait_ms = min(allowed_ms(broker, request.timeout_ms), LONGEST_WAIT_MS)
         await wait_for_metadata(broker, lambda image: have_leaders(image, made), wait_ms)
-    if len(made) > FEW:  # with some thirty configs each
+    if len(made) > FEW:  # each result has about thirty configs, so encode in a thread
         return await broker.computing.do(lambda: EncodedResponse(response, context.api_version))
     return response
 
 
 def _parts(request: CreateTopicsRequest, default_partitions: int) -> Iterator[CreateTopicsRequest]:
-    """The same in several requests, where it is much. Each topic stands by itself, unless one is named twice."""
+    """Split a large request into smaller ones. A request that names a topic twice is not split."""
     topics, first, partitions = request.topics, 0, 0
     if len({topic.name for topic in topics}) == len(topics):
         for position, topic in enumerate(topics):

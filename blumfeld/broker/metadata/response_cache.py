@@ -1,16 +1,14 @@
-"""Long answers that many are given: made once, in a thread, and kept until metadata move.
+"""A cache of large encoded responses, built once in a worker thread and kept until the metadata changes.
 
-After a failure all clients ask for the same at once, and ask again when their time is up. An answer about thousands of
-partitions takes many milliseconds to make, and none to copy.
+After a failure, all clients request the same metadata at once and retry when they time out. A response with thousands
+of partitions takes many milliseconds to build but almost no time to copy. The cache key must contain everything that
+the response depends on, other than the image's topics and cluster.
 
-Owns the encoded answers of one image. What a question is, its key says: everything on which the answer depends besides
-topics and cluster of the image.
-
-Invariants
-- An answer is of the image that was current when it was asked for, or of a later one.
-- One question is being worked on once, however many ask, and waits once more at most, however often metadata move; when
-  nobody waits for it any more, it is given up if it has not been begun.
-- `MAX_KEPT_BYTES` bounds what is kept: the oldest go first.
+Invariants:
+- A response is based on the image that was current when it was requested, or on a later one.
+- Per key, at most one build is running and at most one is queued, however many clients wait and however often the
+  metadata changes. A queued build is cancelled when its last waiter leaves.
+- The cache holds at most `MAX_CACHED_BYTES` and evicts the oldest responses first.
 """
 
 from __future__ import annotations
@@ -32,17 +30,17 @@ if TYPE_CHECKING:
 
 MAX_KEPT_BYTES: Final = 16 << 20
 FEW_PARTITIONS: Final = 100
-"""Up to so many are described at once: it takes less than a thread does."""
+"""The largest number of partitions described on the event loop, where it is faster than using a thread."""
 
 R = TypeVar("R", bound="Response")
 S = TypeVar("S")
 Basis: TypeAlias = tuple[object, ...]
-"""What of an image all answers depend on."""
+"""The parts of a metadata image that all cached responses depend on."""
 T = TypeVar("T")
 
 
 class Answers:
-    """Answers by question, for the newest metadata that anybody has asked about."""
+    """Encoded responses by key, for the most recently requested metadata image."""
 
     def __init__(self, threads: Threads) -> None:
         self._basis: Basis = ()
@@ -54,11 +52,11 @@ class Answers:
     def give(
         self, image: MetadataImage, question: Hashable, version: int, make: Callable[[], Response]
     ) -> EncodedResponse | asyncio.Future[EncodedResponse]:
-        """The answer, or the future of it.
+        """Return the cached response, or a future for it if it must be built.
 
         Args:
-            question: what the answer depends on, besides `version` and the topics and the cluster of `image`.
-            make: called in a thread; must touch nothing that changes.
+            cache_key: Everything that the response depends on, other than `version` and the image's topics and cluster.
+            build: A function that builds the response. It runs in a worker thread and must not use mutable state.
         """
         basis = (image.topics, image.cluster)
         if not self._basis or any(old is not new for old, new in zip(self._basis, basis, strict=True)):
@@ -74,14 +72,14 @@ class Answers:
         return making.join()
 
     def encoded(self, response: Response | asyncio.Future[R], version: int) -> Reply[Response | EncodedResponse]:
-        """What took more than a turn to make takes long to encode, too: a thread does it."""
+        """Return a ready response as is. Encode a time-sliced response in a worker thread, because it is large."""
         return self._encode_later(response, version) if isinstance(response, asyncio.Future) else response
 
     async def _encode_later(self, response: asyncio.Future[R], version: int) -> EncodedResponse:
         return await self.encode(await response, version)
 
     def encode(self, response: Response, version: int) -> asyncio.Future[EncodedResponse]:
-        """A long response for one alone, in its bytes."""
+        """Encode a large response in a worker thread without caching it."""
         return self._thread.do(lambda: EncodedResponse(response, version))
 
     def _finish(self, key: Hashable, making: _Making, future: asyncio.Future[EncodedResponse]) -> None:
@@ -96,7 +94,7 @@ class Answers:
 
 
 class _Making:
-    """An answer that is being made, or waits to be, and how many wait for it."""
+    """A queued or running response build and the number of its waiters."""
 
     __slots__ = ("_to_do", "_version", "_waiting", "basis", "future")
 
@@ -111,19 +109,19 @@ class _Making:
         return EncodedResponse(self._to_do.pop()(), self._version)
 
     def is_to_be(self, basis: Basis, make: Callable[[], Response]) -> bool:
-        """Whether it is, or can still become, the answer by this basis."""
+        """Return whether this build can serve `basis`. A build that has not started is switched to the new basis."""
         if self.future.cancelled():
             return False
         if self.basis is not basis:
             try:
-                self._to_do[0] = make  # all at once: the thread takes either the old one or this
+                self._to_do[0] = make  # atomic: the thread pops either the old function or the new one
             except IndexError:
                 return False
             self.basis = basis
         return True
 
     def join(self) -> asyncio.Future[EncodedResponse]:
-        """Wait, too."""
+        """Add a waiter and return a future that it can cancel without affecting the others."""
         self._waiting += 1
         own = asyncio.shield(self.future)
         own.add_done_callback(self._leave)
@@ -136,7 +134,7 @@ class _Making:
 
 
 class _OneByOne(Generic[S, T]):
-    """Looks like a list to an encoder."""
+    """A lazily evaluated sequence that an encoder can use in place of a list."""
 
     def __init__(self, sources: Sequence[S], describe: Callable[[S], T]) -> None:
         self._sources = sources
@@ -150,17 +148,17 @@ class _OneByOne(Generic[S, T]):
 
 
 def one_by_one(sources: Sequence[S], describe: Callable[[S], T]) -> list[T]:
-    """An array whose elements are made when they are encoded: so there is one at a time, and no garbage to collect."""
+    """Return a list-like object that creates each element during encoding, so that only one exists at a time."""
     return cast("list[T]", _OneByOne(sources, describe))
 
 
 async def awaited(answer: T | Awaitable[T]) -> T:
-    """An answer that may be there or to come."""
+    """Return a value, awaiting it first if it is awaitable."""
     return await answer if isinstance(answer, Awaitable) else answer
 
 
 def are_few(topics: Iterable[TopicImage | None]) -> bool:
-    """Whether these topics have so few partitions that describing them takes no time worth mentioning."""
+    """Return whether these topics have few enough partitions to be described on the event loop."""
     left = FEW_PARTITIONS
     for topic in topics:
         left -= 1 if topic is None else 1 + len(topic.partitions)

@@ -1,9 +1,8 @@
-"""A produce request with many partitions, or much in them: appended in parts, between which others are served.
+"""Append a large Produce request in parts, so that other connections are served in between.
 
-Owns the cuts and the putting together. The parts are produced as if each had come alone (`api/produce.py`).
-
-Later requests of the connection wait until all is answered: a producer's batches stay in their order. What a client
-had sent is appended even where it goes meanwhile.
+Each part is handled by `api/produce.py` as a separate request. Later requests on the same connection wait until the
+whole request completes, which preserves the producer's batch order. All parts are appended even if the client
+disconnects.
 """
 
 from __future__ import annotations
@@ -25,13 +24,13 @@ if TYPE_CHECKING:
 Reply: TypeAlias = ProduceResponse | Awaitable[ProduceResponse | None] | None
 
 AS_ONE: Final = 30
-"""A request about so many partitions, or fewer, is appended at once; some 15 µs for each."""
+"""The highest cost, in partitions of about 15 µs each, of a request that is appended in one step."""
 BYTES_AS_ONE: Final = 16 << 10
-"""So many bytes take as long as one more partition."""
+"""The number of bytes that cost as much as one partition."""
 
 
 def is_wide(request: ProduceRequest) -> bool:
-    """Whether it is too much to be appended at once."""
+    """Return whether a request is too large to append in one step."""
     return sum(_cost(data) for topic in request.topic_data for data in topic.partition_data) > AS_ONE
 
 
@@ -42,7 +41,7 @@ def _cost(data: ProduceRequest.Topic.Partition) -> int:
 def produce_in_parts(
     broker: Broker, request: ProduceRequest, produce: Callable[[ProduceRequest], Reply]
 ) -> InTurn[ProduceResponse | None]:
-    """Call `produce` with part after part, from now on; answer when all of them are."""
+    """Start calling `produce` on each part of the request, and respond when all parts have completed."""
     return InTurn(_answer(broker.pace.result_of(_produce_all(request, produce))))
 
 
@@ -62,7 +61,7 @@ def _produce_all(
         part.topic_data = topics
         try:
             replies.append(produce(part))
-        except ProtocolError as error:  # the connection closes; with acks=0 the rest is appended all the same
+        except ProtocolError as error:  # raised later; with acks=0 the other parts are still appended
             failure = error
         yield
     if failure is not None:
@@ -71,7 +70,7 @@ def _produce_all(
 
 
 def _parts(topics: Sequence[ProduceRequest.Topic]) -> Iterator[list[ProduceRequest.Topic]]:
-    """The same partitions in order, as many together as are appended at once."""
+    """Split the partitions, in order, into parts that are each appended in one step."""
     together: list[ProduceRequest.Topic] = []
     cost = 0
     for topic in topics:
@@ -94,7 +93,7 @@ def _piece(topic: ProduceRequest.Topic, first: int, end: int | None) -> ProduceR
 
 
 def _merged(responses: Sequence[ProduceResponse | None]) -> ProduceResponse | None:
-    """One response in the order of the request; None where there is to be none."""
+    """Merge the partial responses in request order. Return None if there is no response (acks=0)."""
     merged: ProduceResponse | None = None
     for response in responses:
         if response is None:

@@ -1,13 +1,15 @@
-"""One partition in one share group on this broker: its log, its deliveries, and the state that is kept elsewhere.
+"""A share-partition: one partition of one share group, on the partition's leader.
 
-Owns the order of things: the state is read, then records are given out; what members say is written, then counts.
+It connects the log, the delivery state machine and the share coordinator. The state is loaded before any record is
+delivered, and an acknowledgement is persisted before it takes effect.
 
-    LOADING ──state read, start known──▶ ready      any ──led elsewhere, fenced, state not to be had──▶ closed
+    loading ──state read, start offset known──▶ ready
+    any state ──leadership lost, fenced, state unavailable──▶ closed
 
-Invariants
-- Whoever acknowledges is answered when that is written, or with the reason why it could not be.
-- Where a group begins is written before its first record is given out: another leader would find another place.
-- A closed one answers everybody, and writes no more.
+Invariants:
+- An acknowledgement gets its response when it is persisted, or an error if the write fails.
+- The initial start offset is persisted before the first delivery, because another leader would choose a different one.
+- Closing fails all pending requests, and nothing is written afterwards.
 """
 
 from __future__ import annotations
@@ -37,7 +39,7 @@ _Change: TypeAlias = WriteShareGroupStateRequest.Topic.Partition
 Answer: TypeAlias = ErrorCode | asyncio.Future[ErrorCode]
 
 NOWHERE: Final = -1
-"""The group has not begun in this partition."""
+"""The start offset of a share-partition that the group has not consumed yet."""
 BY_DURATION: Final = "by_duration:"
 OUTDATED: Final = frozenset(
     {
@@ -48,21 +50,21 @@ OUTDATED: Final = frozenset(
         ErrorCode.INVALID_REQUEST,
     }
 )
-"""What we know of the state is not true any more: read it again, if we lead at all."""
+"""The write errors that mean the local state is stale and must be reloaded."""
 
 
 class SharedPartition:
-    """See above.
+    """One partition of one share group, on the partition's leader.
 
     Args:
-        key: the group and the partition.
-        partition: the replica here, which leads.
-        states: where the state is kept.
-        limits: the group's, as they are now.
-        wake: tells those who wait for this partition's `signal`.
-        on_closed: it is of no use any more.
-        on_lock: a lock runs out at that time (ms of the monotonic clock) or later.
-        on_idle: there is nothing more to write.
+        key: The group and partition.
+        partition: The local leader replica.
+        states: The persister for share-partition state.
+        limits: A function that returns the group's current settings.
+        wake: A callback that wakes the requests waiting on `signal`.
+        on_closed: A callback for when the share-partition closes.
+        on_lock: A callback that schedules a lock expiry check at a monotonic time in milliseconds.
+        on_idle: A callback for when no read or write is pending.
     """
 
     def __init__(
@@ -81,13 +83,13 @@ class SharedPartition:
         self.key = key
         self.partition = partition
         self.signal = Signal(f"{key.text} shared")
-        """Purgatory key: records have become available, or the partition closed."""
+        """The purgatory key that fires when records become available or the share-partition closes."""
         self.deliveries: Deliveries | None = None
-        """None: not ready."""
+        """The delivery state, or None while loading and after closing."""
         self.error = ErrorCode.NONE
-        """Why it is closed."""
+        """The reason why the share-partition closed, or NONE while it is open."""
         self.is_reading = False
-        """A thread loads records; who looks for them is told by `signal`."""
+        """True while a worker thread loads records from disk. `signal` fires when it finishes."""
         self._leader_epoch = partition.leader_epoch
         self._state_epoch = 0
         self._states = states
@@ -100,14 +102,14 @@ class SharedPartition:
         self._is_writing = False
         self._told_lock: int | None = None
         self._asking: list[RequestTicket[ErrorCode]] = []
-        """Those whose word goes with the next write."""
+        """The requests whose acknowledgements go into the next write."""
         self._waiting: list[RequestTicket[ErrorCode]] = []
-        """Those whose word is being written."""
+        """The requests whose acknowledgements are in the current write."""
 
-    # --- the beginning ---------------------------------------------------------------------------------------------
+    # Loading.
 
     def load(self) -> None:
-        """Read the state; `signal` tells when it is there, if that takes a while."""
+        """Start loading the state from the share coordinator. `signal` fires when it is ready."""
         self._when(self._states.read(self.key, self._leader_epoch), self._loaded)
 
     def _loaded(self, state: Read) -> None:
@@ -135,7 +137,7 @@ class SharedPartition:
             self._begin_here(end if result.found is None else min(result.found.offset, end))
 
     def _begin_here(self, start: int) -> None:
-        """The group reads here for the first time."""
+        """Persist the group's initial start offset for this partition, then start delivering."""
 
         def written(answer: Written) -> None:
             if answer.error_code:
@@ -153,10 +155,10 @@ class SharedPartition:
         self._wake(self.signal)
         self._is_at_rest()
 
-    # --- members ---------------------------------------------------------------------------------------------------
+    # Member requests.
 
     def acknowledge(self, member: str, words: Iterable[Word]) -> Answer:
-        """What a member says of its records: NONE when it is written."""
+        """Apply a member's acknowledgements. The result is NONE once they are persisted, or an error."""
         if self.deliveries is None:
             return self.error or ErrorCode.INVALID_RECORD_STATE
         error = self.deliveries.acknowledge(member, words, self._limits(), self.now_ms)
@@ -164,7 +166,7 @@ class SharedPartition:
         return error or self._write_for_somebody()
 
     def load_records(self, work: Callable[[], object]) -> None:
-        """Have a thread read what is not in memory, so that it is then."""
+        """Read uncached records in a worker thread to bring them into the page cache."""
 
         def done(_: object) -> None:
             self.is_reading = False
@@ -175,13 +177,13 @@ class SharedPartition:
         self._when(run_in_thread(work), done)
 
     def release(self, member: str) -> None:
-        """A member fetches here no more."""
+        """Release the records of a member whose share session has ended."""
         if self.deliveries is not None:
             self.deliveries.release(member, self._limits())
             self._write()
 
     def expire(self) -> None:
-        """Locks may have run out."""
+        """Release the records whose acquisition locks have expired."""
         self._told_lock = None
         if self.deliveries is not None:
             if self.deliveries.expire(self._limits(), self.now_ms):
@@ -190,7 +192,7 @@ class SharedPartition:
             self.note_lock()
 
     def note_lock(self) -> None:
-        """Have `expire` called in time."""
+        """Schedule a call to `expire` for the earliest acquisition lock."""
         due = None if self.deliveries is None else self.deliveries.next_lock_ms
         if due is not None and (self._told_lock is None or due < self._told_lock):
             self._told_lock = due
@@ -201,13 +203,13 @@ class SharedPartition:
             self._on_idle(self)
 
     def lead_on(self) -> None:
-        """The partition is led here in another epoch: its state is as we know it if we led in the one before, too."""
+        """Adopt a new leader epoch, or close if an epoch was skipped, because another broker may have led in it."""
         if self.partition.leader_epoch > self._leader_epoch + 1:
             self.close(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         self._leader_epoch = self.partition.leader_epoch
 
     def close(self, error: ErrorCode) -> None:
-        """Answer everybody; what is under way counts for the next leader if it gets there."""
+        """Close and fail all pending requests. A write in flight may still take effect for the next leader."""
         if self.error:
             return
         self.error, self.deliveries = error, None
@@ -217,7 +219,7 @@ class SharedPartition:
         self._on_closed(self)
         self._wake(self.signal)
 
-    # --- writing ---------------------------------------------------------------------------------------------------
+    # Persistence.
 
     def _write_for_somebody(self) -> Answer:
         assert self.deliveries is not None
@@ -229,7 +231,7 @@ class SharedPartition:
         return ticket.reply()
 
     def _write(self) -> None:
-        """Write what has changed, unless a write is under way: then it goes on with that."""
+        """Write the pending changes. If a write is in flight, they are written after it."""
         assert self.deliveries is not None
         change = self.deliveries.take_change()
         if change is None:
@@ -271,7 +273,7 @@ class SharedPartition:
         )
 
     def _when(self, reply: object, then: Callable[..., None]) -> None:
-        """Go on with the answer: now, or when it is there, unless this is closed by then."""
+        """Call `then` with a result, immediately or when its future completes, unless this has closed by then."""
         if not isinstance(reply, asyncio.Future):
             then(reply)
             return
@@ -289,12 +291,12 @@ class SharedPartition:
 
     @property
     def now_ms(self) -> int:
-        """By which locks are measured."""
+        """The current time on the clock used for acquisition locks, in milliseconds."""
         return int(self._clock.elapsed() * 1000)
 
 
 def _for_members(error: ErrorCode) -> ErrorCode:
-    """What members are told where their words could not be written."""
+    """Map a share coordinator error to the error that members receive."""
     return _MEANING.get(error, error)
 
 

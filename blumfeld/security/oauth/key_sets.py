@@ -1,11 +1,12 @@
-"""The keys of who issues tokens, as a JSON Web Key Set (RFC 7517), from a file or an address; and signatures.
+"""Load a token issuer's JSON Web Key Set (RFC 7517) from a file or URL, and verify token signatures.
 
-Owns the last keys that could be read: they stay where reading them again fails, as by Apache Kafka. A file is read
-again when it has changed; an address after `refresh.ms`, and where a token names a key that is not known, by the login
-that needs it. Nobody asks without a login, but once at the start.
+As in Apache Kafka, the last good keys stay in use if a reload fails. A file is reloaded when it changes. A URL is
+fetched once at startup, and then only during an authentication: after `refresh.ms`, or if a token names an unknown key.
 
-Invariants: one request to an address at a time, and after a failure not before a growing pause; a key that is not there
-is asked for once a minute; only signatures with a public key count, never `none` nor shared secrets.
+Invariants:
+- At most one request to the URL is in flight, and failures are retried with exponential backoff.
+- An unknown key ID triggers at most one fetch per minute.
+- Only public-key signatures are accepted, never `none` or shared secrets.
 """
 
 from __future__ import annotations
@@ -35,34 +36,34 @@ KEY_TYPES: Final[Mapping[str, str]] = {
     **dict.fromkeys(("ES256", "ES384", "ES512", "ES256K"), "EC"),
     "EdDSA": "OKP",
 }
-"""The algorithms that count, with the type of their keys."""
+"""The accepted signature algorithms and their key types."""
 
 ASK_TIMEOUT_S: Final = 10.0
 NOT_ASKED_AGAIN_S: Final = 60.0
 MOST_MISSING: Final = 16
 LONGEST_KEY_ID: Final = 1_000
 LARGEST_TOKEN: Final = 64 << 10
-"""Looking at a token is a moment's work for the event loop."""
+"""The token size limit, which keeps verification fast enough to run on the event loop."""
 OK: Final = 200
 
 
 class Wanted(NamedTuple):
-    """What a token's header says about its key."""
+    """The algorithm and key ID from a token's header."""
 
     algorithm: str
     key_id: str | None
 
 
 class KeySet(Protocol):
-    """Where keys come from."""
+    """A source of public keys for verifying token signatures."""
 
     async def find(self, wanted: Wanted) -> PyJWK:
-        """The key for a signature. Raises TokenRefused."""
+        """Return the key for a signature. Raise InvalidTokenError if there is none."""
         ...
 
 
 def check_installed() -> None:
-    """Raises ImportError where the libraries are missing that know signatures."""
+    """Raise ImportError if PyJWT or cryptography is not installed."""
     import cryptography
     import jwt
 
@@ -70,7 +71,7 @@ def check_installed() -> None:
 
 
 def parse_keys(document: bytes) -> list[PyJWK]:
-    """The keys of a key set that can be used here. Raises ValueError, which says what is wrong."""
+    """Return the usable keys of a JWKS document. Raise ValueError if it is invalid or has none."""
     import jwt
 
     try:
@@ -98,7 +99,7 @@ def _unknown(wanted: Wanted, source: str) -> TokenRefused:
 
 
 class FileKeys:
-    """Of a file. Raises OSError or ValueError where it can't be read at the start."""
+    """A key set loaded from a file. The constructor raises OSError or ValueError if the file cannot be loaded."""
 
     def __init__(self, path: str) -> None:
         self._path = path
@@ -120,7 +121,7 @@ class FileKeys:
 
 
 class WebKeys:
-    """Of an address, which is asked as soon as there is one."""
+    """A key set fetched from a URL. The first fetch starts on construction."""
 
     def __init__(self, url: str, clock: Clock, config: Config, tls: SSLContext | None = None) -> None:
         self._url = url
@@ -132,7 +133,7 @@ class WebKeys:
         self._backoff = Backoff(self._first_pause_s, max_backoff_s)
         self._keys: list[PyJWK] = []
         self._old_at = self._next_at = clock.monotonic()
-        self._missing: dict[str, float] = {}  # key ids, and until when they are not asked for again
+        self._missing: dict[str, float] = {}  # unknown key ID -> earliest time of the next fetch for it
         self._asking: asyncio.Task[None] | None = None
         self._trouble = "it was not asked yet"
         self._ask()
@@ -192,7 +193,7 @@ class WebKeys:
 
 
 async def verified(token: str, keys: KeySet) -> Mapping[str, Any]:
-    """The claims of a signed token. Raises TokenRefused."""
+    """Verify a token's signature and return its claims. Raise InvalidTokenError if verification fails."""
     import jwt
 
     if len(token) > LARGEST_TOKEN:

@@ -1,7 +1,7 @@
-"""Delegation tokens as SCRAM credentials: the token's id is the user, its HMAC in base64 the password (KIP-48).
+"""SCRAM credentials for delegation tokens (KIP-48).
 
-Owns the credentials that were made of tokens since they were first shown; they go when their tokens do. Making one
-takes milliseconds, so a thread does it.
+The token ID is the username and the base64-encoded HMAC is the password. A credential is derived on first use, in a
+worker thread because that takes milliseconds, and is cached while its token exists.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 class TokenCredentials:
-    """Of one mechanism, for logins with `tokenauth=true`."""
+    """The credential cache of one SCRAM mechanism, for clients that authenticate with `tokenauth=true`."""
 
     def __init__(
         self, ground: Ground, new_credential: Callable[[str, str, Entropy], UserScramCredentialRecord]
@@ -31,7 +31,7 @@ class TokenCredentials:
         self._made: dict[str, UserScramCredentialRecord] = {}
 
     async def find(self, token_id: str) -> ScramIdentity | str:
-        """The credential, and whom the token stands for; or why there is none."""
+        """Return the token's credential and owner, or a string that explains why the token cannot be used."""
         secret = self._ground.config.optional_str("delegation.token.secret.key")
         token = self._ground.known().tokens.get(token_id)
         if not secret:

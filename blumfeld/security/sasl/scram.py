@@ -1,12 +1,13 @@
-"""SCRAM-SHA-256 and -512 (RFC 5802, 7677): a password is proven without being told, and the server proves to know it.
+"""The SCRAM-SHA-256 and SCRAM-SHA-512 mechanisms (RFC 5802, RFC 7677).
 
     client  n,,n=alice,r=<nonce>            server  r=<nonce><more>,s=<salt>,i=<iterations>
     client  c=biws,r=<nonce>,p=<proof>      server  v=<signature>
 
-Owns the messages, and what is stored of a password: salt, iterations and two keys, from which it can't be had back.
-Messages are Apache Kafka's: no channel binding, names in ASCII (with `,` and `=` written `=2C` and `=3D`).
+Both sides prove that they know the password without sending it. The server stores only a salt, an iteration count and
+two derived keys. As in Apache Kafka, there is no channel binding, and names are ASCII with `,` and `=` escaped as `=2C`
+and `=3D`.
 
-Invariant: who is unknown is answered like everybody, with a salt that stays the same, and refused at the end.
+Invariant: an unknown user gets a normal-looking reply with a stable salt and is rejected only in the last step.
 """
 
 from __future__ import annotations
@@ -35,10 +36,10 @@ MODULE: Final = "ScramLoginModule"
 MODULE_CLASS: Final = "org.apache.kafka.common.security.scram.ScramLoginModule"
 FEWEST_ITERATIONS: Final = 4_096
 MOST_ITERATIONS: Final = 16_384
-"""Of a credential that is made. Servers may ask for more, up to `MOST_EVER`."""
+"""The maximum iteration count of a new credential. The client accepts up to `MAX_ACCEPTED_ITERATIONS`."""
 MOST_EVER: Final = 1 << 20
 SALT_LETTERS: Final = 26
-"""Salts look like those that Apache Kafka's commands make."""
+"""The length of a salt, chosen to resemble the salts that Apache Kafka's tools generate."""
 
 _SAFE = r"[\x01-\x2b\x2d-\x3c\x3e-\x7f]"
 _VALUE = r"[\x01-\x2b\x2d-\x7f]+"
@@ -58,14 +59,14 @@ _NO_BINDING: Final = b64encode(b"n,,").decode()
 
 
 class Kind(NamedTuple):
-    """One of the mechanisms. `number`: in requests and records."""
+    """A SCRAM mechanism. `number` is its code in requests and metadata records."""
 
     name: str
     number: int
     digest: str
 
     def salted(self, password: str, salt: bytes, iterations: int) -> bytes:
-        """The password as keys are made from it. Takes milliseconds."""
+        """Derive the salted password with PBKDF2, which takes milliseconds."""
         return pbkdf2_hmac(self.digest, password.encode(), salt, iterations)
 
     def mac(self, key: bytes, message: bytes) -> bytes:
@@ -83,7 +84,7 @@ KINDS: Final[Mapping[str, Kind]] = MappingProxyType(
 def credential(
     kind: Kind, user: str, salted_password: bytes, salt: bytes, iterations: int
 ) -> UserScramCredentialRecord:
-    """What is kept of a password."""
+    """Build the stored credential record from a salted password."""
     return UserScramCredentialRecord(
         name=user,
         mechanism=kind.number,
@@ -97,7 +98,7 @@ def credential(
 def new_credential(
     kind: Kind, user: str, password: str, entropy: Entropy, iterations: int = FEWEST_ITERATIONS
 ) -> UserScramCredentialRecord:
-    """A credential with a salt of its own."""
+    """Create a credential for a password with a new random salt."""
     salt = _letters(entropy.token(SALT_LETTERS))
     return credential(kind, user, kind.salted(password, salt, iterations), salt, iterations)
 
@@ -110,11 +111,11 @@ def _xor(one: bytes, other: bytes) -> bytes:
     return bytes(a ^ b for a, b in zip(one, other, strict=True))
 
 
-# --- the server's side ---------------------------------------------------------------------------------------------
+# Server side.
 
 
 def serve(ground: Ground) -> Callable[[], ServerExchange]:
-    """Logins of the users that the cluster has credentials of."""
+    """Return a factory for server exchanges that authenticate against the cluster's SCRAM credentials."""
     from blumfeld.security.sasl.by_token import TokenCredentials
 
     kind, secret = KINDS[ground.mechanism], ground.env.entropy.token(32)
@@ -123,10 +124,10 @@ def serve(ground: Ground) -> Callable[[], ServerExchange]:
 
 
 class ScramServer:
-    """A server's side.
+    """The server side of a SCRAM exchange.
 
-    `secret`: from which the salts of unknown users are made. `by_token`: finds the credential of a delegation token, or
-    says why there is none.
+    `secret` seeds the fake salts of unknown users. `by_token` returns a delegation token's credential, or the reason
+    why there is none.
     """
 
     def __init__(
@@ -178,7 +179,7 @@ class ScramServer:
         return self._show(token_id)
 
     def _show(self, name: str) -> Step:
-        nobodys = self._nobodys(name)  # made for everybody: the time tells nothing
+        nobodys = self._nobodys(name)  # computed for known users too, to prevent timing attacks
         self._shown = shown = self._found.credential if self._found else nobodys
         self._nonce += _letters(self._entropy.token(SALT_LETTERS)).decode()
         first = f"r={self._nonce},s={b64encode(shown.salt).decode()},i={shown.iterations}"
@@ -186,7 +187,7 @@ class ScramServer:
         return Step(first.encode())
 
     def _find(self, name: str) -> ScramIdentity | None:
-        """Whose name that is, and the credential."""
+        """Return a user's credential or None, and record the reason to log if authentication fails."""
         found = self._known.scram.get((name, self._kind.number))
         if found is not None:
             self._why = f"the password of {name[:100]!r} is another one"
@@ -228,11 +229,11 @@ def _decoded(text: str) -> bytes:
         return b""
 
 
-# --- the client's side ---------------------------------------------------------------------------------------------
+# Client side.
 
 
 def connect(ground: ClientGround) -> Callable[[], ClientExchange]:
-    """Logins of the user in sasl.jaas.config. What was made of the password once is kept for the next connection."""
+    """Return a factory for client exchanges for the user in `sasl.jaas.config`. They share the salted password."""
     user, password, options = credentials_of(ground, MODULE)
     kind, salted = KINDS[ground.mechanism], dict[tuple[bytes, int], bytes]()
     extensions = {"tokenauth": "true"} if options.get("tokenauth", "").lower() == "true" else {}
@@ -240,9 +241,9 @@ def connect(ground: ClientGround) -> Callable[[], ClientExchange]:
 
 
 class ScramClient:
-    """A client's side.
+    """The client side of a SCRAM exchange.
 
-    `salted`: what the password became, by salt and iterations.
+    `salted` caches the salted password by salt and iteration count.
     """
 
     def __init__(
@@ -278,7 +279,7 @@ class ScramClient:
         iterations = int(message["iterations"]) if message else 0
         if message is None or not message["nonce"].startswith(self._nonce):
             raise LoginRefused("the server's first message is none of SCRAM")
-        if not FEWEST_ITERATIONS <= iterations <= MOST_EVER:  # with few, whoever it is could find out the password
+        if not FEWEST_ITERATIONS <= iterations <= MOST_EVER:  # few iterations would make the password easy to crack
             raise LoginRefused(
                 f"the server asks for {iterations} iterations; {FEWEST_ITERATIONS} to {MOST_EVER} are allowed"
             )
