@@ -53,7 +53,7 @@ def test_a_failure_report_describes_the_cluster(tmp_path):
     )
     done = subprocess.run([sys.executable, "-m", "pytest"], cwd=tmp_path, capture_output=True, text=True, timeout=120)
     assert done.returncode == 1
-    assert "Kafka when it failed" in done.stdout
+    assert "Kafka state at failure" in done.stdout
 
 
 UNDER_GEVENT = """

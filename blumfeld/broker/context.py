@@ -79,7 +79,7 @@ class Member:
 
 
 def _without_transactions() -> TransactionCoordinator:
-    raise AssertionError("this broker was composed without a transaction coordinator")
+    raise AssertionError("this broker was created without a transaction coordinator")
 
 
 @dataclass(slots=True)
@@ -116,7 +116,7 @@ class Broker(Member):
     @property
     def sharing(self) -> Sharing:
         """The manager of the share-partitions that this broker leads."""
-        assert self.shares is not None, "this broker was composed without share groups"
+        assert self.shares is not None, "this broker was created without share group support"
         return self.shares.sharing
 
     @property

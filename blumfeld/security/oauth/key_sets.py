@@ -78,9 +78,9 @@ def parse_keys(document: bytes) -> list[PyJWK]:
         keys: list[PyJWK] = jwt.PyJWKSet(json.loads(document)["keys"]).keys
         return keys
     except (ValueError, LookupError, TypeError, RecursionError) as error:
-        raise ValueError("it is no JSON Web Key Set") from error
+        raise ValueError("the document is not a JSON Web Key Set") from error
     except jwt.PyJWTError as error:
-        raise ValueError(f"it has no key for signatures ({type(error).__name__})") from error
+        raise ValueError(f"the key set has no usable signing key ({type(error).__name__})") from error
 
 
 def _select(keys: Sequence[PyJWK], wanted: Wanted) -> PyJWK | None:
@@ -94,8 +94,8 @@ def _select(keys: Sequence[PyJWK], wanted: Wanted) -> PyJWK | None:
 
 
 def _unknown(wanted: Wanted, source: str) -> TokenRefused:
-    named = "without a name" if wanted.key_id is None else repr(wanted.key_id[:SHOWN])
-    return TokenRefused(f"its token is signed by a key ({named}, {wanted.algorithm}) that is not in {source}")
+    named = "no key ID" if wanted.key_id is None else repr(wanted.key_id[:SHOWN])
+    return TokenRefused(f"the token is signed with a key ({named}, {wanted.algorithm}) that is not in {source}")
 
 
 class FileKeys:
@@ -113,7 +113,7 @@ class FileKeys:
             try:
                 self._keys = parse_keys(key_files.read_key_file(self._path))
             except (OSError, ValueError) as error:
-                _log.warning("the keys that were read from %s before go on: %s", self._path, error)
+                _log.warning("Failed to reload the key set from %s; keeping the previous keys: %s", self._path, error)
         key = _select(self._keys, wanted)
         if key is None:
             raise _unknown(wanted, self._path)
@@ -135,7 +135,7 @@ class WebKeys:
         self._old_at = self._next_at = clock.monotonic()
         self._missing: dict[str, float] = {}  # unknown key ID -> earliest time of the next fetch for it
         self._asking: asyncio.Task[None] | None = None
-        self._trouble = "it was not asked yet"
+        self._trouble = "the key set has not been fetched yet"
         self._ask()
 
     async def find(self, wanted: Wanted) -> PyJWK:
@@ -148,7 +148,7 @@ class WebKeys:
             key = _select(self._keys, wanted)
         if key is None:
             if self._trouble and not self._keys:
-                raise TokenRefused(f"there is no key yet to look at its token with: {self._url}: {self._trouble}")
+                raise TokenRefused(f"no keys are available to verify the token: {self._url}: {self._trouble}")
             raise _unknown(wanted, self._url)
         return key
 
@@ -174,11 +174,13 @@ class WebKeys:
         try:
             status, body = await web.ask(self._url, timeout_s=ASK_TIMEOUT_S, tls=self._tls)
             if status != OK:
-                raise ValueError(f"it answers {status}")
+                raise ValueError(f"the server returned HTTP status {status}")
             self._keys = parse_keys(body)
         except (OSError, ValueError) as error:
             if not self._trouble or not self._keys:
-                _log.warning("the keys of sasl.oauthbearer.jwks.endpoint.url=%s can't be had: %s", self._url, error)
+                _log.warning(
+                    "Failed to fetch the key set from sasl.oauthbearer.jwks.endpoint.url=%s: %s", self._url, error
+                )
             self._trouble = str(error)
             self._next_at = self._clock.monotonic() + self._backoff.next_delay_s()
         else:
@@ -197,16 +199,16 @@ async def verified(token: str, keys: KeySet) -> Mapping[str, Any]:
     import jwt
 
     if len(token) > LARGEST_TOKEN:
-        raise TokenRefused(f"its token has {len(token)} characters; {LARGEST_TOKEN} are allowed")
+        raise TokenRefused(f"the token has {len(token)} characters, but the limit is {LARGEST_TOKEN}")
     try:
         header = jwt.get_unverified_header(token)
     except jwt.PyJWTError as error:
-        raise TokenRefused("its token is no JSON Web Token") from error
+        raise TokenRefused("the token is not a JSON Web Token") from error
     algorithm, key_id = header.get("alg"), header.get("kid")
     if not isinstance(algorithm, str) or algorithm not in KEY_TYPES:
         raise TokenRefused(
-            f"its token is not signed with a public key's counterpart ({str(algorithm)[:SHOWN]!r});"
-            f" {', '.join(KEY_TYPES)} count"
+            f"the token's signature algorithm {str(algorithm)[:SHOWN]!r} is not supported; use one of "
+            f"{', '.join(KEY_TYPES)}"
         )
     key = await keys.find(Wanted(algorithm, key_id))
     try:
@@ -214,10 +216,10 @@ async def verified(token: str, keys: KeySet) -> Mapping[str, Any]:
         claims = json.loads(payload)
     except jwt.PyJWTError as error:
         raise TokenRefused(
-            f"its token's signature is not that of key {key.key_id!r} ({type(error).__name__})"
+            f"the token's signature does not match key {key.key_id!r} ({type(error).__name__})"
         ) from error
     except (ValueError, RecursionError) as error:
-        raise TokenRefused("its token has no claims in JSON") from error
+        raise TokenRefused("the token's payload is not a JSON object") from error
     if not isinstance(claims, dict):
-        raise TokenRefused("its token has no claims in JSON")
+        raise TokenRefused("the token's payload is not a JSON object")
     return claims

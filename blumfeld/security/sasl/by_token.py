@@ -35,9 +35,9 @@ class TokenCredentials:
         secret = self._ground.config.optional_str("delegation.token.secret.key")
         token = self._ground.known().tokens.get(token_id)
         if not secret:
-            return "it logs in by a delegation token, and there are none without delegation.token.secret.key"
+            return "the client uses a delegation token, but delegation.token.secret.key is not set"
         if token is None:
-            return f"there is no delegation token {token_id[:100]!r}, or none any more: its owner can make a new one"
+            return f"delegation token {token_id[:100]!r} does not exist or has expired; its owner can create a new one"
         made = self._made.get(token_id)
         if made is None:
             password = b64encode(hmac_of(secret, token_id)).decode()

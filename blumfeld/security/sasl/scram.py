@@ -156,12 +156,12 @@ class ScramServer:
         message = _CLIENT_FIRST.fullmatch(token.decode("utf-8", "replace"))
         if message is None:
             raise LoginRefused(
-                "the client's first message is none of SCRAM (names are in ASCII, without channel binding)"
+                "the client's first message is not valid SCRAM (names must be ASCII; channel binding is not supported)"
             )
         name = message["name"].replace("=2C", ",").replace("=3D", "=")
         if message["other"] is not None and message["other"] != name:
             told = "Authentication failed: Client requested an authorization id that is different from username"
-            raise LoginRefused(f"{name[:100]!r} asks to be somebody else", told)
+            raise LoginRefused(f"user {name[:100]!r} requested a different authorization ID", told)
         self._nonce = message["nonce"]
         self._said = message["bare"]
         extensions = dict(part.split("=", 1) for part in message["more"].split(",")[1:])
@@ -173,7 +173,7 @@ class ScramServer:
     async def _begin_by_token(self, token_id: str) -> Step:
         found = await self._by_token(token_id)
         if isinstance(found, ScramIdentity):
-            self._found, self._why = found, f"it does not know the HMAC of delegation token {token_id!r}"
+            self._found, self._why = found, f"wrong HMAC for delegation token {token_id!r}"
         else:
             self._why = found
         return self._show(token_id)
@@ -190,11 +190,11 @@ class ScramServer:
         """Return a user's credential or None, and record the reason to log if authentication fails."""
         found = self._known.scram.get((name, self._kind.number))
         if found is not None:
-            self._why = f"the password of {name[:100]!r} is another one"
+            self._why = f"wrong password for user {name[:100]!r}"
             return ScramIdentity(found, Principal("User", name))
         others = [kind.name for kind in KINDS.values() if (name, kind.number) in self._known.scram]
-        self._why = f"no user {name[:100]!r} has a password for {self._kind.name}"
-        self._why += f", only for {others[0]}" if others else " (kafka-configs --entity-type users sets one)"
+        self._why = f"user {name[:100]!r} has no {self._kind.name} credential"
+        self._why += f", only one for {others[0]}" if others else " (create one with kafka-configs --entity-type users)"
         return None
 
     def _nobodys(self, name: str) -> UserScramCredentialRecord:
@@ -209,7 +209,7 @@ class ScramServer:
                 " librdkafka (confluent-kafka, kcat, node-rdkafka) to 2.6.1 or newer"
             )
         if message is None or message["nonce"] != self._nonce:
-            raise LoginRefused("the client's last message does not belong to its first one")
+            raise LoginRefused("the client's final message is malformed or has the wrong nonce")
         said = f"{self._said},{message['unproven']}".encode()
         kind, proof = self._kind, _decoded(message["proof"])
         signature = kind.mac(shown.stored_key, said)
@@ -271,17 +271,17 @@ class ScramClient:
             return self._prove(token.decode("utf-8", "replace"))
         message = _SERVER_LAST.fullmatch(token.decode("utf-8", "replace"))
         if message is None or not hmac.compare_digest(_decoded(message["signature"]), self._expected):
-            raise LoginRefused("the server does not know the password itself: it is another one than it says")
+            raise LoginRefused("the server's signature is invalid, so the server may be an impostor")
         return None
 
     async def _prove(self, first: str) -> bytes:
         message, kind = _SERVER_FIRST.fullmatch(first), self._kind
         iterations = int(message["iterations"]) if message else 0
         if message is None or not message["nonce"].startswith(self._nonce):
-            raise LoginRefused("the server's first message is none of SCRAM")
+            raise LoginRefused("the server's first message is not valid SCRAM")
         if not FEWEST_ITERATIONS <= iterations <= MOST_EVER:  # few iterations would make the password easy to crack
             raise LoginRefused(
-                f"the server asks for {iterations} iterations; {FEWEST_ITERATIONS} to {MOST_EVER} are allowed"
+                f"the server requested {iterations} iterations; the allowed range is {FEWEST_ITERATIONS} to {MOST_EVER}"
             )
         salt = _decoded(message["salt"])
         salted = self._salted.get((salt, iterations))
