@@ -1,4 +1,4 @@
-"""How bootstrap servers are written, as people and configurations write them."""
+"""Parsing of bootstrap server lists."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a client knows of a cluster while that changes."""
+"""The client's view of a cluster whose brokers change."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Idempotent producing and a group's members in simulated clusters whose nodes fail: the same run for the same seed."""
+"""The idempotent producer and group consumers in a deterministic simulation with node failures."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ PATIENCE_S = 200.0
 
 
 class World:
-    """Three nodes, of which each is gone once while one producer writes and two members of a group read."""
+    """Three nodes that each fail once while one producer writes and two group members consume."""
 
     def __init__(self, seed: int) -> None:
         self.universe = Universe(seed)
@@ -110,7 +110,7 @@ def test_a_seed_is_one_run() -> None:
 
 
 def test_who_was_away_too_long_commits_nothing_in_a_transaction() -> None:
-    """Another may have read the same by then: what both make of it would count twice."""
+    """Another member may have consumed the same records by then, so they would be processed twice."""
     world = World(1)
 
     async def main() -> None:
@@ -126,7 +126,7 @@ def test_who_was_away_too_long_commits_nothing_in_a_transaction() -> None:
                 world.universe.network.cut("world", node.host.name)
             await asyncio.sleep(15)
             world.universe.network.heal()
-            await asyncio.sleep(10)  # it hears that it is no member any more, and has not polled yet
+            await asyncio.sleep(10)  # the member learns of its removal, but has not polled yet
             with pytest.raises(RequestFailed, match="UNKNOWN_MEMBER_ID"):
                 await transactions.commit_offsets("kitchen", consumer.positions, consumer.member)
         await client.close()

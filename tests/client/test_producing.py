@@ -1,4 +1,4 @@
-"""Idempotent producing to real brokers: once, in order, and what the futures say when leaders are killed or hang."""
+"""Idempotent producing to real brokers: ordering, duplicates and outcomes when leaders crash or hang."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ async def leader_of(cluster: ClusterClient, topic: str) -> int:
 
 
 def assert_as_told(records: list[Consumed], outcomes: list[Outcome]) -> None:
-    """What was acknowledged is where it was said to be, and everything is there once at most, in order."""
+    """Assert that acknowledged records are at their reported offsets, and that the log is ordered without duplicates."""
     values = [int(record.value or b"") for record in records]
     assert values == sorted(set(values))
     places = {(record.partition, record.offset): int(record.value or b"") for record in records}
@@ -98,7 +98,7 @@ async def test_nothing_is_lost_or_doubled_when_the_leader_is_gone(
     leader.resume()
     if not leader.is_running:
         await asyncio.to_thread(leader.restart)
-    await asyncio.to_thread(wait_for_isr, brokers, topic)  # until then it may believe that it leads
+    await asyncio.to_thread(wait_for_isr, brokers, topic)  # until then the old leader may act as leader
     outcomes = [wait.result() for wait in waits]
     assert {outcome.fate for outcome in outcomes} == {Fate.ACKNOWLEDGED}
     records = await read(cluster, topic)

@@ -1,4 +1,4 @@
-"""A node at the other end of a link: a real socket that answers what a test tells it to."""
+"""A fake Kafka node on a real socket, with responses that the test supplies."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from blumfeld.protocol.keys import ApiKey, request_class
 from blumfeld.protocol.messages.api_versions import ApiVersionsResponse
 
 Answer = Callable[[Any], Any]
-"""Called with a decoded request: the response or a future of it; None for none; `CUT` to break the connection."""
+"""A request handler. Returns a response or a future of one, None for no response, or `CUT` to disconnect."""
 
 CUT = object()
 
 
 class Peer:
-    """A listening node. `versions`: what it announces; `answers`: by API key."""
+    """A listening node with the API versions that it advertises and one handler per API key."""
 
     def __init__(self, versions: Mapping[ApiKey, tuple[int, int]], answers: Mapping[ApiKey, Answer]) -> None:
         self.versions = {ApiKey.API_VERSIONS: (0, 4), **versions}
@@ -43,7 +43,7 @@ class Peer:
         self.transports.clear()
 
     async def stop(self) -> None:
-        """Listen no more and break all connections."""
+        """Stop listening and abort all connections."""
         assert self.listener is not None
         self.cut()
         await self.listener.close()

@@ -1,4 +1,4 @@
-"""How old the record is that a group reads next, by the header of its batch."""
+"""Estimating the timestamp of a group's next record from its batch header."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from blumfeld.protocol.records import Record, build_batch
         (10, None, 1000),
         (13, None, 1300),
         (20, None, 2000),
-        (7, None, 1000),  # compaction took out what was before
+        (7, None, 1000),  # compaction removed the earlier records
         (13, 5000, 5000),
     ],
 )

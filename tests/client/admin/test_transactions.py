@@ -1,4 +1,4 @@
-"""Transactions from outside: both generations of the protocol, what is held up, and what hangs."""
+"""Client-side transactions: both protocol versions, blocked consumers and hanging transactions."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class World:
         await producer.send(self.topic, messages, now_ms=NOW_MS)
 
     async def committed(self) -> list[str]:
-        """The values that readers of committed records see, once they see how all transactions have ended."""
+        """Return the values that a read_committed consumer sees after all transactions have ended."""
         for name in self.names:
             await self.transactions.ended(name)
         consumer = Consumer(self.cluster, read_committed=True)
@@ -118,7 +118,7 @@ async def test_who_waits_for_an_open_transaction_is_named_and_an_abort_lets_them
 
 
 async def test_groups_that_commit_nothing_are_not_held_up(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Share groups have no committed offsets, and others may be deleted while we look."""
+    """Share groups have no committed offsets, and other groups may be deleted during the query."""
     listed = Groups._listed
 
     async def with_others(self: Groups) -> dict[int, list[ListGroupsResponse.Group]]:
@@ -138,13 +138,13 @@ async def test_groups_that_commit_nothing_are_not_held_up(world: World, monkeypa
 
 
 async def test_a_transaction_that_hangs_is_found_and_ended() -> None:
-    """As careless clients left them on brokers that verified nothing."""
+    """Faulty clients leave such transactions on brokers that do not verify partitions."""
     with Cluster(config={"transaction.partition.verification.enable": False}) as cluster:
         world = World(cluster.bootstrap_servers)
         await world.cluster.create_topic(world.topic, 1)
         careless = world.producer(old=True)
         await careless.begin()
-        careless._added.add((world.topic, 0))  # it never tells the coordinator
+        careless._added.add((world.topic, 0))  # skip AddPartitionsToTxn
         await world.send(careless, "hangs")
         message = Message(b"waits behind it")
         await Producer(world.cluster).send(world.topic, [message], now_ms=NOW_MS)

@@ -1,4 +1,4 @@
-"""Who of a group reads what: Apache Kafka's examples, and what holds for every group."""
+"""Client-side assignors: Apache Kafka's examples and properties of every assignment."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def test_every_partition_has_one_reader_and_a_group_comes_to_rest(assignor: Assi
         all_alike = chance.random() < 0.5
         members: dict[str, Subscription] = {}
         for generation in range(12):
-            if generation < 6:  # some come, some go
+            if generation < 6:  # members join and leave
                 for member in [m for m in members if chance.random() < 0.2]:
                     del members[member]
                 for _ in range(chance.randrange(3)):
@@ -79,7 +79,7 @@ def test_every_partition_has_one_reader_and_a_group_comes_to_rest(assignor: Assi
             assert len(places) == len(set(places)), f"seed {seed}"
             assert all(topic in members[member].topics for member, got in given.items() for topic, _ in got)
             if assignor.is_cooperative:
-                for member, got in given.items():  # nobody reads what another still has
+                for member, got in given.items():  # no partition is assigned while another member owns it
                     others = {place for other, said in members.items() if other != member for place in said.owned}
                     assert not others & set(got), f"seed {seed}"
             members = {

@@ -1,4 +1,4 @@
-"""A member of a classic group: what follows from errors and assignments, and what it says."""
+"""The state of a classic group member: error handling, assignments and subscription encoding."""
 
 from __future__ import annotations
 

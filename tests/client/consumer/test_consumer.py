@@ -1,4 +1,4 @@
-"""What a reader of committed records is given, wherever a fetch begins and ends."""
+"""Filtering of aborted records and position tracking across fetch boundaries."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from blumfeld.testing.simulation import SimulatedCluster, Universe
 
 
 def log(batches: Sequence[tuple[int, str]]) -> list[bytes]:
-    """A batch of one record each: whose it is, and its value; `commit` and `abort` are markers."""
+    """Build one-record batches from (producer ID, value) pairs. The values `commit` and `abort` become markers."""
     return [
         build_batch(
             [Record(offset, 0, None, value.encode())],
@@ -32,7 +32,7 @@ def log(batches: Sequence[tuple[int, str]]) -> list[bytes]:
 @pytest.mark.parametrize("fetched_at_once", [1, 2, 3, 8])
 def test_aborted_records_are_left_out_and_the_next_ones_are_not(fetched_at_once: int) -> None:
     batches = log([(1, "a"), (2, "b"), (1, "abort"), (1, "c"), (2, "d"), (1, "commit"), (2, "abort"), (2, "e")])
-    transactions = [(1, 0, 2), (2, 1, 6)]  # whose, from, to
+    transactions = [(1, 0, 2), (2, 1, 6)]  # producer ID, first offset, last offset
     read, position = [], 0
     while position < len(batches):
         end = min(position + fetched_at_once, len(batches))
@@ -52,7 +52,7 @@ def test_who_stops_and_goes_on_misses_nothing() -> None:
         client = ClusterClient(universe.host("world").env(), cluster.bootstrap_servers)
         await Producer(client).send("t", [Message(b"%d" % number) for number in range(5)], now_ms=1)
         positions = {0: 0}
-        for end in (2, 5):  # one fetch has them all
+        for end in (2, 5):  # a single fetch returns all five records
             read.extend([record.value async for record in Consumer(client).records("t", positions, stop_at={0: end})])
             assert positions == {0: end}
         await client.close()

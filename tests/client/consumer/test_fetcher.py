@@ -1,4 +1,4 @@
-"""What a reader of partitions tells their leaders."""
+"""The Fetch requests that the fetcher sends to partition leaders."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ PLACE = "orders", 0
 
 
 async def test_a_leader_is_asked_as_the_leader_of_its_epoch() -> None:
-    """Who led before, and is back with an empty disk, refuses then, and does not say that the position is lost."""
+    """A former leader with an empty disk then rejects the fetch instead of reporting an out-of-range offset."""
     asked: asyncio.Future[FetchRequest] = asyncio.get_running_loop().create_future()
 
     async def metadata(_: object) -> object:

@@ -1,4 +1,4 @@
-"""What people type to find records, and what it finds."""
+"""Record filter expressions and the records that they match."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ def test_bytes_that_cannot_match_are_not_opened() -> None:
     for text in ("coffee", "ada coffee", "key:coffee", ".name=Bob", "header.x=coffee"):
         assert not Filter(text).may_match(payload)
     for text in ("-coffee", ".amount>7", ".amount=7", "value!=coffee", ".x=null", ".name=true", ".name:é", "key=null"):
-        assert Filter(text).may_match(payload)  # only a look at the records tells
+        assert Filter(text).may_match(payload)  # these filters need the decoded records
 
 
 def test_what_is_typed_is_bounded() -> None:
@@ -95,6 +95,6 @@ def test_what_is_typed_is_bounded() -> None:
 
 def test_however_deeply_a_value_is_nested_the_search_goes_on() -> None:
     wanted = Filter(".a=x")
-    for depth in range(800, 1000):  # at some it can still be read, and not be written any more
+    for depth in range(800, 1000):  # some depths can be parsed but not serialized again
         value = b'{"a":' + b"[" * depth + b"]" * depth + b"}"
         assert not wanted.matches(Content(replace(RECORD, value=value)))

@@ -1,4 +1,4 @@
-"""Members of groups at real brokers: who reads what, what is committed, and what is left of it when brokers go."""
+"""Group consumers against real brokers: assignment, offset commits and broker failures."""
 
 from __future__ import annotations
 
@@ -84,7 +84,7 @@ class Worker:
 
     def _note(self, what: str) -> Callable[[Collection[Partition]], object]:
         async def note(partitions: Collection[Partition]) -> None:
-            assert what != "revoked" or frozenset(partitions) <= self.consumer.owned  # they can still be committed
+            assert what != "revoked" or frozenset(partitions) <= self.consumer.owned  # offsets can still be committed
             self.happened.append((what, frozenset(partitions)))
 
         return note
@@ -97,7 +97,7 @@ class Worker:
                 try:
                     await self.consumer.commit()
                 except Rebalanced:
-                    continue  # the next poll says what is ours
+                    continue  # the next poll returns the new assignment
 
     @property
     def partitions(self) -> set[int]:
@@ -110,7 +110,7 @@ class Worker:
 
 
 class Foreigner:
-    """A member by librdkafka."""
+    """A group member that uses librdkafka."""
 
     def __init__(self, world: World, assignor: str) -> None:
         self._consumer = confluent_kafka.Consumer(
@@ -159,7 +159,7 @@ async def until(is_so: Callable[[], object], what: str) -> None:
 
 
 def shared(*members: Worker) -> bool:
-    """Whether all partitions are read, each by one of the members."""
+    """Return whether each partition has exactly one owner and each member owns a partition."""
     return sorted(p for member in members for p in member.partitions) == list(range(6)) and all(
         member.partitions for member in members
     )
@@ -190,7 +190,7 @@ async def test_a_group_may_have_members_of_other_kinds(world: World, assignor: A
     if is_first:
         ours = world.member([assignor])
         await until(lambda: len(ours.partitions) == 6, "ours has all")
-    other = Foreigner(world, assignor.name)  # it joins by itself
+    other = Foreigner(world, assignor.name)  # joins in the background
     task = asyncio.create_task(other.work())
     try:
         await until(lambda: other.partitions, "the other has some")
@@ -249,7 +249,7 @@ async def test_who_stops_polling_leaves_and_comes_back_with_the_next_poll(world:
         before = idle.member
         other = world.member()
         await until(lambda: len(other.partitions) == 6, "the other has all")
-        assert not lost  # it hears of that when it polls
+        assert not lost  # on_lost is called from the next poll
         while idle.member == before or not idle.owned:
             await idle.poll()
         assert len(lost) == 6

@@ -1,4 +1,4 @@
-"""A topic read in pieces, forwards and backwards: all of it, once, and in the order of time."""
+"""Scanning a topic forwards and backwards returns every record once, in timestamp order."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def in_a_world(story: Callable[[ClusterClient], Awaitable[None]], seed: int = 1)
 
 
 async def fill(client: ClusterClient, partitions: int, random: Random) -> list[int]:
-    """A topic with records whose values are their times, one after the other, in batches of all sizes and kinds."""
+    """Create a topic of batches with mixed sizes and codecs. Each record's value is its timestamp; return the values."""
     await client.create_topic("t", partitions)
     producer, transactions = Producer(client), TransactionalProducer(client, "x")
     times: list[int] = []
@@ -51,7 +51,7 @@ async def fill(client: ClusterClient, partitions: int, random: Random) -> list[i
         sizes = (0, 0, 900, 9000 if now % 700 < 60 else 0)
         messages = [Message(b"%d" % time + b"x" * random.choice(sizes), None, (), time, partition) for time in batch]
         await producer.send("t", messages, now_ms=now, codec=random.choice((Codec.NONE, Codec.ZSTD)))
-        if random.random() < 0.05:  # markers are offsets without a record
+        if random.random() < 0.05:  # markers take an offset but yield no record
             await transactions.send("t", [Message(b"0", None, (), now, partition)], now_ms=now)
             await transactions.end(committed=False)
     return times
@@ -114,7 +114,7 @@ def test_a_quota_makes_it_slow_and_leaves_nothing_out(is_backward: bool) -> None
     async def story(client: ClusterClient) -> None:
         times = await fill(client, 1, Random(1))
         await change_quotas(client, {CLIENT_ID: None}, {"consumer_byte_rate": 5_000.0})
-        await asyncio.sleep(1)  # until the broker knows
+        await asyncio.sleep(1)  # let the broker apply the quota
         began = client.env.clock.monotonic()
         topic = await look_up(client, "t")
         at = {0: topic.extents[0].end if is_backward else 0}

@@ -1,4 +1,4 @@
-"""Batches of one partition on their way: by tables, and against a model broker and a network that loses things."""
+"""Idempotent producer state of one partition: fixed cases, and a model broker behind a lossy network."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ def lane_with(count: int, identity: Identity = ME, **arguments: bool) -> Lane[Ba
 
 
 def sendable(lane: Lane[Batch]) -> list[Batch]:
-    """All that leaves now."""
+    """Return all batches that can be sent now."""
     return list(iter(lane.next_to_send, None))
 
 
 def known(count: int) -> Lane[Batch]:
-    """A lane whose producer the broker knows, with so many batches to send."""
+    """Return partition state with one acknowledged batch and `count` queued batches."""
     lane = lane_with(count + 1)
     (first,) = sendable(lane)
     assert lane.answered(first, E.NONE) is Fate.ACKNOWLEDGED
@@ -54,7 +54,7 @@ def test_what_comes_back_keeps_its_number_and_goes_before_the_others() -> None:
     assert lane.answered(a, E.NOT_LEADER_OR_FOLLOWER) is None
     assert sendable(lane) == [a]
     assert a.sequence == 10
-    assert lane.answered(b, E.OUT_OF_ORDER_SEQUENCE_NUMBER) is None  # because of a
+    assert lane.answered(b, E.OUT_OF_ORDER_SEQUENCE_NUMBER) is None  # caused by the failure of batch a
     assert sendable(lane) == []
     assert lane.answered(a, E.NONE) is Fate.ACKNOWLEDGED
     assert sendable(lane) == [b]
@@ -105,7 +105,7 @@ def test_a_gap_that_nobody_can_close_begins_an_epoch() -> None:
 def test_what_may_have_been_written_is_not_numbered_anew() -> None:
     lane = known(2)
     a, b = sendable(lane)
-    assert lane.drop(a) is Fate.UNKNOWN  # its time was up
+    assert lane.drop(a) is Fate.UNKNOWN  # delivery timeout
     lane.returned(b, unseen=False)
     assert sendable(lane) == [b]
     lane.answered(b, E.OUT_OF_ORDER_SEQUENCE_NUMBER)
@@ -148,7 +148,7 @@ def test_numbers_and_epochs_end() -> None:
 
 
 class Broker:
-    """One partition's log, with Apache Kafka's checks: epochs, numbers, and the last five batches known again."""
+    """A partition log with Apache Kafka's checks of epochs, sequences and duplicates of the last five batches."""
 
     def __init__(self) -> None:
         self.log: list[int] = []
@@ -175,7 +175,7 @@ class Broker:
 
 
 class Named(Batch):
-    """A batch that can be told from others in the log."""
+    """A batch with an identifier to look for in the log."""
 
     name = -1
 
@@ -184,11 +184,13 @@ PASSING = (E.NOT_ENOUGH_REPLICAS, E.NOT_LEADER_OR_FOLLOWER)
 
 
 def run_seed(seed: int) -> set[str]:
-    """One universe: whatever is lost, late or refused, records are there once, in order, and as their fates say."""
+    """Simulate lost, late and rejected requests; check that the log is ordered, duplicate-free and matches the
+    outcomes.
+    """
     chance, broker = Random(seed), Broker()
     lane: Lane[Named] = Lane(Identity(1, 0))
-    on_way: deque[tuple[Named, int, int]] = deque()  # requests are carried out in the order in which they are sent
-    late: list[tuple[Named, int, int]] = []  # but for those of broken connections
+    on_way: deque[tuple[Named, int, int]] = deque()  # the broker handles requests in order
+    late: list[tuple[Named, int, int]] = []  # requests of broken connections arrive out of order
     fates: dict[int, Fate] = {}
     seen: set[str] = set()
     given = 0
@@ -211,7 +213,7 @@ def run_seed(seed: int) -> set[str]:
             seen.add("late request")
         if not on_way or chance.random() < 0.3:
             continue
-        if not is_calm and chance.random() < trouble / 4:  # the connection breaks: what was sent may still arrive
+        if not is_calm and chance.random() < trouble / 4:  # the connection breaks, but sent requests may still arrive
             for lost, epoch, sequence in on_way:
                 if lost.name not in fates:
                     lane.returned(lost, unseen=False)
@@ -226,7 +228,7 @@ def run_seed(seed: int) -> set[str]:
         elif draw > trouble / 10:
             code = chance.choice(PASSING)
             if code == E.NOT_LEADER_OR_FOLLOWER and chance.random() < 0.5:
-                broker.append(answered.name, epoch, sequence, answered.count)  # written, but not known to be kept
+                broker.append(answered.name, epoch, sequence, answered.count)  # appended, but possibly not replicated
         else:
             code = E.MESSAGE_TOO_LARGE
         if answered.name in fates:

@@ -1,9 +1,9 @@
-"""A controller without a quorum: deciders run, their records are written, read back and replayed at once.
+"""A controller test harness without a Raft quorum: records are encoded, decoded and replayed immediately.
 
-controller = Controller().with_brokers(1, 2, 3)
-controller.create("orders", partitions=3, replication_factor=3)
-controller.fence(1)
-assert controller.partition("orders", 0).leader == 2
+Example:
+    controller = Controller().with_brokers(1, 2, 3)
+    controller.create("orders", partitions=3, replication_factor=3)
+    controller.fence(1)
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ def uuid(number: int) -> bytes:
 
 
 class Controller:
-    """The active controller of node 9, driven by hand. `now` is in seconds. `levels`: the features of its cluster."""
+    """The active controller on node 9, driven by the test. `now` is in seconds; `levels` are the feature levels."""
 
     def __init__(
         self,
@@ -80,10 +80,10 @@ class Controller:
         self.incarnations: dict[int, bytes] = {}
         self.append(activation_records(self.image, in_transaction=False, first=feature_records(levels)))
 
-    # Running deciders.
+    # Request handling.
 
     def send(self, request: Request, version: int | None = None) -> Any:
-        """Decide, append, replay; the answer as the asker decodes it."""
+        """Handle a request, replay its records, and return the response as a client decodes it."""
         high = type(request).VERSIONS.high
         version = high if version is None else version
         decide = decider(ApiKey(type(request).KEY))
@@ -101,7 +101,7 @@ class Controller:
         self.append(decision.records)
 
     def append(self, records: Sequence[Record]) -> None:
-        """Write records as the log would hold them, and replay what was read back."""
+        """Encode and decode records as the log would, then replay them."""
         version = self.image.features.metadata_version
         delta = MetadataDelta(self.image)
         for record in records:
@@ -116,7 +116,7 @@ class Controller:
     # Brokers.
 
     def register(self, broker_id: int, **changes: Any) -> BrokerRegistrationResponse:
-        """Register an incarnation of a broker; the one before, unless `incarnation` says otherwise."""
+        """Register a broker, reusing its previous incarnation ID unless `incarnation` is given."""
         incarnation = changes.pop("incarnation", self.incarnations.get(broker_id, uuid(broker_id)))
         features = changes.pop("features", FEATURES)
         fields: dict[str, Any] = {
@@ -142,7 +142,7 @@ class Controller:
         return response
 
     def heartbeat(self, broker_id: int, **changes: Any) -> BrokerHeartbeatResponse:
-        """A heartbeat of a broker that has applied all metadata and wants to serve."""
+        """Send the heartbeat of a broker that has caught up and wants to be unfenced."""
         known = self.image.cluster.brokers.get(broker_id)
         fields: dict[str, Any] = {
             "broker_id": broker_id,
@@ -156,7 +156,7 @@ class Controller:
         return response
 
     def with_brokers(self, *broker_ids: int, **changes: Any) -> Self:
-        """Registered and unfenced brokers; rack by id: `racks={1: "a", …}`."""
+        """Register and unfence brokers. `racks` maps broker IDs to racks."""
         racks: Mapping[int, str] = changes.pop("racks", {})
         for broker_id in broker_ids:
             assert self.register(broker_id, rack=racks.get(broker_id), **changes).error_code == ErrorCode.NONE
@@ -164,14 +164,14 @@ class Controller:
         return self
 
     def fence(self, broker_id: int) -> None:
-        """The broker asks to be fenced, as when its disk is in trouble."""
+        """Send a heartbeat with `want_fence`."""
         assert self.heartbeat(broker_id, want_fence=True).is_fenced
 
     def unfence(self, broker_id: int) -> None:
         assert not self.heartbeat(broker_id).is_fenced
 
     def pass_time(self, seconds: float) -> None:
-        """Time goes by, and the periodic turns that fall due are run when they are due."""
+        """Advance the clock, running each periodic task at its deadline."""
         end = self.now + seconds
         while (deadline := self.periodic.next_deadline(self.image)) is not None and deadline <= end:
             self.now = max(self.now, deadline)
@@ -197,7 +197,7 @@ class Controller:
         configs: Mapping[str, str | None] | None = None,
         **changes: Any,
     ) -> CreateTopicsResponse.Topic:
-        """Create one topic; its result."""
+        """Create one topic and return its result."""
         topic = new_topic(name, partitions, replication_factor, assignments=assignments, configs=configs)
         response: CreateTopicsResponse = self.send(CreateTopicsRequest(topics=[topic], **changes))
         [result] = response.topics
@@ -219,7 +219,7 @@ class Controller:
         return topic.id
 
     def alter_isr(self, name: str, isr: Sequence[int], index: int = 0, **changes: Any) -> Any:
-        """AlterPartition by the present leader, with the present epochs unless told otherwise; its answer."""
+        """Send AlterPartition, by default from the current leader with the current epochs, and return the result."""
         partition = self.partition(name, index)
         broker_id = changes.pop("broker_id", partition.leader)
         broker = self.image.cluster.brokers.get(broker_id)

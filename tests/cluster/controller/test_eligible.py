@@ -1,5 +1,4 @@
-"""Eligible leader replicas (KIP-966): who may lead when the in-sync replicas are gone, and by which min.insync.replicas
-that is counted."""
+"""Eligible leader replicas (KIP-966) and their interaction with min.insync.replicas."""
 
 from __future__ import annotations
 
@@ -25,7 +24,7 @@ State = tuple[int, tuple[int, ...], tuple[int, ...], tuple[int, ...]]
 
 
 def of_three(min_in_sync: int = 2, **configs: str) -> Controller:
-    """One partition on three brokers."""
+    """Return a controller with one partition on three brokers."""
     controller = Controller(levels=first_levels()).with_brokers(1, 2, 3)
     return controller.with_topic("orders", assignments=[[1, 2, 3]], configs={MIN_IN_SYNC: str(min_in_sync), **configs})
 
@@ -36,7 +35,7 @@ def state(controller: Controller) -> State:
 
 
 def restart(controller: Controller, broker_id: int, *, clean: bool) -> None:
-    """Another incarnation of a broker registers; a clean one knows the epoch of the one before."""
+    """Register a new incarnation of a broker. After a clean shutdown it reports its previous broker epoch."""
     known = controller.epoch_of(broker_id)
     controller.sessions.remove(broker_id)
     incarnation = uuid(100 + controller.offset)

@@ -1,4 +1,4 @@
-"""Envelopes: a client's request through a broker to the controller and back."""
+"""Envelope requests that forward a client's request from a broker to the controller."""
 
 from __future__ import annotations
 

@@ -15,7 +15,7 @@ from tests.cluster.controller.test_unclean_recovery import BLANK, COMPLETE, NEW_
 
 
 class Logged(Outage):
-    """Passes every change to an event log, once there is one."""
+    """A cluster that passes every metadata change to an event log after `watch` is called."""
 
     log: events.EventLog | None = None
 

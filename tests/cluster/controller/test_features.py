@@ -1,4 +1,4 @@
-"""UpdateFeatures, controller registration, producer ids, activation."""
+"""UpdateFeatures, controller registration, producer ID allocation and controller activation."""
 
 from __future__ import annotations
 

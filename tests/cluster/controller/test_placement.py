@@ -1,4 +1,4 @@
-"""Placement: spread over brokers and racks, leaders never fenced."""
+"""Replica placement across brokers and racks."""
 
 from __future__ import annotations
 

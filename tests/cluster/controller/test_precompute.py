@@ -1,4 +1,4 @@
-"""Long decisions are worked out in a thread, and count only where nothing else has changed meanwhile."""
+"""Large controller operations are computed in a thread and used only if the metadata has not changed meanwhile."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ async def story() -> AsyncIterator[Story]:
 
 
 def watched(monkeypatch: pytest.MonkeyPatch, meanwhile: Callable[[int], None]) -> list[int]:
-    """Have `meanwhile` called on the loop each time a thread works: with how often it did."""
+    """Call `meanwhile` on the event loop, with the run count, each time the thread computes an operation."""
     times: list[int] = []
     loop, work_out = asyncio.get_running_loop(), precompute.work_out
 
@@ -47,7 +47,7 @@ async def test_what_was_worked_out_is_what_others_read(story: Story, monkeypatch
     await eventually(lambda: story.controller.image.topics.get("wide") is not None)
     assert story.loader.image.topics.get("wide") is None
     with monkeypatch.context() as patched:
-        patched.setattr(loader, "decode_metadata_record", None)  # it is not read again here
+        patched.setattr(loader, "decode_metadata_record", None)  # the loader must not decode again
         story.quorum.commit()
     assert [topic.num_partitions for topic in (await creating).topics] == [PARTITIONS]
     other = MetadataLoader(story.faults.append)
@@ -107,7 +107,7 @@ def test_a_thread_that_decides_by_older_configs_leaves_the_loop_the_new_ones(mon
 
     def read_slowly(config: Config, name: str) -> bool:
         monkeypatch.undo()
-        assert rules.for_elections(controller.image, "orders").min_in_sync == 2  # on the loop, meanwhile
+        assert rules.for_elections(controller.image, "orders").min_in_sync == 2  # as the event loop would
         return read(config, name)
 
     monkeypatch.setattr(Config, "bool", read_slowly)

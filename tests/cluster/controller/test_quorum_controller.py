@@ -1,4 +1,4 @@
-"""The shell around the deciders: one term after the other, answers released when records are committed."""
+"""QuorumController: activation, failover, and responses that wait for their records to commit."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ from tests.cluster.controller.story import CLUSTER_ID, FEATURES, new_topic, uuid
 
 
 class Quorum:
-    """A replica of a quorum that commits when the story says so."""
+    """A fake Raft replica that commits when the test calls `commit`."""
 
     def __init__(self) -> None:
         self.voters = VoterSet([Voter(ReplicaKey(9), ())])
@@ -76,14 +76,14 @@ class Quorum:
         return f"{type(request).__name__} answered by the quorum"
 
     def commit(self, batches: int | None = None) -> None:
-        """Everything appended is on a majority's disks, or so many batches of it."""
+        """Commit all appended batches, or only the next `batches` of them."""
         committed = [batch for batch in self.batches if batch.base_offset >= self.high_watermark][:batches]
         self.high_watermark = committed[-1].last_offset + 1 if committed else self.log_end_offset
         for listener in self.listeners:
             listener.on_commit(committed)
 
     def elect(self, epoch: int) -> None:
-        """This node leads: the epoch's first record is a control record, committed before anybody is told."""
+        """Make this node the leader. The epoch's first control record commits before listeners are notified."""
         self.leads_in = epoch
         self.batches.append(CommittedBatch(self.log_end_offset, self.log_end_offset, epoch, 0, [], 0))
         self.log_end_offset += 1
@@ -92,7 +92,7 @@ class Quorum:
             listener.on_leader_change(LeaderAndEpoch(9, epoch))
 
     def depose(self, epoch: int) -> None:
-        """Another node leads; what was not committed is gone."""
+        """Make another node the leader and drop the uncommitted batches."""
         self.leads_in = None
         self.batches = [batch for batch in self.batches if batch.last_offset < self.high_watermark]
         self.log_end_offset = self.high_watermark
@@ -246,7 +246,7 @@ async def test_the_next_decision_sees_the_one_before_though_nothing_is_committed
     first, second = story.create("orders"), story.create("orders")
     reading = story.ask(ListPartitionReassignmentsRequest(topics=None))
     await asyncio.sleep(0)
-    assert not any(future.done() for future in (first, second, reading))  # the refusal too rests on what may be lost
+    assert not any(future.done() for future in (first, second, reading))  # the error depends on uncommitted state
     story.quorum.commit()
     assert (await first).topics[0].error_code == ErrorCode.NONE
     assert (await second).topics[0].error_code == ErrorCode.TOPIC_ALREADY_EXISTS
@@ -475,7 +475,7 @@ async def test_a_broker_whose_listener_refuses_connections_is_fenced_when_its_co
     await eventually(lambda: not story.controller._watch._probes)
     story.clock.advance(1)
     await asyncio.sleep(0.05)
-    assert not story.is_fenced()  # somebody listens: no evidence
+    assert not story.is_fenced()  # the listener still accepts connections
     await story.with_broker(1, port, connection_id=6)
     server.close()
     await server.wait_closed()
@@ -517,7 +517,7 @@ async def test_a_broker_whose_heartbeats_are_back_is_not_looked_for(story: Story
 
 async def test_brokers_inherited_from_a_former_controller_are_probed() -> None:
     story = Story()
-    await story.active().with_broker(1, port=1)  # nobody listens there
+    await story.active().with_broker(1, port=1)  # a closed port
     story.quorum.depose(2)
     story.quorum.elect(3)
     await eventually(lambda: not story.controller._watch._probes)

@@ -1,4 +1,4 @@
-"""A broker's life: registered, caught up, unfenced, released."""
+"""The broker lifecycle: registration, catch-up, unfencing and controlled shutdown."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ LISTENERS = [Endpoint("PLAINTEXT", "localhost", 9092)]
 
 
 class Controller:
-    """The channel, with a controller behind it that does what the test says."""
+    """A fake controller channel whose responses the test configures."""
 
     def __init__(self) -> None:
         self.registrations: list[BrokerRegistrationRequest] = []
@@ -244,7 +244,7 @@ async def test_a_fenced_broker_says_at_once_that_it_caught_up_again(life: Life) 
     life.apply(EPOCH)
     life.lifecycle.ready()
     await asyncio.wait_for(life.lifecycle.unfenced(), 2)
-    life.offset = EPOCH - 1  # the controller sees us behind: fenced
+    life.offset = EPOCH - 1  # a lagging broker is fenced
     await until(lambda: life.lifecycle.is_fenced)
     life.apply(EPOCH + 1)
     await until(lambda: not life.lifecycle.is_fenced)

@@ -1,4 +1,4 @@
-"""The way to the active controller: found, followed when it moves, wrapped for clients."""
+"""The channel to the active controller: discovery, retries and request forwarding."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ VERSIONS = {
 
 
 class Quorum:
-    """What this node knows of the quorum."""
+    """A fake of this node's view of the quorum."""
 
     def __init__(self, leader: int | None, **endpoints: int) -> None:
         self.leader_id = leader

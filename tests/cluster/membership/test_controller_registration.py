@@ -1,4 +1,4 @@
-"""A controller that is not active announces itself to the one that is."""
+"""A standby controller registers with the active controller."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.cluster.controller.story import Controller, uuid
 
 
 class Story:
-    """The registrar of node 8; the active controller is node 9's."""
+    """The registrar of node 8, with node 9 as the active controller."""
 
     def __init__(self) -> None:
         self.controller = Controller(voter_ids=(8, 9))

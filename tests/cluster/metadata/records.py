@@ -1,4 +1,4 @@
-"""Records for stories about images."""
+"""Record builders for metadata image tests."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from blumfeld.protocol.messages.metadata_log import PartitionRecord
 
 
 def partition_record(topic_id: bytes, partition_id: int, replicas: Sequence[int], **changes: Any) -> PartitionRecord:
-    """A new partition, all replicas in sync, the first one leading."""
+    """Build the record of a new partition with all replicas in the ISR and the first one as leader."""
     fields: dict[str, Any] = {
         "partition_id": partition_id,
         "topic_id": topic_id,

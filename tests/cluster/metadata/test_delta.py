@@ -1,4 +1,4 @@
-"""Deltas: what each record does, what is listed as changed, what is fatal, and what it costs."""
+"""MetadataDelta: the effect of each record, change tracking, fatal records and replay cost."""
 
 from __future__ import annotations
 

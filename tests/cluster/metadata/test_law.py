@@ -1,4 +1,4 @@
-"""The law of the image: replaying what it writes gives it again, whatever happened before."""
+"""Replaying the records of any metadata image reproduces that image."""
 
 from __future__ import annotations
 
@@ -129,7 +129,7 @@ independent_records = st.one_of(
 
 
 def replayed(records: list[Record]) -> MetadataImage:
-    """Through the bytes of the log, as a snapshot would be."""
+    """Encode, decode and replay records, as loading a snapshot does."""
     delta = MetadataDelta(EMPTY_IMAGE)
     for record in records:
         delta.replay(decode_metadata_record(encode_record(record, 30)))
@@ -161,7 +161,7 @@ def test_the_law_holds_through_the_life_of_a_cluster(data: st.DataObject) -> Non
 
 
 def live(controller: Controller, data: st.DataObject) -> None:
-    """Something happens."""
+    """Apply one random operation to the cluster."""
     topics = sorted(controller.image.topics.ids)
     action = data.draw(st.sampled_from(["create", "delete", "fence", "unfence", "isr", "config", "leave", "return"]))
     broker = data.draw(st.integers(1, 3))
@@ -191,7 +191,7 @@ def live(controller: Controller, data: st.DataObject) -> None:
 
 
 def check_difference(old: MetadataImage, new: MetadataImage) -> None:
-    """A delta made from two images leads from one to the other, both ways."""
+    """Check that the delta between two images transforms one into the other, in both directions."""
     assert difference(old, new).apply(new.offset, new.epoch) == new
     assert difference(new, old).apply(old.offset, old.epoch) == old
     nothing = difference(new, new)

@@ -1,4 +1,4 @@
-"""From committed batches to published images."""
+"""MetadataLoader turns committed batches into published images."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from blumfeld.protocol.schema import Record
 
 
 class Stage:
-    """A loader with a publisher that remembers, and a log that only grows."""
+    """A loader with a recording publisher and an append-only log."""
 
     def __init__(self) -> None:
         self.faults: list[str] = []
@@ -71,12 +71,12 @@ def test_what_this_node_has_decided_is_not_read_again_as_long_as_nothing_else_co
     image, batches = stage.loader.image, []
     for name in "abcd":
         delta = MetadataDelta(image).replay_all([topic(name)])
-        batches.append(stage.batch(topic(name.upper())))  # to tell apart what is read
+        batches.append(stage.batch(topic(name.upper())))  # upper case shows that the batch was decoded
         image = delta.apply(batches[-1].last_offset, 1)
         stage.loader.foresee(delta, image)
     stage.loader.on_commit(batches[:2])
     assert [set(image.topics.ids) for _, image in stage.published] == [{"a"}, {"a", "b"}]
-    stage.loader.on_commit([batches[2]._replace(epoch=2)])  # another controller's, in its place
+    stage.loader.on_commit([batches[2]._replace(epoch=2)])  # written by another controller
     assert stage.topics == {"a", "b", "C"}
     stage.loader.on_commit(batches[3:])
     assert stage.topics == {"a", "b", "C", "D"}, "it was decided on top of what has not come"

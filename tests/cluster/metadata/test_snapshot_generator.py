@@ -1,4 +1,4 @@
-"""When the metadata log gets a snapshot, and what is in it."""
+"""Timing and content of metadata snapshots."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from tests.cluster.controller.story import uuid
 
 
 class Writer:
-    """A raft replica that is told to write snapshots."""
+    """A fake Raft replica that records the snapshots written to it."""
 
     def __init__(self) -> None:
         self.snapshot_due = False

@@ -1,4 +1,4 @@
-"""The quorum that stories of raft begin with."""
+"""The `quorum` fixture of the Raft tests."""
 
 from __future__ import annotations
 

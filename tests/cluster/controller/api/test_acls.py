@@ -1,4 +1,4 @@
-"""Access control lists as the controller has them: made, found, removed, refused."""
+"""CreateAcls and DeleteAcls on the controller."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""AlterConfigs and IncrementalAlterConfigs: what a change amounts to, and why one is refused."""
+"""AlterConfigs and IncrementalAlterConfigs on the controller."""
 
 from __future__ import annotations
 

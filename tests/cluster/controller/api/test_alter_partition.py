@@ -1,4 +1,4 @@
-"""AlterPartition: which proposals of a leader are taken, and what the others are told."""
+"""AlterPartition: accepted and rejected ISR changes."""
 
 from __future__ import annotations
 

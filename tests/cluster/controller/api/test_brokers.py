@@ -1,4 +1,4 @@
-"""Brokers in the eyes of the controller: registration, heartbeats, fencing, shutdown, unregistration."""
+"""Broker registration, heartbeats, fencing, controlled shutdown and unregistration on the controller."""
 
 from __future__ import annotations
 
@@ -90,7 +90,8 @@ def test_a_registration_that_was_decided_but_not_written_leaves_the_former_incar
 
 def test_a_session_that_nobody_renewed_makes_way_for_a_successor_at_the_same_place(controller: Controller) -> None:
     controller.with_brokers(1)
-    controller.sessions.start(controller.image.cluster, controller.now)  # a controller that has not heard of it yet
+    # a new controller that has had no heartbeat yet
+    controller.sessions.start(controller.image.cluster, controller.now)
     elsewhere = controller.register(1, incarnation=uuid(77), log_dirs=[uuid(5)])
     assert elsewhere.error_code == ErrorCode.DUPLICATE_BROKER_REGISTRATION
     assert controller.register(1, incarnation=uuid(77)).error_code == ErrorCode.NONE
@@ -187,7 +188,7 @@ def test_a_silent_broker_is_fenced_after_its_session_and_its_partitions_move(con
 
 @pytest.fixture
 def many() -> Controller:
-    """Three brokers; each leads five partitions, which are too many to be changed at once."""
+    """Three brokers that each lead five partitions, more than one controller event may change."""
     controller = Controller(max_changes_per_turn=2).with_brokers(1, 2, 3)
     return controller.with_topic("orders", assignments=[[1, 2, 3], [2, 3, 1], [3, 1, 2]] * 5)
 
@@ -262,7 +263,7 @@ def test_what_only_a_broker_has_it_leads_again_when_it_is_back(others: tuple[int
 
 @pytest.mark.parametrize("partitions", [5, 6])
 def test_who_leads_what_nobody_did_has_none_in_sync_that_are_gone(partitions: int) -> None:
-    """That takes a second change of each."""
+    """This takes a second change record per partition."""
     controller = Controller(max_changes_per_turn=2).with_brokers(1, 2, 3, 4)
     controller.with_topic("orders", assignments=[[4, 3, 2, 1]] * partitions)
     controller.pass_time(30)
@@ -287,7 +288,7 @@ def test_where_elections_may_be_unclean_a_broker_that_is_back_soon_leads_all_tha
 
 
 def test_nobody_elects_the_broker_that_is_being_fenced() -> None:
-    """Two fall silent, and what became of the first is yet to be followed."""
+    """Two sessions expire, and the second fencing starts before the first one's partition changes are done."""
     controller = Controller(max_changes_per_turn=2).with_brokers(1, 2, 3)
     controller.with_topic("orders", assignments=[[1]] * 5 + [[2]])
     controller.pass_time(0)
@@ -328,10 +329,10 @@ def test_time_in_which_the_controller_stood_still_is_nobodys_silence(controller:
     controller.now = deadline + 5.0
     controller.take_turns(deadline)
     assert not any(controller.is_fenced(n) for n in (1, 2))
-    controller.heartbeat(1)  # it was sent meanwhile, and is read now
+    controller.heartbeat(1)  # sent during the pause and handled now
     controller.pass_time(1)
     assert not controller.is_fenced(1)
-    assert controller.is_fenced(2)  # silent since, and before the standstill
+    assert controller.is_fenced(2)  # no heartbeat before or after the pause
 
 
 def test_brokers_that_fall_silent_together_are_fenced_one_after_the_other(controller: Controller) -> None:
@@ -378,7 +379,7 @@ def test_controlled_shutdown_moves_leadership_and_waits_until_the_others_know(co
 
 
 def _leaves_when_the_others_know(many: Controller) -> None:
-    """Broker 1, of the last partitions that others lead now."""
+    """Assert that broker 1 may shut down only after the other brokers have seen the last leader change."""
     first = many.offset - 1
     many.pass_time(0)
     assert _in_sync_or_led_by(many, 1) == (0, 0)

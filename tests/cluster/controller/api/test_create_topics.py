@@ -1,4 +1,4 @@
-"""CreateTopics: what becomes of a topic, and why one is refused."""
+"""CreateTopics on the controller: placement, configs and errors."""
 
 from __future__ import annotations
 

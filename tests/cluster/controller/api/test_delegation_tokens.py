@@ -1,4 +1,4 @@
-"""Lives of delegation tokens: made, renewed, ended, swept; and who may do that."""
+"""Creation, renewal, expiry and authorization of delegation tokens."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Who leads, after losses and returns, on request and in the periodic turns."""
+"""Leader election after fencing and unfencing, through ElectLeaders, and by periodic tasks."""
 
 from __future__ import annotations
 

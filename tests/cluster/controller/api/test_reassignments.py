@@ -1,4 +1,4 @@
-"""Reassignments: begun, changed, completed, cancelled, listed."""
+"""Starting, changing, completing, cancelling and listing partition reassignments."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def test_a_reassignment_lasts_until_the_new_replica_is_in_sync(controller: Contr
     assert (partition.replicas, partition.isr) == ((1, 2, 4), (1, 2, 4))
     assert partition.directories == (uuid(1001), uuid(1002), uuid(1004))
     assert not partition.is_reassigning
-    assert (partition.leader, partition.leader_epoch) == (1, 1)  # a replica went: the leader's epoch rises
+    assert (partition.leader, partition.leader_epoch) == (1, 1)  # removing a replica bumps the epoch
 
 
 def test_only_an_order_changes_at_once(controller: Controller) -> None:

@@ -1,4 +1,4 @@
-"""Passwords of users as the controller has them: set, replaced, removed, refused."""
+"""AlterUserScramCredentials on the controller."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Elections: who asks, who is asked, who wins, and what is remembered of it."""
+"""Raft elections: pre-votes, votes and persisted election state."""
 
 from __future__ import annotations
 
@@ -85,7 +85,7 @@ def test_one_vote_an_epoch(quorum: Quorum) -> None:
     _, two, _ = quorum.of(3)
     assert two.receive(vote(1, 1)).granted
     assert not two.receive(vote(1, 3)).granted
-    assert two.receive(vote(1, 1)).granted  # a repeated request gets the same answer
+    assert two.receive(vote(1, 1)).granted  # a repeated request gets the same response
     assert two.receive(vote(2, 3)).granted
 
 
@@ -295,7 +295,7 @@ def test_a_leader_that_has_moved_writes_the_voters_again(quorum: Quorum) -> None
     (only,) = quorum.of(1)
     assert only.core.log.voters_offset == 0
     only.restart()
-    assert only.core.log.voters_offset == 0  # nothing new to say
+    assert only.core.log.voters_offset == 0  # the voter set is unchanged
     only.endpoints = (Endpoint(LISTENER, "elsewhere", 1),)
     only.restart()
     assert only.core.log.voters_offset == 4
