@@ -17,24 +17,24 @@ from blumfeld.client.cluster import parse_servers
         ("INTERNAL://kafka_1:29092", [("kafka_1", 29092)]),
     ],
 )
-def test_addresses_are_read(text: str, servers: list[tuple[str, int]]) -> None:
+def test_valid_addresses_are_parsed(text: str, servers: list[tuple[str, int]]) -> None:
     assert parse_servers(text) == servers
 
 
 @pytest.mark.parametrize("text", ["a:b", "a:0", "a:65536", "a:-1", ":9092", "::1", "a b:9092", "a:1;b:2", "a:1/x"])
-def test_what_is_no_address_is_shown_with_how_it_is_written(text: str) -> None:
+def test_invalid_address_error_shows_the_expected_format(text: str) -> None:
     with pytest.raises(ValueError, match="expected host:port") as refused:
         parse_servers(text)
     assert repr(text) in str(refused.value)
 
 
 @pytest.mark.parametrize("text", ["SSL://a:9093", "SASL_SSL://a:9093", "http://a:8080/"])
-def test_what_is_not_spoken_is_said(text: str) -> None:
+def test_unsupported_scheme_is_rejected(text: str) -> None:
     with pytest.raises(ValueError, match=r"expected a Kafka listener|TLS or SASL needs .* security.protocol=S"):
         parse_servers(text)
 
 
 @pytest.mark.parametrize("text", ["", " , "])
-def test_nothing_is_no_address(text: str) -> None:
+def test_empty_server_list_is_rejected(text: str) -> None:
     with pytest.raises(ValueError, match="no bootstrap server given"):
         parse_servers(text)

@@ -8,7 +8,7 @@ from blumfeld.env.environment import Env
 from blumfeld.testing import Cluster
 
 
-async def test_a_coordinator_is_asked_where_it_is_now() -> None:
+async def test_coordinator_is_reached_at_its_new_address() -> None:
     with Cluster() as before, Cluster() as after:  # both have a broker 1
         servers = f"{before.bootstrap_servers},{after.bootstrap_servers}"
         cluster = ClusterClient(Env.real(), servers, timeout_s=2)

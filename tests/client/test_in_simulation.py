@@ -103,13 +103,13 @@ def test_every_record_is_written_once_and_read(seed: int) -> None:
     assert in_order == sorted(in_order)
 
 
-def test_a_seed_is_one_run() -> None:
+def test_same_seed_gives_the_same_run() -> None:
     first, second = run(9), run(9)
     assert first.happened == second.happened
     assert first.universe.fingerprint == second.universe.fingerprint
 
 
-def test_who_was_away_too_long_commits_nothing_in_a_transaction() -> None:
+def test_expired_member_cannot_commit_offsets_in_a_transaction() -> None:
     """Another member may have consumed the same records by then, so they would be processed twice."""
     world = World(1)
 

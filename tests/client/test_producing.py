@@ -61,7 +61,7 @@ def assert_as_told(records: list[Consumed], outcomes: list[Outcome]) -> None:
             assert number not in values
 
 
-async def test_keys_keep_to_their_partitions_in_order(cluster: ClusterClient) -> None:
+async def test_records_with_the_same_key_stay_in_order(cluster: ClusterClient) -> None:
     topic = unique_name("topic")
     await cluster.create_topic(topic, 3)
     producer = IdempotentProducer(cluster, batch_bytes=1000)
@@ -77,9 +77,7 @@ async def test_keys_keep_to_their_partitions_in_order(cluster: ClusterClient) ->
 
 
 @pytest.mark.parametrize("how", ["killed", "hangs"])
-async def test_nothing_is_lost_or_doubled_when_the_leader_is_gone(
-    brokers: Cluster, cluster: ClusterClient, how: str
-) -> None:
+async def test_leader_failure_causes_no_loss_or_duplicates(brokers: Cluster, cluster: ClusterClient, how: str) -> None:
     topic = unique_name("topic")
     await cluster.create_topic(topic, 1, 3)
     producer = IdempotentProducer(cluster, batch_bytes=500)
@@ -107,7 +105,9 @@ async def test_nothing_is_lost_or_doubled_when_the_leader_is_gone(
     await producer.close()
 
 
-async def test_fates_are_told_in_time_and_the_producer_goes_on(brokers: Cluster, cluster: ClusterClient) -> None:
+async def test_delivery_timeout_completes_futures_and_the_producer_recovers(
+    brokers: Cluster, cluster: ClusterClient
+) -> None:
     topic = unique_name("topic")
     await cluster.create_topic(topic, 1, 1)
     producer = IdempotentProducer(cluster, batch_bytes=100, delivery_timeout_s=4)
@@ -127,7 +127,7 @@ async def test_fates_are_told_in_time_and_the_producer_goes_on(brokers: Cluster,
     await producer.close()
 
 
-async def test_a_refused_record_costs_the_others_nothing(cluster: ClusterClient) -> None:
+async def test_rejected_record_does_not_affect_other_records(cluster: ClusterClient) -> None:
     topic = unique_name("topic")
     await cluster.create_topic(topic, 1, configs={"max.message.bytes": "1000"})
     producer = IdempotentProducer(cluster, batch_bytes=100)
@@ -145,7 +145,7 @@ async def test_a_refused_record_costs_the_others_nothing(cluster: ClusterClient)
 
 
 @pytest.mark.parametrize("message", [Message(b"x", timestamp=1 << 80), Message("text")])  # type: ignore[arg-type]
-async def test_what_cannot_be_encoded_is_refused_at_once(cluster: ClusterClient, message: Message) -> None:
+async def test_unencodable_record_is_rejected_immediately(cluster: ClusterClient, message: Message) -> None:
     topic = unique_name("topic")
     await cluster.create_topic(topic, 1, 1)
     message.partition = 0
@@ -161,9 +161,7 @@ async def test_what_cannot_be_encoded_is_refused_at_once(cluster: ClusterClient,
     await producer.close()
 
 
-async def test_memory_is_bounded_and_what_is_left_at_the_end_has_a_fate(
-    brokers: Cluster, cluster: ClusterClient
-) -> None:
+async def test_buffer_is_bounded_and_close_completes_pending_futures(brokers: Cluster, cluster: ClusterClient) -> None:
     topic = unique_name("topic")
     await cluster.create_topic(topic, 1, 1)
     producer = IdempotentProducer(cluster, batch_bytes=100, buffer_bytes=1000)
@@ -184,7 +182,7 @@ async def test_memory_is_bounded_and_what_is_left_at_the_end_has_a_fate(
     leader.resume()
 
 
-async def test_a_plain_producer_that_nobody_waits_for_stops(brokers: Cluster, cluster: ClusterClient) -> None:
+async def test_cancelled_append_stops_the_sender(brokers: Cluster, cluster: ClusterClient) -> None:
     topic = unique_name("topic")
     await cluster.create_topic(topic, 1, 1)
     leader = brokers.brokers[await leader_of(cluster, topic)]

@@ -19,7 +19,7 @@ from blumfeld.protocol.records import Record, build_batch
         (13, 5000, 5000),
     ],
 )
-def test_within_a_batch_times_rise_evenly(offset: int, append_time: int | None, date: int) -> None:
+def test_timestamps_are_interpolated_within_a_batch(offset: int, append_time: int | None, date: int) -> None:
     records = [Record(10 + number, 1000 + number * 100, None, b"") for number in range(11)]
     data = bytearray(build_batch(records, base_offset=10))
     if append_time is not None:
@@ -31,5 +31,7 @@ def test_within_a_batch_times_rise_evenly(offset: int, append_time: int | None, 
     ("next_offset", "end", "stable", "is_held"),
     [(5, 9, 5, True), (5, 9, 9, False), (9, 9, 9, False), (4, 9, 5, False), (None, None, None, False)],
 )
-def test_who_waits_for_a_transaction(next_offset: int, end: int, stable: int, is_held: bool) -> None:
+def test_group_at_the_last_stable_offset_is_blocked_by_a_transaction(
+    next_offset: int, end: int, stable: int, is_held: bool
+) -> None:
     assert Standing("orders", 0, next_offset, end, stable, None, None, None).is_held is is_held

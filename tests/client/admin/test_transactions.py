@@ -58,7 +58,7 @@ async def world(kafka_bootstrap_servers: str) -> AsyncIterator[World]:
 
 
 @pytest.mark.parametrize("old", [False, True], ids=["KIP-890", "before KIP-890"])
-async def test_records_and_positions_count_together_or_not_at_all(world: World, old: bool) -> None:
+async def test_records_and_offsets_commit_atomically(world: World, old: bool) -> None:
     producer = world.producer(old=old)
     for number in range(5):
         await world.send(producer, f"a{number}", f"b{number}")
@@ -69,7 +69,7 @@ async def test_records_and_positions_count_together_or_not_at_all(world: World, 
     assert await Groups(world.cluster).committed(world.group) == {(world.topic, 0): 3, (world.topic, 1): 3}
 
 
-async def test_both_generations_take_turns_on_one_id(world: World) -> None:
+async def test_old_and_new_protocols_alternate_on_one_transactional_id(world: World) -> None:
     name = unique_name("transaction")
     for number in range(4):
         producer = world.producer(old=bool(number % 2), name=name)
@@ -78,7 +78,7 @@ async def test_both_generations_take_turns_on_one_id(world: World) -> None:
     assert await world.committed() == ["0", "1", "2", "3"]
 
 
-async def test_a_transaction_in_which_something_failed_can_only_be_aborted(world: World) -> None:
+async def test_failed_transaction_can_only_be_aborted(world: World) -> None:
     producer = world.producer()
     await world.send(producer, "before")
     with pytest.raises(ValueError, match="has no partition 7"):
@@ -91,7 +91,7 @@ async def test_a_transaction_in_which_something_failed_can_only_be_aborted(world
     assert await world.committed() == ["next"]
 
 
-async def test_who_waits_for_an_open_transaction_is_named_and_an_abort_lets_them_go_on(world: World) -> None:
+async def test_groups_blocked_by_an_open_transaction_are_listed_until_it_aborts(world: World) -> None:
     producer = world.producer()
     await world.send(producer, "first")
     await producer.commit_offsets(world.group, {(world.topic, 0): 2})
@@ -117,7 +117,9 @@ async def test_who_waits_for_an_open_transaction_is_named_and_an_abort_lets_them
     assert await world.committed() == ["first"]
 
 
-async def test_groups_that_commit_nothing_are_not_held_up(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_groups_without_committed_offsets_are_not_listed_as_blocked(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Share groups have no committed offsets, and other groups may be deleted during the query."""
     listed = Groups._listed
 
@@ -137,7 +139,7 @@ async def test_groups_that_commit_nothing_are_not_held_up(world: World, monkeypa
     await world.transactions.abort(found)
 
 
-async def test_a_transaction_that_hangs_is_found_and_ended() -> None:
+async def test_hanging_transaction_is_found_and_aborted() -> None:
     """Faulty clients leave such transactions on brokers that do not verify partitions."""
     with Cluster(config={"transaction.partition.verification.enable": False}) as cluster:
         world = World(cluster.bootstrap_servers)

@@ -33,33 +33,33 @@ def shown(assignment: Mapping[str, list[Partition]]) -> dict[str, str]:
         (RANGE, {"a": "x"}, {}, {"a": ""}),
     ],
 )
-def test_as_apache_kafka_shares_out(
+def test_assignments_match_apache_kafka(
     assignor: Assignor, topics: dict[str, str], counts: dict[str, int], expected: dict[str, str]
 ) -> None:
     members = {member: Subscription(list(names)) for member, names in topics.items()}
     assert shown(assignor.assign(members, counts)) == expected
 
 
-def test_static_members_keep_their_places_whatever_their_ids() -> None:
+def test_static_members_keep_their_partitions_when_member_ids_change() -> None:
     first = {"1": Subscription("x", instance_id="a"), "2": Subscription("x", instance_id="b")}
     again = {"9": Subscription("x", instance_id="a"), "2": Subscription("x", instance_id="b")}
     assert RANGE.assign(first, {"x": 2})["1"] == RANGE.assign(again, {"x": 2})["9"] == [("x", 0)]
 
 
-def test_what_moves_is_first_nobodys_and_then_the_others() -> None:
+def test_cooperative_assignor_revokes_a_partition_before_moving_it() -> None:
     members = {"a": Subscription("x", [("x", 0), ("x", 1)], 1), "b": Subscription("x")}
     assert shown(COOPERATIVE_STICKY.assign(members, {"x": 2})) == {"a": "x0", "b": ""}
     members = {"a": Subscription("x", [("x", 0)], 2), "b": Subscription("x", [], 2)}
     assert shown(COOPERATIVE_STICKY.assign(members, {"x": 2})) == {"a": "x0", "b": "x1"}
 
 
-def test_the_latest_generations_word_counts() -> None:
+def test_latest_generation_wins_an_ownership_conflict() -> None:
     old, new = Subscription("x", [("x", 0)], 3), Subscription("x", [("x", 0)], 4)
     assert shown(COOPERATIVE_STICKY.assign({"a": old, "b": new}, {"x": 1})) == {"a": "", "b": "x0"}
 
 
 @pytest.mark.parametrize("assignor", ASSIGNORS.values(), ids=ASSIGNORS)
-def test_every_partition_has_one_reader_and_a_group_comes_to_rest(assignor: Assignor) -> None:
+def test_every_partition_has_one_owner_and_the_assignment_converges(assignor: Assignor) -> None:
     for seed in range(300):
         chance = Random(seed)
         counts = {topic: chance.randrange(1, 7) for topic in "wxyz"}

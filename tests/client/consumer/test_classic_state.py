@@ -35,18 +35,18 @@ X0, X1, Y0 = ("x", 0), ("x", 1), ("y", 0)
         (E.INCONSISTENT_GROUP_PROTOCOL, Reaction.GIVE_UP, Member("m", 4, "i")),
     ],
 )
-def test_errors_say_who_the_member_still_is(code: E, reaction: Reaction, member: Member) -> None:
+def test_error_code_determines_the_reaction_and_member_identity(code: E, reaction: Reaction, member: Member) -> None:
     assert reaction_to(code) is reaction
     assert after(reaction, Member("m", 4, "i")) == member
 
 
-def test_eager_members_give_everything_back_before_they_join_and_cooperative_ones_what_they_no_longer_want() -> None:
+def test_eager_members_revoke_all_and_cooperative_members_only_unsubscribed() -> None:
     assert before_joining(frozenset({X0, Y0}), ["x"], is_cooperative=False) == {X0, Y0}
     assert before_joining(frozenset({X0, Y0}), ["x"], is_cooperative=True) == {Y0}
     assert change(frozenset({X0, Y0}), [X0, X1]) == ({Y0}, {X1})
 
 
-def test_what_members_say_is_read_again() -> None:
+def test_subscriptions_and_assignments_round_trip() -> None:
     metadata = subscription_of(["y", "x"], [Y0, X1, X0], 3)
     (said,) = subscriptions_in([JoinGroupResponse.Member(member_id="m", metadata=metadata)]).values()
     assert said == (["x", "y"], [X0, X1, Y0], 3, None)

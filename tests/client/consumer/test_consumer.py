@@ -30,7 +30,7 @@ def log(batches: Sequence[tuple[int, str]]) -> list[bytes]:
 
 
 @pytest.mark.parametrize("fetched_at_once", [1, 2, 3, 8])
-def test_aborted_records_are_left_out_and_the_next_ones_are_not(fetched_at_once: int) -> None:
+def test_only_aborted_records_are_skipped(fetched_at_once: int) -> None:
     batches = log([(1, "a"), (2, "b"), (1, "abort"), (1, "c"), (2, "d"), (1, "commit"), (2, "abort"), (2, "e")])
     transactions = [(1, 0, 2), (2, 1, 6)]  # producer ID, first offset, last offset
     read, position = [], 0
@@ -42,7 +42,7 @@ def test_aborted_records_are_left_out_and_the_next_ones_are_not(fetched_at_once:
     assert read == [b"c", b"e"]
 
 
-def test_who_stops_and_goes_on_misses_nothing() -> None:
+def test_resumed_consumer_misses_no_records() -> None:
     universe = Universe(1)
     cluster = SimulatedCluster(universe)
     read: list[bytes | None] = []

@@ -13,7 +13,7 @@ from blumfeld.protocol.messages.fetch import FetchRequest
 PLACE = "orders", 0
 
 
-async def test_a_leader_is_asked_as_the_leader_of_its_epoch() -> None:
+async def test_fetch_carries_the_current_leader_epoch() -> None:
     """A former leader with an empty disk then rejects the fetch instead of reporting an out-of-range offset."""
     asked: asyncio.Future[FetchRequest] = asyncio.get_running_loop().create_future()
 

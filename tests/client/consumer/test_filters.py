@@ -42,7 +42,7 @@ PAYLOAD = b"".join((RECORD.key or b"", RECORD.value or b"", b"waiterBobwaiterEve
         ),
     ],
 )
-def test_it_is_found(text: str) -> None:
+def test_filter_matches(text: str) -> None:
     wanted = Filter(text)
     assert wanted.matches(Content(RECORD))
     assert wanted.may_match(PAYLOAD)
@@ -65,11 +65,11 @@ def test_it_is_found(text: str) -> None:
         *("header.waiter=bob", "header.waiter!=Eve", "header:ada", "header.Bob=null tea", ".customer.name.first=Ada"),
     ],
 )
-def test_it_is_not_found(text: str) -> None:
+def test_filter_does_not_match(text: str) -> None:
     assert not Filter(text).matches(Content(RECORD)) or text == "key:"
 
 
-def test_records_that_are_nothing_are_looked_at_all_the_same() -> None:
+def test_null_and_malformed_values_can_be_filtered() -> None:
     for value in (None, b"", b"\xff\x00", b"[" * 100_000, b'{"a": ' + b"9" * 5000 + b"}", b"null", b"[1, [2, [3]]]"):
         content = Content(Consumed("t", 0, 0, 0, None, value, ()))
         assert Filter("key=null .a.b.c=null -x").matches(content)
@@ -78,7 +78,7 @@ def test_records_that_are_nothing_are_looked_at_all_the_same() -> None:
     assert Filter(".1=2").matches(Content(Consumed("t", 0, 0, 0, None, b"[1, 2]", ())))
 
 
-def test_bytes_that_cannot_match_are_not_opened() -> None:
+def test_prefilter_skips_payloads_that_cannot_match() -> None:
     payload = b'\x02{"name": "Ada", "amount": 5}'
     for text in ("coffee", "ada coffee", "key:coffee", ".name=Bob", "header.x=coffee"):
         assert not Filter(text).may_match(payload)
@@ -86,14 +86,14 @@ def test_bytes_that_cannot_match_are_not_opened() -> None:
         assert Filter(text).may_match(payload)  # these filters need the decoded records
 
 
-def test_what_is_typed_is_bounded() -> None:
+def test_long_filters_are_handled_and_terms_are_limited() -> None:
     for text in ('"' + "." * 10_000, "." * 10_000 + ":", ".a" * 10_000 + "=1", '"' + '\\"' * 10_000):
         assert not Filter(text).matches(Content(RECORD))
     with pytest.raises(ValueError, match="at most 20 terms"):
         Filter("a " * (MOST_TERMS + 1))
 
 
-def test_however_deeply_a_value_is_nested_the_search_goes_on() -> None:
+def test_deeply_nested_value_does_not_stop_the_search() -> None:
     wanted = Filter(".a=x")
     for depth in range(800, 1000):  # some depths can be parsed but not serialized again
         value = b'{"a":' + b"[" * depth + b"]" * depth + b"}"

@@ -166,7 +166,7 @@ def shared(*members: Worker) -> bool:
 
 
 @pytest.mark.parametrize("assignor", ASSIGNORS.values(), ids=ASSIGNORS)
-async def test_members_come_and_go_and_every_record_is_read_once(world: World, assignor: Assignor) -> None:
+async def test_every_record_is_consumed_once_as_members_join_and_leave(world: World, assignor: Assignor) -> None:
     await world.produce(600)
     first = world.member([assignor])
     await until(lambda: len(first.seen) == 600, "one member reads everything")
@@ -186,7 +186,7 @@ async def test_members_come_and_go_and_every_record_is_read_once(world: World, a
 
 @pytest.mark.parametrize("is_first", [True, False], ids=["leads", "follows"])
 @pytest.mark.parametrize("assignor", ASSIGNORS.values(), ids=ASSIGNORS)
-async def test_a_group_may_have_members_of_other_kinds(world: World, assignor: Assignor, is_first: bool) -> None:
+async def test_group_can_include_librdkafka_members(world: World, assignor: Assignor, is_first: bool) -> None:
     if is_first:
         ours = world.member([assignor])
         await until(lambda: len(ours.partitions) == 6, "ours has all")
@@ -205,7 +205,7 @@ async def test_a_group_may_have_members_of_other_kinds(world: World, assignor: A
     await until(lambda: len(ours.partitions) == 6, "ours has all")
 
 
-async def test_a_group_goes_on_when_its_coordinator_is_killed(world: World, brokers: Cluster) -> None:
+async def test_group_survives_a_killed_coordinator(world: World, brokers: Cluster) -> None:
     members = [world.member(), world.member()]
     await until(lambda: shared(*members), "both have partitions")
     await world.produce(500)
@@ -223,7 +223,7 @@ async def test_a_group_goes_on_when_its_coordinator_is_killed(world: World, brok
     assert sum(committed.values()) == 1000
 
 
-async def test_a_member_that_was_expelled_loses_its_partitions_and_joins_anew(world: World) -> None:
+async def test_removed_member_loses_its_partitions_and_rejoins(world: World) -> None:
     first = world.member()
     await until(lambda: len(first.partitions) == 6, "it has all")
     before = first.consumer.member
@@ -235,7 +235,7 @@ async def test_a_member_that_was_expelled_loses_its_partitions_and_joins_anew(wo
     assert first.consumer.member.member_id != before.member_id
 
 
-async def test_who_stops_polling_leaves_and_comes_back_with_the_next_poll(world: World) -> None:
+async def test_member_leaves_after_max_poll_interval_and_rejoins_on_poll(world: World) -> None:
     lost: list[Partition] = []
 
     async def note(partitions: Collection[Partition]) -> None:
@@ -256,7 +256,7 @@ async def test_who_stops_polling_leaves_and_comes_back_with_the_next_poll(world:
         assert idle.member.member_id != before.member_id
 
 
-async def test_a_static_member_comes_back_as_itself_and_fences_its_double(world: World) -> None:
+async def test_static_member_rejoins_without_rebalance_and_fences_a_duplicate(world: World) -> None:
     first, static = world.member(), world.member(instance_id="static")
     await until(lambda: shared(first, static), "both have partitions")
     generation, partitions = first.consumer.member.generation, static.partitions
@@ -273,7 +273,7 @@ async def test_a_static_member_comes_back_as_itself_and_fences_its_double(world:
     await until(lambda: double.partitions == partitions, "the newer one has them")
 
 
-async def test_commits_of_former_members_are_refused_and_positions_are_read_back(world: World) -> None:
+async def test_former_member_cannot_commit_and_committed_offsets_are_read_back(world: World) -> None:
     await world.produce(60)
     async with GroupConsumer(world.cluster, world.group, [world.topic], reset=EARLIEST) as consumer:
         records = []
@@ -293,7 +293,7 @@ async def test_commits_of_former_members_are_refused_and_positions_are_read_back
             await consumer.poll(PATIENCE_S, max_records=0)
 
 
-async def test_positions_commit_with_a_transaction_and_only_committed_records_are_read(world: World) -> None:
+async def test_offsets_commit_in_a_transaction_and_aborted_records_are_skipped(world: World) -> None:
     producer = TransactionalProducer(world.cluster, unique_name("transaction"))
     async with GroupConsumer(
         world.cluster, world.group, [world.topic], reset=EARLIEST, read_committed=True

@@ -63,7 +63,7 @@ def value_of(record: Consumed | Record) -> int:
 
 @pytest.mark.parametrize("seed", range(4))
 @pytest.mark.parametrize("is_backward", [False, True])
-def test_pieces_have_every_record_once_and_in_order(
+def test_scan_returns_every_record_once_and_in_order(
     seed: int, is_backward: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     random = Random(seed)
@@ -110,7 +110,7 @@ def test_pieces_have_every_record_once_and_in_order(
 
 
 @pytest.mark.parametrize("is_backward", [False, True])
-def test_a_quota_makes_it_slow_and_leaves_nothing_out(is_backward: bool) -> None:
+def test_throttled_scan_misses_no_records(is_backward: bool) -> None:
     async def story(client: ClusterClient) -> None:
         times = await fill(client, 1, Random(1))
         await change_quotas(client, {CLIENT_ID: None}, {"consumer_byte_rate": 5_000.0})
@@ -126,7 +126,7 @@ def test_a_quota_makes_it_slow_and_leaves_nothing_out(is_backward: bool) -> None
     in_a_world(story)
 
 
-def test_a_time_is_found_and_what_cannot_be_opened_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_scan_seeks_by_timestamp_and_reports_unreadable_batches(monkeypatch: pytest.MonkeyPatch) -> None:
     async def story(client: ClusterClient) -> None:
         await client.create_topic("t", 2)
         producer = Producer(client)

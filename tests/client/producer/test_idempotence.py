@@ -41,14 +41,14 @@ def known(count: int) -> Lane[Batch]:
     return lane
 
 
-def test_one_flies_until_the_broker_knows_us_and_then_several_in_order() -> None:
+def test_one_batch_is_in_flight_until_the_first_acknowledgement() -> None:
     lane = known(8)
     flying = sendable(lane)
     assert [batch.sequence for batch in flying] == [10, 20, 30, 40, 50]
     assert len(flying) == MAX_IN_FLIGHT
 
 
-def test_what_comes_back_keeps_its_number_and_goes_before_the_others() -> None:
+def test_retried_batch_keeps_its_sequence_and_is_sent_first() -> None:
     lane = known(5)
     a, b, c, *_ = sendable(lane)
     assert lane.answered(a, E.NOT_LEADER_OR_FOLLOWER) is None
@@ -75,7 +75,7 @@ def test_what_comes_back_keeps_its_number_and_goes_before_the_others() -> None:
     ],
 )
 @pytest.mark.parametrize("identity", [ME, NOBODY], ids=["numbered", "plain"])
-def test_answers_say_what_is_known(codes: list[E], fate: Fate, identity: Identity) -> None:
+def test_error_codes_determine_the_delivery_outcome(codes: list[E], fate: Fate, identity: Identity) -> None:
     lane = lane_with(1, identity)
     for code in codes[:-1]:
         (batch,) = sendable(lane)
@@ -85,7 +85,7 @@ def test_answers_say_what_is_known(codes: list[E], fate: Fate, identity: Identit
     assert not lane.is_busy
 
 
-def test_a_gap_that_nobody_can_close_begins_an_epoch() -> None:
+def test_permanent_sequence_gap_bumps_the_epoch() -> None:
     lane = known(3)
     a, b, c = sendable(lane)
     assert lane.answered(a, E.MESSAGE_TOO_LARGE) is Fate.REFUSED
@@ -102,7 +102,7 @@ def test_a_gap_that_nobody_can_close_begins_an_epoch() -> None:
     assert c.sequence == 10
 
 
-def test_what_may_have_been_written_is_not_numbered_anew() -> None:
+def test_possibly_written_batch_is_not_resequenced() -> None:
     lane = known(2)
     a, b = sendable(lane)
     assert lane.drop(a) is Fate.UNKNOWN  # delivery timeout
@@ -112,7 +112,7 @@ def test_what_may_have_been_written_is_not_numbered_anew() -> None:
     assert lane.renumber() == [(b, Fate.UNKNOWN)]
 
 
-def test_a_later_acknowledgement_closes_a_gap() -> None:
+def test_later_acknowledgement_closes_a_sequence_gap() -> None:
     lane = known(4)
     a, b, *_ = sendable(lane)
     lane.drop(a)
@@ -124,7 +124,7 @@ def test_a_later_acknowledgement_closes_a_gap() -> None:
     assert lane.renumber() == []
 
 
-def test_a_transaction_does_not_go_on_after_a_gap() -> None:
+def test_sequence_gap_fails_a_transaction() -> None:
     lane = lane_with(2, goes_on=False)
     (first,) = sendable(lane)
     assert lane.answered(first, E.INVALID_RECORD) is Fate.REFUSED
@@ -133,7 +133,7 @@ def test_a_transaction_does_not_go_on_after_a_gap() -> None:
     assert not lane.is_busy
 
 
-def test_numbers_and_epochs_end() -> None:
+def test_sequence_wraps_and_exhausted_epoch_needs_a_new_producer_id() -> None:
     lane = known(2)
     lane._next = LAST_SEQUENCE - 4
     assert [batch.sequence for batch in sendable(lane)] == [LAST_SEQUENCE - 4, 5]
@@ -252,7 +252,7 @@ def run_seed(seed: int) -> set[str]:
     return seen | {fate.name for fate in fates.values()}
 
 
-def test_records_are_there_once_and_as_their_fates_say() -> None:
+def test_log_has_no_duplicates_and_matches_delivery_outcomes() -> None:
     seen = [run_seed(seed) for seed in range(600)]
     for what in ("cost of an epoch", "late request", "given up", *Fate.__members__):
         assert sum(what in happened for happened in seen) > 10, what

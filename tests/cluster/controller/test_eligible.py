@@ -109,7 +109,7 @@ def reassign(controller: Controller, replicas: list[int]) -> None:
     controller.send(AlterPartitionReassignmentsRequest(topics=[topic]))
 
 
-def test_a_single_replica_that_died_uncleanly_leads_again_and_recovers() -> None:
+def test_single_replica_leads_in_recovering_state_after_unclean_shutdown() -> None:
     controller = Controller(levels=first_levels()).with_brokers(1).with_topic("orders", 1, 1)
     restart(controller, 1, clean=False)
     assert state(controller) == (-1, (), (), (1,))
@@ -118,7 +118,7 @@ def test_a_single_replica_that_died_uncleanly_leads_again_and_recovers() -> None
     assert controller.partition("orders").leader_recovery_state == 1
 
 
-def test_an_unclean_election_passes_over_who_is_eligible_and_away() -> None:
+def test_unclean_election_skips_fenced_elr_members() -> None:
     controller = of_three()
     for broker_id in (3, 2, 1):
         controller.fence(broker_id)
@@ -127,7 +127,7 @@ def test_an_unclean_election_passes_over_who_is_eligible_and_away() -> None:
     assert state(controller) == (3, (3,), (), ())
 
 
-def test_they_are_forgotten_when_min_insync_replicas_changes_unless_nobody_leads() -> None:
+def test_changing_min_isr_clears_the_elr_unless_the_partition_is_offline() -> None:
     controller = of_three()
     controller.with_topic("idle", assignments=[[3, 2]], configs={MIN_IN_SYNC: "2"})
     controller.fence(3)
@@ -144,7 +144,7 @@ def test_they_are_forgotten_when_min_insync_replicas_changes_unless_nobody_leads
     assert (controller.partition("idle").isr, controller.partition("idle").elr) == ((2,), ())
 
 
-def test_who_was_eligible_when_the_feature_went_off_may_lead_yet() -> None:
+def test_elr_members_can_still_lead_after_the_feature_is_disabled() -> None:
     controller = of_three()
     for broker_id in (3, 2, 1):
         controller.fence(broker_id)
@@ -157,7 +157,7 @@ def test_who_was_eligible_when_the_feature_went_off_may_lead_yet() -> None:
     assert state(controller)[:3] == (-1, (2,), ())
 
 
-def test_with_the_feature_min_insync_replicas_becomes_one_value_for_all_brokers() -> None:
+def test_enabling_elr_makes_min_isr_a_cluster_level_config() -> None:
     controller = Controller({MIN_IN_SYNC: "2"}).with_brokers(1)
     change(controller, BROKER, "1", (MIN_IN_SYNC, SET, "3"))
     assert update(controller, (ELIGIBLE, 1, UPGRADE), validate_only=True) == (ErrorCode.NONE, None)
@@ -183,7 +183,7 @@ def config(broker: str, value: str | None) -> ConfigRecord:
 
 
 @pytest.mark.parametrize(("configured", "standing"), [("2", "2"), ("1", "1")])
-def test_a_cluster_of_one_broker_that_grows_gets_the_configured_value(configured: str, standing: str) -> None:
+def test_second_broker_applies_the_configured_min_isr(configured: str, standing: str) -> None:
     properties: Any = {MIN_IN_SYNC: configured}
     controller = Controller(properties, levels=first_levels())
     assert controller.image.configs.cluster_defaults == {MIN_IN_SYNC: "1"}

@@ -28,7 +28,7 @@ def header(version: int) -> RequestHeader:
 
 
 @pytest.mark.parametrize("version", range(2, 8))
-def test_what_a_broker_wraps_the_controller_opens(version: int) -> None:
+def test_envelope_round_trip(version: int) -> None:
     envelope = wrap(REQUEST, header(version), client_host="10.1.2.3", principal=ALICE)
     enclosed = open_envelope(envelope)
     assert isinstance(enclosed, Enclosed)
@@ -41,7 +41,7 @@ def test_what_a_broker_wraps_the_controller_opens(version: int) -> None:
     assert unwrap(seal(enclosed, response), ApiKey.CREATE_TOPICS, version) == response
 
 
-def test_addresses_of_both_kinds_and_nobody_by_name() -> None:
+def test_envelope_with_ipv6_address_and_no_principal() -> None:
     envelope = wrap(REQUEST, header(7), client_host="::1", principal=ALICE)
     envelope.request_principal = None
     enclosed = open_envelope(envelope)
@@ -60,14 +60,14 @@ def test_addresses_of_both_kinds_and_nobody_by_name() -> None:
         ({"client_host_address": b"\x01\x02"}, ErrorCode.INVALID_REQUEST),
     ],
 )
-def test_what_cannot_be_opened(changes: dict[str, Any], code: ErrorCode) -> None:
+def test_malformed_envelope_is_rejected(changes: dict[str, Any], code: ErrorCode) -> None:
     envelope = wrap(REQUEST, header(7), client_host="127.0.0.1", principal=ALICE)
     for name, value in changes.items():
         setattr(envelope, name, value)
     assert open_envelope(envelope) is code
 
 
-def test_every_row_of_the_table_has_its_messages_and_its_decider() -> None:
+def test_api_table_matches_message_versions_and_handlers() -> None:
     keys = list(SERVED)
     assert keys == sorted(keys)
     for key, row in SERVED.items():

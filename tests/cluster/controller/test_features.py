@@ -32,7 +32,7 @@ def update(controller: Controller, *changes: tuple[str, int, int], **more: Any) 
     return ErrorCode(response.error_code), response.error_message
 
 
-def test_metadata_version_goes_down_as_far_as_records_stay_the_same() -> None:
+def test_metadata_version_downgrade_is_allowed_only_without_metadata_changes() -> None:
     controller = Controller().with_brokers(1)
     assert update(controller, ("metadata.version", 23, SAFE)) == (ErrorCode.NONE, None)
     assert controller.image.features.metadata_version == 23
@@ -47,7 +47,7 @@ def test_metadata_version_goes_down_as_far_as_records_stay_the_same() -> None:
     assert "Unsafe metadata downgrade" in str(update(controller, ("metadata.version", 20, UNSAFE))[1])
 
 
-def test_from_4_3_on_there_is_no_way_back() -> None:
+def test_metadata_version_4_3_cannot_be_downgraded() -> None:
     controller = Controller().with_brokers(1)
     assert update(controller, ("metadata.version", 29, UPGRADE)) == (ErrorCode.NONE, None)
     assert update(controller, ("metadata.version", 25, SAFE), validate_only=True) == (ErrorCode.NONE, None)
@@ -58,7 +58,7 @@ def test_from_4_3_on_there_is_no_way_back() -> None:
         )
 
 
-def test_a_feature_waits_for_the_metadata_version_that_it_needs() -> None:
+def test_feature_requires_its_minimum_metadata_version() -> None:
     eligible = ("eligible.leader.replicas.version", 1, UPGRADE)
     controller = Controller(levels={"metadata.version": 21}).with_brokers(1)
     error, message = update(controller, eligible)
@@ -89,7 +89,7 @@ REFUSED = {
 
 
 @pytest.mark.parametrize("case", REFUSED)
-def test_updates_refused(case: str) -> None:
+def test_invalid_updates_are_rejected(case: str) -> None:
     controller = Controller().with_brokers(1, features={"metadata.version": (7, 30), "kraft.version": (0, 1)})
     if case == "not supported there":
         controller.with_brokers(2)
@@ -99,7 +99,7 @@ def test_updates_refused(case: str) -> None:
     assert str(message).endswith(f"Invalid update version {change[1]} for feature {change[0]}. {reason}")
 
 
-def test_up_as_down_is_refused() -> None:
+def test_downgrade_to_a_newer_version_is_rejected() -> None:
     controller = Controller().with_brokers(1)
     update(controller, ("metadata.version", 24, SAFE))
     assert str(update(controller, ("metadata.version", 25, SAFE))[1]).endswith("Can't downgrade to a newer version.")
@@ -126,7 +126,7 @@ def test_a_dry_run_and_an_error_in_one_feature_write_nothing() -> None:
     assert controller.written == []
 
 
-def test_older_askers_are_told_of_each_feature_and_the_oldest_downgrade_by_a_flag() -> None:
+def test_version_0_uses_allow_downgrade_and_per_feature_results() -> None:
     controller = Controller().with_brokers(1)
     request = UpdateFeaturesRequest(
         feature_updates=[
@@ -157,7 +157,7 @@ def register_controller(controller: Controller, node_id: int, levels: tuple[int,
     assert response.error_code == ErrorCode.NONE
 
 
-def test_controllers_are_known_by_their_endpoints() -> None:
+def test_controller_registration_stores_endpoints() -> None:
     controller = Controller()
     register_controller(controller, 8, (7, 30))
     known = controller.image.cluster.controllers[8]
@@ -177,7 +177,7 @@ def test_producer_ids_come_in_blocks_that_never_overlap() -> None:
     assert stale.error_code == ErrorCode.STALE_BROKER_EPOCH
 
 
-def test_an_empty_log_begins_with_what_apache_kafka_4_3_begins_with() -> None:
+def test_bootstrap_records_match_apache_kafka_4_3() -> None:
     assert activation_records(EMPTY_IMAGE, in_transaction=False, min_in_sync=2) == [
         FeatureLevelRecord(name="metadata.version", feature_level=30),
         FeatureLevelRecord(name="eligible.leader.replicas.version", feature_level=1),

@@ -30,7 +30,7 @@ def test_leaders_and_replicas_are_spread_evenly() -> None:
     assert max(counts.values()) - min(counts.values()) <= 10
 
 
-def test_each_rack_has_a_replica_as_long_as_there_are_racks() -> None:
+def test_replicas_are_placed_in_distinct_racks() -> None:
     racks = {"a": [1, 2], "b": [3, 4], "c": [5, 6]}
     rack_of = {broker: rack for rack, brokers in racks.items() for broker in brokers}
     for seed in range(20):
@@ -38,7 +38,7 @@ def test_each_rack_has_a_replica_as_long_as_there_are_racks() -> None:
             assert {rack_of[broker] for broker in replicas} == {"a", "b", "c"}
 
 
-def test_uneven_racks_are_used_as_far_as_they_go() -> None:
+def test_uneven_racks_use_every_broker() -> None:
     for seed in range(20):
         for replicas in place(on_racks(a=[1], b=[2, 3, 4]), 12, 4, seed):
             assert sorted(replicas) == [1, 2, 3, 4]
@@ -50,7 +50,7 @@ def test_followers_of_one_leader_spread_too() -> None:
     assert len(followers) == 12
 
 
-def test_refusals_name_the_reason() -> None:
+def test_placement_errors_state_the_cause() -> None:
     placement = Placement([UsableBroker(1, None, True)], SeededEntropy(1))
     error = placement.place(1, 1)
     assert isinstance(error, ApiError)
@@ -68,7 +68,7 @@ def test_refusals_name_the_reason() -> None:
     partitions=st.integers(1, 30),
     seed=st.integers(0, 1000),
 )
-def test_no_broker_twice_and_no_fenced_leader(
+def test_replicas_are_distinct_and_leaders_are_unfenced(
     brokers: dict[int, tuple[str | None, bool]], factor: int, partitions: int, seed: int
 ) -> None:
     usable = [UsableBroker(broker, rack, fenced) for broker, (rack, fenced) in brokers.items()]

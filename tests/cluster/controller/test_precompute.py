@@ -42,7 +42,7 @@ def watched(monkeypatch: pytest.MonkeyPatch, meanwhile: Callable[[int], None]) -
     return times
 
 
-async def test_what_was_worked_out_is_what_others_read(story: Story, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_precomputed_image_equals_the_replayed_image(story: Story, monkeypatch: pytest.MonkeyPatch) -> None:
     creating = story.ask(CreateTopicsRequest(topics=[new_topic("wide", PARTITIONS, 1)]))
     await eventually(lambda: story.controller.image.topics.get("wide") is not None)
     assert story.loader.image.topics.get("wide") is None
@@ -60,7 +60,7 @@ async def test_what_was_worked_out_is_what_others_read(story: Story, monkeypatch
 
 
 @pytest.mark.parametrize(("changes", "times"), [(1, 2), (9, 3)])
-async def test_it_is_thrown_away_where_something_else_has_changed(
+async def test_precomputed_result_is_discarded_after_a_concurrent_change(
     story: Story, monkeypatch: pytest.MonkeyPatch, changes: int, times: int
 ) -> None:
     story.quorum.at_once = True
@@ -78,7 +78,7 @@ async def test_it_is_thrown_away_where_something_else_has_changed(
     assert len(story.loader.image.topics.ids) == 1 + len(others)
 
 
-async def test_a_restarted_broker_that_is_in_very_many_isrs_is_registered_so(
+async def test_registration_of_a_broker_in_many_isrs_is_precomputed(
     story: Story, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     story.quorum.at_once = True
@@ -89,7 +89,7 @@ async def test_a_restarted_broker_that_is_in_very_many_isrs_is_registered_so(
     assert worked == [1]
 
 
-async def test_a_controller_that_was_deposed_meanwhile_writes_nothing(
+async def test_controller_deposed_during_precomputation_writes_nothing(
     story: Story, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     watched(monkeypatch, lambda _: story.quorum.depose(2))
@@ -99,7 +99,7 @@ async def test_a_controller_that_was_deposed_meanwhile_writes_nothing(
     assert story.quorum.log_end_offset == written
 
 
-def test_a_thread_that_decides_by_older_configs_leaves_the_loop_the_new_ones(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_thread_reading_old_configs_does_not_poison_the_config_cache(monkeypatch: pytest.MonkeyPatch) -> None:
     controller = Controller()
     rules, before = controller.settings.configs, controller.image
     controller.append([ConfigRecord(resource_type=4, resource_name="", name="min.insync.replicas", value="2")])

@@ -181,13 +181,13 @@ async def eventually(condition: Callable[[], bool], seconds: float = 3.0) -> Non
             await asyncio.sleep(0.005)
 
 
-async def test_a_node_that_does_not_lead_is_no_controller(story: Story) -> None:
+async def test_inactive_controller_returns_not_controller(story: Story) -> None:
     assert not story.controller.is_active
     response = await story.create("orders")
     assert [topic.error_code for topic in response.topics] == [ErrorCode.NOT_CONTROLLER]
 
 
-async def test_taking_over_an_empty_log_writes_the_latest_features_first(story: Story) -> None:
+async def test_activation_on_an_empty_log_writes_the_latest_feature_levels(story: Story) -> None:
     story.quorum.elect(1)
     assert story.controller.is_active
     assert story.controller.image.features.metadata_version == 30
@@ -203,7 +203,7 @@ async def test_taking_over_an_empty_log_writes_the_latest_features_first(story: 
     }
 
 
-async def test_metadata_that_cannot_be_read_is_no_empty_log(story: Story) -> None:
+async def test_unreadable_metadata_is_not_treated_as_an_empty_log(story: Story) -> None:
     story.quorum.leads_in = 1
     story.quorum.append([b"no record"], 1)
     story.quorum.elect(2)
@@ -213,7 +213,7 @@ async def test_metadata_that_cannot_be_read_is_no_empty_log(story: Story) -> Non
     assert not story.controller.is_active
 
 
-async def test_an_answer_waits_for_its_records_and_for_their_publication(story: Story) -> None:
+async def test_response_waits_until_its_records_are_committed_and_published(story: Story) -> None:
     await story.active().with_broker()
     seen: list[set[str]] = []
     creating = story.create("orders")
@@ -228,7 +228,7 @@ async def test_an_answer_waits_for_its_records_and_for_their_publication(story: 
     assert seen == [{"orders"}]
 
 
-async def test_more_than_a_batch_may_hold_is_refused_and_costs_nobody_the_controller(story: Story) -> None:
+async def test_oversized_batch_is_rejected_without_resigning(story: Story) -> None:
     await story.active().with_broker()
     story.quorum.max_batch_bytes = 200
     response = await story.create("a", "b", "c", "d")
@@ -241,7 +241,7 @@ async def test_more_than_a_batch_may_hold_is_refused_and_costs_nobody_the_contro
     assert (await creating).topics[0].error_code == ErrorCode.NONE
 
 
-async def test_the_next_decision_sees_the_one_before_though_nothing_is_committed(story: Story) -> None:
+async def test_operation_sees_uncommitted_earlier_operations(story: Story) -> None:
     await story.active().with_broker()
     first, second = story.create("orders"), story.create("orders")
     reading = story.ask(ListPartitionReassignmentsRequest(topics=None))
@@ -253,7 +253,7 @@ async def test_the_next_decision_sees_the_one_before_though_nothing_is_committed
     assert (await reading).topics == []
 
 
-async def test_a_quorum_that_commits_within_the_append_is_served_too(story: Story) -> None:
+async def test_synchronous_commit_during_append_is_supported(story: Story) -> None:
     story.quorum.at_once = True
     await story.active().with_broker()
     response = await story.create("orders")
@@ -269,7 +269,7 @@ async def test_once_all_is_committed_the_image_is_shared_with_the_loader(story: 
     assert story.controller.image is story.loader.image
 
 
-async def test_on_losing_leadership_those_who_wait_are_told_and_nothing_speculative_stays(story: Story) -> None:
+async def test_losing_leadership_fails_pending_requests_and_drops_uncommitted_state(story: Story) -> None:
     await story.active().with_broker()
     creating = story.create("orders")
     await asyncio.sleep(0)
@@ -283,9 +283,7 @@ async def test_on_losing_leadership_those_who_wait_are_told_and_nothing_speculat
     assert (await again).topics[0].error_code == ErrorCode.NONE
 
 
-async def test_what_a_controller_left_half_done_of_a_fencing_the_next_one_finishes(
-    story: Story, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_new_controller_completes_a_partial_fencing(story: Story, monkeypatch: pytest.MonkeyPatch) -> None:
     await story.active().with_broker(1)
     await story.with_broker(2, port=9002)
     topic = new_topic("orders", assignments=[[1, 2], [1, 2]])
@@ -311,7 +309,7 @@ async def test_what_a_controller_left_half_done_of_a_fencing_the_next_one_finish
     await eventually(lambda: in_sync() == [(1,), (1,)])
 
 
-async def test_a_quorum_that_refuses_to_append_ends_the_term(story: Story) -> None:
+async def test_failed_append_makes_the_controller_resign(story: Story) -> None:
     await story.active().with_broker()
     story.quorum.leads_in = None
     response = await story.create("orders")
@@ -320,7 +318,7 @@ async def test_a_quorum_that_refuses_to_append_ends_the_term(story: Story) -> No
     assert not story.controller.is_active
 
 
-async def test_a_decider_that_fails_changes_nothing(
+async def test_handler_exception_changes_nothing(
     story: Story, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     await story.active().with_broker()
@@ -351,12 +349,12 @@ async def test_an_open_transaction_of_a_former_controller_is_aborted(story: Stor
     assert story.loader.image.offset == story.quorum.log_end_offset - 1
 
 
-async def test_what_only_the_quorum_knows_is_asked_of_it(story: Story) -> None:
+async def test_describe_quorum_is_delegated_to_raft(story: Story) -> None:
     answer = await story.ask(DescribeQuorumRequest(topics=[]))
     assert answer == "DescribeQuorumRequest answered by the quorum"
 
 
-async def test_a_waiting_asker_may_give_up(story: Story) -> None:
+async def test_cancelled_request_does_not_affect_other_requests(story: Story) -> None:
     await story.active().with_broker()
     creating = story.create("orders")
     await asyncio.sleep(0)
@@ -387,7 +385,7 @@ async def test_a_controller_that_takes_over_registers_itself_once() -> None:
     await story.controller.stop()
 
 
-async def test_who_must_support_a_feature_is_known_from_the_quorum() -> None:
+async def test_feature_update_checks_the_voters_of_the_quorum() -> None:
     story = Story()
     story.quorum.voters = VoterSet([Voter(ReplicaKey(8), ()), Voter(ReplicaKey(9), ())])
     await story.active().with_broker(9)
@@ -402,7 +400,7 @@ async def test_who_must_support_a_feature_is_known_from_the_quorum() -> None:
     assert any("controller 8 has not registered" in (text or "") for text in texts)
 
 
-async def test_a_controller_that_joins_is_known(story: Story) -> None:
+async def test_added_voter_is_noticed_and_starts_the_timer(story: Story) -> None:
     await story.active().with_broker(9)
     assert story.controller._timer is None
     story.quorum.voters = VoterSet([Voter(ReplicaKey(8), ()), Voter(ReplicaKey(9), ())])
@@ -411,7 +409,7 @@ async def test_a_controller_that_joins_is_known(story: Story) -> None:
     assert story.controller._timer is not None, "others wait for records to go on"
 
 
-async def test_kraft_version_is_raised_by_the_quorum_unless_it_says_why_not(story: Story) -> None:
+async def test_kraft_version_upgrade_is_delegated_to_raft(story: Story) -> None:
     story.quorum.kraft_version = 0
     story.active()
     update = UpdateFeaturesRequest.FeatureUpdate(feature="kraft.version", max_version_level=1, upgrade_type=1)
@@ -425,12 +423,12 @@ async def test_kraft_version_is_raised_by_the_quorum_unless_it_says_why_not(stor
         assert story.quorum.kraft_version == level
 
 
-async def test_alone_there_is_no_timer(story: Story) -> None:
+async def test_single_node_has_no_timer(story: Story) -> None:
     await story.active().with_broker(9)
     assert story.controller._timer is None
 
 
-async def test_a_silent_broker_is_fenced_by_the_one_timer() -> None:
+async def test_timer_fences_a_broker_whose_session_expired() -> None:
     story = Story(broker_session_timeout_ms="50")
     await story.active().with_broker(1)
     assert not story.is_fenced()
@@ -439,7 +437,7 @@ async def test_a_silent_broker_is_fenced_by_the_one_timer() -> None:
     await story.controller.stop()
 
 
-async def test_a_periodic_turn_that_fails_does_not_end_the_others(
+async def test_failing_periodic_task_does_not_stop_the_others(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     fence = brokers.fencing_records
@@ -466,7 +464,7 @@ def quick_probes(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.usefixtures("quick_probes")
-async def test_a_broker_whose_listener_refuses_connections_is_fenced_when_its_connection_breaks(story: Story) -> None:
+async def test_disconnected_broker_is_fenced_if_its_listener_refuses_connections(story: Story) -> None:
     server = await asyncio.start_server(lambda reader, writer: writer.close(), "127.0.0.1", 0)
     port = server.sockets[0].getsockname()[1]
     await story.active().with_broker(1, port, connection_id=5)
@@ -486,7 +484,7 @@ async def test_a_broker_whose_listener_refuses_connections_is_fenced_when_its_co
 
 
 @pytest.mark.usefixtures("quick_probes")
-async def test_a_dying_process_may_still_take_a_connection(story: Story) -> None:
+async def test_probe_is_repeated_because_a_dying_process_may_still_accept(story: Story) -> None:
     taken = asyncio.Event()
 
     def take(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -505,7 +503,7 @@ async def test_a_dying_process_may_still_take_a_connection(story: Story) -> None
     await eventually(story.is_fenced)
 
 
-async def test_a_broker_whose_heartbeats_are_back_is_not_looked_for(story: Story) -> None:
+async def test_heartbeat_on_a_new_connection_cancels_the_probe(story: Story) -> None:
     await story.active().with_broker(1, port=1, connection_id=5)
     story.controller.connection_lost(5)
     await story.with_broker(1, port=1, connection_id=6)

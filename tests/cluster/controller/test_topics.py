@@ -30,7 +30,7 @@ def delete(controller: Controller, *topics: tuple[str | None, bytes]) -> list[tu
     return [(t.name, ErrorCode(t.error_code).name, t.error_message) for t in response.responses]
 
 
-def test_a_topic_goes_with_its_partitions_and_configs(controller: Controller) -> None:
+def test_deleting_a_topic_removes_its_partitions_and_configs(controller: Controller) -> None:
     response = controller.send(DeleteTopicsRequest(topic_names=["orders"], timeout_ms=1000), version=5)
     assert [(t.name, t.error_code) for t in response.responses] == [("orders", ErrorCode.NONE)]
     assert len(controller.written) == 1
@@ -44,7 +44,7 @@ def test_a_topic_is_deleted_by_its_id(controller: Controller) -> None:
     assert delete(controller, (None, controller.topic_id("orders"))) == [("orders", "NONE", None)]
 
 
-def test_what_cannot_be_deleted_is_told_one_by_one(controller: Controller) -> None:
+def test_delete_errors_are_reported_per_topic(controller: Controller) -> None:
     controller.with_topic("a", 1, 1).with_topic("b", 1, 1)
     topic_id = controller.topic_id("orders")
     answers = delete(
@@ -103,19 +103,19 @@ def grow(
     return ErrorCode(result.error_code), result.error_message
 
 
-def test_a_topic_grows_with_its_own_replication_factor(controller: Controller) -> None:
+def test_new_partitions_use_the_replication_factor_of_the_topic(controller: Controller) -> None:
     assert grow(controller, "orders", 5) == (ErrorCode.NONE, None)
     assert [len(controller.partition("orders", n).replicas) for n in range(5)] == [2] * 5
     assert len(controller.written) == 3
 
 
-def test_a_topic_grows_by_hand(controller: Controller) -> None:
+def test_new_partitions_use_a_manual_assignment(controller: Controller) -> None:
     assert grow(controller, "orders", 4, [[3, 1], [1, 2]]) == (ErrorCode.NONE, None)
     assert controller.partition("orders", 2).replicas == (3, 1)
     assert controller.partition("orders", 3).leader == 1
 
 
-def test_validate_only_grows_nothing(controller: Controller) -> None:
+def test_validate_only_creates_no_partitions(controller: Controller) -> None:
     assert grow(controller, "orders", 5, validate_only=True) == (ErrorCode.NONE, None)
     assert controller.written == []
 
@@ -152,14 +152,14 @@ def test_validate_only_grows_nothing(controller: Controller) -> None:
         ("orders", 20_000, None, ErrorCode.POLICY_VIOLATION, "Excessively large number of partitions per request."),
     ],
 )
-def test_growth_refused(
+def test_invalid_create_partitions_is_rejected(
     controller: Controller, name: str, count: int, assignments: Any, code: ErrorCode, message: str | None
 ) -> None:
     assert grow(controller, name, count, assignments) == (code, message)
     assert controller.written == []
 
 
-def test_a_topic_named_twice_does_not_grow(controller: Controller) -> None:
+def test_duplicate_topic_in_create_partitions_is_rejected(controller: Controller) -> None:
     topic = CreatePartitionsRequest.Topic(name="orders", count=5, assignments=None)
     response = controller.send(CreatePartitionsRequest(topics=[topic, topic], timeout_ms=1, validate_only=False))
     assert [(r.name, r.error_code, r.error_message) for r in response.results] == [
@@ -167,7 +167,7 @@ def test_a_topic_named_twice_does_not_grow(controller: Controller) -> None:
     ]
 
 
-def test_no_replicas_are_placed_for_more_partitions_than_one_request_may_make(
+def test_placement_is_skipped_beyond_the_partition_limit_of_a_request(
     controller: Controller, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     placed: list[int] = []
@@ -220,7 +220,7 @@ def assign(
     ]
 
 
-def test_a_broker_says_where_its_replicas_lie() -> None:
+def test_broker_assigns_replicas_to_directories() -> None:
     controller = Controller()
     controller.register(1, log_dirs=[uuid(11), uuid(12)])
     controller.unfence(1)
@@ -237,7 +237,7 @@ def test_a_broker_says_where_its_replicas_lie() -> None:
     assert assign(controller, 1, uuid(12), broker_epoch=0) is ErrorCode.STALE_BROKER_EPOCH
 
 
-def test_a_replica_in_a_directory_that_is_gone_leads_no_more(controller: Controller) -> None:
+def test_replica_in_an_offline_directory_loses_leadership(controller: Controller) -> None:
     controller.with_topic("pairs", assignments=[[1, 2]])
     assert assign(controller, 1, uuid(666), (controller.topic_id("pairs"), 0)) == [ErrorCode.NONE]
     partition = controller.partition("pairs")
@@ -245,7 +245,7 @@ def test_a_replica_in_a_directory_that_is_gone_leads_no_more(controller: Control
     assert assign(controller, 3, uuid(1003), (controller.topic_id("pairs"), 0)) == [ErrorCode.NOT_LEADER_OR_FOLLOWER]
 
 
-def test_a_replica_that_was_lost_and_is_found_leads_again_where_nobody_does() -> None:
+def test_recovered_replica_leads_its_offline_partition_again() -> None:
     controller = Controller().with_brokers(1).with_topic("orders", assignments=[[1]])
     topic_id = controller.topic_id("orders")
     assign(controller, 1, LOST_DIRECTORY, (topic_id, 0))

@@ -275,7 +275,7 @@ def test_a_malformed_report_counts_as_none() -> None:
     assert cluster.sessions.log_ends(1, cluster.epoch_of(1)) is None
 
 
-def test_more_partitions_than_one_turn_changes_are_all_recovered() -> None:
+def test_recovery_continues_past_the_per_event_limit() -> None:
     cluster = Outage(partitions=450)
     cluster.kill(1, 2, 3)
     for broker_id, log in ((2, COMPLETE), (1, SHORT), (3, BLANK)):
@@ -283,7 +283,7 @@ def test_more_partitions_than_one_turn_changes_are_all_recovered() -> None:
     assert {cluster.partition("orders", index).leader for index in range(450)} == {2}
 
 
-def test_a_superseded_process_is_refused_while_its_successor_is_down() -> None:
+def test_superseded_process_is_rejected_while_its_successor_is_down() -> None:
     cluster = Outage()
     frozen = cluster.incarnations[1]
     cluster.kill(1)

@@ -106,7 +106,7 @@ async def until(condition: Callable[[], bool]) -> None:
             await asyncio.sleep(0.001)
 
 
-async def test_it_registers_with_all_it_is(life: Life) -> None:
+async def test_registration_carries_the_broker_identity(life: Life) -> None:
     life.lifecycle.start(LISTENERS)
     await until(lambda: bool(life.controller.registrations))
     (request,) = life.controller.registrations
@@ -118,7 +118,7 @@ async def test_it_registers_with_all_it_is(life: Life) -> None:
     await until(lambda: life.epochs == [EPOCH])
 
 
-async def test_it_is_caught_up_when_its_own_registration_is_applied(life: Life) -> None:
+async def test_broker_is_caught_up_once_its_registration_is_applied(life: Life) -> None:
     life.lifecycle.start(LISTENERS)
     await until(lambda: life.epochs == [EPOCH])
     life.apply(EPOCH - 1)
@@ -130,7 +130,7 @@ async def test_it_is_caught_up_when_its_own_registration_is_applied(life: Life) 
     assert life.controller.heartbeats[0].want_fence
 
 
-async def test_a_defect_does_not_end_its_heartbeats(life: Life, caplog: pytest.LogCaptureFixture) -> None:
+async def test_unexpected_exception_does_not_stop_heartbeats(life: Life, caplog: pytest.LogCaptureFixture) -> None:
     life.lifecycle.start(LISTENERS)
     await until(lambda: life.epochs == [EPOCH])
     life.controller.defect = LookupError("unheard of")
@@ -141,7 +141,7 @@ async def test_a_defect_does_not_end_its_heartbeats(life: Life, caplog: pytest.L
     assert "unheard of" in caplog.text
 
 
-async def test_it_asks_to_be_unfenced_when_it_is_ready(life: Life) -> None:
+async def test_broker_requests_unfencing_when_ready(life: Life) -> None:
     life.lifecycle.start(LISTENERS)
     await until(lambda: life.epochs == [EPOCH])
     life.apply(EPOCH)
@@ -153,7 +153,7 @@ async def test_it_asks_to_be_unfenced_when_it_is_ready(life: Life) -> None:
     assert not life.controller.heartbeats[-1].want_fence
 
 
-async def test_heartbeats_go_on_and_tell_the_metadata_offset(life: Life) -> None:
+async def test_periodic_heartbeats_report_the_metadata_offset(life: Life) -> None:
     life.lifecycle.start(LISTENERS)
     await until(lambda: life.epochs == [EPOCH])
     life.apply(EPOCH)
@@ -166,7 +166,7 @@ async def test_heartbeats_go_on_and_tell_the_metadata_offset(life: Life) -> None
     assert life.controller.heartbeats[-1].broker_epoch == EPOCH
 
 
-async def test_an_earlier_incarnation_is_waited_out(life: Life) -> None:
+async def test_duplicate_registration_is_retried(life: Life) -> None:
     life.controller.refusals = [ErrorCode.DUPLICATE_BROKER_REGISTRATION] * 2
     life.lifecycle.start(LISTENERS)
     await until(lambda: life.epochs == [EPOCH])
@@ -175,14 +175,14 @@ async def test_an_earlier_incarnation_is_waited_out(life: Life) -> None:
 
 
 @pytest.mark.parametrize("error", [ErrorCode.INCONSISTENT_CLUSTER_ID, ErrorCode.UNSUPPORTED_VERSION])
-async def test_a_refusal_for_good_is_told_to_who_waits(life: Life, error: ErrorCode) -> None:
+async def test_fatal_registration_error_is_raised_to_waiters(life: Life, error: ErrorCode) -> None:
     life.controller.refusals = [error]
     life.lifecycle.start(LISTENERS)
     with pytest.raises(RegistrationRefused, match=error.name):
         await asyncio.wait_for(life.lifecycle.caught_up(), 2)
 
 
-async def test_registration_gives_up_in_the_end() -> None:
+async def test_registration_times_out() -> None:
     life = Life(**{"initial.broker.registration.timeout.ms": "100"})
     life.controller.refusals = [ErrorCode.DUPLICATE_BROKER_REGISTRATION] * 100
     life.lifecycle.start(LISTENERS)
@@ -190,7 +190,7 @@ async def test_registration_gives_up_in_the_end() -> None:
         await asyncio.wait_for(life.lifecycle.caught_up(), 2)
 
 
-async def test_heartbeats_survive_missing_controllers_and_refusals(life: Life) -> None:
+async def test_heartbeats_survive_unreachable_controllers_and_errors(life: Life) -> None:
     life.lifecycle.start(LISTENERS)
     await until(lambda: life.epochs == [EPOCH])
     life.apply(EPOCH)
@@ -215,7 +215,7 @@ async def test_a_broker_that_the_controller_does_not_know_registers_again(life: 
     await until(lambda: life.epochs == [EPOCH, EPOCH])
 
 
-async def test_who_has_a_successor_is_quiet_until_that_is_gone(life: Life) -> None:
+async def test_superseded_broker_has_no_epoch_until_it_registers_again(life: Life) -> None:
     life.lifecycle.start(LISTENERS)
     await until(lambda: life.epochs == [EPOCH])
     life.apply(EPOCH)
@@ -227,7 +227,7 @@ async def test_who_has_a_successor_is_quiet_until_that_is_gone(life: Life) -> No
     assert not life.lifecycle.refusal
 
 
-async def test_a_broker_that_serves_does_not_stop_because_it_cannot_register(life: Life) -> None:
+async def test_running_broker_survives_a_failed_reregistration(life: Life) -> None:
     life.lifecycle.start(LISTENERS)
     await until(lambda: life.epochs == [EPOCH])
     life.apply(EPOCH)
@@ -238,7 +238,7 @@ async def test_a_broker_that_serves_does_not_stop_because_it_cannot_register(lif
     await until(lambda: life.epochs == [EPOCH, -1, EPOCH])
 
 
-async def test_a_fenced_broker_says_at_once_that_it_caught_up_again(life: Life) -> None:
+async def test_fenced_broker_is_unfenced_after_catching_up_again(life: Life) -> None:
     life.lifecycle.start(LISTENERS)
     await until(lambda: life.epochs == [EPOCH])
     life.apply(EPOCH)
@@ -262,7 +262,7 @@ async def test_controlled_shutdown_waits_until_the_leaderships_are_gone(life: Li
     assert life.lifecycle.state is State.SHUTTING_DOWN
 
 
-async def test_controlled_shutdown_does_not_wait_for_ever(life: Life) -> None:
+async def test_controlled_shutdown_times_out(life: Life) -> None:
     life.lifecycle.start(LISTENERS)
     await until(lambda: life.epochs == [EPOCH])
     life.apply(EPOCH)
@@ -270,14 +270,14 @@ async def test_controlled_shutdown_does_not_wait_for_ever(life: Life) -> None:
     assert not await life.lifecycle.controlled_shutdown(0.1)
 
 
-async def test_nobody_is_waited_for_when_there_can_be_no_controller(life: Life) -> None:
+async def test_controlled_shutdown_gives_up_without_a_controller_majority(life: Life) -> None:
     life.lifecycle.start(LISTENERS)
     await until(lambda: life.epochs == [EPOCH])
     life.controller.gone = True
     assert not await asyncio.wait_for(life.lifecycle.controlled_shutdown(30.0), 2)
 
 
-async def test_what_somebody_waits_for_is_reported_at_once() -> None:
+async def test_heartbeat_can_be_sent_ahead_of_its_interval() -> None:
     life = Life(**{"broker.heartbeat.interval.ms": "60000"})
     life.lifecycle.start(LISTENERS)
     await until(lambda: life.epochs == [EPOCH])
@@ -292,5 +292,5 @@ async def test_what_somebody_waits_for_is_reported_at_once() -> None:
     await life.lifecycle.stop()
 
 
-async def test_who_never_registered_is_not_missed(life: Life) -> None:
+async def test_unregistered_broker_skips_controlled_shutdown(life: Life) -> None:
     assert not await life.lifecycle.controlled_shutdown(5.0)

@@ -65,7 +65,7 @@ def controller(answer: Any = None) -> Peer:
     return Peer(VERSIONS, {ApiKey.BROKER_HEARTBEAT: answer or (lambda request: heartbeat_answer())})
 
 
-async def test_a_local_active_controller_is_asked_without_a_wire() -> None:
+async def test_local_active_controller_is_called_directly() -> None:
     local = Local(is_active=True)
     channel = ControllerChannel(ENV, 1, Quorum(1), local)
     response = await channel.send(HEARTBEAT, timeout_ms=100)
@@ -73,7 +73,7 @@ async def test_a_local_active_controller_is_asked_without_a_wire() -> None:
     assert local.seen[0][0] is HEARTBEAT
 
 
-async def test_a_remote_one_is_asked_over_a_link() -> None:
+async def test_remote_controller_is_called_over_the_network() -> None:
     async with listening(controller()) as node:
         channel = ControllerChannel(ENV, 1, Quorum(2, n2=node.port), Local(is_active=False))
         assert (await channel.send(HEARTBEAT, timeout_ms=1000)).error_code == 0
@@ -81,13 +81,13 @@ async def test_a_remote_one_is_asked_over_a_link() -> None:
         channel.close()
 
 
-async def test_without_a_leader_the_request_waits_until_its_time_is_up() -> None:
+async def test_request_times_out_without_a_leader() -> None:
     channel = ControllerChannel(ENV, 1, Quorum(None))
     with pytest.raises(ControllerUnavailable, match="no active controller"):
         await channel.send(HEARTBEAT, timeout_ms=60)
 
 
-async def test_a_leader_that_appears_in_time_is_asked() -> None:
+async def test_request_waits_for_a_leader() -> None:
     async with listening(controller()) as node:
         quorum = Quorum(None, n2=node.port)
         channel = ControllerChannel(ENV, 1, quorum)
@@ -98,7 +98,7 @@ async def test_a_leader_that_appears_in_time_is_asked() -> None:
         channel.close()
 
 
-async def test_not_controller_is_tried_again_and_never_passed_on() -> None:
+async def test_not_controller_is_retried() -> None:
     answers = [ErrorCode.NOT_CONTROLLER, ErrorCode.NOT_CONTROLLER, ErrorCode.NONE]
     async with listening(controller(lambda request: heartbeat_answer(answers.pop(0)))) as node:
         channel = ControllerChannel(ENV, 1, Quorum(2, n2=node.port))
@@ -107,14 +107,14 @@ async def test_not_controller_is_tried_again_and_never_passed_on() -> None:
         channel.close()
 
 
-async def test_other_refusals_are_final() -> None:
+async def test_other_errors_are_not_retried() -> None:
     async with listening(controller(lambda request: heartbeat_answer(ErrorCode.STALE_BROKER_EPOCH))) as node:
         channel = ControllerChannel(ENV, 1, Quorum(2, n2=node.port))
         assert (await channel.send(HEARTBEAT, timeout_ms=5000)).error_code == ErrorCode.STALE_BROKER_EPOCH
         channel.close()
 
 
-async def test_a_broken_connection_is_tried_again() -> None:
+async def test_broken_connection_is_retried() -> None:
     answers: list[Any] = [CUT, heartbeat_answer()]
     async with listening(controller(lambda request: answers.pop(0))) as node:
         channel = ControllerChannel(ENV, 1, Quorum(2, n2=node.port))
@@ -122,7 +122,7 @@ async def test_a_broken_connection_is_tried_again() -> None:
         channel.close()
 
 
-async def test_a_controller_that_was_replaced_is_not_waited_for() -> None:
+async def test_request_moves_to_the_new_controller_after_failover() -> None:
     async with listening(controller(lambda request: None)) as silent, listening(controller()) as new:
         quorum = Quorum(2, n2=silent.port, n3=new.port)
         channel = ControllerChannel(ENV, 1, quorum)
@@ -134,7 +134,7 @@ async def test_a_controller_that_was_replaced_is_not_waited_for() -> None:
         channel.close()
 
 
-async def test_a_client_that_does_not_wait_long_breaks_nobody_elses_conversation() -> None:
+async def test_forwarded_request_timeout_does_not_affect_other_requests() -> None:
     answers: list[asyncio.Future[BrokerHeartbeatResponse]] = []
 
     def later(request: Any) -> asyncio.Future[BrokerHeartbeatResponse]:
@@ -161,7 +161,7 @@ async def test_a_client_that_does_not_wait_long_breaks_nobody_elses_conversation
         channel.close()
 
 
-async def test_a_client_request_travels_in_an_envelope() -> None:
+async def test_client_request_is_forwarded_in_an_envelope() -> None:
     def unpack(request: EnvelopeRequest) -> EnvelopeResponse:
         header, body = decode_request_header(request.request_data)
         assert (header.request_api_version, header.correlation_id, header.client_id) == (5, 42, "cli")
@@ -189,7 +189,7 @@ async def test_a_client_request_travels_in_an_envelope() -> None:
         channel.close()
 
 
-async def test_a_local_forward_says_who_asks() -> None:
+async def test_local_forwarding_passes_the_client_context() -> None:
     local = Local(is_active=True)
     channel = ControllerChannel(ENV, 1, Quorum(1), local)
     header = RequestHeader(
@@ -200,7 +200,7 @@ async def test_a_local_forward_says_who_asks() -> None:
     assert (context.api_version, context.client_host, context.client_id, context.forwarded) == (6, "::1", "cli", True)
 
 
-async def test_producer_ids_come_in_blocks_and_are_never_given_out_twice() -> None:
+async def test_producer_ids_are_allocated_in_blocks_without_duplicates() -> None:
     blocks = iter(range(0, 100_000, 5))
 
     def allocate(request: Any) -> AllocateProducerIdsResponse:
@@ -215,7 +215,7 @@ async def test_producer_ids_come_in_blocks_and_are_never_given_out_twice() -> No
         channel.close()
 
 
-async def test_those_who_wait_for_a_block_in_vain_do_not_wait_one_after_the_other() -> None:
+async def test_failed_block_allocation_fails_all_waiters_at_once() -> None:
     asked = 0
 
     async def allocate() -> AllocateProducerIdsResponse:
@@ -233,7 +233,7 @@ async def test_those_who_wait_for_a_block_in_vain_do_not_wait_one_after_the_othe
     assert await ids.next() == 7
 
 
-async def test_a_refused_block_is_told() -> None:
+async def test_block_allocation_error_is_returned() -> None:
     refusal = AllocateProducerIdsResponse(
         error_code=ErrorCode.STALE_BROKER_EPOCH, producer_id_start=0, producer_id_len=0
     )
@@ -244,7 +244,7 @@ async def test_a_refused_block_is_told() -> None:
         channel.close()
 
 
-async def test_who_only_asks_while_there_can_be_a_controller_gives_up_when_most_are_gone() -> None:
+async def test_optional_request_fails_when_the_voter_majority_is_down() -> None:
     quorum = Quorum(None)
     channel = ControllerChannel(Env.real(), 1, quorum)
     asking = asyncio.ensure_future(channel.send(HEARTBEAT, timeout_ms=30_000, while_possible=True))

@@ -47,7 +47,7 @@ def quick_retries(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "RETRY_S", 0.001)
 
 
-async def test_it_is_sent_once_until_the_metadata_has_it() -> None:
+async def test_registration_is_sent_once() -> None:
     story = Story()
     for _ in range(3):
         story.publish()
@@ -58,7 +58,7 @@ async def test_it_is_sent_once_until_the_metadata_has_it() -> None:
     await story.registrar.stop()
 
 
-async def test_it_is_sent_again_while_nobody_takes_it() -> None:
+async def test_registration_is_retried_without_an_active_controller() -> None:
     story = Story()
     story.failures = 2
     story.publish()
@@ -67,7 +67,7 @@ async def test_it_is_sent_again_while_nobody_takes_it() -> None:
     await story.registrar.stop()
 
 
-async def test_the_active_controller_needs_no_sending() -> None:
+async def test_active_controller_sends_no_registration() -> None:
     story = Story()
     story.active = True
     story.publish()
@@ -76,7 +76,7 @@ async def test_the_active_controller_needs_no_sending() -> None:
     await story.registrar.stop()
 
 
-async def test_stopping_ends_the_trying() -> None:
+async def test_stop_ends_the_retries() -> None:
     story = Story()
     story.failures = 10**6
     story.publish()

@@ -51,7 +51,7 @@ def broker(broker_id: int = 1, epoch: int = 5) -> RegisterBrokerRecord:
     )
 
 
-def test_only_what_changed_is_listed() -> None:
+def test_delta_lists_only_changed_partitions() -> None:
     image = image_of(*orders(3), TopicRecord(name="users", topic_id=USERS), partition_record(USERS, 0, [2]))
     delta = MetadataDelta(image)
     delta.replay(PartitionChangeRecord(partition_id=1, topic_id=ORDERS, isr=[2], leader=2))
@@ -68,7 +68,7 @@ def test_only_what_changed_is_listed() -> None:
     assert after.topics.get("orders").partitions[0] is image.topics.get("orders").partitions[0]
 
 
-def test_the_base_image_is_never_touched() -> None:
+def test_base_image_is_not_modified() -> None:
     image = image_of(*orders(), broker())
     snapshot = list(image.to_records())
     delta = MetadataDelta(image)
@@ -79,7 +79,7 @@ def test_the_base_image_is_never_touched() -> None:
     assert list(image.to_records()) == snapshot
 
 
-def test_a_new_topic_is_listed_as_created_and_a_removed_one_as_it_was() -> None:
+def test_delta_lists_created_and_deleted_topics() -> None:
     delta = MetadataDelta().replay_all(orders())
     assert delta.topics is not None
     assert delta.topics.changed[ORDERS].created
@@ -90,7 +90,7 @@ def test_a_new_topic_is_listed_as_created_and_a_removed_one_as_it_was() -> None:
     assert not delta.apply(3, 1).topics.ids
 
 
-def test_a_topic_made_and_removed_within_one_delta_never_was() -> None:
+def test_topic_created_and_deleted_in_one_delta_leaves_no_trace() -> None:
     delta = MetadataDelta().replay_all(
         [*orders(), ConfigRecord(resource_type=2, resource_name="orders", name="a", value="1")]
     )
@@ -100,7 +100,7 @@ def test_a_topic_made_and_removed_within_one_delta_never_was() -> None:
     assert delta.apply(4, 1).same_content(EMPTY_IMAGE)
 
 
-def test_a_topic_of_the_same_name_may_follow_in_the_same_delta() -> None:
+def test_topic_can_be_recreated_in_one_delta() -> None:
     image = image_of(*orders(), ConfigRecord(resource_type=2, resource_name="orders", name="old", value="1"))
     delta = MetadataDelta(image).replay_all(
         [
@@ -131,7 +131,7 @@ def test_every_change_raises_the_partition_epoch_and_a_leader_raises_the_leader_
         assert (partition.leader_epoch, partition.partition_epoch) == epochs
 
 
-def test_directories_follow_the_replicas_where_a_change_does_not_name_them() -> None:
+def test_directories_follow_reordered_replicas() -> None:
     image = image_of(
         TopicRecord(name="orders", topic_id=ORDERS),
         partition_record(ORDERS, 0, [1, 2], directories=[uuid(11), uuid(12)]),
@@ -202,7 +202,7 @@ FATAL: dict[str, list[Record]] = {
 
 
 @pytest.mark.parametrize("case", FATAL)
-def test_what_contradicts_the_image_is_fatal(case: str) -> None:
+def test_record_that_contradicts_the_image_is_fatal(case: str) -> None:
     expected = UnknownMetadataRecordError if case == "unknown record" else (AssertionError, KeyError)
     with pytest.raises(expected):
         MetadataDelta().replay_all(FATAL[case])
@@ -236,9 +236,7 @@ def test_features_at_level_zero_are_not_kept() -> None:
         (TopicRecord(name="a", topic_id=ORDERS), {25: 0}),
     ],
 )
-def test_records_are_written_in_the_version_that_the_metadata_version_names(
-    record: Record, versions: dict[int, int]
-) -> None:
+def test_record_version_depends_on_the_metadata_version(record: Record, versions: dict[int, int]) -> None:
     for metadata_version, version in versions.items():
         assert record_version(record, metadata_version) == version
 

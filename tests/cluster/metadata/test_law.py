@@ -143,14 +143,14 @@ def check_law(image: MetadataImage) -> None:
 
 
 @given(records=st.lists(independent_records, max_size=20))
-def test_what_is_written_is_what_was_replayed(records: list[Record]) -> None:
+def test_image_round_trips_through_its_records(records: list[Record]) -> None:
     image = replayed(records)
     check_law(image)
 
 
 @given(data=st.data())
 @settings(max_examples=60, deadline=None)
-def test_the_law_holds_through_the_life_of_a_cluster(data: st.DataObject) -> None:
+def test_image_round_trips_after_random_cluster_operations(data: st.DataObject) -> None:
     controller = Controller(levels=first_levels(data.draw(st.sampled_from([25, 30])))).with_brokers(1, 2, 3)
     for _ in range(data.draw(st.integers(1, 25))):
         before = controller.image
@@ -200,7 +200,7 @@ def check_difference(old: MetadataImage, new: MetadataImage) -> None:
     assert nothing.configs is None
 
 
-def test_a_snapshot_keeps_what_has_no_reader_yet() -> None:
+def test_snapshot_keeps_eligible_leader_replicas() -> None:
     records: list[Record] = [
         FeatureLevelRecord(name="metadata.version", feature_level=25),
         TopicRecord(name="orders", topic_id=uuid(1)),

@@ -67,7 +67,7 @@ def test_a_batch_without_records_moves_the_offset(stage: Stage) -> None:
     assert stage.loader.image.offset == 0
 
 
-def test_what_this_node_has_decided_is_not_read_again_as_long_as_nothing_else_comes(stage: Stage) -> None:
+def test_locally_computed_deltas_are_reused_until_the_log_diverges(stage: Stage) -> None:
     image, batches = stage.loader.image, []
     for name in "abcd":
         delta = MetadataDelta(image).replay_all([topic(name)])
@@ -93,7 +93,7 @@ def test_a_metadata_transaction_is_published_at_its_end(stage: Stage) -> None:
     assert len(stage.published) == 1
 
 
-def test_an_aborted_metadata_transaction_never_was(stage: Stage) -> None:
+def test_aborted_metadata_transaction_is_discarded(stage: Stage) -> None:
     stage.commit(BeginTransactionRecord(), topic("a"))
     stage.commit(AbortTransactionRecord(reason="changed its mind"))
     stage.commit(topic("b"))
@@ -107,7 +107,7 @@ def test_a_record_that_cannot_be_replayed_stops_the_node(stage: Stage) -> None:
     assert not stage.published
 
 
-def test_a_publisher_that_comes_late_is_told_everything_first(stage: Stage) -> None:
+def test_late_publisher_receives_the_full_image_first(stage: Stage) -> None:
     stage.commit(topic("a"))
     late: list[MetadataDelta] = []
     stage.loader.publish_to(lambda delta, image: late.append(delta))
@@ -115,7 +115,7 @@ def test_a_publisher_that_comes_late_is_told_everything_first(stage: Stage) -> N
     assert len(late[0].topics.changed) == 1
 
 
-def test_a_snapshot_replaces_what_was_there(stage: Stage) -> None:
+def test_snapshot_replaces_the_image(stage: Stage) -> None:
     class Snapshot:
         id = OffsetAndEpoch(50, 3)
         last_contained_log_timestamp = 0
@@ -135,9 +135,7 @@ def test_a_snapshot_replaces_what_was_there(stage: Stage) -> None:
 
 
 @pytest.mark.parametrize(("name", "level"), [("metadata.version", 31), ("transaction.version", 3)])
-def test_a_level_that_we_do_not_know_stops_the_node_and_says_how_to_lower_it(
-    stage: Stage, name: str, level: int
-) -> None:
+def test_unsupported_feature_level_stops_the_node_with_a_downgrade_hint(stage: Stage, name: str, level: int) -> None:
     stage.loader = MetadataLoader(stage.faults.append, SUPPORTED_FEATURES)
     stage.commit(FeatureLevelRecord(name="metadata.version", feature_level=25))
     stage.commit(FeatureLevelRecord(name="transaction.version", feature_level=0))

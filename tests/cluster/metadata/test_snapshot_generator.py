@@ -74,7 +74,7 @@ async def test_a_snapshot_is_the_image_at_the_end_of_a_batch() -> None:
     assert delta.apply(1, 3) == story.loader.image
 
 
-async def test_one_is_written_at_a_time_and_none_while_nothing_is_due() -> None:
+async def test_snapshots_are_written_one_at_a_time_and_only_when_due() -> None:
     story = Story()
     story.topic(1)
     story.writer.snapshot_due = True
@@ -89,7 +89,7 @@ async def test_one_is_written_at_a_time_and_none_while_nothing_is_due() -> None:
     assert [snapshot_id.offset for snapshot_id, _, _ in story.writer.written] == [2, 4]
 
 
-async def test_none_is_written_within_a_metadata_transaction() -> None:
+async def test_no_snapshot_is_written_inside_a_metadata_transaction() -> None:
     story = Story()
     story.topic(1)
     story.writer.snapshot_due = True
@@ -102,7 +102,7 @@ async def test_none_is_written_within_a_metadata_transaction() -> None:
     assert [snapshot_id.offset for snapshot_id, _, _ in story.writer.written] == [4]
 
 
-async def test_a_disk_that_fails_costs_the_snapshot_only(caplog: pytest.LogCaptureFixture) -> None:
+async def test_disk_error_fails_only_that_snapshot(caplog: pytest.LogCaptureFixture) -> None:
     story = Story()
     story.writer.snapshot_due = True
     story.writer.error = OSError(28, "no space")

@@ -57,7 +57,7 @@ def names(controller: Controller) -> set[tuple[str, str]]:
     return {(a.principal, a.resource_name) for a in controller.image.security.acls.values()}
 
 
-def test_what_is_there_is_not_made_again() -> None:
+def test_existing_acl_is_not_created_again() -> None:
     controller = controller_with(acl(), acl(), acl("User:bob"))
     assert len(controller.written) == 2
     assert create(controller, acl(), acl(host="10.0.0.1")) == [NONE, NONE]
@@ -78,7 +78,7 @@ def test_what_is_there_is_not_made_again() -> None:
         ({"principal": "alice"}, "Invalid principal 'alice'"),
     ],
 )
-def test_what_is_no_acl_keeps_no_other_from_being_made(changes: dict[str, Any], said: str) -> None:
+def test_invalid_acl_does_not_affect_other_creations(changes: dict[str, Any], said: str) -> None:
     controller = controller_with()
     answer = controller.send(CreateAclsRequest(creations=[acl(**changes), acl("User:bob")]))
     assert [result.error_code for result in answer.results] == [INVALID, NONE]
@@ -100,7 +100,7 @@ def test_what_is_no_acl_keeps_no_other_from_being_made(changes: dict[str, Any], 
         ({"host_filter": "10.0.0.1"}, set()),
     ],
 )
-def test_what_a_filter_matches_is_removed_and_shown(changes: dict[str, Any], gone: set[str]) -> None:
+def test_matching_acls_are_deleted_and_returned(changes: dict[str, Any], gone: set[str]) -> None:
     prefixed = acl(name="order", resource_pattern_type=PatternType.PREFIXED)
     denied = acl("User:bob", "pay", permission_type=Permission.DENY)
     controller = controller_with(acl(), prefixed, acl(name="*"), denied)
@@ -110,14 +110,14 @@ def test_what_a_filter_matches_is_removed_and_shown(changes: dict[str, Any], gon
     assert {name for _, name in names(controller)} == before - gone
 
 
-def test_two_filters_may_match_the_same_and_one_may_be_wrong() -> None:
+def test_overlapping_and_invalid_filters_are_handled_separately() -> None:
     controller = controller_with(acl())
     answer = controller.send(DeleteAclsRequest(filters=[wanted(), wanted(operation=0), wanted()]))
     assert [(r.error_code, len(r.matching_acls)) for r in answer.filter_results] == [(NONE, 1), (INVALID, 0), (NONE, 1)]
     assert len(controller.written) == 1
 
 
-def test_without_an_authorizer_there_is_none_to_change() -> None:
+def test_acl_changes_fail_without_an_authorizer() -> None:
     controller = controller_with(has_authorizer=False)
     assert create(controller, acl(), acl("User:bob")) == [ErrorCode.SECURITY_DISABLED] * 2
     [result] = controller.send(DeleteAclsRequest(filters=[wanted()])).filter_results

@@ -58,7 +58,7 @@ def test_configs_are_set_and_deleted(controller: Controller) -> None:
     assert topic_configs(controller) == {"segment.bytes": "2000000"}
 
 
-def test_lists_grow_and_shrink_from_the_default_on(controller: Controller) -> None:
+def test_append_and_subtract_start_from_the_default_value(controller: Controller) -> None:
     change(controller, TOPIC, "orders", ("cleanup.policy", APPEND, "compact"))
     assert topic_configs(controller)["cleanup.policy"] == "delete,compact"
     change(controller, TOPIC, "orders", ("cleanup.policy", APPEND, "compact"))
@@ -66,7 +66,7 @@ def test_lists_grow_and_shrink_from_the_default_on(controller: Controller) -> No
     assert topic_configs(controller)["cleanup.policy"] == "compact"
 
 
-def test_a_value_that_stays_is_not_written_for_a_topic_but_is_for_a_broker(controller: Controller) -> None:
+def test_unchanged_value_writes_a_record_for_brokers_but_not_topics(controller: Controller) -> None:
     change(controller, TOPIC, "orders", ("retention.ms", SET, "1000"))
     assert controller.written == []
     for _ in range(2):
@@ -79,7 +79,7 @@ def test_validate_only_changes_nothing(controller: Controller) -> None:
     assert topic_configs(controller) == {"retention.ms": "1000"}
 
 
-def test_cluster_defaults_and_single_brokers_are_kept_apart(controller: Controller) -> None:
+def test_cluster_defaults_and_per_broker_configs_are_separate(controller: Controller) -> None:
     change(controller, BROKER, "", ("log.cleaner.threads", SET, "2"))
     change(controller, BROKER, "1", ("log.cleaner.threads", SET, "3"))
     assert controller.image.configs.cluster_defaults == {"log.cleaner.threads": "2"}
@@ -87,7 +87,7 @@ def test_cluster_defaults_and_single_brokers_are_kept_apart(controller: Controll
     assert controller.image.configs.of(ConfigResource.broker(None)) == {"log.cleaner.threads": "2"}
 
 
-def test_dynamic_cluster_defaults_count_for_what_a_new_topic_gets(controller: Controller) -> None:
+def test_new_topic_inherits_dynamic_cluster_defaults(controller: Controller) -> None:
     change(controller, BROKER, "", ("log.retention.ms", SET, "77"))
     result = controller.create("new", 1, 1)
     described = {config.name: (config.value, config.config_source) for config in result.configs or []}
@@ -145,12 +145,12 @@ REFUSED = {
         (CLIENT_METRICS, "match", "client_id=a.*, client_software_name=b"),
     ],
 )
-def test_changes_that_are_just_allowed(controller: Controller, kind: int, name: str, value: str) -> None:
+def test_boundary_values_are_accepted(controller: Controller, kind: int, name: str, value: str) -> None:
     assert change(controller, kind, "x", (name, SET, value))[0] is ErrorCode.NONE
 
 
 @pytest.mark.parametrize("case", REFUSED)
-def test_changes_refused(controller: Controller, case: str) -> None:
+def test_invalid_changes_are_rejected(controller: Controller, case: str) -> None:
     kind, name, one, code = REFUSED[case]
     error, message = change(controller, kind, name, one)
     assert error is code
@@ -166,7 +166,7 @@ def test_each_resource_must_appear_once(controller: Controller) -> None:
     }
 
 
-def test_the_old_api_replaces_everything(controller: Controller) -> None:
+def test_legacy_alter_configs_replaces_all_configs(controller: Controller) -> None:
     response = controller.send(
         AlterConfigsRequest(
             resources=[
@@ -183,7 +183,7 @@ def test_the_old_api_replaces_everything(controller: Controller) -> None:
     assert topic_configs(controller) == {"segment.bytes": "2000000"}
 
 
-def test_directories_are_cordoned_from_4_3_on() -> None:
+def test_cordoned_log_dirs_requires_metadata_version_4_3() -> None:
     for level, error in ((25, ErrorCode.INVALID_CONFIG), (30, ErrorCode.NONE)):
         controller = Controller(levels={"metadata.version": level}).with_brokers(1)
         assert change(controller, BROKER, "1", ("cordoned.log.dirs", SET, "/data/a"))[0] is error

@@ -19,7 +19,7 @@ def controller() -> Controller:
     return Controller().with_brokers(1, 2, 3, 4).with_topic("orders", assignments=[[1, 2, 3]])
 
 
-def test_a_leader_shrinks_and_grows_its_isr(controller: Controller) -> None:
+def test_leader_shrinks_and_expands_the_isr(controller: Controller) -> None:
     answer = controller.alter_isr("orders", [1, 2])
     assert (answer.error_code, answer.isr, answer.partition_epoch) == (ErrorCode.NONE, [1, 2], 1)
     assert (answer.leader_id, answer.leader_epoch) == (1, 0)
@@ -27,13 +27,13 @@ def test_a_leader_shrinks_and_grows_its_isr(controller: Controller) -> None:
     assert (answer.isr, answer.partition_epoch, answer.leader_epoch) == ([1, 2, 3], 2, 0)
 
 
-def test_the_same_isr_again_is_answered_without_a_record(controller: Controller) -> None:
+def test_unchanged_isr_writes_no_record(controller: Controller) -> None:
     answer = controller.alter_isr("orders", [1, 2, 3])
     assert (answer.error_code, answer.partition_epoch) == (ErrorCode.NONE, 0)
     assert controller.written == []
 
 
-def test_version_two_names_members_without_epochs(controller: Controller) -> None:
+def test_version_2_lists_the_isr_without_broker_epochs(controller: Controller) -> None:
     proposal = AlterPartitionRequest.Topic.Partition(
         partition_index=0, leader_epoch=0, new_isr=[1, 3], partition_epoch=0
     )
@@ -64,14 +64,14 @@ REFUSED: dict[str, tuple[list[int], dict[str, Any], ErrorCode]] = {
 
 
 @pytest.mark.parametrize("case", REFUSED)
-def test_proposals_refused(controller: Controller, case: str) -> None:
+def test_invalid_isr_changes_are_rejected(controller: Controller, case: str) -> None:
     isr, changes, code = REFUSED[case]
     answer = controller.alter_isr("orders", isr, **changes)
     assert ErrorCode(answer.error_code) is code
     assert controller.written == []
 
 
-def test_fenced_and_leaving_replicas_are_ineligible(controller: Controller) -> None:
+def test_fenced_and_shutting_down_replicas_are_ineligible(controller: Controller) -> None:
     controller.fence(2)
     assert controller.alter_isr("orders", [1, 2, 3]).error_code == ErrorCode.INELIGIBLE_REPLICA
     controller.unfence(2)
@@ -93,12 +93,12 @@ def test_a_broker_epoch_of_minus_one_skips_the_check(controller: Controller) -> 
     assert controller.alter_isr("orders", [1, 2, 3], member_epochs={3: -1}).error_code == ErrorCode.NONE
 
 
-def test_a_stale_broker_is_refused_as_a_whole(controller: Controller) -> None:
+def test_stale_broker_epoch_fails_the_whole_request(controller: Controller) -> None:
     response = controller.alter_isr("orders", [1], broker_epoch=0)
     assert (response.error_code, response.topics) == (ErrorCode.STALE_BROKER_EPOCH, [])
 
 
-def test_an_unknown_topic_id_is_told_for_each_partition(controller: Controller) -> None:
+def test_unknown_topic_id_is_reported_per_partition(controller: Controller) -> None:
     proposal = AlterPartitionRequest.Topic.Partition(partition_index=0, leader_epoch=0, partition_epoch=0)
     request = AlterPartitionRequest(
         broker_id=1,
@@ -109,7 +109,7 @@ def test_an_unknown_topic_id_is_told_for_each_partition(controller: Controller) 
     assert response.topics[0].partitions[0].error_code == ErrorCode.UNKNOWN_TOPIC_ID
 
 
-def test_completing_a_reassignment_may_take_leadership_away(controller: Controller) -> None:
+def test_completing_a_reassignment_can_elect_a_new_leader(controller: Controller) -> None:
     controller.send(
         AlterPartitionReassignmentsRequest(
             topics=[

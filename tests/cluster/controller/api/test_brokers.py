@@ -38,7 +38,7 @@ def test_a_brokers_epoch_is_the_offset_of_its_registration(controller: Controlle
     assert broker.features["metadata.version"] == (7, 30)
 
 
-def test_another_incarnation_is_kept_out_while_the_session_lives_and_let_in_afterwards(controller: Controller) -> None:
+def test_new_incarnation_is_rejected_until_the_session_expires(controller: Controller) -> None:
     controller.with_brokers(1)
     assert controller.register(1, incarnation=uuid(77)).error_code == ErrorCode.DUPLICATE_BROKER_REGISTRATION
     controller.pass_time(9.1)
@@ -70,13 +70,13 @@ def test_a_new_incarnation_loses_leadership_and_is_registered_by_the_last_record
     assert [controller.partition("orders", n).leader for n in (0, 1)] == [2, 2]
 
 
-def test_a_restarted_broker_whose_old_process_is_known_to_be_gone_need_not_wait(controller: Controller) -> None:
+def test_restarted_broker_registers_at_once_if_the_old_process_is_dead(controller: Controller) -> None:
     controller.with_brokers(1)
     controller.sessions.shorten(1, controller.now)
     assert controller.register(1, incarnation=uuid(77)).error_code == ErrorCode.NONE
 
 
-def test_a_registration_that_was_decided_but_not_written_leaves_the_former_incarnation_its_session(
+def test_unwritten_registration_keeps_the_session_of_the_old_incarnation(
     controller: Controller, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     controller.with_brokers(1)
@@ -88,7 +88,7 @@ def test_a_registration_that_was_decided_but_not_written_leaves_the_former_incar
     assert controller.is_fenced(1)
 
 
-def test_a_session_that_nobody_renewed_makes_way_for_a_successor_at_the_same_place(controller: Controller) -> None:
+def test_inherited_session_yields_to_a_new_incarnation_with_the_same_log_dirs(controller: Controller) -> None:
     controller.with_brokers(1)
     # a new controller that has had no heartbeat yet
     controller.sessions.start(controller.image.cluster, controller.now)
@@ -97,7 +97,7 @@ def test_a_session_that_nobody_renewed_makes_way_for_a_successor_at_the_same_pla
     assert controller.register(1, incarnation=uuid(77)).error_code == ErrorCode.NONE
 
 
-def test_a_successor_is_known_by_one_port_where_others_are_new_at_each_start(controller: Controller) -> None:
+def test_one_matching_listener_port_identifies_a_restarted_broker(controller: Controller) -> None:
     def listeners(**ports: int) -> list[BrokerRegistrationRequest.Listener]:
         return [
             BrokerRegistrationRequest.Listener(name=name, host="localhost", port=port, security_protocol=0)
@@ -113,7 +113,7 @@ def test_a_successor_is_known_by_one_port_where_others_are_new_at_each_start(con
     assert successor.error_code == ErrorCode.NONE
 
 
-def test_a_broker_whose_connection_broke_makes_way_for_a_successor_at_the_same_place(controller: Controller) -> None:
+def test_disconnected_broker_yields_to_a_new_incarnation_at_the_same_address(controller: Controller) -> None:
     controller.with_brokers(1)
     controller.sessions.out_of_touch(1)
     controller.pass_time(0.3)
@@ -135,7 +135,7 @@ REFUSED: dict[str, tuple[dict[str, Any], ErrorCode]] = {
 
 
 @pytest.mark.parametrize("case", REFUSED)
-def test_registrations_refused(controller: Controller, case: str) -> None:
+def test_invalid_registrations_are_rejected(controller: Controller, case: str) -> None:
     changes, code = REFUSED[case]
     both = {"metadata.version": (7, 30), "group.version": (0, 1)}
     controller.with_brokers(1, features=both)
@@ -159,7 +159,7 @@ def test_a_broker_is_unfenced_once_it_has_read_its_own_registration(controller: 
     assert controller.image.cluster.is_active(1)
 
 
-def test_heartbeats_of_brokers_unknown_or_registered_anew_are_stale(controller: Controller) -> None:
+def test_heartbeat_with_unknown_broker_or_old_epoch_is_stale(controller: Controller) -> None:
     assert controller.heartbeat(1).error_code == ErrorCode.STALE_BROKER_EPOCH
     controller.with_brokers(1)
     response = controller.heartbeat(1, broker_epoch=controller.epoch_of(1) - 1)
@@ -172,7 +172,7 @@ def test_an_ordinary_heartbeat_writes_nothing(controller: Controller) -> None:
     assert controller.written == []
 
 
-def test_a_silent_broker_is_fenced_after_its_session_and_its_partitions_move(controller: Controller) -> None:
+def test_session_expiry_fences_the_broker_and_moves_its_leaderships(controller: Controller) -> None:
     controller.with_brokers(1, 2, 3).with_topic("orders", assignments=[[1, 2, 3]])
     for _ in range(4):
         controller.pass_time(2)
@@ -198,7 +198,7 @@ def _in_sync_or_led_by(controller: Controller, broker_id: int) -> tuple[int, int
     return sum(broker_id in p.isr for p in partitions), sum(p.leader == broker_id for p in partitions)
 
 
-def test_where_very_much_changes_with_a_broker_it_does_so_in_turns(many: Controller) -> None:
+def test_fencing_a_broker_with_many_partitions_is_split_into_events(many: Controller) -> None:
     many.sessions.shorten(1, many.now)
     many.now += 0.3
     steps = []
@@ -214,7 +214,7 @@ def test_where_very_much_changes_with_a_broker_it_does_so_in_turns(many: Control
     assert steps[-1][1:] == (True, 0, 0)
 
 
-def test_between_two_turns_of_following_brokers_others_have_the_controller(many: Controller) -> None:
+def test_other_events_run_between_batches_of_partition_changes(many: Controller) -> None:
     many.sessions.shorten(1, many.now)
     many.now += 0.3
     while not many.is_fenced(1):
@@ -226,7 +226,7 @@ def test_between_two_turns_of_following_brokers_others_have_the_controller(many:
     assert next(many.periodic.on_time(many.image, many.now + 0.01, many.now)) == follow
 
 
-def test_a_broker_that_is_heard_of_while_it_is_being_fenced_keeps_what_it_has(many: Controller) -> None:
+def test_heartbeat_during_fencing_stops_further_partition_changes(many: Controller) -> None:
     many.sessions.shorten(1, many.now)
     many.now += 0.3
     many.take_turns(many.now)
@@ -242,7 +242,7 @@ def _leaders(controller: Controller) -> list[int]:
 
 
 @pytest.mark.parametrize("others", [(), (2,)])
-def test_what_only_a_broker_has_it_leads_again_when_it_is_back(others: tuple[int, ...]) -> None:
+def test_returning_broker_leads_its_single_replica_partitions_again(others: tuple[int, ...]) -> None:
     controller = Controller(max_changes_per_turn=2).with_brokers(1, *others)
     controller.with_topic("orders", assignments=[[1]] * 5)
     controller.pass_time(0)
@@ -262,7 +262,7 @@ def test_what_only_a_broker_has_it_leads_again_when_it_is_back(others: tuple[int
 
 
 @pytest.mark.parametrize("partitions", [5, 6])
-def test_who_leads_what_nobody_did_has_none_in_sync_that_are_gone(partitions: int) -> None:
+def test_fenced_brokers_leave_the_isr_when_an_offline_partition_gets_a_leader(partitions: int) -> None:
     """This takes a second change record per partition."""
     controller = Controller(max_changes_per_turn=2).with_brokers(1, 2, 3, 4)
     controller.with_topic("orders", assignments=[[4, 3, 2, 1]] * partitions)
@@ -274,7 +274,7 @@ def test_who_leads_what_nobody_did_has_none_in_sync_that_are_gone(partitions: in
     assert all(p.isr == (3,) for p in controller.image.topics.get("orders").partitions.values() if p.has_leader)
 
 
-def test_where_elections_may_be_unclean_a_broker_that_is_back_soon_leads_all_that_nobody_does() -> None:
+def test_returning_broker_leads_all_offline_partitions_with_unclean_election() -> None:
     controller = Controller(max_changes_per_turn=2).with_brokers(1, 2)
     configs = {"unclean.leader.election.enable": "true"}
     controller.with_topic("orders", assignments=[[1, 2]] * 5, configs=configs)
@@ -287,7 +287,7 @@ def test_where_elections_may_be_unclean_a_broker_that_is_back_soon_leads_all_tha
     assert _leaders(controller) == [2] * 5
 
 
-def test_nobody_elects_the_broker_that_is_being_fenced() -> None:
+def test_broker_being_fenced_is_not_elected() -> None:
     """Two sessions expire, and the second fencing starts before the first one's partition changes are done."""
     controller = Controller(max_changes_per_turn=2).with_brokers(1, 2, 3)
     controller.with_topic("orders", assignments=[[1]] * 5 + [[2]])
@@ -302,7 +302,7 @@ def test_nobody_elects_the_broker_that_is_being_fenced() -> None:
     assert _leaders(controller) == [-1] * 6
 
 
-def test_positive_evidence_shortens_the_session_to_a_tenth_of_a_second(controller: Controller) -> None:
+def test_evidence_of_failure_shortens_the_session_to_100_ms(controller: Controller) -> None:
     controller.with_brokers(1, 2)
     assert controller.sessions.shorten(1, controller.now)
     controller.pass_time(0.05)
@@ -312,7 +312,7 @@ def test_positive_evidence_shortens_the_session_to_a_tenth_of_a_second(controlle
     assert not controller.is_fenced(2)
 
 
-def test_evidence_is_void_when_the_broker_is_heard_of_again(controller: Controller) -> None:
+def test_heartbeat_restores_a_shortened_session(controller: Controller) -> None:
     controller.with_brokers(1, 2)
     controller.sessions.shorten(1, controller.now)
     controller.pass_time(0.05)
@@ -322,7 +322,7 @@ def test_evidence_is_void_when_the_broker_is_heard_of_again(controller: Controll
     assert not controller.is_fenced(1)
 
 
-def test_time_in_which_the_controller_stood_still_is_nobodys_silence(controller: Controller) -> None:
+def test_controller_pause_does_not_count_against_broker_sessions(controller: Controller) -> None:
     controller.with_brokers(1, 2)
     deadline = controller.sessions.next_deadline()
     assert deadline is not None
@@ -335,7 +335,7 @@ def test_time_in_which_the_controller_stood_still_is_nobodys_silence(controller:
     assert controller.is_fenced(2)  # no heartbeat before or after the pause
 
 
-def test_brokers_that_fall_silent_together_are_fenced_one_after_the_other(controller: Controller) -> None:
+def test_brokers_that_expire_together_are_fenced_in_sequence(controller: Controller) -> None:
     controller.with_brokers(1, 2, 3).with_topic("orders", assignments=[[1, 2, 3]])
     controller.heartbeat(3)
     controller.pass_time(5)
@@ -346,7 +346,7 @@ def test_brokers_that_fall_silent_together_are_fenced_one_after_the_other(contro
     assert (partition.leader, partition.isr, partition.leader_epoch) == (3, (3,), 2)
 
 
-def test_a_new_controller_gives_every_unfenced_broker_a_fresh_session_but_its_own(controller: Controller) -> None:
+def test_new_controller_starts_sessions_for_other_unfenced_brokers(controller: Controller) -> None:
     controller.with_brokers(1, 2, 9)
     controller.fence(2)
     controller.sessions.clear()
@@ -360,7 +360,7 @@ def test_a_new_controller_gives_every_unfenced_broker_a_fresh_session_but_its_ow
 # Shutdown
 
 
-def test_controlled_shutdown_moves_leadership_and_waits_until_the_others_know(controller: Controller) -> None:
+def test_controlled_shutdown_waits_until_other_brokers_see_the_new_leaders(controller: Controller) -> None:
     controller.with_brokers(1, 2).with_topic("orders", assignments=[[1, 2], [2, 1]])
     leaving = controller.heartbeat(1, want_shut_down=True)
     assert (leaving.is_fenced, leaving.should_shut_down) == (False, False)
@@ -389,20 +389,20 @@ def _leaves_when_the_others_know(many: Controller) -> None:
         assert many.heartbeat(1, want_shut_down=True).should_shut_down is may_leave
 
 
-def test_a_broker_that_leads_very_much_leaves_when_the_others_know_of_the_last_of_it(many: Controller) -> None:
+def test_controlled_shutdown_with_many_partitions_waits_for_the_last_change(many: Controller) -> None:
     assert not many.heartbeat(1, want_shut_down=True).should_shut_down
     assert _in_sync_or_led_by(many, 1)[0] == 13
     _leaves_when_the_others_know(many)
 
 
-def test_so_it_does_where_the_controller_changes_meanwhile(many: Controller) -> None:
+def test_controlled_shutdown_with_many_partitions_survives_controller_failover(many: Controller) -> None:
     assert not many.heartbeat(1, want_shut_down=True).should_shut_down
     many.sessions.start(many.image.cluster, many.now)
     many.periodic = Periodic(many.settings, many.sessions, many.now)
     _leaves_when_the_others_know(many)
 
 
-def test_a_cluster_that_starts_again_leads_very_much_in_turns(many: Controller) -> None:
+def test_cluster_restart_elects_many_leaders_in_batches(many: Controller) -> None:
     for broker_id in (1, 2, 3):
         many.fence(broker_id)
         many.pass_time(0)
@@ -412,19 +412,19 @@ def test_a_cluster_that_starts_again_leads_very_much_in_turns(many: Controller) 
     assert {many.partition("orders", index).leader for index in range(15)} == {3}
 
 
-def test_a_broker_that_leads_nothing_may_leave_at_once(controller: Controller) -> None:
+def test_broker_without_leaderships_shuts_down_immediately(controller: Controller) -> None:
     controller.with_brokers(1, 2).with_topic("orders", assignments=[[2, 1]])
     assert controller.heartbeat(1, want_shut_down=True).should_shut_down
     assert controller.partition("orders").isr == (2,)
 
 
-def test_a_broker_that_took_its_leave_may_come_back_at_once(controller: Controller) -> None:
+def test_broker_can_register_immediately_after_controlled_shutdown(controller: Controller) -> None:
     controller.with_brokers(1, 2)
     assert controller.heartbeat(1, want_shut_down=True).should_shut_down
     assert controller.register(1, incarnation=uuid(77)).error_code == ErrorCode.NONE
 
 
-def test_the_only_broker_may_leave_and_its_partitions_wait_for_it(controller: Controller) -> None:
+def test_only_broker_can_shut_down_and_leads_again_after_restart(controller: Controller) -> None:
     controller.with_brokers(1).with_topic("orders", 1, 1)
     assert not controller.heartbeat(1, want_shut_down=True).should_shut_down
     assert controller.heartbeat(1, want_shut_down=True).should_shut_down
@@ -436,13 +436,13 @@ def test_the_only_broker_may_leave_and_its_partitions_wait_for_it(controller: Co
     assert (partition.leader, partition.isr, partition.leader_epoch) == (1, (1,), 2)
 
 
-def test_a_fenced_broker_may_leave_at_once(controller: Controller) -> None:
+def test_fenced_broker_shuts_down_immediately(controller: Controller) -> None:
     controller.register(1)
     assert controller.heartbeat(1, want_shut_down=True, want_fence=True).should_shut_down
     assert controller.written == []
 
 
-def test_a_broker_on_its_way_out_gets_no_replicas(controller: Controller) -> None:
+def test_broker_in_controlled_shutdown_gets_no_new_replicas(controller: Controller) -> None:
     controller.with_brokers(1, 2).with_topic("orders", assignments=[[1, 2]])
     controller.heartbeat(1, want_shut_down=True)
     assert controller.create("new", 1, 2).error_code == ErrorCode.INVALID_REPLICATION_FACTOR
@@ -509,7 +509,7 @@ def test_a_broker_with_all_directories_cordoned_gets_no_new_replicas(controller:
 # Unregistration
 
 
-def test_an_unregistered_broker_is_forgotten_and_leaves_every_isr(controller: Controller) -> None:
+def test_unregistered_broker_is_removed_from_the_image_and_every_isr(controller: Controller) -> None:
     controller.with_brokers(1, 2).with_topic("orders", assignments=[[1, 2]])
     controller.fence(1)
     response = controller.send(UnregisterBrokerRequest(broker_id=1))

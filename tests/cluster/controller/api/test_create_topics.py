@@ -56,7 +56,7 @@ def test_configs_are_stored_and_described_with_their_source(controller: Controll
     assert list(described) == sorted(described)
 
 
-def test_validate_only_answers_and_writes_nothing(controller: Controller) -> None:
+def test_validate_only_writes_nothing(controller: Controller) -> None:
     assert controller.create("orders", 1, 1, validate_only=True).error_code == ErrorCode.NONE
     assert controller.written == []
     assert controller.image.topics.get("orders") is None
@@ -220,7 +220,7 @@ REFUSALS = {
 
 
 @pytest.mark.parametrize("case", REFUSALS)
-def test_refusals_are_kafkas(controller: Controller, case: str) -> None:
+def test_errors_match_apache_kafka(controller: Controller, case: str) -> None:
     controller.with_topic("taken", 1, 1).with_topic("some.name", 1, 1)
     arguments, named, code, message = REFUSALS[case]
     result = controller.create(*arguments, **named)  # type: ignore[arg-type]
@@ -228,7 +228,7 @@ def test_refusals_are_kafkas(controller: Controller, case: str) -> None:
     assert controller.written == []
 
 
-def test_the_whole_of_an_assignment_may_be_fenced(controller: Controller) -> None:
+def test_assignment_with_only_fenced_brokers_is_rejected(controller: Controller) -> None:
     controller.fence(2)
     result = controller.create("new", assignments=[[1], [2]])
     assert result.error_code == ErrorCode.INVALID_REPLICA_ASSIGNMENT
@@ -247,7 +247,7 @@ def test_partition_numbers_of_an_assignment_must_be_consecutive(controller: Cont
     assert result.error_message == "Found multiple manual partition assignments for partition 0"
 
 
-def test_without_an_active_broker_no_topic_is_made() -> None:
+def test_topic_creation_needs_an_active_broker() -> None:
     controller = Controller().with_brokers(1)
     controller.fence(1)
     result = controller.create("new", 1, 1)
@@ -258,7 +258,7 @@ def test_without_an_active_broker_no_topic_is_made() -> None:
     )
 
 
-def test_one_topic_refused_does_not_stop_the_others(controller: Controller) -> None:
+def test_rejected_topic_does_not_affect_the_others(controller: Controller) -> None:
     request = CreateTopicsRequest(topics=[new_topic("good", 1, 1), new_topic("bad", 1, 9), new_topic("fine", 1, 1)])
     response = controller.send(request)
     assert [(t.name, t.error_code) for t in response.topics] == [
@@ -269,7 +269,7 @@ def test_one_topic_refused_does_not_stop_the_others(controller: Controller) -> N
     assert set(controller.image.topics.ids) == {"good", "fine"}
 
 
-def test_a_name_given_twice_is_refused_once_and_the_metadata_topic_always(controller: Controller) -> None:
+def test_duplicate_names_and_the_metadata_topic_are_rejected(controller: Controller) -> None:
     names = ["twice", "once", "twice", "__cluster_metadata"]
     response = controller.send(CreateTopicsRequest(topics=[new_topic(name, 1, 1) for name in names]))
     assert [(t.name, t.error_code, t.error_message) for t in response.topics] == [
@@ -283,7 +283,7 @@ def test_a_name_given_twice_is_refused_once_and_the_metadata_topic_always(contro
     ]
 
 
-def test_ten_thousand_partitions_are_the_most_for_one_request(controller: Controller) -> None:
+def test_request_is_limited_to_10000_partitions(controller: Controller) -> None:
     assert controller.create("big", 10_000, 1).error_code == ErrorCode.NONE
     result = controller.create("bigger", 10_001, 1)
     assert result.error_code == ErrorCode.POLICY_VIOLATION

@@ -62,7 +62,7 @@ def expire(made: Controller, proof: bytes, period_ms: int = -1) -> tuple[int, in
     return answer.error_code, answer.expiry_timestamp_ms
 
 
-def test_a_token_lives_until_it_is_renewed_no_more() -> None:
+def test_token_can_be_renewed_up_to_its_max_lifetime() -> None:
     made = controller()
     token = create(made, "User:bob")
     assert (token.error_code, token.principal_name, token.token_requester_principal_name) == (0, "alice", "alice")
@@ -92,7 +92,7 @@ def test_a_token_lives_until_it_is_renewed_no_more() -> None:
         (BY_TOKEN, ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED, -1),
     ],
 )
-def test_who_may_not(principal: Principal, code: ErrorCode, time: int) -> None:
+def test_unauthorized_principals_cannot_manage_tokens(principal: Principal, code: ErrorCode, time: int) -> None:
     made = controller()
     token = create(made)
     made.principal = principal
@@ -102,7 +102,7 @@ def test_who_may_not(principal: Principal, code: ErrorCode, time: int) -> None:
         assert (refused.error_code, refused.expiry_timestamp_ms, refused.hmac) == (code, time, b"")
 
 
-def test_what_is_asked_for_within_what_is_allowed() -> None:
+def test_token_requests_are_validated_and_lifetimes_are_capped() -> None:
     made = controller()
     short = create(made, lifetime_ms=1_500)
     assert (short.expiry_timestamp_ms, short.max_timestamp_ms) == (101_500, 101_500)
@@ -118,7 +118,7 @@ def test_what_is_asked_for_within_what_is_allowed() -> None:
     assert renew(off, short.hmac) == (ErrorCode.DELEGATION_TOKEN_AUTH_DISABLED, 0)
 
 
-def test_expired_tokens_are_swept_and_without_tokens_nobody_wakes() -> None:
+def test_expired_tokens_are_removed_and_no_timer_runs_without_tokens() -> None:
     made = controller()
     assert made.periodic.next_deadline(made.image) is None
     old, new = create(made, lifetime_ms=100), create(made)

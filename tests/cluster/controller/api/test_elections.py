@@ -45,7 +45,7 @@ def test_a_follower_that_is_fenced_leaves_the_isr_without_a_new_leader_epoch() -
     assert (partition.leader, partition.isr, partition.leader_epoch, partition.partition_epoch) == (1, (1,), 0, 1)
 
 
-def test_of_a_broker_that_is_fenced_all_that_it_led_moves_first_and_leaders_know_it_as_fenced_then() -> None:
+def test_fencing_writes_leader_changes_then_the_fence_then_isr_changes() -> None:
     controller = Controller().with_brokers(1, 2, 3)
     controller.with_topic("orders", assignments=[[1, 2], [3, 2], [1, 3], [3, 1]])
     controller.fence(3)
@@ -53,7 +53,7 @@ def test_of_a_broker_that_is_fenced_all_that_it_led_moves_first_and_leaders_know
     assert kinds == [2, 1, "fenced", NO_LEADER_CHANGE]
 
 
-def test_the_last_member_of_the_isr_stays_in_it_and_nobody_leads() -> None:
+def test_last_isr_member_stays_in_the_isr_of_an_offline_partition() -> None:
     controller = Controller().with_brokers(1, 2).with_topic("orders", assignments=[[1, 2]])
     controller.fence(2)
     controller.fence(1)
@@ -66,7 +66,7 @@ def test_the_last_member_of_the_isr_stays_in_it_and_nobody_leads() -> None:
     assert (partition.leader, partition.isr, partition.leader_epoch) == (1, (1,), 2)
 
 
-def test_with_unclean_elections_allowed_a_replica_out_of_sync_takes_over_alone_and_recovering() -> None:
+def test_unclean_election_picks_an_out_of_sync_replica_in_recovering_state() -> None:
     controller = Controller().with_brokers(1, 2)
     controller.with_topic("orders", assignments=[[1, 2]], configs={"unclean.leader.election.enable": "true"})
     controller.fence(2)
@@ -78,7 +78,7 @@ def test_with_unclean_elections_allowed_a_replica_out_of_sync_takes_over_alone_a
     assert controller.partition("orders").leader_recovery_state == 0
 
 
-def test_unclean_elections_are_allowed_however_true_is_written() -> None:
+def test_unclean_election_config_ignores_case_and_whitespace() -> None:
     controller = Controller().with_brokers(1, 2)
     controller.with_topic("orders", assignments=[[1, 2]], configs={"unclean.leader.election.enable": " TRUE"})
     controller.fence(2)
@@ -87,7 +87,7 @@ def test_unclean_elections_are_allowed_however_true_is_written() -> None:
     assert controller.partition("orders").leader == 2
 
 
-def test_the_cluster_may_allow_unclean_elections_and_a_topic_forbid_them() -> None:
+def test_topic_config_overrides_the_cluster_unclean_election_setting() -> None:
     controller = Controller({"unclean.leader.election.enable": "true"}).with_brokers(1, 2)
     controller.with_topic("loose", assignments=[[1, 2]])
     controller.with_topic("strict", assignments=[[1, 2]], configs={"unclean.leader.election.enable": "false"})
@@ -113,7 +113,7 @@ def test_preferred_election_on_request() -> None:
     assert controller.partition("orders", 0).leader == 1
 
 
-def test_election_for_all_partitions_names_only_those_that_needed_one() -> None:
+def test_election_for_all_partitions_lists_only_those_that_needed_one() -> None:
     controller = Controller().with_brokers(1, 2).with_topic("orders", assignments=[[1, 2], [2, 1]])
     controller.fence(1)
     controller.unfence(1)
@@ -133,13 +133,13 @@ def test_unclean_election_on_request_is_for_leaderless_partitions() -> None:
     assert (partition.leader, partition.isr, partition.leader_recovery_state) == (2, (2,), 1)
 
 
-def test_an_unknown_kind_of_election_is_refused() -> None:
+def test_unknown_election_type_is_rejected() -> None:
     controller = Controller()
     response = controller.send(ElectLeadersRequest(election_type=5, topic_partitions=None))
     assert response.error_code == ErrorCode.INVALID_REQUEST
 
 
-def test_leadership_goes_back_to_preferred_replicas_after_a_while() -> None:
+def test_auto_leader_rebalance_restores_preferred_leaders() -> None:
     controller = Controller(session_timeout_s=1e6).with_brokers(1, 2).with_topic("orders", assignments=[[1, 2]] * 3)
     controller.fence(1)
     controller.unfence(1)
@@ -151,7 +151,7 @@ def test_leadership_goes_back_to_preferred_replicas_after_a_while() -> None:
     assert [controller.partition("orders", n).leader for n in range(3)] == [1, 1, 2]
 
 
-def test_balancing_goes_on_at_once_where_there_is_more_than_one_turn_may_do() -> None:
+def test_auto_leader_rebalance_continues_past_the_per_event_limit() -> None:
     controller = Controller(session_timeout_s=1e6, max_changes_per_turn=2).with_brokers(1, 2)
     controller.with_topic("orders", assignments=[[1, 2]] * 5)
     controller.fence(1)
@@ -162,7 +162,7 @@ def test_balancing_goes_on_at_once_where_there_is_more_than_one_turn_may_do() ->
     assert {controller.partition("orders", n).leader for n in range(5)} == {1}
 
 
-def test_balancing_can_be_turned_off() -> None:
+def test_auto_leader_rebalance_can_be_disabled() -> None:
     controller = Controller({"auto.leader.rebalance.enable": "false"}, session_timeout_s=1e6).with_brokers(1, 2)
     controller.with_topic("orders", assignments=[[1, 2]])
     controller.fence(1)
@@ -172,7 +172,7 @@ def test_balancing_can_be_turned_off() -> None:
     assert controller.partition("orders").leader == 2
 
 
-def test_leaderless_partitions_are_looked_at_again_when_unclean_elections_become_allowed() -> None:
+def test_offline_partitions_are_retried_after_enabling_unclean_election() -> None:
     controller = Controller(session_timeout_s=1e6).with_brokers(1, 2).with_topic("orders", assignments=[[1, 2]])
     controller.fence(2)
     controller.fence(1)
@@ -183,19 +183,19 @@ def test_leaderless_partitions_are_looked_at_again_when_unclean_elections_become
     assert controller.partition("orders").leader == 2
 
 
-def test_one_node_with_one_broker_has_nothing_to_do_ever() -> None:
+def test_single_node_schedules_no_periodic_tasks() -> None:
     controller = Controller().with_brokers(9).with_topic("orders", 3, 1)
     assert controller.periodic.next_deadline(controller.image) is None
 
 
-def test_several_nodes_see_offsets_move_on() -> None:
+def test_multi_node_cluster_writes_no_op_records() -> None:
     controller = Controller(session_timeout_s=1e6).with_brokers(1, 2)
     offset = controller.offset
     controller.pass_time(2.2)
     assert controller.offset - offset in {4, 5}
 
 
-def test_an_election_refused_as_a_whole_is_told_in_version_0_too() -> None:
+def test_top_level_error_is_also_reported_per_partition_for_version_0() -> None:
     wanted = [ElectLeadersRequest.TopicPartitions(topic="orders", partitions=[0, 1])]
     for version in (0, 1, 2):
         whole: Any = refusal(ElectLeadersRequest(topic_partitions=wanted), ErrorCode.NOT_CONTROLLER)
@@ -205,7 +205,7 @@ def test_an_election_refused_as_a_whole_is_told_in_version_0_too() -> None:
         assert [part.error_code for part in result.partition_result] == [ErrorCode.NOT_CONTROLLER] * 2
 
 
-def test_while_partitions_are_taken_one_by_one_others_change_and_go() -> None:
+def test_partition_cursor_tolerates_changed_and_deleted_partitions() -> None:
     controller, places = Controller().with_brokers(1, 2), Places()
     for name in "abc":
         controller.with_topic(name, assignments=[[1, 2]] * 3)

@@ -48,19 +48,19 @@ def test_a_reassignment_lasts_until_the_new_replica_is_in_sync(controller: Contr
     assert (partition.leader, partition.leader_epoch) == (1, 1)  # removing a replica bumps the epoch
 
 
-def test_only_an_order_changes_at_once(controller: Controller) -> None:
+def test_reordering_replicas_completes_immediately(controller: Controller) -> None:
     reassign(controller, [3, 2, 1])
     partition = controller.partition("orders")
     assert (partition.replicas, partition.leader, partition.is_reassigning) == ((3, 2, 1), 1, False)
 
 
-def test_fewer_replicas_are_taken_at_once_where_all_that_stay_are_in_sync(controller: Controller) -> None:
+def test_removing_replicas_completes_immediately_if_the_rest_are_in_sync(controller: Controller) -> None:
     reassign(controller, [1, 2])
     partition = controller.partition("orders")
     assert (partition.replicas, partition.isr, partition.is_reassigning) == ((1, 2), (1, 2), False)
 
 
-def test_a_smaller_isr_than_need_be_is_never_made(controller: Controller) -> None:
+def test_removing_replicas_waits_until_the_rest_are_in_sync(controller: Controller) -> None:
     controller.alter_isr("orders", [1, 3])
     reassign(controller, [1, 2])
     partition = controller.partition("orders")
@@ -69,7 +69,7 @@ def test_a_smaller_isr_than_need_be_is_never_made(controller: Controller) -> Non
     assert controller.partition("orders").replicas == (1, 2)
 
 
-def test_a_reassignment_can_be_changed_and_turned_back(controller: Controller) -> None:
+def test_reassignment_can_be_reverted_by_another(controller: Controller) -> None:
     reassign(controller, [1, 2, 4])
     reassign(controller, [1, 2, 3])
     partition = controller.partition("orders")
@@ -85,7 +85,7 @@ def test_a_reassignment_can_be_cancelled(controller: Controller) -> None:
     assert reassign(controller, None)[0] is ErrorCode.NO_REASSIGNMENT_IN_PROGRESS
 
 
-def test_cancelling_needs_a_replica_in_sync_of_those_before(controller: Controller) -> None:
+def test_cancelling_needs_an_original_replica_in_the_isr(controller: Controller) -> None:
     controller = Controller().with_brokers(1, 2, 3).with_topic("orders", assignments=[[1]])
     reassign(controller, [2, 3])
     controller.alter_isr("orders", [1, 2])
@@ -98,7 +98,7 @@ def test_cancelling_needs_a_replica_in_sync_of_those_before(controller: Controll
     )
 
 
-def test_the_replication_factor_may_be_kept_from_changing(controller: Controller) -> None:
+def test_replication_factor_change_can_be_disallowed(controller: Controller) -> None:
     error, message = reassign(controller, [1, 2], allow_replication_factor_change=False)
     assert (error, message) == (
         ErrorCode.INVALID_REPLICATION_FACTOR,
@@ -107,7 +107,7 @@ def test_the_replication_factor_may_be_kept_from_changing(controller: Controller
     assert reassign(controller, [4, 2, 1], allow_replication_factor_change=False)[0] is ErrorCode.NONE
 
 
-def test_reassignments_refused(controller: Controller) -> None:
+def test_invalid_reassignments_are_rejected(controller: Controller) -> None:
     assert reassign(controller, [1], name="nowhere") == (
         ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
         "Unable to find a topic named nowhere.",
@@ -120,7 +120,7 @@ def test_reassignments_refused(controller: Controller) -> None:
     assert reassign(controller, [])[0] is ErrorCode.INVALID_REPLICA_ASSIGNMENT
 
 
-def test_a_partition_that_is_wanted_in_two_places_is_refused_and_stays(controller: Controller) -> None:
+def test_conflicting_targets_for_one_partition_are_rejected(controller: Controller) -> None:
     wanted = AlterPartitionReassignmentsRequest.Topic.Partition
     parts = [
         wanted(partition_index=0, replicas=[1, 2, 4]),
@@ -135,7 +135,7 @@ def test_a_partition_that_is_wanted_in_two_places_is_refused_and_stays(controlle
     assert controller.partition("orders").partition_epoch == 0
 
 
-def test_reassignments_are_listed_while_they_last(controller: Controller) -> None:
+def test_only_ongoing_reassignments_are_listed(controller: Controller) -> None:
     reassign(controller, [1, 2, 4])
     [topic] = controller.send(ListPartitionReassignmentsRequest(topics=None)).topics
     [partition] = topic.partitions

@@ -31,7 +31,7 @@ def change(controller: Controller, *changes: Any) -> dict[str, int]:
     return {result.user: result.error_code for result in controller.send(request).results}
 
 
-def test_a_user_has_a_password_for_each_mechanism() -> None:
+def test_user_has_one_credential_per_mechanism() -> None:
     controller = Controller()
     assert change(controller, put("alice"), put("bob", SHA_512)) == {"alice": NONE, "bob": NONE}
     assert change(controller, put("alice", SHA_512)) == {"alice": NONE}
@@ -58,7 +58,7 @@ def test_a_user_has_a_password_for_each_mechanism() -> None:
         ([drop("known"), put("known")], {"known": TWICE}),
     ],
 )
-def test_what_is_refused_changes_nothing(changes: list[Any], codes: dict[str, int]) -> None:
+def test_rejected_alterations_change_nothing(changes: list[Any], codes: dict[str, int]) -> None:
     controller = Controller()
     change(controller, put("known"))
     before = set(controller.image.security.scram)

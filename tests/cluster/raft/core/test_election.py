@@ -23,7 +23,7 @@ def vote(epoch: int, candidate: int, *, offset: int = 0, last_epoch: int = 0, pr
     return VoteRequest(epoch, key_of(candidate), offset, last_epoch, pre_vote)
 
 
-def test_a_quorum_of_one_leads_at_once(quorum: Quorum) -> None:
+def test_single_voter_becomes_leader_immediately(quorum: Quorum) -> None:
     (only,) = quorum.of(1)
     assert only.is_a(Leader)
     assert only.core.epoch == 1
@@ -31,12 +31,12 @@ def test_a_quorum_of_one_leads_at_once(quorum: Quorum) -> None:
     assert only.sent == []
 
 
-def test_a_quorum_of_one_wakes_for_nothing(quorum: Quorum) -> None:
+def test_single_voter_has_no_deadline(quorum: Quorum) -> None:
     (only,) = quorum.of(1)
     assert only.core.next_deadline == float("inf")
 
 
-def test_a_quorum_of_one_that_restarts_leads_a_new_epoch(quorum: Quorum) -> None:
+def test_restarted_single_voter_leads_a_new_epoch(quorum: Quorum) -> None:
     (only,) = quorum.of(1)
     only.append("a")
     only.restart()
@@ -45,7 +45,7 @@ def test_a_quorum_of_one_that_restarts_leads_a_new_epoch(quorum: Quorum) -> None
     assert len(only.core.log.epochs) == 2
 
 
-def test_voters_that_start_ask_around_within_a_moment(quorum: Quorum) -> None:
+def test_voters_become_prospective_after_the_startup_timeout(quorum: Quorum) -> None:
     one, two, three = quorum.of(3)
     quorum.advance(quorum.options.startup_election_timeout_ms)
     assert all(node.is_a(Prospective) for node in (one, two, three))
@@ -53,7 +53,7 @@ def test_voters_that_start_ask_around_within_a_moment(quorum: Quorum) -> None:
     assert one.persisted is None or one.persisted == ElectionState()
 
 
-def test_who_times_out_asks_first_then_stands_then_leads(quorum: Quorum) -> None:
+def test_voter_goes_from_prospective_to_candidate_to_leader(quorum: Quorum) -> None:
     one, two, three = quorum.of(3)
     quorum.parcels.clear()
     one.forget().time_out()
@@ -74,14 +74,14 @@ def test_who_times_out_asks_first_then_stands_then_leads(quorum: Quorum) -> None
     one.assert_sent(BeginQuorumEpochRequest, epoch=1, leader_id=1, endpoints=(endpoint_of(1),))
 
 
-def test_a_vote_is_on_disk_before_it_is_told(quorum: Quorum) -> None:
+def test_vote_is_persisted_before_the_response(quorum: Quorum) -> None:
     _, two, _ = quorum.of(3)
     two.forget().receive(vote(1, 1))
     kinds = [type(effect) for effect in two.effects]
     assert kinds.index(PersistElection) < kinds.index(Reply)
 
 
-def test_one_vote_an_epoch(quorum: Quorum) -> None:
+def test_voter_grants_one_vote_per_epoch(quorum: Quorum) -> None:
     _, two, _ = quorum.of(3)
     assert two.receive(vote(1, 1)).granted
     assert not two.receive(vote(1, 3)).granted
@@ -96,7 +96,7 @@ def test_a_vote_survives_a_restart(quorum: Quorum) -> None:
     assert not two.receive(vote(1, 3)).granted
 
 
-def test_a_candidate_that_restarts_stands_in_no_epoch_twice(quorum: Quorum) -> None:
+def test_restarted_candidate_does_not_reuse_its_epoch(quorum: Quorum) -> None:
     one, two, _ = quorum.of(3)
     quorum.parcels.clear()
     one.time_out()
@@ -112,7 +112,7 @@ def test_a_candidate_that_restarts_stands_in_no_epoch_twice(quorum: Quorum) -> N
     assert one.core.epoch == 2
 
 
-def test_a_leader_that_restarts_leads_no_more(quorum: Quorum) -> None:
+def test_restarted_leader_becomes_unattached(quorum: Quorum) -> None:
     leader, follower, other = quorum.of(3).with_leader(1)
     leader.restart()
     assert leader.is_a(Unattached)
@@ -127,7 +127,7 @@ def test_a_leader_that_restarts_leads_no_more(quorum: Quorum) -> None:
     assert other.id == 3
 
 
-def test_a_follower_that_restarts_goes_on_following(quorum: Quorum) -> None:
+def test_restarted_follower_keeps_following(quorum: Quorum) -> None:
     _, follower, _ = quorum.of(3).with_leader(1)
     follower.restart()
     assert follower.is_a(Follower)
@@ -145,7 +145,7 @@ def test_votes_go_to_logs_that_are_up_to_date(quorum: Quorum, offset: int, last_
     assert response.epoch == 2
 
 
-def test_a_leader_grants_nothing_in_its_epoch_and_gives_way_to_a_higher_one(quorum: Quorum) -> None:
+def test_leader_rejects_votes_in_its_epoch_and_steps_down_for_a_higher_one(quorum: Quorum) -> None:
     leader, *_ = quorum.of(3).with_leader(1)
     assert not leader.receive(vote(1, 2, offset=9, last_epoch=0)).granted
     assert leader.is_a(Leader)
@@ -165,20 +165,20 @@ def test_a_leader_grants_nothing_in_its_epoch_and_gives_way_to_a_higher_one(quor
         (vote(2, 3)._replace(voter=ReplicaKey(1)), ErrorCode.INVALID_VOTER_KEY),
     ],
 )
-def test_requests_that_cannot_be_granted(quorum: Quorum, request_: VoteRequest, error: ErrorCode) -> None:
+def test_invalid_vote_requests_are_rejected(quorum: Quorum, request_: VoteRequest, error: ErrorCode) -> None:
     _, follower, _ = quorum.of(3).with_leader(1)
     response = follower.receive(request_)
     assert (response.error, response.granted) == (error, False)
 
 
-def test_a_candidate_of_an_old_epoch_is_told_the_new_one(quorum: Quorum) -> None:
+def test_vote_request_with_an_old_epoch_is_fenced(quorum: Quorum) -> None:
     _, follower, _ = quorum.of(3).with_leader(1)
     follower.receive(vote(7, 3))
     response = follower.receive(vote(6, 1, offset=9, last_epoch=1))
     assert (response.error, response.epoch) == (ErrorCode.FENCED_LEADER_EPOCH, 7)
 
 
-def test_a_split_vote_is_tried_again_after_a_random_pause(quorum: Quorum) -> None:
+def test_split_vote_is_retried_after_a_random_backoff(quorum: Quorum) -> None:
     one, two, three = quorum.of(3)
     quorum.parcels.clear()
     for node in (one, two, three):
@@ -197,7 +197,7 @@ def test_a_split_vote_is_tried_again_after_a_random_pause(quorum: Quorum) -> Non
     assert two.is_a(Follower)
 
 
-def test_a_split_vote_does_not_wait_for_a_voter_that_is_gone(quorum: Quorum) -> None:
+def test_split_vote_does_not_wait_for_a_dead_voter(quorum: Quorum) -> None:
     one, two, three = quorum.of(3)
     quorum.parcels.clear()
     quorum.kill(three)
@@ -210,7 +210,7 @@ def test_a_split_vote_does_not_wait_for_a_voter_that_is_gone(quorum: Quorum) -> 
     assert one.as_a(Candidate).election_deadline <= quorum.now + 100
 
 
-def test_a_voter_that_is_not_up_yet_is_asked_again(quorum: Quorum) -> None:
+def test_vote_request_to_an_unreachable_voter_is_retried(quorum: Quorum) -> None:
     one, two, three = quorum.of(3)
     quorum.parcels.clear()
     quorum.kill(two)
@@ -224,7 +224,7 @@ def test_a_voter_that_is_not_up_yet_is_asked_again(quorum: Quorum) -> None:
     assert one.is_a(Leader)
 
 
-def test_a_candidate_follows_who_won_its_epoch(quorum: Quorum) -> None:
+def test_candidate_follows_the_winner_of_its_epoch(quorum: Quorum) -> None:
     one, two, three = quorum.of(3)
     quorum.parcels.clear()
     one.time_out()
@@ -237,14 +237,14 @@ def test_a_candidate_follows_who_won_its_epoch(quorum: Quorum) -> None:
     assert three.id == 3
 
 
-def test_two_leaders_of_one_epoch_cannot_be(quorum: Quorum) -> None:
+def test_second_leader_in_one_epoch_is_rejected(quorum: Quorum) -> None:
     leader, follower, _ = quorum.of(3).with_leader(1)
     assert follower.receive(BeginQuorumEpochRequest(1, 3, (endpoint_of(3),))).error == ErrorCode.INVALID_REQUEST
     assert leader.receive(BeginQuorumEpochRequest(1, 3, (endpoint_of(3),))).error == ErrorCode.INVALID_REQUEST
     assert leader.is_a(Leader)
 
 
-def test_an_old_voter_knows_no_pre_votes(quorum: Quorum) -> None:
+def test_voter_without_pre_vote_support_triggers_a_standard_vote(quorum: Quorum) -> None:
     one, two, _ = quorum.of(3)
     quorum.parcels.clear()
     one.time_out()
@@ -253,7 +253,7 @@ def test_an_old_voter_knows_no_pre_votes(quorum: Quorum) -> None:
     assert one.is_a(Candidate)
 
 
-def test_a_leader_tells_quiet_voters_of_itself_until_they_fetch(quorum: Quorum) -> None:
+def test_leader_resends_begin_quorum_epoch_until_a_voter_fetches(quorum: Quorum) -> None:
     leader, follower, other = quorum.of(3).with_leader(1)
     quorum.lose(leader)
     quorum.lose(other)
@@ -262,7 +262,7 @@ def test_a_leader_tells_quiet_voters_of_itself_until_they_fetch(quorum: Quorum) 
     assert follower.id == 2
 
 
-def test_only_voters_stand(quorum: Quorum) -> None:
+def test_observer_never_starts_an_election(quorum: Quorum) -> None:
     *_, observer = quorum.of(3, observers=1).with_leader(1)
     quorum.parcels.clear()
     quorum.advance(60_000)
@@ -270,7 +270,7 @@ def test_only_voters_stand(quorum: Quorum) -> None:
     observer.assert_not_sent(VoteRequest)
 
 
-def test_a_voter_whose_directory_was_replaced_votes_no_more(quorum: Quorum) -> None:
+def test_voter_with_a_new_directory_id_becomes_an_observer(quorum: Quorum) -> None:
     leader, _, other = quorum.of(3).with_leader(1)
     other.key = ReplicaKey(3, b"x" * 16)
     other.persisted = None
@@ -281,7 +281,7 @@ def test_a_voter_whose_directory_was_replaced_votes_no_more(quorum: Quorum) -> N
     assert other.key in leader.as_a(Leader).observers
 
 
-def test_resigned_is_no_leader_to_be_told_of(quorum: Quorum) -> None:
+def test_resigned_leader_is_not_reported_as_leader(quorum: Quorum) -> None:
     leader, follower, _ = quorum.of(3).with_leader(1)
     quorum.parcels.clear()
     leader.time_out()
@@ -291,7 +291,7 @@ def test_resigned_is_no_leader_to_be_told_of(quorum: Quorum) -> None:
     assert (response.error, response.leader_id) == (ErrorCode.NOT_LEADER_OR_FOLLOWER, None)
 
 
-def test_a_leader_that_has_moved_writes_the_voters_again(quorum: Quorum) -> None:
+def test_leader_with_new_endpoints_rewrites_the_voter_set(quorum: Quorum) -> None:
     (only,) = quorum.of(1)
     assert only.core.log.voters_offset == 0
     only.restart()
@@ -302,7 +302,7 @@ def test_a_leader_that_has_moved_writes_the_voters_again(quorum: Quorum) -> None
     assert [voter.endpoints for voter in only.core.log.voters] == [only.endpoints]
 
 
-def test_a_replica_that_does_not_know_its_address_has_it_from_the_voters(quorum: Quorum) -> None:
+def test_replica_without_endpoints_takes_them_from_the_voter_set(quorum: Quorum) -> None:
     (only,) = quorum.of(1)
     only.endpoints = ()
     only.restart()
