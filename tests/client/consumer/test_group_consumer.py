@@ -155,7 +155,7 @@ async def until(is_so: Callable[[], object], what: str) -> None:
             while not is_so():
                 await asyncio.sleep(0.02)
     except TimeoutError:
-        pytest.fail(f"not within {PATIENCE_S:g} s: {what}")
+        pytest.fail(f"Timed out after {PATIENCE_S:g} s waiting until {what}")
 
 
 def shared(*members: Worker) -> bool:
@@ -171,13 +171,15 @@ async def test_every_record_is_consumed_once_as_members_join_and_leave(world: Wo
     first = world.member([assignor])
     await until(lambda: len(first.seen) == 600, "one member reads everything")
     second = world.member([assignor])
-    await until(lambda: shared(first, second), "two share")
+    await until(lambda: shared(first, second), "both members have partitions")
     await world.produce(600)
-    await until(lambda: len(first.seen) + len(second.seen) == 1200, "both read")
+    await until(lambda: len(first.seen) + len(second.seen) == 1200, "the members have consumed all records")
     await first.stop()
-    await until(lambda: len(second.partitions) == 6, "the second has all")
+    await until(lambda: len(second.partitions) == 6, "the second member owns all partitions")
     await world.produce(600)
-    await until(lambda: len(first.seen) + len(second.seen) == 1800, "the second goes on")
+    await until(
+        lambda: len(first.seen) + len(second.seen) == 1800, "the second member has consumed the remaining records"
+    )
     assert len({(r.partition, r.offset) for r in first.seen + second.seen}) == 1800
     revoked = [len(partitions) for what, partitions in first.happened if what == "revoked"]
     assert revoked == ([3, 3] if assignor.is_cooperative else [6, 3])
@@ -189,20 +191,20 @@ async def test_every_record_is_consumed_once_as_members_join_and_leave(world: Wo
 async def test_group_can_include_librdkafka_members(world: World, assignor: Assignor, is_first: bool) -> None:
     if is_first:
         ours = world.member([assignor])
-        await until(lambda: len(ours.partitions) == 6, "ours has all")
+        await until(lambda: len(ours.partitions) == 6, "the Blumfeld member owns all partitions")
     other = Foreigner(world, assignor.name)  # joins in the background
     task = asyncio.create_task(other.work())
     try:
-        await until(lambda: other.partitions, "the other has some")
+        await until(lambda: other.partitions, "the librdkafka member has partitions")
         ours = ours if is_first else world.member([assignor])
-        await until(lambda: len(ours.partitions) == len(other.partitions) == 3, "they share")
+        await until(lambda: len(ours.partitions) == len(other.partitions) == 3, "each member owns three partitions")
         assert not ours.partitions & other.partitions
         await world.produce(600)
-        await until(lambda: len(ours.seen) + other.count == 600, "both read")
+        await until(lambda: len(ours.seen) + other.count == 600, "the members have consumed all records")
     finally:
         other.is_over = True
         await task
-    await until(lambda: len(ours.partitions) == 6, "ours has all")
+    await until(lambda: len(ours.partitions) == 6, "the Blumfeld member owns all partitions")
 
 
 async def test_group_survives_a_killed_coordinator(world: World, brokers: Cluster) -> None:
@@ -212,26 +214,32 @@ async def test_group_survives_a_killed_coordinator(world: World, brokers: Cluste
     coordinator = brokers.brokers[await world.cluster.coordinator(world.group)]
     coordinator.kill()
     await world.produce(500)
-    await until(lambda: len({r.value for m in members for r in m.seen}) == 500, "all are read")
-    await until(lambda: sum(Counter(r.value for m in members for r in m.seen).values()) >= 1000, "both times")
+    await until(lambda: len({r.value for m in members for r in m.seen}) == 500, "every value has been consumed")
+    await until(
+        lambda: sum(Counter(r.value for m in members for r in m.seen).values()) >= 1000,
+        "every value has been consumed twice",
+    )
     assert shared(*members)
     await asyncio.to_thread(coordinator.restart)
     await asyncio.to_thread(wait_for_isr, brokers, world.topic)
     await members[0].stop()
-    await until(lambda: len(members[1].partitions) == 6, "the other has all")
+    await until(lambda: len(members[1].partitions) == 6, "the remaining member owns all partitions")
     committed = await Groups(world.cluster).committed(world.group)
     assert sum(committed.values()) == 1000
 
 
 async def test_removed_member_loses_its_partitions_and_rejoins(world: World) -> None:
     first = world.member()
-    await until(lambda: len(first.partitions) == 6, "it has all")
+    await until(lambda: len(first.partitions) == 6, "the member owns all partitions")
     before = first.consumer.member
     leaving = LeaveGroupRequest.Member(member_id=before.member_id, reason="an administrator removes it")
     request = LeaveGroupRequest(group_id=world.group, members=[leaving])
     await world.cluster.broker(await world.cluster.coordinator(world.group), request)
-    await until(lambda: ("lost", frozenset((world.topic, p) for p in range(6))) in first.happened, "it notices")
-    await until(lambda: len(first.partitions) == 6, "it is back")
+    await until(
+        lambda: ("lost", frozenset((world.topic, p) for p in range(6))) in first.happened,
+        "the member reports its partitions as lost",
+    )
+    await until(lambda: len(first.partitions) == 6, "the member has rejoined")
     assert first.consumer.member.member_id != before.member_id
 
 
@@ -248,7 +256,7 @@ async def test_member_leaves_after_max_poll_interval_and_rejoins_on_poll(world: 
             await idle.poll()
         before = idle.member
         other = world.member()
-        await until(lambda: len(other.partitions) == 6, "the other has all")
+        await until(lambda: len(other.partitions) == 6, "the other member owns all partitions")
         assert not lost  # on_lost is called from the next poll
         while idle.member == before or not idle.owned:
             await idle.poll()
@@ -262,7 +270,7 @@ async def test_static_member_rejoins_without_rebalance_and_fences_a_duplicate(wo
     generation, partitions = first.consumer.member.generation, static.partitions
     await static.stop()
     again = world.member(instance_id="static")
-    await until(lambda: again.partitions, "it is back")
+    await until(lambda: again.partitions, "the static member has rejoined")
     assert again.partitions == partitions
     assert first.consumer.member.generation == generation
     double = world.member(instance_id="static")
@@ -270,7 +278,7 @@ async def test_static_member_rejoins_without_rebalance_and_fences_a_duplicate(wo
         await asyncio.wait_for(asyncio.shield(again._task), PATIENCE_S)
     assert fenced.value.code == ErrorCode.FENCED_INSTANCE_ID
     assert again.partitions == set()
-    await until(lambda: double.partitions == partitions, "the newer one has them")
+    await until(lambda: double.partitions == partitions, "the newer instance owns the partitions")
 
 
 async def test_former_member_cannot_commit_and_committed_offsets_are_read_back(world: World) -> None:

@@ -204,7 +204,7 @@ def run_seed(seed: int) -> set[str]:
             given += 1
         for dropped, fate in lane.renumber():
             fates[dropped.name] = fate
-            seen.add("cost of an epoch")
+            seen.add("dropped by an epoch bump")
         while (sent := lane.next_to_send()) is not None:
             on_way.append((sent, sent.identity.epoch, sent.sequence))
         if late and chance.random() < 0.2:
@@ -239,10 +239,10 @@ def run_seed(seed: int) -> set[str]:
             seen.add("given up")
         if fate is not None:
             fates[answered.name] = fate
-    assert len(fates) == given, f"seed {seed}: no end for {given - len(fates)}"
+    assert len(fates) == given, f"seed {seed}: {given - len(fates)} batches have no outcome"
     for old, epoch, sequence in late:
         broker.append(old.name, epoch, sequence, old.count)
-    assert len(set(broker.log)) == len(broker.log), f"seed {seed}: twice"
+    assert len(set(broker.log)) == len(broker.log), f"seed {seed}: duplicate batch in the log"
     acknowledged = [name for name in broker.log if fates[name] is Fate.ACKNOWLEDGED]
     assert acknowledged == sorted(acknowledged), f"seed {seed}: out of order"
     for name, fate in fates.items():
@@ -254,5 +254,5 @@ def run_seed(seed: int) -> set[str]:
 
 def test_log_has_no_duplicates_and_matches_delivery_outcomes() -> None:
     seen = [run_seed(seed) for seed in range(600)]
-    for what in ("cost of an epoch", "late request", "given up", *Fate.__members__):
+    for what in ("dropped by an epoch bump", "late request", "given up", *Fate.__members__):
         assert sum(what in happened for happened in seen) > 10, what

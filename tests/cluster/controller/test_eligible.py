@@ -44,7 +44,7 @@ def restart(controller: Controller, broker_id: int, *, clean: bool) -> None:
 
 
 STORIES: dict[str, list[tuple[str, State]]] = {
-    "they leave below min.insync.replicas, and lead when nobody else can": [
+    "replicas join the ELR below min.insync.replicas and lead when the ISR is empty": [
         ("fence 3", (1, (1, 2), (), ())),
         ("fence 2", (1, (1,), (2,), ())),
         ("fence 1", (-1, (), (1, 2), (1,))),
@@ -53,7 +53,7 @@ STORIES: dict[str, list[tuple[str, State]]] = {
         ("unfence 1", (2, (2,), (1,), ())),
         ("isr 1 2", (2, (1, 2), (), ())),
     ],
-    "who died uncleanly is none, and waited for when nobody else is left": [
+    "an unclean shutdown moves a replica to the last known ELR": [
         ("fence 3", (1, (1, 2), (), ())),
         ("fence 2", (1, (1,), (2,), ())),
         ("crash 1", (-1, (), (2,), (1,))),
@@ -63,18 +63,18 @@ STORIES: dict[str, list[tuple[str, State]]] = {
         ("unfence 2", (-1, (), (), (1, 2))),
         ("unfence 1", (1, (1,), (), ())),
     ],
-    "a clean restart keeps it": [
+    "a clean restart keeps a replica in the ELR": [
         ("fence 3", (1, (1, 2), (), ())),
         ("restart 2", (1, (1,), (2,), ())),
         ("restart 1", (-1, (), (1, 2), (1,))),
         ("unfence 1", (1, (1,), (2,), ())),
     ],
-    "a broker that is forgotten is none": [
+    "an unregistered broker leaves the ELR": [
         ("fence 3", (1, (1, 2), (), ())),
         ("fence 2", (1, (1,), (2,), ())),
         ("unregister 2", (1, (1,), (), ())),
     ],
-    "a replica that is taken away is none": [
+    "a removed replica leaves the ELR": [
         ("fence 3", (1, (1, 2), (), ())),
         ("fence 2", (1, (1,), (2,), ())),
         ("assign 1", (1, (1,), (), ())),

@@ -76,7 +76,7 @@ REFUSED = {
     "negative": (("metadata.version", -1, SAFE), "A feature version cannot be less than 0."),
     "not supported here": (("metadata.version", 31, UPGRADE), "Local controller 9 only supports versions 17-30"),
     "unknown feature": (("test.feature.version", 1, UPGRADE), "Local controller 9 does not support this feature."),
-    "down as up": (
+    "downgrade with the upgrade type": (
         ("metadata.version", 24, UPGRADE),
         (
             "Can't downgrade the version of this feature without setting the upgrade type to either safe or unsafe"

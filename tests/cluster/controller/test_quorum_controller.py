@@ -406,7 +406,7 @@ async def test_added_voter_is_noticed_and_starts_the_timer(story: Story) -> None
     story.quorum.voters = VoterSet([Voter(ReplicaKey(8), ()), Voter(ReplicaKey(9), ())])
     story.quorum.commit()
     assert story.controller._settings.voter_ids == {8, 9}
-    assert story.controller._timer is not None, "others wait for records to go on"
+    assert story.controller._timer is not None, "a quorum of several nodes needs no-op records"
 
 
 async def test_kraft_version_upgrade_is_delegated_to_raft(story: Story) -> None:

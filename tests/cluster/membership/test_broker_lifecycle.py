@@ -123,7 +123,7 @@ async def test_broker_is_caught_up_once_its_registration_is_applied(life: Life) 
     await until(lambda: life.epochs == [EPOCH])
     life.apply(EPOCH - 1)
     await asyncio.sleep(0.01)
-    assert life.controller.heartbeats == [], "nothing to say yet"
+    assert life.controller.heartbeats == [], "no heartbeat is sent before catch-up"
     life.apply(EPOCH)
     await asyncio.wait_for(life.lifecycle.caught_up(), 2)
     assert life.lifecycle.state is State.RECOVERY

@@ -79,7 +79,7 @@ def test_locally_computed_deltas_are_reused_until_the_log_diverges(stage: Stage)
     stage.loader.on_commit([batches[2]._replace(epoch=2)])  # written by another controller
     assert stage.topics == {"a", "b", "C"}
     stage.loader.on_commit(batches[3:])
-    assert stage.topics == {"a", "b", "C", "D"}, "it was decided on top of what has not come"
+    assert stage.topics == {"a", "b", "C", "D"}, "the last delta was based on a batch that never committed"
     assert [image.offset for _, image in stage.published] == [0, 1, 2, 3]
 
 

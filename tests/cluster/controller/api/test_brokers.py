@@ -491,7 +491,7 @@ def test_a_broker_that_comes_back_with_a_failed_directory_leads_nothing_in_it(co
 
 def test_a_broker_with_all_directories_cordoned_gets_no_new_replicas(controller: Controller) -> None:
     controller.with_brokers(1).heartbeat(1, cordoned_log_dirs=[uuid(1001)])
-    assert controller.written == [], "metadata.version 4.0 can't say it"
+    assert controller.written == [], "metadata.version 4.0 has no cordoned directories"
     controller = Controller(levels={"metadata.version": 30})
     controller.register(1, log_dirs=[uuid(11), uuid(12)])
     controller.unfence(1)
