@@ -21,6 +21,7 @@ from blumfeld.protocol.messages.delete_topics import DeleteTopicsRequest
 from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
 from blumfeld.protocol.messages.metadata import MetadataRequest, MetadataResponse
 from blumfeld.protocol.primitives import ZERO_UUID
+from blumfeld.rpc.connection_pool import ConnectionPool
 from blumfeld.rpc.node_client import CONNECT_TIMEOUT_MS, HandshakeFailed, Link, LinkError, LoginFailed, Unreachable
 from blumfeld.security.access import OPEN
 
@@ -103,10 +104,10 @@ class ClusterClient:
         self._connect_timeout_ms = connect_timeout_ms
         self._access = access
         self._bootstrap = [self._link(host, port) for host, port in parse_servers(bootstrap_servers, access)]
-        self._links: dict[int, Link] = {}
         self._answered_last: list[Link] = []
         """One at most."""
         self._addresses: dict[int, tuple[str, int]] = {}
+        self._pool = ConnectionPool(self._addresses.get, self._link)
         self._controller_id = -1
 
     @property
@@ -137,7 +138,7 @@ class ClusterClient:
 
     async def close(self) -> None:
         """Close every connection."""
-        for link in [*self._bootstrap, *self._links.values()]:
+        for link in [*self._bootstrap, *self._pool]:
             link.close()
         await yield_to_loop()
 
@@ -166,7 +167,7 @@ class ClusterClient:
     async def any_broker(self, request: Request) -> Any:
         """Send to whichever broker answers. Raises NoBroker, and NoKafka where the last that answered is none."""
         last: LinkError | None = None
-        links = sorted([*self._links.values(), *self._bootstrap], key=lambda link: link not in self._answered_last)
+        links = sorted([*self._pool, *self._bootstrap], key=lambda link: link not in self._answered_last)
         for link in links:
             try:
                 answer = await link.send(request, timeout_ms=self.request_timeout_ms)
@@ -209,12 +210,9 @@ class ClusterClient:
         await self._link_to(node_id).tell(request)
 
     def _link_to(self, node_id: int) -> Link:
-        link = self._links.get(node_id)
+        link = self._pool.get(node_id)
         if link is None:
-            address = self._addresses.get(node_id)
-            if address is None:
-                raise NoBroker(f"broker {node_id} is not known")
-            link = self._links[node_id] = self._link(*address)
+            raise NoBroker(f"broker {node_id} is not known")
         return link
 
     def connection_to(self, node_id: int) -> Link:
@@ -238,9 +236,7 @@ class ClusterClient:
         """Where a broker is now."""
         if self._addresses.get(node_id) != (host, port):
             self._addresses[node_id] = host, port
-            stale = self._links.pop(node_id, None)
-            if stale is not None:
-                stale.close()
+            self._pool.close_stale()
 
     async def topic(
         self, name: str, *, create: bool = False, leading: Container[int] | None = None

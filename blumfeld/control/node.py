@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from blumfeld.cluster.controller.quorum_controller import QuorumController
     from blumfeld.cluster.metadata.loader import Publisher
     from blumfeld.cluster.raft.driver import RaftDriver
-    from blumfeld.rpc.node_client import Links
+    from blumfeld.rpc.connection_pool import AddressPool
     from blumfeld.security.access import GivesAccess
     from blumfeld.storage.log_manager import LogManager
 
@@ -34,7 +34,7 @@ class Node:
     member: Member
     logs: LogManager
     raft: RaftDriver
-    links: Links
+    links: AddressPool
     """To other nodes' controllers."""
     controller: QuorumController | None
     listeners: Sequence[Listener]

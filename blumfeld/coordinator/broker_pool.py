@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from blumfeld.rpc.connection_pool import ConnectionPool
 from blumfeld.rpc.errors import Unreachable
 from blumfeld.rpc.node_client import Link
 
@@ -30,25 +31,18 @@ class OtherBrokers:
     """
 
     def __init__(self, env: Env, membership: Membership, listener: str, purpose: str) -> None:
-        self._env = env
         self._membership = membership
         self._listener = listener
-        self._client_id = f"broker-{membership.node_id}-{purpose}"
-        self._links: dict[int, Link] = {}
+        client_id = f"broker-{membership.node_id}-{purpose}"
+        self._pool = ConnectionPool(
+            self._address_of, lambda host, port: Link(env, host, port, client_id=client_id, access=membership.access)
+        )
 
     async def ask(self, broker_id: int, request: Request, timeout_ms: float, max_version: int | None = None) -> Any:
         """Send `request`, in `max_version` at most, and return the answer. Raises LinkError and ProtocolError."""
-        address = self._address_of(broker_id)
-        if address is None:
-            raise Unreachable(f"broker {broker_id} is not there")
-        link = self._links.get(broker_id)
-        if link is not None and (link.host, link.port) != address:  # the broker has moved
-            link.close()
-            link = None
+        link = self._pool.get(broker_id)
         if link is None:
-            link = self._links[broker_id] = Link(
-                self._env, *address, client_id=self._client_id, access=self._membership.access
-            )
+            raise Unreachable(f"broker {broker_id} is not there")
         return await link.send(request, timeout_ms=timeout_ms, max_version=max_version)
 
     def is_there(self, broker_id: int) -> bool:
@@ -57,16 +51,11 @@ class OtherBrokers:
 
     def brokers_changed(self) -> None:
         """Metadata moved: give up links to brokers that went or moved."""
-        for broker_id, link in list(self._links.items()):
-            if self._address_of(broker_id) != (link.host, link.port):
-                del self._links[broker_id]
-                link.close()
+        self._pool.close_stale()
 
     def close(self) -> None:
         """Close all links; what is in flight fails."""
-        links, self._links = self._links, {}
-        for link in links.values():
-            link.close()
+        self._pool.close()
 
     def _address_of(self, broker_id: int) -> tuple[str, int] | None:
         broker = self._membership.cluster.brokers.get(broker_id)

@@ -25,6 +25,7 @@ from blumfeld.cluster.membership.controller_registration import ControllerRegist
 from blumfeld.cluster.metadata.cluster import Endpoint as RegisteredEndpoint
 from blumfeld.cluster.metadata.loader import MetadataLoader
 from blumfeld.cluster.metadata.snapshot_generator import Snapshots
+from blumfeld.concurrency.executor import run_in_thread
 from blumfeld.config.addresses import metrics_address
 from blumfeld.config.listeners import controllers_listener, is_every_address, parse_listeners, parse_voters
 from blumfeld.env.clock import AdjustableClock
@@ -37,7 +38,7 @@ from blumfeld.launch.listening import add_request_metrics, check_encryption, lis
 from blumfeld.launch.own_addresses import LOOPBACK, check_controllers_are_found, is_own_quorum, own_host, told
 from blumfeld.launch.quorum import make_raft
 from blumfeld.launch.startup_progress import Awaited
-from blumfeld.rpc.node_client import Links
+from blumfeld.rpc.connection_pool import AddressPool
 from blumfeld.security.access import OPEN
 from blumfeld.storage.directories.checkpoint import LOCK
 from blumfeld.storage.log_manager import LogManager
@@ -171,7 +172,7 @@ class Node:
         await check_controllers_are_found(config, self._listeners, self.node_id, env.network.names)
         self._own_host = await own_host(config, self._listeners, env.network.names)
         to_brokers, to_controllers = await self._access()
-        self._links = Links(env, client_id=f"raft-{self.node_id}", access=to_controllers)
+        self._links = AddressPool(env, client_id=f"raft-{self.node_id}", access=to_controllers)
         raft = await make_raft(
             self._plan,
             self.node_id,
@@ -479,4 +480,4 @@ class Node:
             self._next_turn.cancel()
         self._logs.wake = None
         epoch = self._logs.clean_shutdown_broker_epoch if self.broker is None else self.broker.last_epoch
-        await asyncio.get_running_loop().run_in_executor(None, self._logs.close, epoch)
+        await run_in_thread(self._logs.close, epoch)

@@ -58,7 +58,6 @@ __all__ = [
     "HandshakeFailed",
     "Link",
     "LinkError",
-    "Links",
     "LoginFailed",
     "Refused",
     "TimedOut",
@@ -274,43 +273,6 @@ class Link:
             self._conversation = None
             if self._on_lost is not None:
                 self._on_lost(self)
-
-
-class Links:
-    """Links by address, each made when first asked for. Serves `raft.driver.PeerLinks`."""
-
-    def __init__(
-        self,
-        env: Env,
-        *,
-        client_id: str = "",
-        on_lost: Callable[[Link], None] | None = None,
-        access: GivesAccess = OPEN,
-    ) -> None:
-        self._env = env
-        self._client_id = client_id
-        self._on_lost = on_lost
-        self._access = access
-        self._links: dict[tuple[str, int], Link] = {}
-
-    def to(self, host: str, port: int) -> Link:
-        """The link to an address."""
-        link = self._links.get((host, port))
-        if link is None:
-            link = self._links[host, port] = Link(
-                self._env, host, port, client_id=self._client_id, on_lost=self._on_lost, access=self._access
-            )
-        return link
-
-    async def send(self, host: str, port: int, request: Request, *, timeout_ms: float) -> Any:
-        """`Link.send` to that address."""
-        return await self.to(host, port).send(request, timeout_ms=timeout_ms)
-
-    def close(self) -> None:
-        """Close all links."""
-        links, self._links = self._links, {}
-        for link in links.values():
-            link.close()
 
 
 async def probe(env: Env, host: str, port: int, *, timeout_ms: float = PROBE_TIMEOUT_MS) -> LinkError | None:

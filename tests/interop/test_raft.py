@@ -36,7 +36,8 @@ from blumfeld.protocol.messages.metadata_log import (
     encode_metadata_record,
 )
 from blumfeld.protocol.primitives import uuid_from_text
-from blumfeld.rpc.node_client import Link, LinkError, Links
+from blumfeld.rpc.connection_pool import AddressPool
+from blumfeld.rpc.node_client import Link, LinkError
 from tests.cluster.raft.drivers import Recorder, wait_for
 from tests.interop.java import java_command, require_java
 from tests.interop.test_java_tools import DUMP, tool
@@ -113,7 +114,7 @@ async def our_replica(
     directory: Path, node_id: int, port: int, raft: RaftOptions | None = None, **options: Any
 ) -> AsyncIterator[Ours]:
     env = Env.real()
-    links = Links(env, client_id="raft")
+    links = AddressPool(env, client_id="raft")
     recorder = Recorder()
     driver = RaftDriver(
         env,

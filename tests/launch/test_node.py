@@ -68,7 +68,7 @@ async def test_a_node_that_stopped_leaves_no_connection_to_the_others() -> None:
     ]
     await asyncio.gather(*(node.start() for node in nodes))
     leaving = nodes[2]
-    links = [*leaving._links._links.values(), leaving._channel._link]
+    links = [*leaving._links, leaving._channel._link]
     assert any(link is not None and link.connected for link in links)
     await leaving.stop()
     assert not any(link is not None and link.connected for link in links)

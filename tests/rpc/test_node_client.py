@@ -19,7 +19,6 @@ from blumfeld.protocol.messages.sasl_handshake import SaslHandshakeResponse
 from blumfeld.rpc.node_client import (
     Closed,
     Link,
-    Links,
     LoginFailed,
     Refused,
     TimedOut,
@@ -306,15 +305,6 @@ async def test_an_answer_that_makes_no_sense_breaks_the_connection() -> None:
         with pytest.raises((ProtocolError, Closed)):
             await sending
         assert not link.connected
-
-
-async def test_links_are_kept_by_address() -> None:
-    async with listening(peer()) as node:
-        links = Links(ENV)
-        await links.send("127.0.0.1", node.port, FETCH, timeout_ms=1000)
-        await links.send("127.0.0.1", node.port, LIST, timeout_ms=1000)
-        assert len(node.transports) == 1
-        links.close()
 
 
 async def test_who_is_not_let_in_tries_again_only_after_a_while() -> None:

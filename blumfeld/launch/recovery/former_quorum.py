@@ -13,7 +13,8 @@ from blumfeld.launch.inter_broker_security import access_to_controllers
 from blumfeld.launch.plan import LOOPBACK
 from blumfeld.launch.recovery.stored_metadata import read_metadata
 from blumfeld.protocol.errors import ErrorCode, ProtocolError
-from blumfeld.rpc.node_client import LinkError, Links, probe
+from blumfeld.rpc.connection_pool import AddressPool
+from blumfeld.rpc.node_client import LinkError, probe
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -27,7 +28,7 @@ async def require_quorum_down(nodes: Sequence[StoppedNode]) -> None:
     """Raise StartError if a controller that the metadata or the configuration names may belong to this cluster."""
     node = next(node for node in nodes if node.log_dirs)
     env, config = node.env, node.config
-    links = Links(
+    links = AddressPool(
         env, client_id="recover", access=access_to_controllers(config, parse_listeners(config), env, is_alone=True)
     )
 

@@ -1,0 +1,75 @@
+"""A pool with one connection per node, for brokers, controllers and the client.
+
+Invariant: the pool never returns a connection to an address that its node no longer has.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Iterator
+from functools import partial
+from typing import TYPE_CHECKING, Any, Generic, TypeAlias, TypeVar
+
+from blumfeld.rpc.node_client import Link
+from blumfeld.security.access import OPEN
+
+if TYPE_CHECKING:
+    from blumfeld.env.environment import Env
+    from blumfeld.protocol.schema import Request
+    from blumfeld.security.access import GivesAccess
+
+Address: TypeAlias = tuple[str, int]
+Key = TypeVar("Key", bound=Hashable)
+
+
+class ConnectionPool(Generic[Key]):
+    """Connections by node, each created on first use and replaced when its node moves.
+
+    Args:
+        resolve: Returns the current host and port of a node, or None if the node is unavailable.
+        create: Creates a connection to a host and port.
+    """
+
+    def __init__(self, resolve: Callable[[Key], Address | None], create: Callable[[str, int], Link]) -> None:
+        self._resolve = resolve
+        self._create = create
+        self._connections: dict[Key, Link] = {}
+
+    def __iter__(self) -> Iterator[Link]:
+        return iter(self._connections.values())
+
+    def get(self, node: Key) -> Link | None:
+        """Return the connection to a node's current address, or None if the node is unavailable."""
+        address = self._resolve(node)
+        if address is None:
+            return None
+        connection = self._connections.get(node)
+        if connection is None or (connection.host, connection.port) != address:
+            if connection is not None:
+                connection.close()
+            connection = self._connections[node] = self._create(*address)
+        return connection
+
+    def close_stale(self) -> None:
+        """Close the connections to nodes that moved or became unavailable, so that their requests fail at once."""
+        for node, connection in list(self._connections.items()):
+            if self._resolve(node) != (connection.host, connection.port):
+                del self._connections[node]
+                connection.close()
+
+    def close(self) -> None:
+        """Close all connections. Requests in flight fail, and a later request reconnects."""
+        for connection in list(self):
+            connection.close()
+
+
+class AddressPool(ConnectionPool[Address]):
+    """A pool whose nodes are identified by host and port, as in the Raft quorum."""
+
+    def __init__(self, env: Env, *, client_id: str = "", access: GivesAccess = OPEN) -> None:
+        super().__init__(lambda address: address, partial(Link, env, client_id=client_id, access=access))
+
+    async def send(self, host: str, port: int, request: Request, *, timeout_ms: float) -> Any:
+        """Send a request to an address and return the response. Raises LinkError or ProtocolError."""
+        connection = self.get((host, port))
+        assert connection is not None
+        return await connection.send(request, timeout_ms=timeout_ms)
