@@ -76,7 +76,7 @@ async def command(cluster: ClusterClient, group: str | None, as_json: bool, **ch
                     lag.partition,
                     lag.committed if lag.committed >= 0 else NOTHING,
                     lag.end,
-                    lag.lag,
+                    NOTHING if lag.lag is None else lag.lag,
                 )
                 for lag in await groups.lags(group, known)
             ],

@@ -16,6 +16,7 @@ from blumfeld.protocol.messages.list_groups import ListGroupsRequest, ListGroups
 from blumfeld.protocol.messages.offset_fetch import OffsetFetchRequest
 from blumfeld.protocol.messages.share_group_describe import ShareGroupDescribeRequest
 from blumfeld.protocol.messages.streams_group_describe import StreamsGroupDescribeRequest
+from blumfeld.protocol.offsets import consumer_lag
 from blumfeld.rpc.errors import UnsupportedByPeer
 
 if TYPE_CHECKING:
@@ -44,9 +45,9 @@ class Lag:
     end: int
 
     @property
-    def lag(self) -> int:
-        """Records between the commit and the end."""
-        return self.end - max(self.committed, 0)
+    def lag(self) -> int | None:
+        """The number of offsets after the committed offset, or None if the group has not committed."""
+        return consumer_lag(self.committed, self.end)
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,7 +155,7 @@ class Groups:
                         lags[position.topic] = lags.get(position.topic, 0) + max(position.lag, 0)
                     for (topic, partition), at in committed.get(group.group_id, {}).items():
                         until = ends[topic].get(partition) if end is None else end(topic, partition)
-                        lags[topic] = lags.get(topic, 0) + max((at if until is None else until) - at, 0)
+                        lags[topic] = lags.get(topic, 0) + (consumer_lag(at, until) or 0)
                     summaries.append(
                         Summary(
                             group.group_id,

@@ -6,14 +6,14 @@ Owns nothing but the way to their leaders: here, or by ListOffsets.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from blumfeld.concurrency import budgets
 from blumfeld.concurrency.time_slicing import unhurried
 from blumfeld.coordinator.broker_pool import OtherBrokers
 from blumfeld.protocol.errors import ProtocolError
-from blumfeld.protocol.messages.list_offsets import ListOffsetsRequest
+from blumfeld.protocol.offsets import list_offsets_request
 from blumfeld.rpc.errors import LinkError
 
 if TYPE_CHECKING:
@@ -26,7 +26,6 @@ _Place: TypeAlias = tuple[bytes, int]
 """A topic's id and the partition's index."""
 LATEST: Final = -1
 EARLIEST: Final = -2
-CONSUMER: Final = -1
 
 
 class PartitionEnds:
@@ -86,22 +85,10 @@ class PartitionEnds:
             topic = self._replicas.image.topics.get_by_id(topic_id)
             if topic is not None:
                 by_name.setdefault(topic.name, (topic_id, []))[1].append(index)
-        response = await self._brokers.ask(broker, _question(by_name, what), timeout_ms)
+        request = list_offsets_request(((name, indexes) for name, (_, indexes) in by_name.items()), what)
+        response = await self._brokers.ask(broker, request, timeout_ms)
         for answered in response.topics:
             topic_id = by_name[answered.name][0]
             for answer in answered.partitions:
                 if not answer.error_code:
                     found[topic_id, answer.partition_index] = answer.offset
-
-
-def _question(by_name: Mapping[str, tuple[bytes, list[int]]], what: int) -> ListOffsetsRequest:
-    asked = ListOffsetsRequest.Topic.Partition
-    return ListOffsetsRequest(
-        replica_id=CONSUMER,
-        topics=[
-            ListOffsetsRequest.Topic(
-                name=name, partitions=[asked(partition_index=index, timestamp=what) for index in indexes]
-            )
-            for name, (_, indexes) in by_name.items()
-        ],
-    )

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
 from blumfeld.metrics.groups import PATIENCE_S, Group, Groups
 from blumfeld.metrics.text import GAUGE, family, labelled, single
+from blumfeld.protocol.offsets import consumer_lag
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker
@@ -122,17 +123,16 @@ def _groups(topics: TopicsImage, gathered: Gathered) -> Iterator[str]:
     for group_id, group in gathered.groups.items():
         sums: dict[str, tuple[int, int]] = {}
         who = labelled(consumergroup=group_id)[:-1]
-        for topic, index, offset, lag in group.positions:
+        for topic, index, offset, share_lag in group.positions:
             known = topics.get(topic)
             end = None if known is None else gathered.ends.get((known.id, index))
-            if lag is None and end is not None:
-                lag = max(end - offset, 0)
+            lag = consumer_lag(offset, end) if share_lag is None else share_lag
             labels = f'{who},topic="{topic}",partition="{index}"}}'
             offsets.append((labels, offset))
-            if lag is not None:
+            if lag is not None and lag >= 0:
                 lags.append((labels, lag))
             offset_sum, lag_sum = sums.get(topic, (0, 0))
-            sums[topic] = offset_sum + offset, lag_sum + (lag or 0)
+            sums[topic] = offset_sum + offset, lag_sum + max(lag or 0, 0)
             yield ""
         for topic, (offset_sum, lag_sum) in sums.items():
             offset_sums.append((f'{who},topic="{topic}"}}', offset_sum))

@@ -42,7 +42,7 @@ _THIS_HOST: Final = "127.0.0.1"
 
 
 class Position(NamedTuple):
-    """Where a group is in a partition. `lag` None: what is between there and the partition's end."""
+    """A group's offset in one partition. Only share groups have `lag`, which is -1 if it is unknown."""
 
     topic: str
     partition: int
@@ -130,7 +130,7 @@ class Groups:
                     topic.topic_name,
                     partition.partition_index,
                     partition.start_offset,
-                    partition.lag if partition.lag >= 0 else None,
+                    partition.lag,
                 )
                 for topic in group.topics
                 for partition in topic.partitions

@@ -102,9 +102,9 @@ async def test_groups_of_every_kind_are_listed_and_opened(surfer: Surfer, kafka:
             (member,) = page.rows("members")
             assert (member["client"], member["host"], member["reads"]) == ("ada", "127.0.0.1", f"{topic} 0–2")
             assert [(row["next"], row["lag"], row["read by"]) for row in page.rows("partitions")] == [
-                ("–", "2", "ada"),
-                ("–", "0", "ada"),
-                ("–", "0", "ada"),
+                ("–", "–", "ada"),
+                ("–", "–", "ada"),
+                ("–", "–", "ada"),
             ]
         for kind in ("share", "streams", "simple"):
             page = await surfer.get(f"/groups/group?id={prefix}-{kind}")

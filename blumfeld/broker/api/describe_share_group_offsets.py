@@ -19,6 +19,7 @@ from blumfeld.protocol.messages.describe_share_group_offsets import (
     DescribeShareGroupOffsetsRequest,
     DescribeShareGroupOffsetsResponse,
 )
+from blumfeld.protocol.offsets import consumer_lag
 
 if TYPE_CHECKING:
     from blumfeld.broker.context import Broker, Context
@@ -91,12 +92,12 @@ def _has_lag(summary: Summary) -> bool:
 def _described(summary: Summary, end: int | None) -> _Partition:
     if summary.error_code:
         return _nowhere(summary.partition)
-    lag = UNKNOWN if end is None else max(end - summary.start_offset - summary.delivery_complete_count, 0)
+    lag = consumer_lag(summary.start_offset, end, summary.delivery_complete_count)
     return _Partition(
         partition_index=summary.partition,
         start_offset=summary.start_offset,
         leader_epoch=summary.leader_epoch,
-        lag=lag,
+        lag=UNKNOWN if lag is None else lag,
         error_code=ErrorCode.NONE,
     )
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 from blumfeld.client.errors import check
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.describe_log_dirs import DescribeLogDirsRequest
-from blumfeld.protocol.messages.list_offsets import ListOffsetsRequest
+from blumfeld.protocol.offsets import list_offsets_request
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
@@ -39,13 +39,8 @@ async def offsets(
 
     `is_stable`: the end is where readers of committed records get to.
     """
-    kind = ListOffsetsRequest.Topic
     for piece in pieces(places):
-        topics = [
-            kind(name=name, partitions=[kind.Partition(partition_index=p, timestamp=timestamp) for p in partitions])
-            for name, partitions in piece
-        ]
-        request = ListOffsetsRequest(replica_id=-1, isolation_level=int(is_stable), topics=topics)
+        request = list_offsets_request(piece, timestamp, read_committed=is_stable)
         answer = await cluster.broker(leader, request)
         for topic in answer.topics:
             for partition in topic.partitions:

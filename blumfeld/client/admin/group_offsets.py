@@ -21,6 +21,7 @@ from blumfeld.protocol.messages.delete_groups import DeleteGroupsRequest
 from blumfeld.protocol.messages.delete_share_group_offsets import DeleteShareGroupOffsetsRequest
 from blumfeld.protocol.messages.offset_commit import OffsetCommitRequest
 from blumfeld.protocol.messages.offset_delete import OffsetDeleteRequest
+from blumfeld.protocol.offsets import consumer_lag
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
@@ -84,7 +85,7 @@ class Move:
     @property
     def lag(self) -> int:
         """Records that it will have to read."""
-        return self.end - self.offset
+        return consumer_lag(self.offset, self.end) or 0
 
 
 class HasMembers(ClientError):

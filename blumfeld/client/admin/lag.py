@@ -17,6 +17,7 @@ from blumfeld.client.groups import SHARE, Groups
 from blumfeld.protocol.batch import RecordBatch, iterate_batches
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.fetch import FetchRequest
+from blumfeld.protocol.offsets import consumer_lag
 
 if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
@@ -68,9 +69,9 @@ async def standings(
     ends, stable = await asyncio.gather(
         _ends(cluster, leaders, is_stable=False), _ends(cluster, leaders, is_stable=True)
     )
-    lags = {place: ends[place] - max(offset, 0) for place, offset in at.items() if place in ends}
-    lags |= {place: position.lag for place, position in shared.items() if position.lag >= 0}
-    behind = sorted((place for place in ends if at[place] >= 0 and lags[place] > 0), key=lags.__getitem__)
+    lags = {place: consumer_lag(offset, ends.get(place)) for place, offset in at.items()}
+    lags |= {place: position.lag if position.lag >= 0 else None for place, position in shared.items()}
+    behind = sorted((place for place in ends if lags[place]), key=lambda place: lags[place] or 0)
     dates = await _written(cluster, leaders, {place: at[place] for place in behind[-MOST_DATED:]})
     return [
         Standing(

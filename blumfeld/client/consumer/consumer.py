@@ -15,7 +15,7 @@ from blumfeld.concurrency.time_slicing import yield_to_loop
 from blumfeld.protocol.batch import CorruptBatch, RecordBatch, iterate_batches
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.fetch import FetchRequest
-from blumfeld.protocol.messages.list_offsets import ListOffsetsRequest
+from blumfeld.protocol.offsets import list_offsets_request
 from blumfeld.protocol.records import read_records
 
 if TYPE_CHECKING:
@@ -90,20 +90,8 @@ class Consumer:
             _check_partitions(topic, chosen, wanted)
             result: dict[int, int] = {}
             for leader in {wanted[p].leader_id for p in chosen}:
-                request = ListOffsetsRequest(
-                    replica_id=-1,
-                    isolation_level=self._isolation,
-                    topics=[
-                        ListOffsetsRequest.Topic(
-                            name=topic,
-                            partitions=[
-                                ListOffsetsRequest.Topic.Partition(partition_index=p, timestamp=timestamp)
-                                for p in chosen
-                                if wanted[p].leader_id == leader
-                            ],
-                        )
-                    ],
-                )
+                led = [index for index in chosen if wanted[index].leader_id == leader]
+                request = list_offsets_request([(topic, led)], timestamp, read_committed=bool(self._isolation))
                 response = await self._cluster.broker(leader, request)
                 for answer in response.topics[0].partitions:
                     check(answer.error_code, f"offsets of {topic}-{answer.partition_index}")

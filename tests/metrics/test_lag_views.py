@@ -1,0 +1,52 @@
+"""The command line, the console, the metrics and the test kit show the same consumer lag."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+from blumfeld.client.admin.lag import standings
+from blumfeld.client.groups import CLASSIC, Groups
+from blumfeld.testing import Cluster
+from tests.cli.shell import Shell, commit
+from tests.console.surfer import Surfer
+from tests.metrics.scraping import Scrape
+
+
+@pytest.fixture(scope="module")
+def broker() -> Iterator[Cluster]:
+    """A broker with five records in each of the two partitions of the topic `orders`."""
+    with Cluster(config={"blumfeld.metrics.port": 0}, timeout_s=60) as cluster:
+        cluster.kafka.topic("orders", partitions=2)
+        for partition in (0, 1):
+            for _ in range(5):
+                cluster.kafka.produce("orders", b"record", partition=partition)
+        yield cluster
+
+
+@pytest.mark.parametrize(("committed", "expected"), [(2, 3), (9, 0)], ids=["behind", "beyond the end"])
+async def test_all_views_show_the_same_lag(broker: Cluster, committed: int, expected: int) -> None:
+    group, shell = f"at-{committed}", Shell(broker)
+    commit(broker.bootstrap_servers, group, "orders", committed)
+    metrics = Scrape(broker.broker.metrics)
+    views = {
+        "group list": next(row["lag"] for row in shell.json("groups") if row["group"] == group),
+        "group details": sum(row["lag"] for row in shell.json("groups", group)),
+        "partition metric": metrics.value(f'kafka_consumergroup_lag{{consumergroup="{group}"}}'),
+        "topic metric": metrics.value(f'kafka_consumergroup_lag_sum{{consumergroup="{group}"}}'),
+        "test kit": next(summary.lag for summary in broker.kafka.groups() if summary.group_id == group),
+    }
+    assert views == dict.fromkeys(views, expected)
+    async with Surfer(broker.bootstrap_servers) as surfer:
+        await surfer.until(f"/groups?q={group}", lambda page: [row["lag"] for row in page.rows()] == [str(expected)])
+        page = await surfer.get(f"/groups/group?id={group}")
+        assert [row["lag"] for row in page.rows("partitions")] == [str(expected)]
+
+
+def test_a_partition_without_a_committed_offset_has_no_lag(broker: Cluster) -> None:
+    commit(broker.bootstrap_servers, "partial", "orders", 1)
+    client, run, assigned = broker.kafka._cluster, broker.kafka._run, [("orders", 0), ("orders", 1)]
+    assert [row.lag for row in run(Groups(client).lags("partial", assigned))] == [4, None]
+    assert [row.lag for row in run(standings(client, "partial", CLASSIC, assigned))] == [4, None]
+    assert Scrape(broker.broker.metrics).value('kafka_consumergroup_lag_sum{consumergroup="partial"}') == 4
