@@ -7,11 +7,10 @@ Knows no verb. The ports are looked up for each question: a broker that was star
 from __future__ import annotations
 
 import asyncio
-import json
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from blumfeld.client.errors import ClientError
+from blumfeld.client.control_port import ControlRefused, decode_response, endpoint_url, no_response
 from blumfeld.env import web
 
 if TYPE_CHECKING:
@@ -26,10 +25,6 @@ SHORTLY_S: Final = 2.0
 """How long a page waits that does without those that do not answer."""
 REST_S: Final = 10.0
 """How long one that was silent for so long is left alone by pages."""
-
-
-class ControlRefused(ClientError):
-    """A broker does not do what it was asked for; the message says why."""
 
 
 class Told(NamedTuple):
@@ -69,17 +64,13 @@ class Controls:
         return await self._ask(node, verb, arguments, TIMEOUT_S)
 
     async def _ask(self, node: int, verb: str, arguments: Mapping[str, Any], timeout_s: float) -> Any:
-        url = self._find().get(node)
-        if url is None:
-            raise ControlRefused(f"node {node} has no control port: start it with blumfeld.control.port=0")
+        name = f"node {node}"
+        url = endpoint_url(name, self._find().get(node), verb)
         try:
-            answer = await web.ask(f"{url}/{verb}", data=arguments, timeout_s=timeout_s, largest_bytes=LARGEST_BYTES)
-            found = json.loads(answer.body)
+            response = await web.ask(url, data=arguments, timeout_s=timeout_s, largest_bytes=LARGEST_BYTES)
         except (OSError, ValueError) as error:
-            raise ControlRefused(f"node {node} does not answer at its control port: {error}") from error
-        if answer.status != 200:
-            raise ControlRefused(f"node {node}: {found['error']}")
-        return found
+            raise no_response(name, error) from error
+        return decode_response(name, response.status, response.body)
 
     async def take(self, steps: Steps[int]) -> None:
         """Ask what `steps` say, one after the other. Raises what went wrong."""

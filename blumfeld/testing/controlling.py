@@ -11,11 +11,11 @@ from http.client import HTTPConnection
 from typing import Any, Final
 from urllib.parse import urlsplit
 
+from blumfeld.client.control_port import ControlRefused, decode_response, endpoint_url, no_response
+
+__all__ = ["Control", "ControlRefused"]
+
 TIMEOUT_S: Final = 60.0
-
-
-class ControlRefused(RuntimeError):
-    """The node does not do what it was asked for; the message says why."""
 
 
 class Control:
@@ -43,21 +43,16 @@ class Control:
         return self._asked(verb, arguments, is_answered=not self._is_paused())
 
     def _asked(self, verb: str, arguments: dict[str, Any], *, is_answered: bool) -> Any:
-        if self.url is None:
-            raise ControlRefused(f"{self._who} has no control port: start it with blumfeld.control.port=0")
-        place = urlsplit(self.url)
+        place = urlsplit(endpoint_url(self._who, self.url, verb))
         connection = HTTPConnection(place.hostname or "", place.port, timeout=TIMEOUT_S)
         try:
             body = json.dumps(arguments).encode()
-            connection.request("POST", f"{place.path}/{verb}", body, {"Content-Type": "application/json"})
+            connection.request("POST", place.path, body, {"Content-Type": "application/json"})
             if not is_answered:
                 return None
             answer = connection.getresponse()
-            found = json.loads(answer.read())
+            return decode_response(self._who, answer.status, answer.read())
         except OSError as error:
-            raise ControlRefused(f"{self._who} does not answer at its control port: {error}") from error
+            raise no_response(self._who, error) from error
         finally:
             connection.close()
-        if answer.status != 200:
-            raise ControlRefused(f"{self._who}: {found['error']}")
-        return found

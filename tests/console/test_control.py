@@ -8,8 +8,9 @@ import json
 import pytest
 
 from blumfeld.client.admin import snapshots
+from blumfeld.client.control_port import ControlRefused
 from blumfeld.console import control
-from blumfeld.console.control import ControlRefused, Controls
+from blumfeld.console.control import Controls
 from blumfeld.testing import Cluster
 
 
@@ -20,7 +21,7 @@ async def test_control_ports_are_asked_and_say_what_is_wrong(kafka_broker: Clust
     assert (await controls.ask(1, "node"))["id"] == 1
     for node, verb, why in (
         (1, "tea", "node 1: "),
-        (2, "node", "node 2 does not answer at its control port"),
+        (2, "node", "the control port of node 2 did not respond"),
         (3, "node", "node 3 has no control port: start it with"),
     ):
         with pytest.raises(ControlRefused, match=why):
@@ -36,7 +37,7 @@ async def test_who_is_silent_holds_up_one_page_alone(monkeypatch: pytest.MonkeyP
     controls = Controls(lambda: {1: f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"})
     for _ in range(3):
         told = await controls.ask_each("node")
-        assert "node 1 does not answer at its control port" in told.failures[1]
+        assert "the control port of node 1 did not respond" in told.failures[1]
     assert len(asked) == 1
     server.close()
     for writer in asked:

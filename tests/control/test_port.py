@@ -38,23 +38,23 @@ LOCAL = "Host: localhost:1|"
     [
         (f"GET / HTTP/1.1|{LOCAL}|", 200, "openapi"),
         (f"POST /verbs HTTP/1.1|{LOCAL}Content-Length: 2||{{}}", 200, "openapi"),
-        (f"GET / HTTP/1.1|{LOCAL}Origin: http://elsewhere||", 403, "no web page"),
-        (f"GET / HTTP/1.1|{LOCAL}Sec-Fetch-Site: none||", 403, "no web page"),
-        ("GET / HTTP/1.1|Host: example.org||", 403, "no web page"),
-        ("GET / HTTP/1.1||", 403, "no web page"),
+        (f"GET / HTTP/1.1|{LOCAL}Origin: http://elsewhere||", 403, "do not come from a browser"),
+        (f"GET / HTTP/1.1|{LOCAL}Sec-Fetch-Site: none||", 403, "do not come from a browser"),
+        ("GET / HTTP/1.1|Host: example.org||", 403, "do not come from a browser"),
+        ("GET / HTTP/1.1||", 403, "do not come from a browser"),
         (f"GET /requests?api=produse HTTP/1.1|{LOCAL}|", 400, "did you mean PRODUCE"),
         (f"POST /faults/add?delay=1&times=0 HTTP/1.1|{LOCAL}|", 400, "at least 1"),
         (f"POST /faults/add?delay=soon HTTP/1.1|{LOCAL}|", 400, "of type number, not 'soon'"),
         (f"PUT /verbs HTTP/1.1|{LOCAL}|", 405, "POST /verbs"),
         (f"POST /verb HTTP/1.1|{LOCAL}|", 404, "no verb 'verb': verbs?"),
-        (f"POST /verbs HTTP/1.1|{LOCAL}Content-Length: 8||{{'a': 1}}", 400, "no JSON"),
+        (f"POST /verbs HTTP/1.1|{LOCAL}Content-Length: 8||{{'a': 1}}", 400, "not valid JSON"),
         (f"POST /verbs HTTP/1.1|{LOCAL}Content-Length: 2||[]", 400, "a JSON object"),
         (f'POST /verbs HTTP/1.1|{LOCAL}Content-Length: 8||{{"a": 1}}', 400, "verbs takes no 'a'"),
         (f"POST /verbs HTTP/1.1|{LOCAL}Content-Length: -1||", 413, "at most"),
         (f"POST /verbs HTTP/1.1|{LOCAL}Content-Length: 99999999||", 413, "at most"),
         (f"POST /verbs HTTP/1.1|{LOCAL}Transfer-Encoding: chunked||", 411, "Content-Length"),
         ("nonsense||", 400, "HTTP/1.1"),
-        ("GET / HTTP/1.1|X: " + "x" * 20_000, 431, "at most"),
+        ("GET / HTTP/1.1|X: " + "x" * 20_000, 431, "exceed the limit"),
     ],
 )
 def test_requests_and_answers(kafka_broker: Cluster, request_text: str, status: int, words: str) -> None:
@@ -84,7 +84,7 @@ def test_who_has_to_show_who_they_are_needs_the_secret(tmp_path: Path) -> None:
         assert Control(url).ask("verbs")["openapi"]
         with pytest.raises(ControlRefused, match="has no login of its own"):
             Control(url).ask("wait/assigned", group="kitchen")
-        with pytest.raises(ControlRefused, match="begins with the secret"):
+        with pytest.raises(ControlRefused, match="must start with the secret"):
             Control(url.rpartition("/")[0]).ask("verbs")
     finally:
         process.stop()

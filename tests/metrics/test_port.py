@@ -12,7 +12,7 @@ import pytest
 
 from blumfeld.launch.ports import free_port
 from blumfeld.launch.process import BrokerProcess
-from blumfeld.metrics.port import MOST_AT_ONCE
+from blumfeld.metrics.port import MAX_CONNECTIONS
 from blumfeld.testing import Cluster
 from tests.cluster_e2e.story import wait_until
 from tests.metrics.scraping import Scrape
@@ -36,11 +36,11 @@ def answer_to(cluster: Cluster, request: bytes) -> bytes:
     [
         ("GET /metrics HTTP/1.0\r\n\r\n", 200, "\nkafka_brokers 3\n"),
         ("GET /metrics?name=up HTTP/1.1\r\nHost: elsewhere\r\n\r\nGET /metrics HTTP/1.1\r\n\r\n", 200, "\r\n0\r\n\r\n"),
-        ("GET / HTTP/1.1\r\n\r\n", 404, "metrics are at /metrics"),
+        ("GET / HTTP/1.1\r\n\r\n", 404, "metrics are served at /metrics"),
         ("POST /metrics HTTP/1.1\r\nContent-Length: 3\r\n\r\nabc", 405, "Allow: GET"),
-        ("HEAD /metrics HTTP/1.1\r\n\r\n", 405, "only read"),
-        ("nonsense\r\n\r\n", 400, "HTTP/1.1 is spoken here"),
-        ("\x16\x03\x01" + "x" * 20_000, 400, "HTTP/1.1 is spoken here"),
+        ("HEAD /metrics HTTP/1.1\r\n\r\n", 405, "method not allowed"),
+        ("nonsense\r\n\r\n", 400, "expects HTTP/1.1"),
+        ("\x16\x03\x01" + "x" * 20_000, 400, "expects HTTP/1.1"),
     ],
 )
 def test_requests_and_answers(cluster: Cluster, request_text: str, status: int, words: str) -> None:
@@ -49,7 +49,7 @@ def test_requests_and_answers(cluster: Cluster, request_text: str, status: int, 
 
 
 def test_who_says_nothing_keeps_nobody_out_for_long(cluster: Cluster) -> None:
-    silent = [connect(cluster) for _ in range(MOST_AT_ONCE)]
+    silent = [connect(cluster) for _ in range(MAX_CONNECTIONS)]
     assert not is_answered(cluster)
     for connection in silent:
         connection.close()
