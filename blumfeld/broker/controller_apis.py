@@ -43,7 +43,7 @@ class ControllerNode:
 
 def controller_dispatcher(node: ControllerNode, authorizer: Authorizer | None) -> Dispatcher:
     """Return the dispatcher of a controller listener. With an authorizer, it checks ACLs."""
-    dispatcher = Dispatcher(node, controller_table(authorizer))
+    dispatcher = Dispatcher(node, controller_table(authorizer), node.member.env.threads)
     if authorizer is not None:
         from blumfeld.broker.middleware.authorization.controller import ControllerAuthorization
 

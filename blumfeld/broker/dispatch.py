@@ -25,7 +25,8 @@ from typing import TYPE_CHECKING, Any, ClassVar, TypeAlias
 
 from blumfeld.broker.context import Context, InTurn
 from blumfeld.broker.network.large_requests import LONG_BYTES, takes_long
-from blumfeld.concurrency.serial_executor import OneThread
+from blumfeld.concurrency.executor import ThreadPool
+from blumfeld.env.threads import RealThreads, Threads
 from blumfeld.protocol.errors import ProtocolError
 from blumfeld.protocol.frame import EncodedResponse, decode_request_header, encode_response
 from blumfeld.protocol.keys import ApiKey, request_class
@@ -187,14 +188,15 @@ class Dispatcher:
     Args:
         subject: The first argument of every handler: a `Broker` or a `ControllerNode`.
         table: The supported APIs by key.
+        threads: The source of the thread that decodes large requests. Real threads by default.
     """
 
-    def __init__(self, subject: object, table: Mapping[int, Api]) -> None:
+    def __init__(self, subject: object, table: Mapping[int, Api], threads: Threads | None = None) -> None:
         self._subject = subject
         self._table = table
         self._middleware: dict[Layer, Middleware] = {}
         self._routes: dict[int, Start] = {}
-        self._decoding = OneThread()
+        self._decoding = ThreadPool(threads or RealThreads(), "decoder")
 
     def set_middleware(self, layer: Layer, middleware: Middleware | None) -> None:
         """Install the middleware of one layer, or remove it with None. Requests in progress are not affected.

@@ -19,8 +19,18 @@ COORDINATOR_LOAD_SLICE_S: Final = 0.003
 SCAN_SLICE_S: Final = 0.004
 """The slice for searching records in the client."""
 
-# Produce and fetch
+# Client requests
 
+REQUEST_PARTITIONS: Final = 100
+"""Partitions of a large Fetch, OffsetCommit or OffsetFetch request handled in one step."""
+FETCH_PARTITIONS: Final = 20
+"""Partitions read in one step of a fetch. A partition with many records to return takes 30 µs."""
+FETCH_DISK_READS: Final = 4
+"""Reads of one fetch that wait for the disk at the same time. Other requests need the same threads."""
+FETCH_SESSION_CLEANUP_PARTITIONS: Final = 1_000
+"""Partitions of closed fetch sessions released by each later fetch."""
+HEARTBEAT_CONNECTIONS: Final = 16
+"""Heartbeat connections read in one poll."""
 PRODUCE_PARTITIONS: Final = 10
 """Partitions appended between two clock checks. A partition that has no files yet takes 0.2 ms."""
 

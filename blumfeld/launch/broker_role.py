@@ -31,6 +31,7 @@ from blumfeld.cluster.metadata.cluster import Endpoint as RegisteredEndpoint
 from blumfeld.cluster.replica.data_plane import DataPlane
 from blumfeld.cluster.replica.log_end_reporter import LogEndReporter
 from blumfeld.cluster.replica.purgatory import Purgatory
+from blumfeld.concurrency import budgets
 from blumfeld.concurrency.time_slicing import Pace
 from blumfeld.config.listeners import Endpoint, Listeners
 from blumfeld.config.tables.replication import RACK_AWARE
@@ -52,8 +53,6 @@ if TYPE_CHECKING:
     from blumfeld.storage.log_manager import LogManager
 
 TRANSACTIONS_TOPIC = "__transaction_state"
-METADATA_TURN_S = 0.003
-"""Longer than others': while thousands of partitions change hands, their clients wait for nothing else."""
 LOADED_POLL_S = 0.002
 LAST_POLL_S = 0.05
 CONTROLLED_SHUTDOWN_S = 5.0
@@ -110,7 +109,7 @@ class BrokerRole:
         self._throttling: Throttling | None = None
         self._middleware: dict[Layer, Middleware | None] = {}
         """The middleware that changes at run time. Listeners that open later get it too."""
-        self._pace = Pace(env.clock.monotonic, METADATA_TURN_S)
+        self._pace = Pace(env.clock.monotonic, budgets.METADATA_SLICE_S)
         purgatory = Purgatory(env.clock)
         self.admission = Admission(config, protected=inter_broker if len(listeners.broker) > 1 else None)
         self.data_plane = DataPlane(env, config, member.node_id, logs, purgatory, channel, inter_broker, access)
@@ -352,7 +351,7 @@ class BrokerRole:
 
     def _new_dispatcher(self, listener: str, config: Config) -> Dispatcher:
         """Return a listener's dispatcher with the middleware that the configuration enables."""
-        dispatcher = Dispatcher(self.broker, SERVED)
+        dispatcher = Dispatcher(self.broker, SERVED, self.broker.env.threads)
         add_request_metrics(dispatcher, self.broker.meter)
         if self._authorizer is not None:
             from blumfeld.broker.middleware.authorization import Authorization

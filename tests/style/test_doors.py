@@ -55,7 +55,7 @@ _SHARED = {
         *("current_task", "ensure_future", "gather", "get_running_loop", "shield", "sleep", "timeout"),
         *("wait", "wait_for", "wrap_future"),
     },
-    "concurrent.futures": {"Executor", "Future", "ThreadPoolExecutor"},
+    "concurrent.futures": {"Executor", "Future"},
     "http": {"HTTPStatus"},
     "importlib": {"import_module", "machinery", "util"},
     "importlib.machinery": {"PathFinder"},

@@ -25,9 +25,10 @@ from typing import TYPE_CHECKING, Final
 
 from blumfeld.broker.metadata.leader_hints import leader_of, node_endpoints
 from blumfeld.broker.metadata.response_cache import awaited
-from blumfeld.broker.request_slices import PARTITIONS_AT_ONCE
 from blumfeld.cluster.replica.purgatory import EXPIRED
 from blumfeld.cluster.replica.read_result import refused
+from blumfeld.concurrency import budgets
+from blumfeld.concurrency.executor import run_in_thread
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.fetch import FetchRequest, FetchResponse
 
@@ -52,13 +53,9 @@ LARGE_BYTES: Final = 1 << 20
 LITTLE_SHIFT: Final = 6
 """A large answer is full when less than a 64th of it would still fit. Else we would look in each of the partitions that
 are left for a batch so small; their records come with one of the next answers."""
-READ_AT_ONCE: Final = 20
-"""Partitions with much to read take 30 µs each, and a record that arrives meanwhile is to wait for less than 1 ms."""
 INLINE_ENCODE_PARTITIONS: Final = 2000
 INLINE_ENCODE_BYTES: Final = 256 << 10
 """Within both limits, encoding takes 1 to 2 ms on the event loop, which is less than waiting for a thread."""
-COLD_AT_ONCE: Final = 4
-"""Partitions of one fetch that wait for the device together; others want threads, too."""
 SENT_ELSEWHERE: Final = frozenset({ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH})
 
 
@@ -69,7 +66,7 @@ def fetch(
     work = Fetching(broker, context, request)
     if work.plan.error is not ErrorCode.NONE:
         return FetchResponse(error_code=work.plan.error, responses=[])
-    is_wide = len(work.plan.entries) > PARTITIONS_AT_ONCE
+    is_wide = len(work.plan.entries) > budgets.REQUEST_PARTITIONS
     # The first slice runs here, so that the scheduler charges it to this connection.
     pending = broker.pace.result_of(_read_steps(work, broker.env.clock.monotonic()))
     if pending is not None or is_wide:
@@ -104,25 +101,29 @@ async def _fetch_in_slices(
     response = await awaited(broker.pace.result_of(_response_steps(work)))
     partitions = len(work.readings)
     is_small = partitions <= INLINE_ENCODE_PARTITIONS and work.bytes <= INLINE_ENCODE_BYTES
-    return response if is_small or partitions <= PARTITIONS_AT_ONCE else await broker.answers.encode(response, version)
+    return (
+        response
+        if is_small or partitions <= budgets.REQUEST_PARTITIONS
+        else await broker.answers.encode(response, version)
+    )
 
 
 def _read_steps(work: Fetching, now: float | None) -> Generator[None, None, None]:
     """Read the partitions of a fetch, and yield between groups. `now` is None if the fetch has been read before."""
     work.begin_reading(now)
     entries = list(work.plan.entries)
-    for first in range(0, len(entries), READ_AT_ONCE):
+    for first in range(0, len(entries), budgets.FETCH_PARTITIONS):
         if first:
             yield
         if work.is_overtaken:
             break
-        work.read_some(entries[first : first + READ_AT_ONCE], now)
+        work.read_some(entries[first : first + budgets.FETCH_PARTITIONS], now)
     work.end_reading()
 
 
 def _response_steps(work: Fetching) -> Generator[None, None, FetchResponse]:
     answers, readings = Answers(), iter(work.readings.items())
-    while group := list(islice(readings, PARTITIONS_AT_ONCE)):
+    while group := list(islice(readings, budgets.REQUEST_PARTITIONS)):
         work.answer_some(group, answers)
         yield
     return work.put_together(answers)
@@ -135,10 +136,9 @@ async def _answer_cold(work: Fetching) -> FetchResponse:
 
 async def read_cold(work: Fetching) -> None:
     """Read what is not in memory, in threads, as far as there is room for it: the rest comes with the next answer."""
-    loop = asyncio.get_running_loop()
     all_cold, room = iter(work.cold), work.room
-    while room > 0 and (some := list(islice(all_cold, COLD_AT_ONCE))):
-        results = await asyncio.gather(*(loop.run_in_executor(None, r.cold) for _, r in some if r.cold is not None))
+    while room > 0 and (some := list(islice(all_cold, budgets.FETCH_DISK_READS))):
+        results = await asyncio.gather(*(run_in_thread(r.cold) for _, r in some if r.cold is not None))
         for (entry, reading), result in zip(some, results, strict=True):
             reading.cold = None
             reading.records, reading.next_offset = result.records, result.next_offset

@@ -29,6 +29,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from blumfeld.cluster.replica.partition import Role
 from blumfeld.cluster.replica.partition_listeners import Signal
+from blumfeld.concurrency import budgets
 from blumfeld.protocol.errors import ErrorCode
 
 if TYPE_CHECKING:
@@ -44,7 +45,6 @@ LAST_EPOCH: Final = 0x7FFFFFFF
 SESSION_ID_LIMIT: Final = 0x7FFFFFFF
 DEFAULT_SLOTS: Final = 1000
 EVICTABLE_AFTER_S: Final = 120.0
-LET_GO_AT_ONCE: Final = 1000
 SESSIONS_VERSION: Final = 7
 TOPIC_ID_VERSION: Final = 13
 
@@ -294,7 +294,10 @@ class FetchSessions:
         """
         by_id = version >= TOPIC_ID_VERSION
         if self._dropped:
-            self._let_go(replicas, LET_GO_AT_ONCE + sum([len(topic.partitions) for topic in request.topics]))
+            self._let_go(
+                replicas,
+                budgets.FETCH_SESSION_CLEANUP_PARTITIONS + sum([len(topic.partitions) for topic in request.topics]),
+            )
         if version < SESSIONS_VERSION:
             return Plan(None, _entries(request), incremental=False)
         if request.session_epoch not in (FIRST_EPOCH, NO_EPOCH):
@@ -320,7 +323,7 @@ class FetchSessions:
         if session is not None:
             session.close()
             self._dropped.append(session)
-            self._let_go(replicas, LET_GO_AT_ONCE)
+            self._let_go(replicas, budgets.FETCH_SESSION_CLEANUP_PARTITIONS)
 
     def _let_go(self, replicas: ReplicaManager, at_most: int) -> None:
         while self._dropped and (at_most := self._dropped[-1].let_go(replicas, at_most)):

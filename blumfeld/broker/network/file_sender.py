@@ -16,6 +16,7 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, ClassVar
 
+from blumfeld.concurrency.executor import run_in_thread
 from blumfeld.env.direct import DirectSocket, direct_socket
 from blumfeld.storage.errors import SliceLost
 from blumfeld.storage.segment.file_slice import FileSlice
@@ -189,7 +190,7 @@ class Stream:
         if self._socket is not None:
             self._socket.rest()
         size = min(len(part) - self._at, PIECE_BYTES if self._socket is None else TURN_BYTES)
-        loading = self._loop.run_in_executor(None, part.load, self._at, size)
+        loading = run_in_thread(part.load, self._at, size)
         loading.add_done_callback(lambda done: self._loaded(part, done))
 
     def _loaded(self, part: FileSlice, done: asyncio.Future[Buffer]) -> None:

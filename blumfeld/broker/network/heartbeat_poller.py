@@ -19,6 +19,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
+from blumfeld.concurrency import budgets
 from blumfeld.env.descriptor_set import DescriptorSet, read_into
 from blumfeld.protocol.keys import ApiKey
 
@@ -29,8 +30,6 @@ REST_S: Final = 0.05
 """Heartbeats cost less together: while we rest, the processor's caches are others'."""
 IN_A_ROW: Final = 3
 """Clients of Apache Kafka commit every 5 s, and send heartbeats every 3 s."""
-AT_ONCE: Final = 16
-"""Heartbeats of so many are less than a millisecond's work."""
 
 HEARTBEATS: Final = frozenset(
     (ApiKey.HEARTBEAT, ApiKey.CONSUMER_GROUP_HEARTBEAT, ApiKey.SHARE_GROUP_HEARTBEAT, ApiKey.STREAMS_GROUP_HEARTBEAT)
@@ -94,13 +93,13 @@ class Crowd:
                 connection.read_for_itself()
 
     def _look(self) -> None:
-        ready = self._descriptors.ready(AT_ONCE)
+        ready = self._descriptors.ready(budgets.HEARTBEAT_CONNECTIONS)
         if not ready:
             self._next_look = None
             self._descriptors.wait(self._look)
             return
         self._descriptors.rest()
-        self._is_calm = len(ready) < AT_ONCE
+        self._is_calm = len(ready) < budgets.HEARTBEAT_CONNECTIONS
         try:
             for seat in ready:
                 connection = self._connections.get(seat)
@@ -122,5 +121,5 @@ class Crowd:
         finally:
             if self._is_calm:
                 # Those that were read stay in line until they are looked at again: then who comes next is served next.
-                self._descriptors.ready(AT_ONCE)
+                self._descriptors.ready(budgets.HEARTBEAT_CONNECTIONS)
             self._next_look = self._loop.call_later(REST_S if self._is_calm else 0, self._look)

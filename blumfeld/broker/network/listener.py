@@ -19,6 +19,7 @@ from blumfeld.broker.network.connection import Connection
 from blumfeld.broker.network.connection_limits import Admission
 from blumfeld.broker.network.rate_limited_log import Complaints
 from blumfeld.concurrency.scheduler import Turns
+from blumfeld.concurrency.time_slicing import yield_to_loop
 from blumfeld.env.descriptors import are_scarce
 from blumfeld.env.net import SYSTEMS_CHOICE
 from blumfeld.security.principal import ANONYMOUS
@@ -141,7 +142,7 @@ class Listener:
         self._end_crowd()
         for connection in list(self._connections):
             connection.close()
-        await asyncio.sleep(0)
+        await yield_to_loop()
 
     async def _drain(self, grace_s: float) -> None:
         """Wait until no reply is owed, `grace_s` seconds at most."""

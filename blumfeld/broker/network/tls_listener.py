@@ -16,7 +16,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from blumfeld.broker.network.tls_transport import Encrypted
-from blumfeld.concurrency.serial_executor import OneThread
+from blumfeld.concurrency.executor import ThreadPool
 from blumfeld.config.values import ConfigError
 from blumfeld.security.principal import ANONYMOUS
 from blumfeld.security.tls.credentials import Credentials
@@ -61,7 +61,7 @@ class Encryption:
         self.credentials = Credentials(config, name, is_sasl=is_sasl)
         self._seen = self.credentials.stamps
         self._listener: Listener
-        self._thread = OneThread()
+        self._thread = ThreadPool(env.threads, "tls")
         self._unfinished: dict[Encrypted, asyncio.TimerHandle] = {}  # in the order in which they came
         self._look_at_certificate()
         if self.credentials.leaves_clients_unasked:

@@ -12,10 +12,11 @@ from typing import Any, cast
 
 import pytest
 
-from blumfeld.broker.api.fetch import COLD_AT_ONCE, READ_AT_ONCE, fetch, read_cold
+from blumfeld.broker.api.fetch import fetch, read_cold
 from blumfeld.broker.fetch.fetch_session_cache import FetchSessions
 from blumfeld.cluster.replica.partition import Partition
 from blumfeld.cluster.replica.replica_selector import nearest_in_rack
+from blumfeld.concurrency import budgets
 from blumfeld.concurrency.time_slicing import Pace
 from blumfeld.control.wire import is_fetch
 from blumfeld.env.memory_disk import MemoryFile
@@ -248,10 +249,10 @@ def test_a_large_answer_is_full_when_little_room_is_left(world: World) -> None:
 
 
 async def test_a_large_answer_about_some_partitions_is_made_in_turns(world: World) -> None:
-    world.create_topic([1], partitions=READ_AT_ONCE + 5)
-    for index in range(READ_AT_ONCE + 5):
+    world.create_topic([1], partitions=budgets.FETCH_PARTITIONS + 5)
+    for index in range(budgets.FETCH_PARTITIONS + 5):
         world[1].produce("x" * 100_000, index=index)
-    asked = request(*((index, 0) for index in range(READ_AT_ONCE + 5)), max_bytes=50 << 20)
+    asked = request(*((index, 0) for index in range(budgets.FETCH_PARTITIONS + 5)), max_bytes=50 << 20)
     usual_pace = world[1].broker.pace
     world[1].broker.pace = Pace(count().__next__)  # every step uses up a time slice
     answer = ask(world, asked)
@@ -268,13 +269,13 @@ async def test_a_large_answer_about_some_partitions_is_made_in_turns(world: Worl
     beside.cancel()
     assert len(turns) > 2
     assert [len(data.records or b"") for data in found] == [world[1].partition(n).log.size for n in range(len(found))]
-    assert len(found) == READ_AT_ONCE + 5
+    assert len(found) == budgets.FETCH_PARTITIONS + 5
     world[1].broker.pace = usual_pace
-    few = ask(world, request(*((index, 0) for index in range(READ_AT_ONCE + 5)), max_bytes=1000))
-    assert len(parts(few)) == READ_AT_ONCE + 5, "little is answered at once"
+    few = ask(world, request(*((index, 0) for index in range(budgets.FETCH_PARTITIONS + 5)), max_bytes=1000))
+    assert len(parts(few)) == budgets.FETCH_PARTITIONS + 5, "little is answered at once"
 
 
-@pytest.mark.parametrize("partitions", [1, READ_AT_ONCE + 5, 150])
+@pytest.mark.parametrize("partitions", [1, budgets.FETCH_PARTITIONS + 5, 150])
 async def test_the_control_port_can_expire_a_waiting_fetch_of_any_size(world: World, partitions: int) -> None:
     world.create_topic([1], partitions=partitions)
     purgatory = world[1].with_purgatory()
@@ -612,16 +613,18 @@ def test_what_a_followers_progress_brings_about_is_in_its_answer(world: World, a
 
 
 async def test_what_has_to_come_from_the_device_is_waited_for_together() -> None:
-    all_wait = threading.Barrier(COLD_AT_ONCE, timeout=60)
+    all_wait = threading.Barrier(budgets.FETCH_DISK_READS, timeout=60)
 
     def cold(number: int) -> ReadResult:
-        if number < COLD_AT_ONCE:
+        if number < budgets.FETCH_DISK_READS:
             all_wait.wait()
         return ReadResult(
             b"%d" % number, number, error=ErrorCode.KAFKA_STORAGE_ERROR if number == 5 else ErrorCode.NONE
         )
 
-    readings = [SimpleNamespace(cold=partial(cold, number), records=b"") for number in range(COLD_AT_ONCE + 2)]
+    readings = [
+        SimpleNamespace(cold=partial(cold, number), records=b"") for number in range(budgets.FETCH_DISK_READS + 2)
+    ]
     work: Any = SimpleNamespace(cold=list(enumerate(readings)), readings={}, room=100)
     await read_cold(work)
     assert [(each.records, each.next_offset) for each in readings] == [(b"%d" % n, n) for n in range(len(readings))]
@@ -632,8 +635,8 @@ async def test_a_follower_is_told_of_every_partition_that_lacks_little_though_no
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     world = World(2)
-    world.create_topic([1, 2], partitions=READ_AT_ONCE)
-    for index in range(READ_AT_ONCE):
+    world.create_topic([1, 2], partitions=budgets.FETCH_PARTITIONS)
+    for index in range(budgets.FETCH_PARTITIONS):
         world[1].produce("one", index=index)
     monkeypatch.setattr(MemoryFile, "read_cached", lambda *_: None)
     request = world[2].ask(world[1])
@@ -641,7 +644,9 @@ async def test_a_follower_is_told_of_every_partition_that_lacks_little_though_no
     answer = fetch(world[1].broker, context(ApiKey.FETCH, 17, "replica"), request)
     assert isinstance(answer, Awaitable)
     topics = (await answer).responses
-    assert sum(bool(partition.records) for topic in topics for partition in topic.partitions) == READ_AT_ONCE
+    assert (
+        sum(bool(partition.records) for topic in topics for partition in topic.partitions) == budgets.FETCH_PARTITIONS
+    )
 
 
 # --- reading near by (KIP-392) ------------------------------------------------------------------------------------

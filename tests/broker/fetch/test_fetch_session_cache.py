@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from blumfeld.broker.fetch.fetch_session_cache import FetchSessions, Plan
+from blumfeld.concurrency import budgets
 from blumfeld.env.entropy import SeededEntropy
 from blumfeld.protocol.errors import ErrorCode
 from blumfeld.protocol.messages.fetch import FetchRequest
@@ -188,7 +189,7 @@ def test_a_dropped_session_watches_nothing(world: World) -> None:
 def test_a_large_session_that_was_dropped_lets_go_with_the_next_fetches(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("blumfeld.broker.fetch.fetch_session_cache.LET_GO_AT_ONCE", 3)
+    monkeypatch.setattr(budgets, "FETCH_SESSION_CLEANUP_PARTITIONS", 3)
     sessions, replicas = FetchSessions(), world[1].replicas
     plans = [Reader(world, sessions).ask(0, 1, 2, 3) for _ in range(2)]
     for plan in plans:
@@ -207,7 +208,7 @@ def test_a_large_session_that_was_dropped_lets_go_with_the_next_fetches(
 def test_a_reader_that_begins_again_and_again_leaves_no_more_and_more_behind(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("blumfeld.broker.fetch.fetch_session_cache.LET_GO_AT_ONCE", 1)
+    monkeypatch.setattr(budgets, "FETCH_SESSION_CLEANUP_PARTITIONS", 1)
     reader, replicas, watching = Reader(world, FetchSessions()), world[1].replicas, []
     for _ in range(6):
         reader.epoch = 0

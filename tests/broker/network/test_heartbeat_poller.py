@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from blumfeld.broker.network import heartbeat_poller, listener
+from blumfeld.concurrency import budgets
 from blumfeld.protocol.keys import ApiKey
 from tests.broker.scene import Scene, correlation_ids, heartbeat, list_groups, produce
 
@@ -76,7 +77,7 @@ async def test_who_has_something_to_say_between_its_heartbeats_is_read_with_othe
 
 
 async def test_a_record_does_not_wait_for_all_heartbeats(scene: Scene) -> None:
-    members = [await scene.connect() for _ in range(5 * heartbeat_poller.AT_ONCE)]
+    members = [await scene.connect() for _ in range(5 * budgets.HEARTBEAT_CONNECTIONS)]
     producer = (await scene.connect())[1]
     for number, (_, writer) in enumerate(members):
         writer.write(heartbeat(number))
@@ -89,11 +90,11 @@ async def test_a_record_does_not_wait_for_all_heartbeats(scene: Scene) -> None:
         writer.write(heartbeat(number))
     producer.write(produce(-7))
     await scene.until(lambda: len(scene.started) == len(members) + 1)
-    assert scene.started.index(-7) <= 2 * heartbeat_poller.AT_ONCE
+    assert scene.started.index(-7) <= 2 * budgets.HEARTBEAT_CONNECTIONS
 
 
 async def test_members_are_read_in_the_order_in_which_they_ask(scene: Scene) -> None:
-    members = [await scene.connect() for _ in range(heartbeat_poller.AT_ONCE // 2)]
+    members = [await scene.connect() for _ in range(budgets.HEARTBEAT_CONNECTIONS // 2)]
     for order in (1, -1, 1):  # the first time they come in
         was_crowded = size(scene) == len(members)
         for number, (_, writer) in list(enumerate(members))[::order]:
@@ -110,15 +111,15 @@ async def test_members_are_read_in_the_order_in_which_they_ask(scene: Scene) -> 
 async def test_those_who_ask_and_ask_keep_no_member_waiting(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(heartbeat_poller, "HEARTBEATS", frozenset(ApiKey))
     scene.listener.receive_view = memoryview(bytearray(len(list_groups(0))))  # one request is read at a time
-    members = [await scene.connect() for _ in range(2 * heartbeat_poller.AT_ONCE)]
+    members = [await scene.connect() for _ in range(2 * budgets.HEARTBEAT_CONNECTIONS)]
     for _, writer in members:
         writer.write(list_groups(0))
     await scene.until(lambda: size(scene) == len(members) == len(scene.started))
     scene.started.clear()
     for number, (_, writer) in enumerate(members):
-        writer.write(list_groups(1) * 50 if number < heartbeat_poller.AT_ONCE else list_groups(2))
-    await scene.until(lambda: len(scene.started) == 51 * heartbeat_poller.AT_ONCE)
-    assert scene.started.index(2) <= 2 * heartbeat_poller.AT_ONCE
+        writer.write(list_groups(1) * 50 if number < budgets.HEARTBEAT_CONNECTIONS else list_groups(2))
+    await scene.until(lambda: len(scene.started) == 51 * budgets.HEARTBEAT_CONNECTIONS)
+    assert scene.started.index(2) <= 2 * budgets.HEARTBEAT_CONNECTIONS
 
 
 async def test_members_that_go_are_noticed(scene: Scene) -> None:

@@ -1,0 +1,15 @@
+"""Yielding to the event loop and using threads go through `blumfeld.concurrency`."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+_PACKAGE = Path(__file__).parents[2] / "blumfeld"
+
+
+@pytest.mark.parametrize("call", ["asyncio.sleep(0)", ".run_in_executor("])
+def test_only_the_concurrency_package_calls(call: str) -> None:
+    callers = {path.relative_to(_PACKAGE).parts[0] for path in _PACKAGE.rglob("*.py") if call in path.read_text()}
+    assert callers - {"env"} == {"concurrency"}  # env is a lower layer and cannot import concurrency
