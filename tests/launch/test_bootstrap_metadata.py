@@ -51,7 +51,7 @@ def test_a_cluster_may_begin_with_the_features_of_an_older_apache_kafka() -> Non
         ("9.9", "group.version=1", "Use a release from 3.7-IV2 to 4.3"),
         ("3.6", "group.version=1", "Use a release from 3.7-IV2 to 4.3"),
         (None, "metadata.version=25", "use --release-version to set"),
-        (None, "test.feature.version=1", "there are eligible.leader.replicas.version, group.version"),
+        (None, "test.feature.version=1", "The features are eligible.leader.replicas.version, group.version"),
         (None, "group.version=2", "group.version must be 0 to 1"),
         (None, "group.version", "group.version must be 0 to 1"),
         ("3.9", "eligible.leader.replicas.version=1", "requires metadata.version 23"),
@@ -93,7 +93,7 @@ def test_what_is_no_acl_is_said(line: str) -> None:
 @pytest.mark.parametrize(
     ("text", "says"),
     [
-        ("alice:secret", "must be written as"),
+        ("alice:secret", "must be in the form"),
         ("SCRAM-SHA-1=[name=a,password=topsecret]", "one of SCRAM-SHA-256, SCRAM-SHA-512"),
         ("SCRAM-SHA-256=[name=a]", "requires name and either password"),
         ("SCRAM-SHA-256=[password=topsecret]", "requires name and either password"),
