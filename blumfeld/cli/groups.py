@@ -16,6 +16,15 @@ from blumfeld.client.admin.streams_groups import NO_TASK, tasks
 from blumfeld.client.cluster import ClusterClient
 from blumfeld.client.groups import CLASSIC, SHARE, STREAMS, Groups
 
+_HEADINGS = {
+    "protocol": "protocol type",
+    "kind": "group type",
+    "committed": "committed offset",
+    "end": "end offset",
+    "start": "start offset",
+    "delivering": "acquired",
+}
+
 
 @click.command("groups")
 @click.argument("group", required=False, shell_complete=groups_like)
@@ -41,7 +50,7 @@ async def command(cluster: ClusterClient, group: str | None, as_json: bool, **ch
     if group is None:
         rows = sorted((g.group_id, g.state, g.protocol, g.kind, g.members, g.lag) for g in await groups.summaries())
         columns = ("group", "state", "protocol", "kind", "members", "lag")
-        show(rows, columns, as_json=as_json, nothing="No groups found.")
+        show(rows, columns, as_json=as_json, headings=_HEADINGS, nothing="No groups found.")
         return
     listed = {g.group_id: g for g in await groups.listed()}
     if names and (group in listed or (changes["topics"] and not changes["delete"])):
@@ -61,6 +70,7 @@ async def command(cluster: ClusterClient, group: str | None, as_json: bool, **ch
                 for position in await positions(cluster, group)
             ],
             ("topic", "partition", "start", "lag", "delivering"),
+            headings=_HEADINGS,
             as_json=as_json,
             nothing="The share group has not consumed any partition yet.",
         )
@@ -81,6 +91,7 @@ async def command(cluster: ClusterClient, group: str | None, as_json: bool, **ch
                 for lag in await groups.lags(group, known)
             ],
             ("task", "thread", "standbys", "topic", "partition", "committed", "end", "lag"),
+            headings=_HEADINGS,
             as_json=as_json,
             nothing="The streams group has no tasks or committed offsets yet.",
         )
@@ -91,6 +102,7 @@ async def command(cluster: ClusterClient, group: str | None, as_json: bool, **ch
             for lag in await groups.lags(group)
         ],
         ("topic", "partition", "committed", "end", "lag"),
+        headings=_HEADINGS,
         as_json=as_json,
         nothing="The group has no committed offsets.",
     )
