@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Protocol
 
-from blumfeld.cluster.raft.core import election, replication, voter_changes
+from blumfeld.cluster.raft.core import election, follower, replication, voter_changes
 from blumfeld.cluster.raft.core.events import (
     Effect,
     HighWatermark,
@@ -166,7 +166,7 @@ def trust_the_leaders_high_watermark(patch: Patcher) -> None:
     def min_of(_: int, high_watermark: int) -> int:
         return high_watermark
 
-    patch.setitem(vars(replication), "min", min_of)
+    patch.setitem(vars(follower), "min", min_of)
 
 
 def forget_epochs_when_cleaning(patch: Patcher) -> None:
