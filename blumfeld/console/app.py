@@ -43,8 +43,8 @@ def make_app(console: Console) -> ASGIApp:
     async def nothing(request: Request, error: Exception) -> Response:
         assert isinstance(error, HTTPException)
         status = HTTPStatus(error.status_code)
-        why = f"There is no page at {request.url.path}." if status == HTTPStatus.NOT_FOUND else error.detail
-        return Visit(console, request).fail(Failure(status, status.phrase, why))
+        reason = f"There is no page at {request.url.path}." if status == HTTPStatus.NOT_FOUND else error.detail
+        return Visit(console, request).fail(Failure(status, status.phrase, reason))
 
     routes = [
         Route("/", start),
@@ -87,21 +87,21 @@ class _Guarded:
         except Exception:  # noqa: BLE001  log the error and keep serving other requests
             _log.exception("Failed to render the page %s", request.url.path)
             if not has_begun:
-                why = (
+                reason = (
                     "The console hit an internal error. See its log for details, and check whether your change "
                     "was applied."
                 )
                 status = HTTPStatus.INTERNAL_SERVER_ERROR
-                await PlainTextResponse(why, status)(scope, receive, answer)
+                await PlainTextResponse(reason, status)(scope, receive, answer)
 
     def _refusal(self, request: Request) -> Response | None:
         """Return a 403 response or a login redirect if the request is not allowed, or None if it is."""
-        door = self._console.door
-        why = door.refusal(request.method, request.headers)
-        if why:
-            return PlainTextResponse(why, HTTPStatus.FORBIDDEN)
+        auth = self._console.auth
+        reason = auth.refusal(request.method, request.headers)
+        if reason:
+            return PlainTextResponse(reason, HTTPStatus.FORBIDDEN)
         path: str = request.scope["path"]  # older Starlette versions let the Host header alter `request.url.path`
-        if door.knows(request.cookies.get(door.cookie, "")) or path.startswith(_OPEN):
+        if auth.knows(request.cookies.get(auth.cookie, "")) or path.startswith(_OPEN):
             return None
         wanted = f"{path}?{request.url.query}" if request.url.query else path
         return RedirectResponse(url("login", to=wanted if request.method == "GET" else "/"), HTTPStatus.SEE_OTHER)

@@ -70,7 +70,7 @@ class Refusal:
     times: int
 
     @property
-    def why(self) -> str:
+    def reason(self) -> str:
         """An explanation of the error code, or an empty string if the code is unknown."""
         known = ErrorCode.__members__.get(self.error)
         return _CURES.get(self.error) or ("" if known is None else known.text)
@@ -83,7 +83,7 @@ class Client:
     `writes` and `reads` map each topic to the time of the last access, in Unix milliseconds.
     """
 
-    who: Who
+    identity: Who
     connections: list[Connection] = field(default_factory=list)
     writes: dict[str, int] = field(default_factory=dict)
     reads: dict[str, int] = field(default_factory=dict)
@@ -152,8 +152,8 @@ def clients(told: Mapping[int, Iterable[Mapping[str, Any]]]) -> list[Client]:
     for broker, answer in told.items():
         for each in answer:
             software = f"{each['software']} {each['version']}".strip()
-            who = Who(each["client_id"], software, each["host"], each["user"].removeprefix("User:"))
-            found.setdefault(who, Client(who)).add(broker, each)
+            identity = Who(each["client_id"], software, each["host"], each["user"].removeprefix("User:"))
+            found.setdefault(identity, Client(identity)).add(broker, each)
     return list(found.values())
 
 

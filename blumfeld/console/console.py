@@ -35,7 +35,7 @@ class Console:
     def __init__(
         self,
         connect: Callable[[], ClusterClient],
-        door: Door,
+        auth: Door,
         *,
         is_read_only: bool = False,
         controls: Controls | None = None,
@@ -44,10 +44,10 @@ class Console:
         self.cluster = connect()
         self.overview = Overview(connect())
         self.answers = Answers(self.cluster.env.clock)
-        self.door = door
+        self.auth = auth
         self.is_read_only = is_read_only
         self.controls = Controls() if controls is None else controls
-        self.disturbances = Disturbances(self.controls, self.answers)
+        self.active_faults = Disturbances(self.controls, self.answers)
         self.schemas = Schemas() if schemas is None else schemas
         self.turns = asyncio.Semaphore(READERS)
         """Limits concurrent record scans, because one fetch response can take many megabytes."""

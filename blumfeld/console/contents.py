@@ -44,9 +44,9 @@ class Seen(NamedTuple):
     line: str
     text: str = ""
     folds: Sequence[Fold] = ()
-    is_cut: bool = False
+    is_truncated: bool = False
     """Whether the content was truncated."""
-    trouble: str = ""
+    problem: str = ""
 
 
 class Opened(NamedTuple):
@@ -54,23 +54,23 @@ class Opened(NamedTuple):
 
     kind: str
     value: Any = None
-    trouble: str = ""
+    problem: str = ""
 
 
 def seen(data: bytes | None, view: str = "", most: int = 4096, opened: Opened | None = None) -> Seen:
     """Prepare a key or value for display in the given view, truncated to `limit` bytes."""
     if data is None:
         return Seen("null", "null")
-    trouble = ""
+    problem = ""
     if opened is not None and view in ("", "json"):
-        trouble = opened.trouble
-        if not trouble:
+        problem = opened.problem
+        if not problem:
             return _json(opened.kind, opened.value, most)
     framed = schema_id(data) if len(data) not in _SIGNED else None  # 4 or 8 bytes are more likely an integer
     if not view:
         view = _recognised(data, framed is not None)
     start = data[:most]
-    is_cut = len(data) > most
+    is_truncated = len(data) > most
     if view == "json":
         body = data[_FRAME:] if framed is not None and data[_FRAME:].lstrip()[:1] in (b"{", b"[") else data
         try:
@@ -79,18 +79,18 @@ def seen(data: bytes | None, view: str = "", most: int = 4096, opened: Opened | 
                     body, object_pairs_hook=Pairs, parse_float=Number, parse_int=Number, parse_constant=Number
                 )
                 return _json("JSON" if body is data else f"JSON with schema ID {framed}", value, most)
-            trouble = trouble or "The content is too large to show as JSON."
+            problem = problem or "The content is too large to show as JSON."
         except (ValueError, RecursionError):
-            trouble = trouble or "The content is not valid JSON."
+            problem = problem or "The content is not valid JSON."
         view = "text"
     if view == "number":
         number = str(int.from_bytes(data, "big", signed=True))
         return Seen(_SIGNED[len(data)], number, f"{number}\n\n{hex_dump(data)}")
     if view == "text":
-        text = codecs.getincrementaldecoder("utf-8")("backslashreplace").decode(start, not is_cut)
-        return Seen("text", _line(text), text, is_cut=is_cut, trouble=trouble)
+        text = codecs.getincrementaldecoder("utf-8")("backslashreplace").decode(start, not is_truncated)
+        return Seen("text", _line(text), text, is_truncated=is_truncated, problem=problem)
     kind = "bytes" if framed is None else f"bytes with schema ID {framed}"
-    return Seen(kind, start[: LINE // 3].hex(" "), hex_dump(start), is_cut=is_cut, trouble=trouble)
+    return Seen(kind, start[: LINE // 3].hex(" "), hex_dump(start), is_truncated=is_truncated, problem=problem)
 
 
 def schema_id(data: bytes) -> int | None:
@@ -208,8 +208,8 @@ def _json(kind: str, value: Any, most: int) -> Seen:
         room = [most]
         _fold(value, "", "", 0, folds, room)
     except RecursionError:
-        return Seen(kind, _line(line), line, is_cut=True, trouble="The content is nested too deeply to show.")
-    return Seen(kind, line if len(line) <= LINE else f"{line[:LINE]} …", folds=folds, is_cut=room[0] < 0)
+        return Seen(kind, _line(line), line, is_truncated=True, problem="The content is nested too deeply to show.")
+    return Seen(kind, line if len(line) <= LINE else f"{line[:LINE]} …", folds=folds, is_truncated=room[0] < 0)
 
 
 def _fold(value: Any, name: str, end: str, depth: int, folds: list[Fold], room: list[int]) -> None:

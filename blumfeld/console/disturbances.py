@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from blumfeld.console.texts import span
+from blumfeld.console.texts import duration
 
 if TYPE_CHECKING:
     from blumfeld.console.answers import Answers
@@ -33,7 +33,7 @@ class Disturbance(NamedTuple):
     node: int
     kind: str
     id: str
-    words: str
+    text: str
     command: tuple[str, ...] = ()
 
 
@@ -84,12 +84,12 @@ def _of_fault(node: int, fault: Mapping[str, Any]) -> Disturbance:
 
 
 def _whom(fault: Mapping[str, Any]) -> str:
-    words = f"{fault['api'].replace(',', ', ')} requests" if "api" in fault else "all requests"
+    text = f"{fault['api'].replace(',', ', ')} requests" if "api" in fault else "all requests"
     if "client_id" in fault:
-        words += f" from {fault['client_id']}"
+        text += f" from {fault['client_id']}"
     if "topic" in fault:
-        words += f" for {fault['topic']}" + (f"-{fault['partition']}" if "partition" in fault else "")
-    return words
+        text += f" for {fault['topic']}" + (f"-{fault['partition']}" if "partition" in fault else "")
+    return text
 
 
 def _effect(fault: Mapping[str, Any]) -> str:
@@ -104,25 +104,25 @@ def _effect(fault: Mapping[str, Any]) -> str:
         effects.append("close the connection" + ("" if fault["close"] == "request" else " after being applied"))
     if "throttle" in fault:
         effects.append(f"are throttled for {fault['throttle']:g} s")
-    words = " and ".join(effects)
+    text = " and ".join(effects)
     if "times" in fault:
-        words += f", limit {fault['times']}"
+        text += f", limit {fault['times']}"
     if "probability" in fault:
-        words += f", with {fault['probability'] * 100:g}% probability"
-    return f"{words}; {fault['done']} affected so far"
+        text += f", with {fault['probability'] * 100:g}% probability"
+    return f"{text}; {fault['done']} affected so far"
 
 
 def _of_trouble(node: int, trouble: Mapping[str, Any]) -> Disturbance:
     match trouble:
         case {"trouble": "cut", "to": to}:
-            words = f"the link to {_others(to)} is cut"
+            text = f"the link to {_others(to)} is cut"
         case {"trouble": "delay", "to": to, "seconds": seconds}:
-            words = f"requests to {_others(to)} are delayed by {seconds:g} s"
+            text = f"requests to {_others(to)} are delayed by {seconds:g} s"
         case {"trouble": "isr", "topic": topic, "partition": partition, "isr": isr}:
-            words = f"the ISR of {topic}-{partition} is restricted to {', '.join(map(str, isr))}"
+            text = f"the ISR of {topic}-{partition} is restricted to {', '.join(map(str, isr))}"
         case _:
-            words = ", ".join(str(value) for name, value in trouble.items() if name != "id")
-    return Disturbance(node, TROUBLE, trouble["id"], words)
+            text = ", ".join(str(value) for name, value in trouble.items() if name != "id")
+    return Disturbance(node, TROUBLE, trouble["id"], text)
 
 
 def _others(to: int | None) -> str:
@@ -131,8 +131,10 @@ def _others(to: int | None) -> str:
 
 def _of_clock(node: int, clock: Mapping[str, Any]) -> list[Disturbance]:
     ahead_ms = clock["ahead_ms"]
-    ahead = f"{span(abs(ahead_ms) / 1000)} {'ahead' if ahead_ms > 0 else 'behind'}" if abs(ahead_ms) > AHEAD_MS else ""
+    ahead = (
+        f"{duration(abs(ahead_ms) / 1000)} {'ahead' if ahead_ms > 0 else 'behind'}" if abs(ahead_ms) > AHEAD_MS else ""
+    )
     if not (clock["frozen"] or ahead):
         return []
-    words = " and ".join(filter(None, ("is frozen" if clock["frozen"] else "", f"is {ahead}" if ahead else "")))
-    return [Disturbance(node, CLOCK, f"clock-{node}", f"the clock {words}")]
+    text = " and ".join(filter(None, ("is frozen" if clock["frozen"] else "", f"is {ahead}" if ahead else "")))
+    return [Disturbance(node, CLOCK, f"clock-{node}", f"the clock {text}")]

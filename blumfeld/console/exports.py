@@ -50,7 +50,7 @@ def json_line(record: Consumed) -> Iterator[bytes]:
 
 def csv_line(record: Consumed) -> Iterator[bytes]:
     """Yield one record as a CSV row."""
-    yield f'"{texts.moment(record.timestamp)}",{record.partition},{record.offset},'.encode()
+    yield f'"{texts.timestamp(record.timestamp)}",{record.partition},{record.offset},'.encode()
     yield from _cell(record.key)
     yield b","
     yield from _cell(record.value)

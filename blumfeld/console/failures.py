@@ -41,35 +41,35 @@ class Failure(NamedTuple):
 
     status: HTTPStatus
     title: str
-    why: str
-    cure: str = ""
+    reason: str
+    hint: str = ""
 
 
 def explained(error: Exception, servers: str) -> Failure:
     """Describe an exception for display. `servers` is the console's list of bootstrap servers."""
     refused = error if isinstance(error, LoginFailed | HandshakeFailed) else error.__cause__
     if isinstance(refused, LoginFailed | HandshakeFailed):
-        cure = "Check the TLS and SASL settings in the file passed to --command-config."
-        return Failure(HTTPStatus.BAD_GATEWAY, "Authentication with the cluster failed", str(refused), cure)
+        hint = "Check the TLS and SASL settings in the file passed to --command-config."
+        return Failure(HTTPStatus.BAD_GATEWAY, "Authentication with the cluster failed", str(refused), hint)
     if isinstance(error, OutOfReach):
-        cure = "If the broker is running, check that its advertised.listeners address is reachable from the console."
-        return Failure(HTTPStatus.BAD_GATEWAY, "Broker unreachable", str(error), cure)
+        hint = "If the broker is running, check that its advertised.listeners address is reachable from the console."
+        return Failure(HTTPStatus.BAD_GATEWAY, "Broker unreachable", str(error), hint)
     if isinstance(error, NoBroker | NoKafka) and isinstance(error.__cause__, Closed):
-        cure = (
+        hint = (
             "The broker may be starting or stopping; this page reloads automatically. The listener may "
             f"also require TLS or SASL: run `blumfeld doctor {servers}` to check."
         )
-        return Failure(HTTPStatus.SERVICE_UNAVAILABLE, "The broker closed the connection", str(error), cure)
+        return Failure(HTTPStatus.SERVICE_UNAVAILABLE, "The broker closed the connection", str(error), hint)
     if isinstance(error, NoBroker | NoKafka):
-        cure = f"The console tried {servers}. This page reloads automatically when a broker responds."
-        return Failure(HTTPStatus.SERVICE_UNAVAILABLE, "No broker is responding", str(error), cure)
+        hint = f"The console tried {servers}. This page reloads automatically when a broker responds."
+        return Failure(HTTPStatus.SERVICE_UNAVAILABLE, "No broker is responding", str(error), hint)
     if isinstance(error, RequestFailed) and error.code in _MISSING:
         return Failure(
             HTTPStatus.NOT_FOUND, "Not found", str(error), "It may have been deleted, or the name may be wrong."
         )
     if isinstance(error, RequestFailed) and error.code in _FORBIDDEN:
-        cure = "Add an ACL that allows this operation for the user that the console authenticates as."
-        return Failure(HTTPStatus.FORBIDDEN, "Not authorized", str(error), cure)
+        hint = "Add an ACL that allows this operation for the user that the console authenticates as."
+        return Failure(HTTPStatus.FORBIDDEN, "Not authorized", str(error), hint)
     if isinstance(error, UnsupportedByPeer):
         return Failure(HTTPStatus.NOT_IMPLEMENTED, "Not supported by this cluster's version", str(error))
     if isinstance(error, RequestFailed):

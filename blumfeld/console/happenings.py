@@ -15,7 +15,7 @@ class Happening(NamedTuple):
     """One cluster event. `at_ms` is its Unix time in milliseconds."""
 
     at_ms: int
-    words: str
+    text: str
 
 
 async def happenings(visit: Visit, topic: str | None = None) -> list[Happening]:
@@ -25,7 +25,7 @@ async def happenings(visit: Visit, topic: str | None = None) -> list[Happening]:
     """
     told = await visit.controls.ask_each("changes", topic=topic, last=MOST)
     longest: list[dict[str, Any]] = max(told.answers.values(), key=len, default=[])
-    return [Happening(change["at_ms"], words) for change in reversed(longest) for words in said(change)][:MOST]
+    return [Happening(change["at_ms"], text) for change in reversed(longest) for text in said(change)][:MOST]
 
 
 def said(change: Mapping[str, Any]) -> Iterator[str]:
@@ -48,7 +48,7 @@ def said(change: Mapping[str, Any]) -> Iterator[str]:
             sorted({*some} - {*others})
             for some, others in ((before["isr"], change["isr"]), (change["isr"], before["isr"]))
         )
-        for brokers, words in (lost, "no longer in sync"), (back, "in sync again"):
+        for brokers, text in (lost, "no longer in sync"), (back, "in sync again"):
             if brokers:
                 who = f"broker {brokers[0]} is" if len(brokers) == 1 else f"brokers {', '.join(map(str, brokers))} are"
-                yield f"{where}: {who} {words}."
+                yield f"{where}: {who} {text}."

@@ -30,8 +30,8 @@ def opened(topic: str, key: bytes | None, value: bytes | None) -> tuple[Opened, 
         kind = type(name).__name__.removesuffix("Key")
         what = None if value is None else _fields(types.decode_value(name, value))
     except ProtocolError as error:
-        trouble = Opened("", trouble=f"Failed to decode the record: {error}")
-        return trouble, trouble
+        problem = Opened("", problem=f"Failed to decode the record: {error}")
+        return problem, problem
     return Opened(kind, plain(_fields(name))), Opened(kind, plain(what))
 
 

@@ -65,7 +65,7 @@ class Topic:
     leaders: array[int]
     leaderless: int
     """The number of partitions without a leader."""
-    incomplete: int
+    under_replicated: int
     """The number of under-replicated partitions."""
     starts: array[int]
     ends: array[int]
@@ -129,12 +129,12 @@ class Overview:
         """The time at which each part is next due to be fetched."""
         self.topics: dict[str, Topic] = {}
         self.brokers: dict[int, Broker] = {}
-        self.living = 0
+        self.online_broker_count = 0
         """The number of online brokers."""
-        self.of_users = 0
+        self.user_topic_count = 0
         """The number of topics that are not internal."""
         self.leaderless = 0
-        self.incomplete = 0
+        self.under_replicated = 0
         """The number of under-replicated partitions in the cluster."""
         self.groups: dict[str, Summary] | None = None
         """The groups by ID, or None until they have been fetched."""
@@ -250,10 +250,10 @@ class Overview:
                         brokers[replica] = Broker(replica)
                     brokers[replica].replicas += 1
         self.topics, self.brokers = topics, dict(sorted(brokers.items()))
-        self.living = len(metadata.brokers)
-        self.of_users = sum(not topic.is_internal for topic in topics.values())
+        self.online_broker_count = len(metadata.brokers)
+        self.user_topic_count = sum(not topic.is_internal for topic in topics.values())
         self.leaderless = sum(topic.leaderless for topic in topics.values())
-        self.incomplete = sum(topic.incomplete for topic in topics.values())
+        self.under_replicated = sum(topic.under_replicated for topic in topics.values())
 
     async def _everywhere(self, ask: Ask, take: Callable[[Topic, int, int], None]) -> list[BaseException]:
         """Query all online brokers concurrently about the partitions that they lead, and return the errors."""
@@ -346,7 +346,7 @@ def _topic(found: MetadataResponse.Topic, before: Topic | None) -> Topic:
         replicas=max((len(each.replica_nodes) for each in found.partitions), default=0),
         leaders=leaders,
         leaderless=sum(leader < 0 for leader in leaders),
-        incomplete=sum(len(each.isr_nodes) < len(each.replica_nodes) for each in found.partitions),
+        under_replicated=sum(len(each.isr_nodes) < len(each.replica_nodes) for each in found.partitions),
         starts=array("q", [-1]) * count,
         ends=array("q", [-1]) * count,
     )

@@ -91,11 +91,11 @@ async def _shown(handler: Handler, visit: Visit) -> Response:
     """Run a GET handler, and render an error page if the cluster or the input causes it to fail."""
     overview = visit.overview
     try:
-        if visit.is_let_in:
+        if visit.is_authenticated:
             await overview.look()
             if overview.failure is not None and not overview.is_known:
                 raise overview.failure
-            await visit.console.disturbances.look()
+            await visit.console.active_faults.look()
         return await handler(visit)
     except (*TROUBLES, ValueError) as error:
         return visit.fail(explained(error, visit.servers))
@@ -104,12 +104,16 @@ async def _shown(handler: Handler, visit: Visit) -> Response:
 async def _done(handler: Handler, on: Handler, visit: Visit, *, changes: bool) -> Response:
     """Read a form, check its CSRF token and run the POST handler. Render `on` with the error if the handler fails."""
     try:
-        visit.form = await forms.read(visit.request, forms.LARGEST if visit.is_let_in else forms.LARGEST_OF_STRANGERS)
+        visit.form = await forms.read(
+            visit.request, forms.LARGEST if visit.is_authenticated else forms.LARGEST_OF_STRANGERS
+        )
     except ValueError as error:
         return visit.fail(explained(error, visit.servers))
-    if not visit.is_our_form:
-        why = "The console was restarted or you logged out after this page was loaded. Reload the page and try again."
-        return visit.fail(Failure(HTTPStatus.FORBIDDEN, "This form has expired", why))
+    if not visit.has_valid_csrf_token:
+        reason = (
+            "The console was restarted or you logged out after this page was loaded. Reload the page and try again."
+        )
+        return visit.fail(Failure(HTTPStatus.FORBIDDEN, "This form has expired", reason))
     if changes and visit.is_read_only:
         return visit.fail(Failure(HTTPStatus.FORBIDDEN, "Nothing was changed", READ_ONLY))
     try:
@@ -120,5 +124,5 @@ async def _done(handler: Handler, on: Handler, visit: Visit, *, changes: bool) -
         response = await _shown(on, visit)
         response.status_code = max(response.status_code, visit.failure.status)
     if changes:
-        visit.changed()
+        visit.invalidate()
     return response

@@ -11,7 +11,7 @@ from blumfeld.console.connections import LATELY_MS
 from blumfeld.console.failures import TROUBLES
 from blumfeld.console.pages.clients import Seen, home, look, name_of
 from blumfeld.console.templating import url
-from blumfeld.console.texts import span
+from blumfeld.console.texts import duration
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -27,9 +27,9 @@ MOST: Final = 5
 class Reason(NamedTuple):
     """One diagnosis, with an optional link. Its severity is "warn", or empty if it is only informational."""
 
-    words: str
+    text: str
     link: str = ""
-    grade: str = "warn"
+    severity: str = "warn"
 
 
 async def reasons(visit: Visit, group: Group, places: Sequence[Standing]) -> list[Reason]:
@@ -59,8 +59,8 @@ def _unread(group: Group, places: Sequence[Standing]) -> list[Reason]:
         return []
     names = ", ".join(f"{place.topic}-{place.partition}" for place in alone[:MOST])
     more = f" and {len(alone) - MOST} more partitions" if len(alone) > MOST else ""
-    why = "the group is rebalancing" if not _is_settled(group) else "no member subscribes to the topic"
-    return [Reason(f"There are unconsumed records in {names}{more}, but no member is assigned: {why}.")]
+    reason = "the group is rebalancing" if not _is_settled(group) else "no member subscribes to the topic"
+    return [Reason(f"There are unconsumed records in {names}{more}, but no member is assigned: {reason}.")]
 
 
 def _is_settled(group: Group) -> bool:
@@ -79,10 +79,10 @@ async def _transactions(visit: Visit, held: list[Standing]) -> list[Reason]:
         return found, await asked.names({each.producer_id for each in found})
 
     try:
-        found, names = await visit.shared(("held", *((place.topic, place.partition) for place in held[:MOST])), ask)
+        found, names = await visit.cached(("held", *((place.topic, place.partition) for place in held[:MOST])), ask)
     except TROUBLES:
         return []
-    said = []
+    diagnoses = []
     for place in held[:MOST]:
         here = [each for each in found if (each.topic, each.partition) == (place.topic, place.partition)]
         for first in sorted(here, key=lambda each: each.first_offset)[:1]:
@@ -90,14 +90,14 @@ async def _transactions(visit: Visit, held: list[Standing]) -> list[Reason]:
             who = f"transaction {name}" if name else "a hanging transaction"
             link = url("transactions", "transaction", id=name) if name else url("topics", place.topic, "producers")
             where = f"{place.topic}-{place.partition}"
-            said.append(
+            diagnoses.append(
                 Reason(
                     f"Consumers with read_committed are blocked in {where} at offset "
                     f"{first.first_offset:,}: {who} of producer {first.producer_id} is still open.",
                     link,
                 )
             )
-    return said
+    return diagnoses
 
 
 async def _clients(visit: Visit, group: Group) -> list[Reason]:
@@ -105,17 +105,17 @@ async def _clients(visit: Visit, group: Group) -> list[Reason]:
     if not (visit.controls and group.members):
         return []
     seen: Seen = await look(visit)
-    now_ms, said = visit.cluster.env.clock.time_ms(), []
+    now_ms, diagnoses = visit.cluster.env.clock.time_ms(), []
     for client in seen.clients:
         if group.id not in client.groups:
             continue
         if client.throttled_ms(now_ms):
-            said.append(Reason(f"{name_of(client)} is throttled by a quota.", home(client.who)))
+            diagnoses.append(Reason(f"{name_of(client)} is throttled by a quota.", home(client.identity)))
         refusal = client.last_refusal
         if refusal is not None and now_ms - refusal.last_ms < LATELY_MS:
-            words = f"{name_of(client)} recently received the error {refusal.error}. {refusal.why}"
-            said.append(Reason(words, home(client.who)))
-    return said[:MOST]
+            text = f"{name_of(client)} recently received the error {refusal.error}. {refusal.reason}"
+            diagnoses.append(Reason(text, home(client.identity)))
+    return diagnoses[:MOST]
 
 
 async def _rebalances(visit: Visit, group: Group) -> list[Reason]:
@@ -128,9 +128,9 @@ async def _rebalances(visit: Visit, group: Group) -> list[Reason]:
         found: list[dict[str, object]] = told.answers.get(group.coordinator, [])
         return found
 
-    now_ms, said = visit.cluster.env.clock.time_ms(), []
-    for cause in reversed(await visit.shared(("rebalances", group.id), ask)):
-        at_ms, why = cause["at_ms"], cause["why"]
+    now_ms, diagnoses = visit.cluster.env.clock.time_ms(), []
+    for cause in reversed(await visit.cached(("rebalances", group.id), ask)):
+        at_ms, reason = cause["at_ms"], cause["why"]
         assert isinstance(at_ms, int)
-        said.append(Reason(f"Rebalanced {span(max(now_ms - at_ms, 0) / 1000)} ago: {why}.", grade=""))
-    return said
+        diagnoses.append(Reason(f"Rebalanced {duration(max(now_ms - at_ms, 0) / 1000)} ago: {reason}.", severity=""))
+    return diagnoses

@@ -86,17 +86,17 @@ class Decoder:
             return None
         mine = [each for each in self._readers if each[0].part == part and each[0].id in (None, framed)]
         mine.sort(key=lambda each: each[0].id is None)
-        trouble = ""
+        problem = ""
         for schema, read in mine:
             if isinstance(read, ValueError):
-                trouble = trouble or str(read)
+                problem = problem or str(read)
                 continue
             for is_framed in (True, False) if framed is not None else (False,):
                 try:
                     return Opened(schema.kind, plain(read(data[_FRAME:] if is_framed else data, is_framed)))
                 except (ValueError, RecursionError) as error:
-                    trouble = trouble or f"The data does not match the schema ({schema.kind}): {error}"
-        return Opened("", trouble=trouble) if trouble else None
+                    problem = problem or f"The data does not match the schema ({schema.kind}): {error}"
+        return Opened("", problem=problem) if problem else None
 
 
 @contextmanager
@@ -354,6 +354,6 @@ def _compiled(text: str, imports: str) -> bytes:
             raise ValueError(f"The Protobuf compiler timed out after {PATIENCE_S:.0f} s.") from None
         if done.returncode:
             said = done.stderr.decode(errors="replace").splitlines()  # includes unrelated warnings
-            why = [line.removeprefix("schema.proto:") for line in said if line.startswith("schema.proto:")] or said
-            raise ValueError(f"Invalid Protobuf file: line {'; line '.join(why)[:500]}")
+            reason = [line.removeprefix("schema.proto:") for line in said if line.startswith("schema.proto:")] or said
+            raise ValueError(f"Invalid Protobuf file: line {'; line '.join(reason)[:500]}")
         return Path(scratch, "set").read_bytes()

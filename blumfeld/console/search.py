@@ -66,14 +66,14 @@ class Search:
         self.query = {name: value for name, value in query.items() if value}
         self.words = self.query.get("q", "")
         self.filter = Filter(self.words)
-        self.way = self.query.get("from", "newest")
+        self.start_mode = self.query.get("from", "newest")
         self.view = self.query.get("as", "")
         self.at = self.query.get("at", "").strip()
-        if self.way not in WAYS or self.view not in VIEWS:
+        if self.start_mode not in WAYS or self.view not in VIEWS:
             raise ValueError("The link has an unsupported value for the from or as parameter.")
         self.partition = self._number("partition")
-        self.offset = self._number("at") or 0 if self.way == "offset" else 0
-        self.time_ms = time_of(self.at) if self.way == "time" else 0
+        self.offset = self._number("at") or 0 if self.start_mode == "offset" else 0
+        self.time_ms = time_of(self.at) if self.start_mode == "time" else 0
         self.on = positions_of(self.query.get("on", ""))
         """The offsets at which the previous page ended. Empty on the first page."""
         self.read = self._number("read") or 0
@@ -91,12 +91,12 @@ class Search:
     @property
     def exact(self) -> str:
         """The search's start time as an absolute timestamp for use in links."""
-        return texts.moment(self.time_ms)
+        return texts.timestamp(self.time_ms)
 
     @property
     def is_backward(self) -> bool:
         """Whether the scan runs from newest to oldest. The first page of a live tail does so too."""
-        return self.way == "newest" or (self.way == "live" and not self.on)
+        return self.start_mode == "newest" or (self.start_mode == "live" and not self.on)
 
     def url(self, **changes: object) -> str:
         """Return the URL of this search's first page with changed parameters. An empty value removes a parameter."""
@@ -115,7 +115,7 @@ class Search:
         chosen = chosen if of_all else chosen[:MOST_PARTITIONS]
         if self.on:
             return {partition: self.on[partition] for partition in chosen if partition in self.on}
-        if self.way == "time":
+        if self.start_mode == "time":
             found = await positions_at(cluster, topic, self.time_ms)
             return {partition: found[partition] for partition in chosen}
         if self.is_backward:
@@ -127,15 +127,20 @@ class Search:
         words = ["blumfeld", "consume", self.topic]
         if self.partition is not None:
             words += ["-p", str(self.partition)]
-        if self.way == "offset":
+        if self.start_mode == "offset":
             words += ["--offset", str(self.offset)]
-        elif self.way == "time":
+        elif self.start_mode == "time":
             words += ["--timestamp", str(self.time_ms)]
-        elif self.way == "newest" and rows and len({row.partition for row in rows}) == 1 and self.partition is not None:
+        elif (
+            self.start_mode == "newest"
+            and rows
+            and len({row.partition for row in rows}) == 1
+            and self.partition is not None
+        ):
             words += ["--offset", str(min(row.offset for row in rows))]
-        elif self.way == "newest" and rows:
+        elif self.start_mode == "newest" and rows:
             words += ["--timestamp", str(max(min(row.time_ms for row in rows), 0))]
-        elif self.way != "live":
+        elif self.start_mode != "live":
             words += ["--from-start"]
         if self.filter:
             words += ["--where", self.words]
@@ -192,7 +197,7 @@ class Decoded(Content):
 
     def _value(self, part: str) -> Any:
         found = self.opened[part]
-        return None if found is None or found.trouble else found.value
+        return None if found is None or found.problem else found.value
 
     def low(self, part: str) -> bytes:
         value = self._value(part)
@@ -242,7 +247,7 @@ class Kept(NamedTuple):
         key = seen(record.key, view, most, meant["key"])
         value = seen(record.value, view, most, meant["value"])
         if not self.is_whole and len(record.value or b"") == KEPT:
-            value = value._replace(is_cut=True)
+            value = value._replace(is_truncated=True)
         headers = [
             (name, texts.NOTHING if data is None else text(data[:most]) or "")
             for name, data in record.headers[:MOST_HEADERS]
@@ -287,7 +292,7 @@ class Result(NamedTuple):
     """The number of offsets in the whole search, including gaps. `read` is the number scanned so far."""
     found: int
     time_ms: int | None
-    following: str
+    next_url: str
     """The URL of the next page, or an empty string at the end of the search."""
     follow: str
     """How the browser loads the next page automatically: "append", "prepend", or "" for not at all."""
@@ -302,7 +307,7 @@ async def result_of(visit: Visit, search: Search) -> Result:
     """Scan for up to `SCAN_TIME_S` seconds and return one page. Raises `ClientError`, `LinkError` or ValueError."""
     decoder = await visit.console.schemas.decoder(search.topic)
     wanted = finder(search.filter, decoder, search.topic)
-    if search.way == "live" and search.on and "wait" in search.query:
+    if search.start_mode == "live" and search.on and "wait" in search.query:
         await _news(visit, search)
 
     async def attempt() -> tuple[Topic, dict[int, int], Piece[Kept]]:
@@ -327,17 +332,15 @@ async def result_of(visit: Visit, search: Search) -> Result:
     read, found = search.read + piece.passed, search.found + len(rows)
     on = token_of(piece.positions)
     ends = began if search.is_backward else piece.positions
-    if search.way == "live":
+    if search.start_mode == "live":
         rows = rows if search.is_backward else rows[::-1]
-        following, follow = search.url(on=token_of(ends)), "prepend"
+        next_url, follow = search.url(on=token_of(ends)), "prepend"
     else:
-        following = search.url(on=on, read=read, found=found) if left else ""
+        next_url = search.url(on=on, read=read, found=found) if left else ""
         follow = "append" if left and (search.filter or len(rows) < ROWS) else ""
     low, high = (on, token_of(began)) if search.is_backward else (token_of(began), on)
     notices = [*piece.damage[:5], *_unread(search, topic)]
-    return Result(
-        rows, read, read + left, found, piece.time_ms, following, follow, low, high, notices, topic.partitions
-    )
+    return Result(rows, read, read + left, found, piece.time_ms, next_url, follow, low, high, notices, topic.partitions)
 
 
 def _left(at: int, extent: Extent | None, is_backward: bool) -> int:

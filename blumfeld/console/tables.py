@@ -125,7 +125,7 @@ class Table(Generic[Row]):
         return "?" + urlencode({name: value for name, value in query.items() if value})
 
     @property
-    def others(self) -> dict[str, str]:
+    def other_params(self) -> dict[str, str]:
         """The query parameters that the search form must preserve."""
         mine = {self._prefix + "q", self._prefix + "page"}
         return {name: value for name, value in self._query.items() if name not in mine}
@@ -136,7 +136,7 @@ class Table(Generic[Row]):
         return f"{self._prefix}q"
 
     @property
-    def heads(self) -> list[Head]:
+    def headers(self) -> list[Head]:
         """The column headers with their sort links."""
         now = self._sort.removeprefix("-")
         heads = []
@@ -151,6 +151,10 @@ class Table(Generic[Row]):
     def rows(self) -> list[list[Cell]]:
         """The rendered cells of the current page, row by row."""
         return [[_cell(column, row) for column in self.columns] for row in self.shown]
+
+    # Earlier names, kept for compatibility.
+    heads = headers
+    others = other_params
 
 
 def _cell(column: Column[Row], row: Row) -> Cell:

@@ -26,7 +26,7 @@ class Entry(NamedTuple):
 
     title: str
     url: str
-    is_here: bool
+    is_current: bool
 
 
 class Templates:
@@ -44,8 +44,9 @@ class Templates:
             auto_reload=False,
         )
         self._environment.filters.update(
-            count=texts.count, size=texts.size, rate=texts.rate, span=texts.span, moment=texts.moment
+            count=texts.count, size=texts.size, rate=texts.rate, duration=texts.duration, timestamp=texts.timestamp
         )
+        self._environment.filters.update(span=texts.span, moment=texts.moment)  # earlier names
         self._environment.globals.update(asset=asset, url=url, menu=self.menu)
 
     def render(self, template: str, **context: Any) -> str:

@@ -61,7 +61,7 @@ def _scaled(value: float) -> str:
     return f"{value:.3g} {_SCALE[step]}"
 
 
-def span(seconds: float | None) -> str:
+def duration(seconds: float | None) -> str:
     """Format a duration in the largest unit that fits, such as `4 s`, `3 min` or `2 days`."""
     if seconds is None:
         return NOTHING
@@ -72,7 +72,7 @@ def span(seconds: float | None) -> str:
     return "0 s"
 
 
-def moment(time_ms: int | None) -> str:
+def timestamp(time_ms: int | None) -> str:
     """Format Unix milliseconds as an ISO 8601 time in UTC. The page's script converts it to local time."""
     if time_ms is None or time_ms < 0:
         return NOTHING
@@ -82,6 +82,10 @@ def moment(time_ms: int | None) -> str:
         return str(time_ms)
 
 
+# Earlier names, kept for compatibility.
+span = duration
+moment = timestamp
+
 NUMBERS: Final[frozenset[Callable[..., str]]] = frozenset({count, size, rate, growth})
 """The formatters whose columns are numeric and right-aligned."""
 
@@ -90,15 +94,15 @@ class Trouble(NamedTuple):
     """A health status for a table cell. A larger `weight` is more severe, and an empty text means healthy."""
 
     weight: int
-    words: str = ""
+    text: str = ""
 
     def __str__(self) -> str:
-        return self.words
+        return self.text
 
     @property
-    def grade(self) -> str:
+    def severity(self) -> str:
         """The CSS class that colours the status: "bad", "warn" or an empty string."""
-        return "" if not self.words else "bad" if self.weight >= BAD else "warn"
+        return "" if not self.text else "bad" if self.weight >= BAD else "warn"
 
 
 BAD: Final = 1 << 32
@@ -117,7 +121,7 @@ def meaning(name: str, value: str | None) -> str:
     if number == LONGEST:
         return "no limit"
     if name.endswith(".ms"):
-        return span(number / 1000) if number >= 1000 else ""
+        return duration(number / 1000) if number >= 1000 else ""
     if not name.endswith(".bytes") or number < 1 << 16:
         return ""
     for step, prefix in ((30, "G"), (20, "M"), (10, "K")):

@@ -42,7 +42,7 @@ class Visit:
         """The submitted form, which is empty for a GET request."""
         self.failure: Failure | None = None
         """The error to show above the page's content, if any."""
-        self._cookie = request.cookies.get(console.door.cookie, "")
+        self._cookie = request.cookies.get(console.auth.cookie, "")
 
     # --- The request ---
 
@@ -62,9 +62,9 @@ class Visit:
         return self.request.method in ("GET", "HEAD")
 
     @property
-    def is_let_in(self) -> bool:
+    def is_authenticated(self) -> bool:
         """Whether the user has logged in or the console has no password."""
-        return self.console.door.knows(self._cookie)
+        return self.console.auth.knows(self._cookie)
 
     @property
     def is_read_only(self) -> bool:
@@ -74,12 +74,12 @@ class Visit:
     @property
     def token(self) -> str:
         """The CSRF token to include in forms."""
-        return self.console.door.token(self._cookie)
+        return self.console.auth.token(self._cookie)
 
     @property
-    def is_our_form(self) -> bool:
+    def has_valid_csrf_token(self) -> bool:
         """Whether the submitted form contains this session's CSRF token."""
-        return self.console.door.is_token(self.form["token"], self._cookie)
+        return self.console.auth.is_token(self.form["token"], self._cookie)
 
     # --- The cluster ---
 
@@ -108,41 +108,56 @@ class Visit:
         """The client for the nodes' control ports. It is falsy if the cluster has none."""
         return self.console.controls
 
-    async def shared(self, question: Hashable, ask: Callable[[], Awaitable[T]]) -> T:
-        """Return the result of calling `ask`, cached for a few seconds under the key `question`.
+    async def cached(self, key: Hashable, load: Callable[[], Awaitable[T]]) -> T:
+        """Return the result of calling `load`, cached for a few seconds under `key`.
 
         All browsers share the cache, so pages that refresh themselves should load their data through this method.
         """
-        return await self.console.answers.of(question, ask)
+        return await self.console.answers.of(key, load)
 
-    def changed(self) -> None:
+    def invalidate(self) -> None:
         """Invalidate all cached data, so that the next page shows a change to the cluster."""
         self.console.answers.forget()
         self.overview.changed()
 
     # --- Responses ---
 
-    def show(self, template: str, status: int = HTTPStatus.OK, **context: Any) -> Response:
+    def render(self, template: str, status: int = HTTPStatus.OK, **context: Any) -> Response:
         """Render a template as an HTML response, including any pending flash message."""
-        said = unquote(self.request.cookies.get(self._said, "")) if self.is_reading else ""
-        text = self.console.templates.render(template, visit=self, said=said, **context)
+        message = unquote(self.request.cookies.get(self._said, "")) if self.is_reading else ""
+        text = self.console.templates.render(template, visit=self, flash=message, **context)
         response = HTMLResponse(text, status)
-        if said:
+        if message:
             response.delete_cookie(self._said)
         return response
 
     def fail(self, failure: Failure) -> Response:
         """Render the error page for a failure."""
-        return self.show("failure.html", failure.status, what=failure)
+        return self.render("failure.html", failure.status, failure=failure)
 
-    def go(self, url: str, said: str = "") -> Response:
-        """Redirect to another console page, which shows `said` once as a flash message."""
+    def redirect(self, url: str, message: str = "") -> Response:
+        """Redirect to another console page, which shows `message` once as a flash message."""
         response = RedirectResponse(url, HTTPStatus.SEE_OTHER)
-        if said:
-            text = quote(said[:LONGEST_SAID].encode(errors="replace"))
+        if message:
+            text = quote(message[:LONGEST_SAID].encode(errors="replace"))
             response.set_cookie(self._said, text, max_age=SAID_S, httponly=True, samesite="strict")
         return response
 
     @property
     def _said(self) -> str:
-        return f"{self.console.door.cookie}-said"
+        return f"{self.console.auth.cookie}-said"
+
+    # --- Earlier names, kept for compatibility ---
+
+    is_let_in = is_authenticated
+    is_our_form = has_valid_csrf_token
+    changed = invalidate
+    show = render
+
+    async def shared(self, question: Hashable, ask: Callable[[], Awaitable[T]]) -> T:
+        """Call `cached`."""
+        return await self.cached(question, ask)
+
+    def go(self, url: str, said: str = "") -> Response:
+        """Call `redirect`."""
+        return self.redirect(url, said)

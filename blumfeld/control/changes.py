@@ -65,7 +65,7 @@ def _lives(broker: BrokerRegistration | None) -> bool:
     return broker is not None and not broker.fenced
 
 
-def listed(node: Node, *, topic: str | None = None, last: int = 100) -> list[dict[str, Any]]:
+def list_changes(node: Node, *, topic: str | None = None, last: int = 100) -> list[dict[str, Any]]:
     """List leader elections, ISR changes and broker state changes since this endpoint was first called."""
     if last < 0:
         raise Refused(f"last must be at least 0, got {last}")

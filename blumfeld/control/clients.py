@@ -20,7 +20,7 @@ MOST_SHOWN: Final = 500
 """The maximum number of connections in a response. The most recently active ones are included first."""
 
 
-def listed(node: Node, *, topic: str | None = None) -> Awaitable[list[dict[str, Any]]]:
+def list_clients(node: Node, *, topic: str | None = None) -> Awaitable[list[dict[str, Any]]]:
     """List open and recently closed client connections and their activity since request logging began.
 
     With `topic`, list only the connections that produced to or fetched from that topic.

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 LONGEST_S = 100 * 365 * 86_400.0
 
 
-def shown(node: Node) -> dict[str, Any]:
+def show(node: Node) -> dict[str, Any]:
     """Return the node's current time, whether its clock is frozen, and its offset from real time."""
     clock = _clock(node)
     return {"time_ms": clock.time_ms(), "frozen": clock.is_held, "ahead_ms": clock.ahead_ms}
@@ -58,4 +58,4 @@ def _moved(node: Node) -> dict[str, Any]:
     if node.clock_moved is not None:
         node.clock_moved()
         node.logs.turn(node.member.env.clock.time_ms())
-    return shown(node)
+    return show(node)

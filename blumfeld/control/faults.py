@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 LONGEST_S = 3600.0
 
 
-def listed(node: Node) -> list[dict[str, Any]]:
+def list_faults(node: Node) -> list[dict[str, Any]]:
     """List this broker's active request faults and the number of times that each has fired."""
     return [fault.described() for fault in node.part(Wire).faults]
 

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from blumfeld.control.node import Node
 
 
-def listed(node: Node, *, group: str) -> list[dict[str, Any]]:
+def list_rebalances(node: Node, *, group: str) -> list[dict[str, Any]]:
     """List the causes of a group's recent rebalances on this coordinator, oldest first."""
     if not node.listeners:
         raise Refused(f"node {node.member.node_id} is a controller-only node and has no groups")

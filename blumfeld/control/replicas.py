@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 MOST: Final = 1_000
 
 
-def listed(node: Node, *, topic: str) -> list[dict[str, Any]]:
+def list_replicas(node: Node, *, topic: str) -> list[dict[str, Any]]:
     """List this broker's replicas of a topic with their leader epochs, log end offsets and high watermarks."""
     if not node.listeners:
         raise Refused(f"node {node.member.node_id} is a controller-only node and has no replicas")

@@ -21,7 +21,7 @@ def forget(node: Node) -> None:
     node.part(Wire).log(RequestLog).lines.clear()
 
 
-def listed(
+def list_requests(
     node: Node, *, client_id: str | None = None, api: str = "", topic: str | None = None, last: int | None = None
 ) -> Awaitable[list[dict[str, Any]]]:
     """List the logged client requests, oldest first. The first call starts request logging.

@@ -17,38 +17,38 @@ from typing import Any, Final
 from blumfeld.control.node import Node, Refused
 
 VERBS: Final[Mapping[str, str]] = {
-    "changes": "changes:listed",
-    "clients": "clients:listed",
-    "clock": "clock:shown",
+    "changes": "changes:list_changes",
+    "clients": "clients:list_clients",
+    "clock": "clock:show",
     "clock/advance": "clock:advance",
     "clock/freeze": "clock:freeze",
     "clock/resume": "clock:resume",
     "disk/fail": "disk:fail",
     "disk/full": "disk:full",
-    "faults": "faults:listed",
+    "faults": "faults:list_faults",
     "faults/add": "faults:add",
     "faults/remove": "faults:remove",
     "isr/hold": "isr:hold",
     "links/cut": "links:cut",
     "links/delay": "links:delay",
     "node": "routes:node",
-    "rebalances": "rebalances:listed",
-    "replicas": "replicas:listed",
-    "requests": "requests:listed",
+    "rebalances": "rebalances:list_rebalances",
+    "replicas": "replicas:list_replicas",
+    "requests": "requests:list_requests",
     "requests/forget": "requests:forget",
-    "troubles": "troubles:listed",
+    "troubles": "troubles:list_faults",
     "troubles/end": "troubles:end",
     "reset": "state:reset",
     "state/clear": "state:clear",
     "state/hold": "state:hold",
     "state/release": "state:release",
-    "snapshots": "snapshots:listed",
+    "snapshots": "snapshots:list_snapshots",
     "snapshots/forget": "snapshots:forget",
     "snapshots/lay": "snapshots:lay",
     "snapshots/publish": "snapshots:publish",
     "snapshots/restore": "snapshots:restore",
     "snapshots/save": "snapshots:save",
-    "verbs": "routes:described",
+    "verbs": "routes:openapi",
     "wait/assigned": "waiting:assigned",
     "wait/consumed": "waiting:consumed",
 }
@@ -142,7 +142,7 @@ def node(node: Node) -> dict[str, Any]:
     }
 
 
-def described(node: Node) -> Awaitable[dict[str, Any]]:
+def openapi(node: Node) -> Awaitable[dict[str, Any]]:
     """Return this OpenAPI description of the control port."""
     return node.member.computing.do(lambda: _described(node))  # on the worker thread, because it imports every endpoint
 

@@ -81,7 +81,7 @@ class _Snapshots(dict[str, _Snapshot]):
         return self[name]
 
 
-def listed(node: Node) -> list[dict[str, Any]]:
+def list_snapshots(node: Node) -> list[dict[str, Any]]:
     """List the snapshots that this node keeps in memory."""
     return [
         {

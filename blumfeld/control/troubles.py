@@ -45,7 +45,7 @@ class Troubles:
         return [each for trouble_id in list(self._known) for each in self.end(trouble_id)]
 
 
-def listed(node: Node) -> list[Described]:
+def list_faults(node: Node) -> list[Described]:
     """List this node's active link, disk and ISR faults."""
     return node.part(Troubles).listed()
 

@@ -101,14 +101,17 @@ class BrokerHandle:
 
     @property
     def pid(self) -> int:
+        """The ID of the broker's process."""
         return self.process.pid
 
     @property
     def host(self) -> str:
+        """The host of the broker's client listener."""
         return self._served().host
 
     @property
     def port(self) -> int:
+        """The port of the broker's client listener."""
         return self._served().port
 
     def _served(self) -> ReadyBroker:
@@ -139,6 +142,7 @@ class BrokerHandle:
 
     @property
     def is_running(self) -> bool:
+        """Whether the broker's process is alive, even if it is paused."""
         return self.process.is_running
 
     def kill(self) -> None:
@@ -322,7 +326,7 @@ class Cluster:
             if self._seed is not None and stopped:
                 self._plant(self._seed)
             if self._logs_requests and stopped:
-                self.forget_requests()
+                self.clear_requests()
         except BaseException:
             self.stop()
             raise
@@ -587,7 +591,7 @@ class Cluster:
         self._logs_requests = True
         return listed(self, client_id=client_id, api=api, topic=topic)
 
-    def forget_requests(self) -> None:
+    def clear_requests(self) -> None:
         """Clear the request log, and start logging requests if logging is not yet active."""
         from blumfeld.testing.requests import forget
 
@@ -684,7 +688,7 @@ class Cluster:
 
         return troubles.move_leader(self, topic, partition, to)
 
-    def troubles(self) -> list[dict[str, Any]]:
+    def cluster_faults(self) -> list[dict[str, Any]]:
         """Return the active link, disk and ISR faults of all running brokers, each with its `id` and `broker`."""
         from blumfeld.testing import troubles
 
@@ -701,3 +705,7 @@ class Cluster:
         if not self.brokers:
             raise RuntimeError("the cluster is not started: use `with Cluster() as cluster:` or call start()")
         return self.brokers
+
+    # Earlier names, kept for compatibility.
+    forget_requests = clear_requests
+    troubles = cluster_faults

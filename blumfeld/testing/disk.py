@@ -31,7 +31,7 @@ class Disk:
         """
         return troubles.begin(f"the disk of broker {self._broker.id} is full", [(self._broker, "disk/full", {})])
 
-    def fails(self) -> Undoing:
+    def fail(self) -> Undoing:
         """Simulate a write failure in all log directories, and wait for the broker to exit as a result.
 
         Returns:
@@ -50,3 +50,6 @@ class Disk:
                 broker.restart()
 
         return Undoing(f"the disk of broker {broker.id} failed", repair)
+
+    # Earlier name, kept for compatibility.
+    fails = fail

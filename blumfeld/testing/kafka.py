@@ -102,7 +102,7 @@ class Kafka:
         self._thread.join(5.0)
         self._loop.close()
 
-    def another(self, *, timeout_s: Seconds) -> Kafka:
+    def with_timeout(self, *, timeout_s: Seconds) -> Kafka:
         """Create a second client for the same cluster with a different timeout.
 
         Args:
@@ -216,7 +216,7 @@ class Kafka:
         found = self._run(self._cluster.metadata())
         return sorted(t.name for t in found.topics if not t.is_internal and t.name is not None)
 
-    def made_topics(self) -> list[str]:
+    def created_topics(self) -> list[str]:
         """Return the names of the existing topics that this client created, explicitly or by producing to them."""
         return [name for name in self.topics() if name in self._made]
 
@@ -624,6 +624,10 @@ class Kafka:
                 raise
             future.cancel()
             raise TimeoutError(f"{self.bootstrap_servers} did not respond within {limit:g} s") from None
+
+    # Earlier names, kept for compatibility.
+    another = with_timeout
+    made_topics = created_topics
 
 
 def _standing_loop() -> str:

@@ -178,10 +178,10 @@ def pytest_exception_interact(node: pytest.Item | pytest.Collector) -> None:
     with capturing.global_and_fixture_disabled() if capturing else contextlib.nullcontext():
         servers = used[0].bootstrap_servers
         with contextlib.suppress(KeyboardInterrupt):  # Ctrl-C can arrive as soon as the message is printed
-            print(
+            print(  # noqa: T201
                 f"\n{node.nodeid} failed. Its cluster is still running at {servers}. Press Ctrl-C to continue.",
                 flush=True,
-            )  # noqa: T201
+            )
             threading.Event().wait()
 
 
@@ -193,7 +193,7 @@ def pytest_runtest_teardown(item: pytest.Item) -> None:
         undoing.undo_all()
     if any(map(kafka_names.is_ours, getattr(item, "fixturenames", ()))):
         for cluster in item.config.stash.get(SHARED, ()):
-            cluster.forget_requests()
+            cluster.clear_requests()
 
 
 @pytest.fixture(scope="session")
@@ -292,7 +292,7 @@ def blumfeld(request: pytest.FixtureRequest, _kafka_of_mark: Cluster | None) -> 
         broker.start()
     found: Kafka = request.getfixturevalue("_kafka_session") if _kafka_of_mark is None else _kafka_of_mark.kafka
     found._controlled = broker
-    new_topics = found.topics if broker else found.made_topics
+    new_topics = found.topics if broker else found.created_topics
     before = set(new_topics())
     request.node.stash[USED] = found, broker or None
     yield found

@@ -30,10 +30,10 @@ def describe(kafka: Kafka, cluster: Cluster | None) -> str:
         if not broker.is_running:
             lines += [f"broker {broker.id} is not running; its last log lines:", broker.process.tail(5)]
     deadline = time.monotonic() + PATIENCE_S
-    with kafka.another(timeout_s=PATIENCE_S / 4) as asking:
+    with kafka.with_timeout(timeout_s=PATIENCE_S / 4) as asking:
         try:
             names = asking.topics()
-            ours = names if cluster else kafka.made_topics()  # an external cluster may have unrelated topics
+            ours = names if cluster else kafka.created_topics()  # an external cluster may have unrelated topics
             for part in (_records(asking, ours), _groups(asking)):
                 for line in part:
                     lines.append(line)

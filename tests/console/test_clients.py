@@ -28,13 +28,13 @@ def test_connections_of_one_client_are_one() -> None:
     second = told(2, writes={"orders": 9}, refusals=[{**refused, "first_ms": 1, "last_ms": 2}], open=False)
     other = told(3, client_id="cook", reads={"orders": 7})
     waiter, cook = clients({1: [first, other], 2: [second]})
-    assert (waiter.who, waiter.writes) == (("waiter", "librdkafka 2.6", "::1", "ada"), {"orders": 9})
+    assert (waiter.identity, waiter.writes) == (("waiter", "librdkafka 2.6", "::1", "ada"), {"orders": 9})
     assert [(each.broker, each.is_open) for each in waiter.connections] == [(1, True), (2, False)]
     assert (waiter.throttled_ms(now_ms=3), waiter.throttled_ms(now_ms=AN_HOUR_MS)) == (7, 0)
     refusal = waiter.last_refusal
     assert refusal is not None
     assert (refusal.first_ms, refusal.last_ms, refusal.times) == (1, 4, 4)
-    assert "min.insync.replicas" in refusal.why
+    assert "min.insync.replicas" in refusal.reason
     assert cook.reads == {"orders": 7}
 
 

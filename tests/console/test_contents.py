@@ -35,7 +35,7 @@ from blumfeld.console.schemas import avro
 )
 def test_what_it_is(data: bytes | None, kind: str, line: str) -> None:
     found = seen(data)
-    assert (found.kind, found.line, found.is_cut, found.trouble) == (kind, line, False, "")
+    assert (found.kind, found.line, found.is_truncated, found.problem) == (kind, line, False, "")
 
 
 def test_as_somebody_wants_it() -> None:
@@ -43,7 +43,7 @@ def test_as_somebody_wants_it() -> None:
     assert seen(b'{"a":1}', "text").text == '{"a":1}'
     assert seen(b"coffee", "hex").text == "000000  63 6f 66 66 65 65                                 coffee"
     assert seen(b"coffee", "json")[:3] == ("text", "coffee", "coffee")
-    assert seen(b"coffee", "json").trouble == "This is no JSON."
+    assert seen(b"coffee", "json").problem == "This is no JSON."
     assert (
         seen(b"\1", opened=Opened("Avro", plain({"a": b"\xff", "b": [1, None]}))).line == '{"a": "ff", "b": [1, null]}'
     )
@@ -56,7 +56,7 @@ def test_folds_are_json_again_and_bounded() -> None:
     assert json.loads("\n".join(fold.text for fold in found.folds)) == value
     for large in ([1] * 100_000, {str(key): {"x": [key]} for key in range(5000)}, ["x" * 100_000]):
         found = seen(json.dumps(large).encode(), most=4000)
-        assert found.is_cut
+        assert found.is_truncated
         assert len(found.folds) < MOST_FOLDS * 2
         assert sum(len(fold.text) for fold in found.folds) < 20_000
         depth = [0]

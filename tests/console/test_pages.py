@@ -107,7 +107,7 @@ async def test_the_value_of_a_secret_config_is_on_no_page(surfer: Surfer) -> Non
     assert "only per-listener" in refused.main
     configs = Configs(surfer.console.cluster)
     await configs.change(Owner.BROKER, "1", {name: "another"})
-    token = surfer.console.door.token("")
+    token = surfer.console.auth.token("")
     changed = await surfer.post(f"{url}{name}", {"token": token, "value": "open sesame"}, origin=ORIGIN)
     await configs.change(Owner.BROKER, "1", {name: None})
     assert f"{name} is another one now." in changed.main
@@ -153,7 +153,7 @@ async def test_nothing_is_changed_by_who_may_not(kafka_broker: Cluster, kafka: K
         page = await reader.get(url)
         assert "read-only" in page.text
         assert not page.soup.select("form[method=post]")
-        token = reader.console.door.token("")
+        token = reader.console.auth.token("")
         refused = await reader.post(url, {"token": token, "name": name}, origin=ORIGIN)
         assert (refused.status, READ_ONLY in refused.main) == (403, True)
         for table in (
@@ -165,7 +165,7 @@ async def test_nothing_is_changed_by_who_may_not(kafka_broker: Cluster, kafka: K
         ):
             assert not (await reader.get(table)).soup.select("form[method=post]")
     async with Surfer(kafka_broker.bootstrap_servers) as other:
-        token = other.console.door.token("")
+        token = other.console.auth.token("")
         for data, headers in (
             ({"name": name}, {"origin": ORIGIN}),
             ({"name": name, "token": "0" * 64}, {"origin": ORIGIN}),

@@ -45,11 +45,11 @@ def test_links_keep_what_else_the_url_says() -> None:
     table = Table(COLUMNS, ROWS_OF_ALL, {"q": "1", "internal": "1", "groups.sort": "lag"}, text=lambda row: row[0])
     assert table.url(page=2) == "?q=1&internal=1&groups.sort=lag&page=2"
     assert table.others == {"internal": "1", "groups.sort": "lag"}
-    assert [(head.order, head.url.rpartition("sort=")[2]) for head in table.heads] == [
+    assert [(head.order, head.url.rpartition("sort=")[2]) for head in table.headers] == [
         ("none", "name"),
         ("none", "-lag"),
     ]
-    turned = Table(COLUMNS, ROWS_OF_ALL, {"t.sort": "-lag", "sort": "name"}, name="t").heads
+    turned = Table(COLUMNS, ROWS_OF_ALL, {"t.sort": "-lag", "sort": "name"}, name="t").headers
     assert [head.order for head in turned] == ["none", "descending"]
     assert turned[1].url == "?t.sort=lag&sort=name"
 

@@ -37,13 +37,13 @@ WHY: Final = {
 class Told(NamedTuple):
     """The reason why a security feature is disabled or not accessible to the console."""
 
-    why: str
+    reason: str
 
 
 async def told(visit: Visit, question: Hashable, ask: Callable[[], Awaitable[T]]) -> T | Told:
     """Return the cached result of `load`, or `Unavailable` if the feature is disabled or access is denied."""
     try:
-        return await visit.shared(question, ask)
+        return await visit.cached(question, ask)
     except RequestFailed as error:
         if error.code not in WHY:
             raise
@@ -53,4 +53,4 @@ async def told(visit: Visit, question: Hashable, ask: Callable[[], Awaitable[T]]
 @page.get("/access")
 async def first(visit: Visit) -> Response:
     """Redirect to the ACL page."""
-    return visit.go("/access/acls")
+    return visit.redirect("/access/acls")

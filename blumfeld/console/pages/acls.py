@@ -82,15 +82,15 @@ def _choices() -> Iterator[tuple[str, str]]:
 async def acls(visit: Visit) -> Response:
     """Show all ACLs."""
     found = await told(visit, "acls", lambda: list_acls(visit.cluster, Filter()))
-    why, rules = (found.why, []) if isinstance(found, Told) else ("", sorted(found, key=lambda rule: rule.words))
+    reason, rules = (found.reason, []) if isinstance(found, Told) else ("", sorted(found, key=lambda rule: rule.words))
     table = Table(_columns(has_links=True), rules, visit.query, text=lambda rule: " ".join(rule.words))
-    return visit.show("acls.html", why=why, acls=table, command=command(visit, "acls"))
+    return visit.render("acls.html", reason=reason, acls=table, command=command(visit, "acls"))
 
 
 @page.get("/access/acls/new")
 async def new(visit: Visit) -> Response:
     """Show the form for new ACLs."""
-    return visit.show("new_acl.html", choices=list(_choices()))
+    return visit.render("new_acl.html", choices=list(_choices()))
 
 
 @page.post("/access/acls/new", on=new, changes=False)
@@ -121,10 +121,10 @@ async def show(visit: Visit) -> Response:
             raise ValueError(f"Enter the {on.name.lower().replace('_', ' ')} name, or * for all.")
         kept = PatternType.LITERAL if on is _R.CLUSTER else pattern
         rules.append(Rule(on, of, kept, principal, host, operation, permission))
-    return visit.show(
+    return visit.render(
         "acl_preview.html",
         acls=Table(_columns(has_links=False), rules, {}),
-        exactly=json.dumps([rule.words for rule in rules]),
+        previewed_json=json.dumps([rule.words for rule in rules]),
         command=command(visit, "acls", "add", *_words(form["what"], rules)),
     )
 
@@ -145,21 +145,23 @@ async def add(visit: Visit) -> Response:
     """Create the previewed ACLs."""
     rules = _shown(visit)
     await create_acls(visit.cluster, rules)
-    return visit.go(url("access", "acls", q=rules[0].principal), f"Added {_count(rules)} for {rules[0].principal}.")
+    return visit.redirect(
+        url("access", "acls", q=rules[0].principal), f"Added {_count(rules)} for {rules[0].principal}."
+    )
 
 
 @page.get("/access/acls/remove")
 async def farewell(visit: Visit) -> Response:
     """Ask for confirmation before removing the ACLs that match the query parameters."""
     wanted = {field: visit.query[field] for field in FIELDS if field in visit.query}
-    found = await visit.shared("acls", lambda: list_acls(visit.cluster, Filter()))
+    found = await visit.cached("acls", lambda: list_acls(visit.cluster, Filter()))
     rules = [rule for rule in found if wanted.items() <= dict(zip(FIELDS, rule.words, strict=True)).items()]
     if not rules:
         raise ValueError("no matching ACL exists; it may already have been removed")
-    return visit.show(
+    return visit.render(
         "remove_acl.html",
         acls=Table(_columns(has_links=False), rules, {}),
-        exactly=json.dumps([rule.words for rule in rules]),
+        previewed_json=json.dumps([rule.words for rule in rules]),
         command=command(visit, "acls", "remove", *_words("", rules)) if len(rules) == 1 else "",
         principal=rules[0].principal,
         others=sum(rule.principal == rules[0].principal for rule in found) - len(rules),
@@ -170,7 +172,7 @@ async def farewell(visit: Visit) -> Response:
 async def remove(visit: Visit) -> Response:
     """Remove the previewed ACLs."""
     gone = await delete_acls(visit.cluster, [Filter(*rule) for rule in _shown(visit)])
-    return visit.go("/access/acls", f"Removed {_count(gone)}.")
+    return visit.redirect("/access/acls", f"Removed {_count(gone)}.")
 
 
 def _shown(visit: Visit) -> list[Rule]:

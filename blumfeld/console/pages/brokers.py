@@ -60,11 +60,11 @@ async def brokers(visit: Visit) -> Response:
 
     async def ask() -> tuple[dict[int, Disks], Quorum | None]:
         cluster = visit.cluster
-        living = [each.node_id for each in (await cluster.metadata([])).brokers]
-        found = await asyncio.gather(*(disks_of(cluster, each) for each in living))
-        return dict(zip(living, found, strict=True)), await _quorum(cluster)
+        online = [each.node_id for each in (await cluster.metadata([])).brokers]
+        found = await asyncio.gather(*(disks_of(cluster, each) for each in online))
+        return dict(zip(online, found, strict=True)), await _quorum(cluster)
 
-    disks, replicas = await visit.shared("brokers", ask)
+    disks, replicas = await visit.cached("brokers", ask)
 
     def of(broker: Broker) -> Disks:
         return disks.get(broker.id, Disks())
@@ -90,11 +90,11 @@ async def brokers(visit: Visit) -> Response:
             state=lambda broker: "" if broker.is_alive else "bad",
         ),
     )
-    return visit.show(
+    return visit.render(
         "brokers.html",
         brokers=Table(columns, known.values(), visit.query, name="brokers", sort="broker"),
         quorum=replicas,
-        happenings=await visit.shared("happenings", lambda: happenings(visit)),
+        events=await visit.cached("happenings", lambda: happenings(visit)),
         replicas=None if replicas is None else _replicas(visit, replicas),
     )
 
@@ -117,4 +117,4 @@ async def broker(visit: Visit) -> Response:
     """Show a broker's configs."""
     node = visit.path["broker"]
     found = await settings(visit, Owner.BROKER, str(node))
-    return visit.show("broker.html", broker=node, configs=table(visit, Owner.BROKER, str(node), found))
+    return visit.render("broker.html", broker=node, configs=table(visit, Owner.BROKER, str(node), found))

@@ -36,20 +36,20 @@ async def look(visit: Visit, topic: str | None = None) -> Seen:
 
     async def ask() -> Seen:
         told = await visit.controls.ask_each("clients", topic=topic)
-        failures = [why for why in told.failures.values() if "is a controller-only node" not in why]
+        failures = [reason for reason in told.failures.values() if "is a controller-only node" not in reason]
         return Seen(clients(told.answers), failures)
 
-    return await visit.shared(("clients", topic), ask)
+    return await visit.cached(("clients", topic), ask)
 
 
-def home(who: Who) -> str:
+def home(identity: Who) -> str:
     """Return the URL of a client's page."""
-    return url("clients", "client", **who._asdict())
+    return url("clients", "client", **identity._asdict())
 
 
 def name_of(client: Client) -> str:
     """Return a client's display name: its client ID, or its software name if the ID is empty."""
-    return client.who.client_id or client.who.software or "(unnamed)"
+    return client.identity.client_id or client.identity.software or "(unnamed)"
 
 
 def _ago(visit: Visit, at_ms: int) -> float | None:
@@ -68,60 +68,60 @@ def trouble(visit: Visit, client: Client) -> texts.Trouble:
 
 def table(visit: Visit, found: list[Client]) -> Table[Client]:
     """Build the table of clients, with the most recently active first."""
-    user: Column[Client] = Column("user", lambda client: client.who.user)
-    has_users = any(client.who.user != _NOBODY for client in found)
+    user: Column[Client] = Column("user", lambda client: client.identity.user)
+    has_users = any(client.identity.user != _NOBODY for client in found)
     columns: list[Column[Client]] = [
-        Column("client", name_of, link=lambda client: home(client.who)),
+        Column("client", name_of, link=lambda client: home(client.identity)),
         Column(
             "software",
-            lambda client: client.who.software or None,
+            lambda client: client.identity.software or None,
             hint="client library and version, as reported by the client",
         ),
-        Column("host", lambda client: client.who.host),
+        Column("host", lambda client: client.identity.host),
         *([user] if has_users else []),
         Column("produces to", lambda client: some(client.writes) or None),
         Column("consumes from", lambda client: some(client.reads) or None),
         Column("connections", lambda client: sum(each.is_open for each in client.connections), texts.count),
-        Column("idle", lambda client: _ago(visit, client.last_ms), texts.span, hint="time since the last request"),
+        Column("idle", lambda client: _ago(visit, client.last_ms), texts.duration, hint="time since the last request"),
         Column("state", lambda client: trouble(visit, client), state=lambda client: _grade(trouble(visit, client))),
     ]
 
     def text(client: Client) -> str:
-        return " ".join((*client.who, *client.writes, *client.reads, *client.groups, *client.transactions))
+        return " ".join((*client.identity, *client.writes, *client.reads, *client.groups, *client.transactions))
 
     return Table(columns, sorted(found, key=lambda each: -each.last_ms), visit.query, text=text)
 
 
 def _grade(found: texts.Trouble) -> str:
-    return "none" if found.weight == 1 else found.grade
+    return "none" if found.weight == 1 else found.severity
 
 
 @page.get("/clients")
 async def everybody(visit: Visit) -> Response:
     """Show all clients."""
     if not visit.controls:
-        return visit.show("clients.html", clients=None, failures=[])
+        return visit.render("clients.html", clients=None, failures=[])
     seen = await look(visit)
-    return visit.show("clients.html", clients=table(visit, seen.clients), failures=seen.failures)
+    return visit.render("clients.html", clients=table(visit, seen.clients), failures=seen.failures)
 
 
 @page.get("/clients/client")
 async def client(visit: Visit) -> Response:
     """Show one client's errors, topics, groups, connections and recent requests."""
-    who = Who(*(visit.query.get(part, "") for part in Who._fields))
-    found = next((each for each in (await look(visit)).clients if each.who == who), None)
+    identity = Who(*(visit.query.get(part, "") for part in Who._fields))
+    found = next((each for each in (await look(visit)).clients if each.identity == identity), None)
     if found is None:
         raise ValueError(
-            f"{who.client_id or 'the client'} has disconnected, and the brokers no longer have its history"
+            f"{identity.client_id or 'the client'} has disconnected, and the brokers no longer have its history"
         )
 
     async def ask() -> list[dict[str, Any]]:
-        told = await visit.controls.ask_each("requests", client_id=who.client_id, last=LAST_REQUESTS)
+        told = await visit.controls.ask_each("requests", client_id=identity.client_id, last=LAST_REQUESTS)
         lines = [{"broker": broker, **line} for broker, lines in told.answers.items() for line in lines]
-        lines = [line for line in lines if line["host"] == who.host]
+        lines = [line for line in lines if line["host"] == identity.host]
         return sorted(lines, key=lambda line: -line["at_ms"])[:LAST_REQUESTS]
 
-    requests = await visit.shared(("requests", who), ask)
+    requests = await visit.cached(("requests", identity), ask)
     connections: tuple[Column[Connection], ...] = (
         Column("client port", lambda each: each.port),
         Column("broker", lambda each: each.broker, link=lambda each: url("brokers", each.broker)),
@@ -130,14 +130,14 @@ async def client(visit: Visit) -> Response:
             "requests", lambda each: each.requests, texts.count, hint="number of requests since request logging began"
         ),
         Column("last request", lambda each: each.last_api or None),
-        Column("idle", lambda each: _ago(visit, each.last_ms), texts.span, hint="time since the last request"),
+        Column("idle", lambda each: _ago(visit, each.last_ms), texts.duration, hint="time since the last request"),
         Column("state", lambda each: "" if each.is_open else "closed"),
     )
     lines: tuple[Column[dict[str, Any]], ...] = (
         Column("request", lambda line: line["api"]),
         Column("topics", lambda line: some(line["topics"]) or None),
         Column("broker", lambda line: line["broker"]),
-        Column("age", lambda line: _ago(visit, line["at_ms"]), texts.span, hint="time since the request arrived"),
+        Column("age", lambda line: _ago(visit, line["at_ms"]), texts.duration, hint="time since the request arrived"),
         Column(
             "duration",
             lambda line: line["took_ms"],
@@ -146,13 +146,13 @@ async def client(visit: Visit) -> Response:
         ),
         Column("errors", lambda line: ", ".join(line["errors"]), state=lambda line: "bad" if line["errors"] else ""),
     )
-    return visit.show(
+    return visit.render(
         "client.html",
         client=found,
         name=name_of(found),
         throttled_ms=found.throttled_ms(visit.cluster.env.clock.time_ms()),
         topics=sorted({*found.writes, *found.reads}),
-        refusals=await refusals(visit, [found]),
+        errors=await refusals(visit, [found]),
         connections=Table(connections, found.connections, visit.query, name="connections"),
         requests=Table(lines, requests, visit.query, name="requests"),
     )
@@ -192,7 +192,7 @@ async def _now(visit: Visit, refusal: Refusal, only: str) -> list[str]:
 
 async def _in_sync(visit: Visit, topic: str) -> list[str]:
     found, configs = await asyncio.gather(
-        visit.shared(("partitions", topic), lambda: partitions_of(visit.cluster, topic)),
+        visit.cached(("partitions", topic), lambda: partitions_of(visit.cluster, topic)),
         settings(visit, Owner.TOPIC, topic),
     )
     least = int(next((each.value for each in configs if each.name == "min.insync.replicas"), None) or 1)

@@ -29,10 +29,10 @@ HIDDEN: Final = "(secret)"
 
 async def settings(visit: Visit, owner: Owner, name: str) -> list[Setting]:
     """Return all configs of a topic, broker or group."""
-    living = {str(broker.id) for broker in visit.overview.brokers.values() if broker.is_alive}
-    if owner is Owner.BROKER and name not in living:
+    online = {str(broker.id) for broker in visit.overview.brokers.values() if broker.is_alive}
+    if owner is Owner.BROKER and name not in online:
         raise ValueError(f"broker {name} is offline, so its configs cannot be read")
-    return await visit.shared(("configs", owner, name), lambda: Configs(visit.cluster).of(owner, name))
+    return await visit.cached(("configs", owner, name), lambda: Configs(visit.cluster).of(owner, name))
 
 
 def table(visit: Visit, owner: Owner, name: str, found: list[Setting]) -> Table[Setting]:
@@ -58,14 +58,14 @@ async def of_topic(visit: Visit) -> Response:
     """Show a topic's configs."""
     name = visit.path["topic"]
     found = await settings(visit, Owner.TOPIC, name)
-    return visit.show("topic_configs.html", topic=name, configs=table(visit, Owner.TOPIC, name, found))
+    return visit.render("topic_configs.html", topic=name, configs=table(visit, Owner.TOPIC, name, found))
 
 
 @page.get("/config")
 async def config(visit: Visit) -> Response:
     """Show one config's documentation, its current value and a form to change it."""
     owner, name, setting = await _asked(visit)
-    return visit.show(
+    return visit.render(
         "config.html",
         owner=owner.name.lower(),
         id=name,
@@ -85,7 +85,7 @@ async def change(visit: Visit) -> Response:
     whose = EVERY_BROKER if visit.form["for_all"] else name
     await Configs(visit.cluster).change(owner, whose, {setting.name: value})
     now = "reset to its default" if value is None else "updated" if setting.is_secret else f"set to {value}"
-    return visit.go(_home(owner, name), f"{setting.name} was {now}.")
+    return visit.redirect(_home(owner, name), f"{setting.name} was {now}.")
 
 
 def _home(owner: Owner, name: str) -> str:

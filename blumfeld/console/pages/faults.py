@@ -49,23 +49,23 @@ async def faults(visit: Visit) -> Response:
                 known["bytes"] += each["bytes"]
         return found
 
-    saved = await visit.shared("snapshots", ask)
+    saved = await visit.cached("snapshots", ask)
     columns: tuple[Column[dict[str, Any]], ...] = (
         Column("snapshot", lambda each: each["name"], link=lambda each: url("faults", "restore", name=each["name"])),
-        Column("saved", lambda each: each["time_ms"], texts.moment),
+        Column("saved", lambda each: each["time_ms"], texts.timestamp),
         Column("topics", lambda each: each["topics"], texts.count),
         Column("size", lambda each: each["bytes"], texts.size, hint="memory that the snapshot uses on the brokers"),
     )
-    known, is_one = visit.console.disturbances.known, len(nodes) == 1
+    known, is_one = visit.console.active_faults.known, len(nodes) == 1
 
     def again(each: Disturbance) -> str:
         where = () if is_one else ("--broker", each.node)
         return controlling(visit, *each.command, *where) if each.command else ""
 
-    return visit.show(
+    return visit.render(
         "faults.html",
-        disturbances=[(each, again(each)) for each in known],
-        clocks=visit.console.disturbances.clocks,
+        active_faults=[(each, again(each)) for each in known],
+        clocks=visit.console.active_faults.clocks,
         snapshots=Table(columns, saved.values(), visit.query, name="snapshots"),
         effects=EFFECTS,
         brokers=[(ALL, "all brokers"), *((str(node), f"broker {node}") for node in nodes)],
@@ -89,7 +89,7 @@ async def add(visit: Visit) -> Response:
     else:
         nodes = [form.number("broker")]
         await visit.controls.ask(nodes[0], "faults/add", **what)
-    return visit.go("/faults", f"Fault added on broker {', '.join(map(str, nodes))}.")
+    return visit.redirect("/faults", f"Fault added on broker {', '.join(map(str, nodes))}.")
 
 
 def _asked(visit: Visit) -> dict[str, Any]:
@@ -115,8 +115,8 @@ def _asked(visit: Visit) -> dict[str, Any]:
 @page.post("/faults/undo", on=faults)
 async def undo(visit: Visit) -> Response:
     """Remove one fault, or all faults if the form names none."""
-    count = await visit.console.disturbances.undo(visit.form["id"])
-    return visit.go(
+    count = await visit.console.active_faults.undo(visit.form["id"])
+    return visit.redirect(
         "/faults",
         "Fault removed." if count == 1 else "All faults removed." if count else "The fault is no longer active.",
     )
@@ -138,8 +138,10 @@ async def clock(visit: Visit) -> Response:
     told = await controls.ask_each(f"clock/{verb}", **what)
     if not told.answers:
         raise ValueError("; ".join(told.failures.values()))
-    said = {"freeze": "The clock is frozen.", "resume": "The clock follows real time again."}
-    return visit.go("/faults", said.get(verb) or f"The clock was advanced by {texts.span(what['seconds'])}.")
+    messages = {"freeze": "The clock is frozen.", "resume": "The clock follows real time again."}
+    return visit.redirect(
+        "/faults", messages.get(verb) or f"The clock was advanced by {texts.duration(what['seconds'])}."
+    )
 
 
 @page.post("/faults/save", on=faults)
@@ -147,14 +149,14 @@ async def save(visit: Visit) -> Response:
     """Save a snapshot of the cluster."""
     name = visit.form["name"].strip() or "snapshot"
     await visit.controls.take(snapshots.save(_nodes(visit), name))
-    return visit.go("/faults", f"Saved snapshot {name}. It is kept until the brokers stop.")
+    return visit.redirect("/faults", f"Saved snapshot {name}. It is kept until the brokers stop.")
 
 
 @page.get("/faults/restore")
 async def farewell(visit: Visit) -> Response:
     """Ask for confirmation before restoring a snapshot."""
     name = visit.query.get("name", "")
-    return visit.show("restore.html", name=name, command=controlling(visit, "snapshot", "restore", name))
+    return visit.render("restore.html", name=name, command=controlling(visit, "snapshot", "restore", name))
 
 
 @page.post("/faults/restore", on=farewell)
@@ -162,4 +164,4 @@ async def restore(visit: Visit) -> Response:
     """Restore a snapshot and discard all later changes."""
     name = visit.query.get("name", "")
     await visit.controls.take(snapshots.restore(_nodes(visit), name))
-    return visit.go("/topics", f"Restored snapshot {name}.")
+    return visit.redirect("/topics", f"Restored snapshot {name}.")

@@ -59,7 +59,7 @@ async def look(visit: Visit, name: str) -> Seen:
         places = await standings(cluster, name, found.kind, read)
         return Seen(found, [Place(at, readers.get((at.topic, at.partition))) for at in places])
 
-    return await visit.shared(("group", name), lambda: ask(visit.cluster))
+    return await visit.cached(("group", name), lambda: ask(visit.cluster))
 
 
 def ranges(places: Iterable[Partition]) -> str:
@@ -109,7 +109,7 @@ def _places(visit: Visit, seen: Seen) -> Table[Place]:
             "end offset", lambda place: place.at.end, texts.count, hint="offset that the next produced record will get"
         ),
         Column("lag", lambda place: place.at.lag, texts.count, hint="number of records not yet consumed"),
-        Column("time lag", age, texts.span, hint="age of the oldest record not yet consumed"),
+        Column("time lag", age, texts.duration, hint="age of the oldest record not yet consumed"),
     ]
     if is_shared:
         columns.append(
@@ -153,10 +153,10 @@ async def overview(visit: Visit) -> Response:
     """Show a group's partitions and members."""
     name = asked(visit)
     seen = await look(visit, name)
-    return visit.show(
+    return visit.render(
         "group.html",
         group=name,
-        seen=seen.group,
+        description=seen.group,
         reasons=await reasons(visit, seen.group, [place.at for place in seen.places]),
         curve=curve(visit.overview.history.of(name)),
         partitions=_places(visit, seen),
@@ -179,7 +179,7 @@ async def member(visit: Visit) -> Response:
     """Ask for confirmation before removing a member from the group."""
     name, found = asked(visit), await _member(visit)
     same = command(visit, "groups", name, "--remove-member", found.instance_id or found.id)
-    return visit.show("group_member.html", group=name, member=found, reads=ranges(found.has), command=same)
+    return visit.render("group_member.html", group=name, member=found, reads=ranges(found.has), command=same)
 
 
 @page.post("/groups/member", on=member)
@@ -187,4 +187,4 @@ async def leave(visit: Visit) -> Response:
     """Remove a member from the group."""
     name, found = asked(visit), await _member(visit)
     await remove_member(visit.cluster, name, found)
-    return visit.go(home(name), f"Removed {found.instance_id or found.id} from the group.")
+    return visit.redirect(home(name), f"Removed {found.instance_id or found.id} from the group.")

@@ -86,7 +86,7 @@ async def reset(visit: Visit) -> Response:
     """Show the form for resetting offsets, prefilled from the query string."""
     name = asked(visit)
     seen = await look(visit, name)
-    return visit.show("group_reset.html", group=name, members=len(seen.group.members), where=WHERE.items())
+    return visit.render("group_reset.html", group=name, members=len(seen.group.members), strategies=WHERE.items())
 
 
 @page.post("/groups/reset", on=reset, changes=False)
@@ -102,11 +102,11 @@ async def show(visit: Visit) -> Response:
     option = _OPTIONS.get(form["to"], f"--to-{form['to']}")
     words = [option, form["value"].strip()] if form["to"] in _OPTIONS else [option]
     only = [word for place in form["places"].split() for word in ("--topic", place)]
-    return visit.show(
+    return visit.render(
         "group_preview.html",
         group=name,
         moves=Table(COLUMNS, moves, {}),
-        exactly=json.dumps([(move.topic, move.partition, move.offset) for move in moves]),
+        previewed_json=json.dumps([(move.topic, move.partition, move.offset) for move in moves]),
         command=command(visit, "groups", name, "--reset", *words, *only, "--execute"),
     )
 
@@ -124,7 +124,7 @@ async def move(visit: Visit) -> Response:
     offsets = await _offsets(visit, name)
     await offsets.check_empty()
     await offsets.move([Move(topic, partition, -1, offset, offset) for topic, partition, offset in shown])
-    return visit.go(home(name), f"Reset the offsets of {name}.")
+    return visit.redirect(home(name), f"Reset the offsets of {name}.")
 
 
 @page.get("/groups/delete")
@@ -133,7 +133,7 @@ async def farewell(visit: Visit) -> Response:
     name = asked(visit)
     seen = await look(visit, name)
     topics = sorted({place.at.topic for place in seen.places if place.at.next is not None})
-    return visit.show(
+    return visit.render(
         "group_delete.html",
         group=name,
         members=len(seen.group.members),
@@ -150,9 +150,9 @@ async def delete(visit: Visit) -> Response:
     offsets = await _offsets(visit, name)
     if topic:
         await offsets.forget({topic: None})
-        return visit.go(home(name), f"Deleted the offsets of {name} for {topic}.")
+        return visit.redirect(home(name), f"Deleted the offsets of {name} for {topic}.")
     await offsets.delete()
-    return visit.go("/groups", f"Deleted group {name}.")
+    return visit.redirect("/groups", f"Deleted group {name}.")
 
 
 async def _offsets(visit: Visit, name: str) -> GroupOffsets:

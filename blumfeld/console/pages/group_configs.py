@@ -18,4 +18,4 @@ async def configs(visit: Visit) -> Response:
     """Show a group's configs, each with a link to edit it."""
     name = asked(visit)
     found = await settings(visit, Owner.GROUP, name)
-    return visit.show("group_configs.html", group=name, configs=table(visit, Owner.GROUP, name, found))
+    return visit.render("group_configs.html", group=name, configs=table(visit, Owner.GROUP, name, found))

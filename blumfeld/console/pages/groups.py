@@ -52,4 +52,4 @@ async def groups(visit: Visit) -> Response:
     )
     known = (visit.overview.groups or {}).values()
     table = Table(columns, known, visit.query, text=lambda group: f"{group.group_id} {kind(group)}", sort="group")
-    return visit.show("groups.html", groups=table)
+    return visit.render("groups.html", groups=table)

@@ -17,31 +17,31 @@ page = Page("", "/login")
 @page.get("/login")
 async def login(visit: Visit) -> Response:
     """Show the login form, or redirect if the user is already logged in."""
-    if visit.is_let_in:
-        return visit.go(_wanted(visit))
-    return visit.show("login.html", HTTPStatus.OK, to=_wanted(visit))
+    if visit.is_authenticated:
+        return visit.redirect(_wanted(visit))
+    return visit.render("login.html", HTTPStatus.OK, to=_wanted(visit))
 
 
 @page.post("/login", on=login, changes=False)
 async def enter(visit: Visit) -> Response:
     """Check the password, set the session cookie and redirect to the requested page."""
-    door = visit.console.door
+    auth = visit.console.auth
     try:
-        is_right = await door.admits(visit.form["password"])
+        is_right = await auth.admits(visit.form["password"])
     except Busy as busy:
         return visit.fail(Failure(HTTPStatus.TOO_MANY_REQUESTS, "Too many login attempts", str(busy)))
     if not is_right:
         raise ValueError("Incorrect password.")
-    response = visit.go(_wanted(visit))
-    response.set_cookie(door.cookie, door.session(), max_age=SESSION_S, httponly=True, samesite="lax")
+    response = visit.redirect(_wanted(visit))
+    response.set_cookie(auth.cookie, auth.session(), max_age=SESSION_S, httponly=True, samesite="lax")
     return response
 
 
 @page.post("/logout", on=login, changes=False)
 async def leave(visit: Visit) -> Response:
     """Log out by deleting the session cookie."""
-    response = visit.go("/login")
-    response.delete_cookie(visit.console.door.cookie)
+    response = visit.redirect("/login")
+    response.delete_cookie(visit.console.auth.cookie)
     return response
 
 

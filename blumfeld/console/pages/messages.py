@@ -48,23 +48,23 @@ async def messages(visit: Visit) -> Response:
     command = ""
     try:
         search = Search(name, query)
-        if search.way == "time" and search.at != search.exact:
-            return visit.go(search.url(at=search.exact))  # make a relative time absolute, so the link stays valid
+        if search.start_mode == "time" and search.at != search.exact:
+            return visit.redirect(search.url(at=search.exact))  # make a relative time absolute, so the link stays valid
         if LIVE not in visit.request.headers:
             result = await result_of(visit, search)
             command = search.command(visit.servers, result.rows)
     except ValueError as error:
         visit.failure = explained(error, visit.servers)
         search = Search(name, {})
-    return visit.show(
+    return visit.render(
         "messages.html",
         visit.failure.status if visit.failure else HTTPStatus.OK,
         topic=name,
         search=search,
-        asked=query,
+        params=query,
         result=result,
         command_line=command,
-        ways=WAYS,
+        start_modes=WAYS,
         views=VIEWS,
         formats=FORMATS,
     )
@@ -82,7 +82,7 @@ async def message(visit: Visit) -> Response:
     words = ("blumfeld", "consume", name, "-p", str(partition), "--offset", str(offset), "-n", "1", "--json")
     again = ("blumfeld", "produce", name, "--json", "-b", visit.servers)
     commands = (join([*words, "-b", visit.servers]), f"{join([*words, '-b', visit.servers])} | {join(again)}")
-    return visit.show("message.html", topic=name, row=row, view=view, views=VIEWS, commands=commands)
+    return visit.render("message.html", topic=name, row=row, view=view, views=VIEWS, commands=commands)
 
 
 @page.get("/topics/{topic}/messages/{partition:int}/{offset:int}/value")

@@ -35,7 +35,7 @@ async def _look(visit: Visit, name: str) -> Seen:
 async def producers(visit: Visit) -> Response:
     """Show the active producers of each partition."""
     name, now_ms = visit.path["topic"], visit.cluster.env.clock.time_ms()
-    seen = await visit.shared(("producers", name), lambda: _look(visit, name))
+    seen = await visit.cached(("producers", name), lambda: _look(visit, name))
 
     def transaction(producer: Active) -> str | None:
         return seen.names.get(producer.producer_id)
@@ -57,7 +57,7 @@ async def producers(visit: Visit) -> Response:
         Column(
             "last write",
             lambda producer: max(now_ms - producer.last_ms, 0) / 1000,
-            texts.span,
+            texts.duration,
             hint="time since the last write",
         ),
         Column(
@@ -75,4 +75,4 @@ async def producers(visit: Visit) -> Response:
         text=lambda producer: f"{producer.producer_id} {transaction(producer) or ''}",
         sort="partition",
     )
-    return visit.show("producers.html", topic=name, producers=table)
+    return visit.render("producers.html", topic=name, producers=table)

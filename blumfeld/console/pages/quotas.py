@@ -73,9 +73,9 @@ COLUMNS: Final[tuple[Column[Quota], ...]] = (
 async def quotas(visit: Visit) -> Response:
     """Show all quotas."""
     found = await told(visit, "quotas", lambda: list_quotas(visit.cluster))
-    why, known = (found.why, []) if isinstance(found, Told) else ("", found)
+    reason, known = (found.reason, []) if isinstance(found, Told) else ("", found)
     table = Table(COLUMNS, known, visit.query, text=lambda quota: words(quota.entity), sort="entity")
-    return visit.show("quotas.html", why=why, quotas=table, command=command(visit, "quotas"))
+    return visit.render("quotas.html", reason=reason, quotas=table, command=command(visit, "quotas"))
 
 
 @page.get("/access/quotas/quota")
@@ -83,14 +83,14 @@ async def quota(visit: Visit) -> Response:
     """Show the form for an entity's quotas, or for a new entity."""
     is_new = not any(visit.query.get(kind) for kind in (USER, CLIENT_ID, IP))
     entity = {} if is_new else _entity(visit)
-    known = await visit.shared("quotas", lambda: list_quotas(visit.cluster))
+    known = await visit.cached("quotas", lambda: list_quotas(visit.cluster))
     rates = next((quota.rates for quota in known if quota.entity == entity), {})
     names = (*OF_CLIENTS, *OF_ADDRESSES) if is_new else OF_ADDRESSES if IP in entity else OF_CLIENTS
     options = [word for kind, name in _said(entity).items() for word in (f"--{kind}", name)] or ["--user", "NAME"]
     settings = [f"{name}={rate:g}" for name, rate in rates.items()] or [f"{names[0]}=1000000"]
-    return visit.show(
+    return visit.render(
         "quota.html",
-        whose=words(entity),
+        entity_name=words(entity),
         entity=_said(entity),
         rates=[(name, NAMES[name], f"{rates[name]:.15g}" if name in rates else "") for name in names],
         command=command(visit, "quotas", "set", *options, *settings),
@@ -106,4 +106,4 @@ async def save(visit: Visit) -> Response:
         typed = visit.form[name].replace(",", "").strip()
         changes[name] = rate(typed) if typed else None
     await change_quotas(visit.cluster, entity, changes)
-    return visit.go("/access/quotas", f"Updated the quotas of {words(entity)}.")
+    return visit.redirect("/access/quotas", f"Updated the quotas of {words(entity)}.")

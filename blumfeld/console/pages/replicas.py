@@ -51,13 +51,13 @@ async def replicas(visit: Visit) -> Response:
     is_live = bool(visit.controls) and known is not None and known.partitions <= MOST_LIVE
     second = int(visit.cluster.env.clock.monotonic()) if is_live else 0
     found, copies, happened = await asyncio.gather(
-        visit.shared(("partitions", name, second), lambda: partitions_of(visit.cluster, name)),
-        visit.shared(("copies", name, second), lambda: _copies(visit, name)),
-        visit.shared(("happenings", name, second), lambda: happenings(visit, name)),
+        visit.cached(("partitions", name, second), lambda: partitions_of(visit.cluster, name)),
+        visit.cached(("copies", name, second), lambda: _copies(visit, name)),
+        visit.cached(("happenings", name, second), lambda: happenings(visit, name)),
     )
     # a control port timeout reveals a failed broker before the metadata does
     silent = {*visit.controls.nodes} - copies.keys() if copies else set()
-    living = {broker.id for broker in visit.overview.brokers.values() if broker.is_alive} - silent
+    online = {broker.id for broker in visit.overview.brokers.values() if broker.is_alive} - silent
     brokers = sorted({broker for partition in found for broker in partition.replicas})
 
     def committed(partition: Partition) -> int | None:
@@ -66,7 +66,7 @@ async def replicas(visit: Visit) -> Response:
 
     columns: tuple[Column[Partition], ...] = (
         Column("partition", lambda partition: partition.index),
-        *(column(broker, copies, is_alive=broker in living) for broker in brokers),
+        *(column(broker, copies, is_alive=broker in online) for broker in brokers),
         *(
             [
                 Column(
@@ -86,13 +86,13 @@ async def replicas(visit: Visit) -> Response:
             hint="leader epoch, which increases with each leader change",
         ),
     )
-    return visit.show(
+    return visit.render(
         "replicas.html",
         topic=name,
         replicas=Table(columns, found, visit.query),
         has_ends=bool(copies),
         every=1 if is_live else 5,
-        happenings=happened,
+        events=happened,
     )
 
 

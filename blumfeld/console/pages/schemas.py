@@ -17,7 +17,9 @@ async def schemas(visit: Visit) -> Response:
     """Show a topic's schemas and a form to add one."""
     name = visit.path["topic"]
     known = visit.console.schemas
-    return visit.show("schemas.html", topic=name, found=known.of(name), place=known.place, parts=PARTS, formats=FORMATS)
+    return visit.render(
+        "schemas.html", topic=name, found=known.of(name), directory=known.place, parts=PARTS, formats=FORMATS
+    )
 
 
 @page.post("/topics/{topic}/messages/schemas", on=schemas, changes=False)
@@ -36,11 +38,13 @@ async def add(visit: Visit) -> Response:
         form["message"].strip(),
     )
     await visit.console.schemas.put(name, schema)
-    return visit.go(url("topics", name, "messages"), f"Schema added. Records are now decoded as {schema.kind}.")
+    return visit.redirect(url("topics", name, "messages"), f"Schema added. Records are now decoded as {schema.kind}.")
 
 
 @page.post("/topics/{topic}/messages/schemas/forget", on=schemas, changes=False)
 async def forget(visit: Visit) -> Response:
     """Remove a schema."""
     visit.console.schemas.remove(visit.path["topic"], visit.form["name"])
-    return visit.go(url("topics", visit.path["topic"], "messages", "schemas"), f"Removed schema {visit.form['name']}.")
+    return visit.redirect(
+        url("topics", visit.path["topic"], "messages", "schemas"), f"Removed schema {visit.form['name']}."
+    )

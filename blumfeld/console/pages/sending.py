@@ -39,11 +39,11 @@ async def new(visit: Visit) -> Response:
     typed |= dict(visit.form)
     forms = {form: title for form, title in FORMS.items() if form != "same" or record is not None}
     command = join(["blumfeld", "produce", name, "two coffees", "-k", "table 4", "-b", visit.servers])
-    return visit.show(
+    return visit.render(
         "new_message.html",
         topic=name,
         record=record,
-        typed=typed,
+        values=typed,
         forms=forms,
         has_odd_headers=record is not None and _lines(record.headers) is None,
         command_line=command,
@@ -70,7 +70,7 @@ async def send(visit: Visit) -> Response:
         placed = outcome.placed()
     finally:
         await producer.close()
-    return visit.go(
+    return visit.redirect(
         url("topics", name, "messages", *placed), f"Produced to partition {placed[0]} at offset {placed[1]:,}."
     )
 

@@ -26,13 +26,13 @@ async def tokens(visit: Visit) -> Response:
         Column("token", lambda token: token.id, link=lambda token: url("access", "tokens", "token", id=token.id)),
         Column("owner", lambda token: token.owner),
         Column("renewers", lambda token: ", ".join(token.renewers)),
-        Column("expires in", lambda token: max(token.ends_ms - now_ms, 0) / 1000, texts.span),
-        Column("renewable for", lambda token: max(token.latest_ms - now_ms, 0) / 1000, texts.span),
+        Column("expires in", lambda token: max(token.ends_ms - now_ms, 0) / 1000, texts.duration),
+        Column("renewable for", lambda token: max(token.latest_ms - now_ms, 0) / 1000, texts.duration),
     )
     found = await told(visit, "tokens", lambda: list_tokens(visit.cluster))
-    why, known = (found.why, []) if isinstance(found, Told) else ("", found)
+    reason, known = (found.reason, []) if isinstance(found, Told) else ("", found)
     table = Table(columns, known, visit.query, text=lambda token: f"{token.id} {token.owner}")
-    return visit.show("tokens.html", why=why, tokens=table)
+    return visit.render("tokens.html", reason=reason, tokens=table)
 
 
 @page.post("/access/tokens", on=tokens)
@@ -41,12 +41,12 @@ async def make(visit: Visit) -> Response:
     typed = visit.form["lifetime"].strip()
     lifetime_ms = duration(typed) if typed else AS_LONG_AS_POSSIBLE
     made = await make_token(visit.cluster, visit.form["renewers"].split(), lifetime_ms)
-    return visit.show("new_token.html", made=made, hmac=b64encode(made.hmac).decode())
+    return visit.render("new_token.html", created=made, hmac=b64encode(made.hmac).decode())
 
 
 async def _asked(visit: Visit) -> Token:
     wanted = visit.query.get("id", "")
-    found = await visit.shared("tokens", lambda: list_tokens(visit.cluster))
+    found = await visit.cached("tokens", lambda: list_tokens(visit.cluster))
     token = next((token for token in found if token.id == wanted), None)
     if token is None:
         raise ValueError(f"token {wanted} does not exist or has expired")
@@ -56,7 +56,7 @@ async def _asked(visit: Visit) -> Token:
 @page.get("/access/tokens/token")
 async def token(visit: Visit) -> Response:
     """Show one delegation token."""
-    return visit.show("token.html", asked=await _asked(visit))
+    return visit.render("token.html", delegation_token=await _asked(visit))
 
 
 @page.post("/access/tokens/renew", on=token)
@@ -64,7 +64,7 @@ async def renew(visit: Visit) -> Response:
     """Renew a delegation token."""
     asked = await _asked(visit)
     ends_ms = await renew_token(visit.cluster, asked)
-    return visit.go("/access/tokens", f"Renewed token {asked.id} until {texts.moment(ends_ms)}.")
+    return visit.redirect("/access/tokens", f"Renewed token {asked.id} until {texts.timestamp(ends_ms)}.")
 
 
 @page.post("/access/tokens/end", on=token)
@@ -72,4 +72,4 @@ async def end(visit: Visit) -> Response:
     """Expire a delegation token immediately."""
     asked = await _asked(visit)
     await end_token(visit.cluster, asked)
-    return visit.go("/access/tokens", f"Token {asked.id} has been expired.")
+    return visit.redirect("/access/tokens", f"Token {asked.id} has been expired.")

@@ -83,7 +83,7 @@ COLUMNS: tuple[Column[Partition], ...] = (
     Column(
         "state",
         lambda partition: partition.trouble,
-        state=lambda partition: partition.trouble.grade,
+        state=lambda partition: partition.trouble.severity,
         hint="empty if the partition is healthy",
     ),
 )
@@ -132,8 +132,8 @@ async def _told(
 async def topic(visit: Visit) -> Response:
     """Show a topic's partitions."""
     name = visit.path["topic"]
-    found = await visit.shared(("partitions", name), lambda: partitions_of(visit.cluster, name))
-    return visit.show("topic.html", topic=name, partitions=Table(COLUMNS, found, visit.query), count=len(found))
+    found = await visit.cached(("partitions", name), lambda: partitions_of(visit.cluster, name))
+    return visit.render("topic.html", topic=name, partitions=Table(COLUMNS, found, visit.query), count=len(found))
 
 
 @page.post("/topics/{topic}/partitions", on=topic)
@@ -141,17 +141,17 @@ async def add(visit: Visit) -> Response:
     """Increase a topic's partition count."""
     name, count = visit.path["topic"], visit.form.number("partitions", least=1)
     await visit.cluster.add_partitions(name, count)
-    return visit.go(url("topics", name), f"{name} now has {count} partitions.")
+    return visit.redirect(url("topics", name), f"{name} now has {count} partitions.")
 
 
 @page.get("/topics/{topic}/delete")
 async def farewell(visit: Visit) -> Response:
     """Ask for confirmation before deleting a topic, and show the records and groups that are affected."""
     name = visit.path["topic"]
-    found = await visit.shared(("partitions", name), lambda: partitions_of(visit.cluster, name))
+    found = await visit.cached(("partitions", name), lambda: partitions_of(visit.cluster, name))
     records = sum(partition.records or 0 for partition in found)
     groups = sorted(key for key, group in (visit.overview.groups or {}).items() if name in group.lags)
-    return visit.show("delete_topic.html", topic=name, records=records, groups=groups)
+    return visit.render("delete_topic.html", topic=name, records=records, groups=groups)
 
 
 @page.post("/topics/{topic}/delete", on=farewell)
@@ -161,4 +161,4 @@ async def delete(visit: Visit) -> Response:
     if visit.form["name"].strip() != name:
         raise ValueError(f"The topic was not deleted. Type {name} to confirm.")
     await visit.cluster.delete_topic(name)
-    return visit.go("/topics", f"Deleted topic {name}.")
+    return visit.redirect("/topics", f"Deleted topic {name}.")

@@ -16,14 +16,14 @@ async def clients(visit: Visit) -> Response:
     """Show the clients that have used the topic since request logging began."""
     name = visit.path["topic"]
     if not visit.controls:
-        return visit.show("topic_clients.html", topic=name, clients=None)
+        return visit.render("topic_clients.html", topic=name, clients=None)
     seen = await look(visit, name)
-    return visit.show(
+    return visit.render(
         "topic_clients.html",
         topic=name,
         clients=table(visit, seen.clients),
         failures=seen.failures,
-        refusals=await refusals(visit, seen.clients, name),
+        errors=await refusals(visit, seen.clients, name),
         writers=sum(name in client.writes for client in seen.clients),
         readers=sum(name in client.reads for client in seen.clients),
     )

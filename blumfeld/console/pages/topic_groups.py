@@ -31,4 +31,4 @@ async def groups(visit: Visit) -> Response:
     )
     table = Table(columns, readers, visit.query, text=lambda group: group.group_id, sort="-lag")
     same = command(visit, "consume", name, "--group", "kitchen")
-    return visit.show("topic_groups.html", topic=name, groups=table, command=same)
+    return visit.render("topic_groups.html", topic=name, groups=table, command=same)

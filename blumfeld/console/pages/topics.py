@@ -18,7 +18,9 @@ def trouble(topic: Topic) -> texts.Trouble:
     """Return a topic's health, based on its offline and under-replicated partitions."""
     if topic.leaderless:
         return texts.Trouble(texts.BAD + topic.leaderless, f"{topic.leaderless} without a leader")
-    return texts.Trouble(topic.incomplete, f"{topic.incomplete} under-replicated" if topic.incomplete else "")
+    return texts.Trouble(
+        topic.under_replicated, f"{topic.under_replicated} under-replicated" if topic.under_replicated else ""
+    )
 
 
 COLUMNS: tuple[Column[Topic], ...] = (
@@ -39,7 +41,7 @@ COLUMNS: tuple[Column[Topic], ...] = (
         texts.count,
         hint="largest lag of any group on this topic",
     ),
-    Column("state", trouble, state=lambda topic: trouble(topic).grade, hint="empty if the topic is healthy"),
+    Column("state", trouble, state=lambda topic: trouble(topic).severity, hint="empty if the topic is healthy"),
 )
 
 
@@ -49,13 +51,13 @@ async def topics(visit: Visit) -> Response:
     known = visit.overview.topics.values()
     rows = [topic for topic in known if not topic.is_internal or "internal" in visit.query]
     table = Table(COLUMNS, rows, visit.query, text=lambda topic: topic.name, sort="topic")
-    return visit.show("topics.html", topics=table, has_internal=any(topic.is_internal for topic in known))
+    return visit.render("topics.html", topics=table, has_internal=any(topic.is_internal for topic in known))
 
 
 @page.get("/new-topic")
 async def new_topic(visit: Visit) -> Response:
     """Show the form for a new topic."""
-    return visit.show("new_topic.html")
+    return visit.render("new_topic.html")
 
 
 @page.post("/new-topic", on=new_topic)
@@ -68,4 +70,4 @@ async def create(visit: Visit) -> Response:
     partitions = form.number("partitions", least=1, otherwise=-1)
     replicas = form.number("replicas", least=1, otherwise=-1)
     await visit.cluster.create_topic(name, partitions, replicas, form.pairs("configs"))
-    return visit.go(url("topics", name), f"Created topic {name}.")
+    return visit.redirect(url("topics", name), f"Created topic {name}.")

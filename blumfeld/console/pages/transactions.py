@@ -35,7 +35,7 @@ async def transactions(visit: Visit) -> Response:
         Column(
             "open for",
             lambda found: _open_s(visit, found),
-            texts.span,
+            texts.duration,
             state=lambda found: "bad" if is_late(found) else "warn" if found.is_open else "",
         ),
         Column(
@@ -47,14 +47,14 @@ async def transactions(visit: Visit) -> Response:
         Column(
             "timeout",
             lambda found: found.timeout_ms / 1000,
-            texts.span,
+            texts.duration,
             hint="the transaction is aborted if it stays open longer than this",
         ),
         Column("producer", lambda found: found.producer_id),
     )
-    known = await visit.shared("transactions", lambda: Transactions(visit.cluster).listed())
+    known = await visit.cached("transactions", lambda: Transactions(visit.cluster).listed())
     table = Table(columns, known, visit.query, text=lambda found: f"{found.name} {found.state}", sort="-open for")
-    return visit.show("transactions.html", transactions=table, command=command(visit, "transactions"))
+    return visit.render("transactions.html", transactions=table, command=command(visit, "transactions"))
 
 
 def home_of(name: str) -> str:
@@ -77,7 +77,7 @@ async def _asked(visit: Visit) -> tuple[Transaction, list[Held]]:
             raise ValueError(f"transaction {name or '(unnamed)'} does not exist")
         return found, await asked.held(found) if found.is_open else []
 
-    return await visit.shared(("transaction", name, topic, partition), ask)
+    return await visit.cached(("transaction", name, topic, partition), ask)
 
 
 @page.get("/transactions/transaction")
@@ -100,7 +100,7 @@ async def transaction(visit: Visit) -> Response:
             hint="groups that have consumed everything before the transaction",
         ),
     )
-    return visit.show(
+    return visit.render(
         "transaction.html",
         found=found,
         open_s=_open_s(visit, found),
@@ -117,7 +117,7 @@ async def abort(visit: Visit) -> Response:
     if not found.is_open:
         raise ValueError(f"nothing to abort: {found.name} has no open transaction")
     await Transactions(visit.cluster).abort(found)
-    return visit.go("/transactions", f"Aborted transaction {found.name}.")
+    return visit.redirect("/transactions", f"Aborted transaction {found.name}.")
 
 
 @page.post("/transactions/hanging", on=transactions, changes=False)
@@ -136,6 +136,6 @@ async def hanging(visit: Visit) -> Response:
         ),
         Column("topic", lambda place: place[1], link=lambda place: url("topics", place[1], "producers")),
         Column("partition", lambda place: place[2], texts.count),
-        Column("open for", lambda place: _open_s(visit, place[0]), texts.span),
+        Column("open for", lambda place: _open_s(visit, place[0]), texts.duration),
     )
-    return visit.show("hanging.html", hanging=Table(columns, found, {}))
+    return visit.render("hanging.html", hanging=Table(columns, found, {}))

@@ -29,17 +29,17 @@ COLUMNS: tuple[Column[User], ...] = (
 async def users(visit: Visit) -> Response:
     """Show all SCRAM users."""
     found = await told(visit, "users", lambda: list_users(visit.cluster))
-    why, known = (found.why, []) if isinstance(found, Told) else ("", found)
+    reason, known = (found.reason, []) if isinstance(found, Told) else ("", found)
     table = Table(COLUMNS, known, visit.query, text=lambda user: user.name)
-    return visit.show("users.html", why=why, users=table, command=command(visit, "users"))
+    return visit.render("users.html", reason=reason, users=table, command=command(visit, "users"))
 
 
 @page.get("/access/users/user")
 async def user(visit: Visit) -> Response:
     """Show one user, or the form for a new user."""
     name = visit.query.get("name", "")
-    known = {user.name: user for user in await visit.shared("users", lambda: list_users(visit.cluster))}
-    return visit.show(
+    known = {user.name: user for user in await visit.cached("users", lambda: list_users(visit.cluster))}
+    return visit.render(
         "user.html",
         name=name,
         user=known.get(name),
@@ -55,7 +55,7 @@ async def save(visit: Visit) -> Response:
     form = visit.form
     name = visit.query.get("name") or form["name"].strip()
     await set_password(visit.cluster, name, form["password"], form["mechanism"])
-    return visit.go("/access/users", f"Set the password of {name}.")
+    return visit.redirect("/access/users", f"Set the password of {name}.")
 
 
 @page.post("/access/users/remove", on=user)
@@ -66,4 +66,4 @@ async def remove(visit: Visit) -> Response:
     if found is None:
         raise ValueError(f"user {name} does not exist")
     await remove_user(visit.cluster, name, found.mechanisms)
-    return visit.go("/access/users", f"Removed user {name}.")
+    return visit.redirect("/access/users", f"Removed user {name}.")

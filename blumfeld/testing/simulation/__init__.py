@@ -7,15 +7,21 @@ and injects faults, and sleeping advances simulated time instantly. A seed repro
 
 from blumfeld.testing.simulation.cluster import SimulatedCluster, SimulatedNode
 from blumfeld.testing.simulation.host import Host
-from blumfeld.testing.simulation.running import ProcessEnded, Running
+from blumfeld.testing.simulation.running import ProcessEnded, RemoteTask
 from blumfeld.testing.simulation.service import Service
 from blumfeld.testing.simulation.simulated import simulated
-from blumfeld.testing.simulation.universe import Stuck, Universe
+from blumfeld.testing.simulation.universe import Deadlock, Universe
 from blumfeld.testing.simulation.world import World
 
+# Earlier names, kept for compatibility.
+Running = RemoteTask
+Stuck = Deadlock
+
 __all__ = [
+    "Deadlock",
     "Host",
     "ProcessEnded",
+    "RemoteTask",
     "Running",
     "Service",
     "SimulatedCluster",

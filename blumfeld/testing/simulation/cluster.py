@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from blumfeld.config.sources import Config
     from blumfeld.testing.simulation.host import Host
     from blumfeld.testing.simulation.loop import SimulatedLoop
-    from blumfeld.testing.simulation.running import Running
+    from blumfeld.testing.simulation.running import RemoteTask
     from blumfeld.testing.simulation.universe import Universe
 
 PORT = 9092
@@ -40,7 +40,7 @@ class SimulatedNode:
         host: The `Host` that the node runs on.
         config: The node's configuration.
         faults: The fatal errors that prevented the node from starting or forced it to stop.
-        left: The tasks and open files that were leaked by clean shutdowns. Also available as `leaks`.
+        leaks: The tasks and open files that clean shutdowns left behind.
     """
 
     def __init__(self, host: Host, plan: Plan, node_id: int, config: Config) -> None:
@@ -51,8 +51,13 @@ class SimulatedNode:
         self._loop: SimulatedLoop | None = None
         self._is_up = False
         self.faults: list[str] = []
-        self.left: list[str] = []
+        self.leaks: list[str] = []
         self._plan = plan
+
+    @property
+    def left(self) -> list[str]:
+        """An earlier name of `leaks`, kept for compatibility."""
+        return self.leaks
 
     @property
     def planned(self) -> NodePlan:
@@ -69,7 +74,7 @@ class SimulatedNode:
         """Whether the node is serving requests."""
         return self._is_up and self.node is not None
 
-    def start(self) -> Running[bool]:
+    def start(self) -> RemoteTask[bool]:
         """Start a new process for the node, which must not be running.
 
         Returns:
@@ -77,12 +82,12 @@ class SimulatedNode:
         """
         assert self.node is None, f"node {self.id} is already running"
         self._tell("starts")
-        self._loop, self._is_up = self.host.begin(), False
+        self._loop, self._is_up = self.host.ensure_process(), False
         self._stopping, up = asyncio.Event(), asyncio.Event()
         self._node = node = Node(self._plan, self.id, self.config, self._fault, self.host.env())
         self._life = self.host.run(self._live(node, up))
         self._life.task.add_done_callback(lambda _: self._exit(node))
-        self._starting: Running[bool] = self.host.run(up.wait())
+        self._starting: RemoteTask[bool] = self.host.run(up.wait())
         return self._starting
 
     async def _live(self, node: Node, up: asyncio.Event) -> None:
@@ -108,16 +113,16 @@ class SimulatedNode:
     def _exit(self, node: Node) -> None:
         """Record leaked tasks and files after the node exits by itself, and end its process."""
         if self.node is node:
-            tasks = asyncio.all_tasks(self.host.begin()) - {self._starting.task}
-            self.left += [f"task {task.get_coro()!r}" for task in tasks]
-            self.left += [f"open file {path}" for path in self.host.disk.open_handles()]
+            tasks = asyncio.all_tasks(self.host.ensure_process()) - {self._starting.task}
+            self.leaks += [f"task {task.get_coro()!r}" for task in tasks]
+            self.leaks += [f"open file {path}" for path in self.host.disk.open_handles()]
             self._tell("has stopped")
             self.host.kill()
 
     async def stop(self) -> None:
         """Shut the node down cleanly, as on SIGTERM, and wait until its process has exited."""
         if self.node is not None:
-            self.host.begin().call_soon(self._stopping.set)
+            self.host.ensure_process().call_soon(self._stopping.set)
             with suppress(ProcessEnded):
                 await self._life
 
@@ -132,7 +137,7 @@ class SimulatedNode:
         self.host.cut_power()
 
     def _tell(self, what: str) -> None:
-        self.host.universe.tell(what, who=self.host.name)
+        self.host.universe.log(what, who=self.host.name)
 
 
 class SimulatedCluster:

@@ -37,8 +37,8 @@ class Connecting:
             universe.after(NO_ROUTE_S, self._fail, errno.EHOSTUNREACH)
             return
         self._target = target
-        self._there = PortWay(universe.network.way(loop.host, target), port)
-        self._back = PortWay(universe.network.way(target, loop.host), port)
+        self._there = PortWay(universe.network.link(loop.host, target), port)
+        self._back = PortWay(universe.network.link(target, loop.host), port)
         universe.after(GIVE_UP_S, self._fail, errno.ETIMEDOUT)
         self._send()
 

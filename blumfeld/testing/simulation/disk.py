@@ -37,6 +37,6 @@ class SimulatedDisk(FaultyDisk):
             return super().check(operation, path)
         except PowerCut:
             if self._host.loop is not None:
-                universe.tell(f"loses power during {operation} of {path}", who=self._host.name)
+                universe.log(f"loses power during {operation} of {path}", who=self._host.name)
                 self._host.cut_power()
             raise

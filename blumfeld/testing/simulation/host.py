@@ -16,7 +16,7 @@ from blumfeld.testing.simulation.clock import SimulatedClock
 from blumfeld.testing.simulation.disk import SimulatedDisk
 from blumfeld.testing.simulation.loop import SimulatedLoop
 from blumfeld.testing.simulation.names import SimulatedNames
-from blumfeld.testing.simulation.running import Running
+from blumfeld.testing.simulation.running import RemoteTask
 from blumfeld.testing.simulation.threads import SimulatedThreads
 
 if TYPE_CHECKING:
@@ -61,7 +61,7 @@ class Host:
 
     # --- The process ---
 
-    def begin(self) -> SimulatedLoop:
+    def ensure_process(self) -> SimulatedLoop:
         """Return the event loop of the host's process, powering the host on and starting a process if necessary."""
         if self.loop is None:
             self.loop = SimulatedLoop(self)  # type: ignore[abstract]  # the missing methods raise NotImplementedError
@@ -70,7 +70,7 @@ class Host:
                 self.universe.network.host_is_on(self)
         return self.loop
 
-    def run(self, main: Coroutine[Any, Any, T]) -> Running[T]:
+    def run(self, main: Coroutine[Any, Any, T]) -> RemoteTask[T]:
         """Run a coroutine in the host's process, starting a process if necessary.
 
         Args:
@@ -79,12 +79,12 @@ class Host:
         Returns:
             A handle that any simulated process can await.
         """
-        loop = self.begin()
-        return Running(loop, loop.create_task(main))
+        loop = self.ensure_process()
+        return RemoteTask(loop, loop.create_task(main))
 
     def env(self) -> Env:
         """Return an `Env` with this host's simulated clock, randomness, disk, network and threads."""
-        loop = self.begin()
+        loop = self.ensure_process()
         network = RealNetwork()
         network.names = SimulatedNames(self)
         entropy = SeededEntropy(self.universe.random.getrandbits(64))
@@ -117,9 +117,12 @@ class Host:
 
     def pause(self) -> None:
         """Suspend the process, as SIGSTOP does. The host's kernel keeps accepting connections and data."""
-        self.begin().pause()
+        self.ensure_process().pause()
 
     def resume(self) -> None:
         """Continue a paused process."""
         if self.loop is not None:
             self.loop.resume()
+
+    # Earlier name, kept for compatibility.
+    begin = ensure_process

@@ -58,7 +58,7 @@ class _StoryHandler(logging.Handler):
         if record.exc_info and record.exc_info[1] is not None:
             text += f" ({record.exc_info[1]!r})"
         if record.levelno < logging.WARNING:
-            self._universe.tell(_assignment(text) if record.name == CLIENTS_GROUPS else text)
+            self._universe.log(_assignment(text) if record.name == CLIENTS_GROUPS else text)
         else:
             self._tell_once(f"{record.levelname.lower()}: {text}")
 
@@ -70,7 +70,7 @@ class _StoryHandler(logging.Handler):
             if len(said) >= MEMORY:
                 said.clear()
             said[key] = universe.now
-            universe.tell(text)
+            universe.log(text)
 
 
 def _assignment(text: str) -> str:

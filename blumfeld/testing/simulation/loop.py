@@ -26,7 +26,7 @@ from blumfeld.testing.simulation.threads import SimulatedPool
 
 if TYPE_CHECKING:
     from blumfeld.testing.simulation.host import Host
-    from blumfeld.testing.simulation.running import Running
+    from blumfeld.testing.simulation.running import RemoteTask
     from blumfeld.testing.simulation.transport import SimulatedTransport
 
 T = TypeVar("T")
@@ -72,7 +72,7 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
         self.is_paused = False
         self.transports: dict[SimulatedTransport, None] = {}
         """The open connections, which the kernel closes when the process ends."""
-        self.running: dict[Running[Any], None] = {}
+        self.running: dict[RemoteTask[Any], None] = {}
         """The unfinished tasks that other processes can await."""
         self._ready: deque[asyncio.Handle] = deque()
         self._readable: list[asyncio.Handle] = []
@@ -106,7 +106,7 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
         universe, ready = self.universe, self._ready
         if self._readable or self._due:
             self._look(universe.random)
-        universe.note(self._number, len(ready))
+        universe.record_event(self._number, len(ready))
         universe.current = self
         asyncio._set_running_loop(self)
         for _ in range(len(ready)):

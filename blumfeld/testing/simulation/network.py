@@ -85,7 +85,7 @@ class Network:
         self._universe = universe
         self._ways: dict[tuple[Host, Host], Way] = {}
 
-    def way(self, source: Host, target: Host) -> Way:
+    def link(self, source: Host, target: Host) -> Way:
         """Return the link from one host to another, creating it on first use."""
         way = self._ways.get((source, target))
         if way is None:
@@ -140,4 +140,7 @@ class Network:
 
     def _between(self, one: str, other: str, *, one_way: bool) -> list[Way]:
         hosts = self._universe.host(one), self._universe.host(other)
-        return [self.way(*hosts)] if one_way else [self.way(*hosts), self.way(*hosts[::-1])]
+        return [self.link(*hosts)] if one_way else [self.link(*hosts), self.link(*hosts[::-1])]
+
+    # Earlier name, kept for compatibility.
+    way = link

@@ -16,7 +16,7 @@ class ProcessEnded(Exception):
     """A simulated process ended before the awaited coroutine finished."""
 
 
-class Running(Generic[T]):
+class RemoteTask(Generic[T]):
     """A coroutine running in one simulated process that any process can await, as returned by `Host.run`.
 
     Attributes:

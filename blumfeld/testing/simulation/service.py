@@ -12,7 +12,7 @@ from blumfeld.testing.simulation.running import ProcessEnded
 
 if TYPE_CHECKING:
     from blumfeld.testing.simulation.host import Host
-    from blumfeld.testing.simulation.running import Running
+    from blumfeld.testing.simulation.running import RemoteTask
 
 
 class Service:
@@ -38,7 +38,7 @@ class Service:
         self._main = main
         self._restart_after_s = restart_after_s
         self._give_up = give_up
-        self._life: Running[None] | None = None
+        self._life: RemoteTask[None] | None = None
 
     @property
     def is_up(self) -> bool:
@@ -68,7 +68,7 @@ class Service:
                 self._give_up(error)
         universe.after(0.0, self._exit, self._life, restarts)
 
-    def _exit(self, life: Running[None], restarts: bool) -> None:
+    def _exit(self, life: RemoteTask[None], restarts: bool) -> None:
         """End the process with its remaining tasks and connections, and schedule a restart if requested."""
         if self._life is life and self.host.loop is not None:
             self.host.kill()
@@ -80,11 +80,11 @@ class Service:
         life = self._life
         if life is None or life.done():
             return
-        handler = self.host.begin().signal_handlers.get(signal.SIGTERM)
+        handler = self.host.ensure_process().signal_handlers.get(signal.SIGTERM)
         if handler is None:
             life.cancel()
         else:
-            self.host.begin().call_soon(*handler)
+            self.host.ensure_process().call_soon(*handler)
         with suppress(ProcessEnded, asyncio.CancelledError):
             await life
 
@@ -105,4 +105,4 @@ class Service:
             self.host.universe.after(self._restart_after_s, self.start)
 
     def _tell(self, what: str) -> None:
-        self.host.universe.tell(what, who=self.host.name)
+        self.host.universe.log(what, who=self.host.name)

@@ -68,7 +68,7 @@ def simulated(
                 try:
                     result = universe.run(main(), limit_s=limit_s)
                 except Exception as error:
-                    error.add_note(f"\n{universe.story()}\n\n{_how_to_repeat(test, one)}")
+                    error.add_note(f"\n{universe.event_log()}\n\n{_how_to_repeat(test, one)}")
                     raise
                 finally:
                     universe.close()

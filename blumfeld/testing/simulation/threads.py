@@ -118,7 +118,7 @@ class SimulatedPool(Executor):
         if self._loop.is_paused:
             self._loop.when_resumed(self._happen, work)
             return
-        self._universe.note(self._loop.host.number << 8 | 2, self._name)
+        self._universe.record_event(self._loop.host.number << 8 | 2, self._name)
         if work.outcome is None:
             outer, self._universe.current = self._universe.current, self._loop
             self._run(work)

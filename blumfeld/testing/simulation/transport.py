@@ -207,7 +207,7 @@ class SimulatedTransport(asyncio.Transport):
             self._has_end = True
         else:
             assert segment is not None
-            self._universe.note(zlib.crc32(segment), len(segment), self.get_extra_info("peername"))
+            self._universe.record_event(zlib.crc32(segment), len(segment), self.get_extra_info("peername"))
             self._received += segment
         self._notice()
 

@@ -43,7 +43,7 @@ TOLD = 400
 _event = Struct("<dI").pack
 
 
-class Stuck(Exception):
+class Deadlock(Exception):
     """The simulation has no events left, but the main coroutine has not finished."""
 
 
@@ -110,7 +110,7 @@ class Universe:
         self._numbers += 1
         return self._numbers
 
-    def note(self, code: int, *what: object) -> None:
+    def record_event(self, code: int, *what: object) -> None:
         """Add the current time and `code` to the fingerprint, and the other arguments to the trace if it is enabled."""
         self._hash.update(_event(self.now, code & 0xFFFFFFFF))
         if self.trace is not None:
@@ -130,7 +130,7 @@ class Universe:
             host = self.hosts[name] = Host(self, name, len(self.hosts) + 1)
         return host
 
-    # --- Running ---
+    # --- RemoteTask ---
 
     def run(self, main: Coroutine[Any, Any, T], *, on: str = "world", limit_s: float = 3_600.0) -> T:
         """Run the simulation until a coroutine finishes.
@@ -153,7 +153,7 @@ class Universe:
             queue = self._queue
             while not running.done():
                 if not queue:
-                    raise Stuck(
+                    raise Deadlock(
                         f"deadlock after {self.elapsed_s:.3f} simulated seconds: no events are left, but the "
                         "test has not finished"
                     )
@@ -207,7 +207,7 @@ class Universe:
 
     # --- The event log ---
 
-    def tell(self, text: str, *, who: str | None = None) -> None:
+    def log(self, text: str, *, who: str | None = None) -> None:
         """Add a line to the event log.
 
         Args:
@@ -220,11 +220,16 @@ class Universe:
             who = "" if self.current is None else self.current.host.name
         self._story.append(f"{self.elapsed_s:9.3f}  {who:<10} {text}")
 
-    def story(self, lines: int = 60) -> str:
+    def event_log(self, lines: int = 60) -> str:
         """Return the last `lines` lines of the event log."""
         return "\n".join(list(self._story)[-lines:])
 
     def fail(self, what: str) -> None:
         """Record an unhandled error in `failures` and in the event log."""
         self.failures.append(what)
-        self.tell(f"UNHANDLED {what}")
+        self.log(f"UNHANDLED {what}")
+
+    # Earlier names, kept for compatibility.
+    tell = log
+    story = event_log
+    note = record_event

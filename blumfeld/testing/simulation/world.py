@@ -160,7 +160,7 @@ class World:
 
     # --- Fault injection ---
 
-    def trouble(
+    def inject_faults(
         self,
         *whom: SimulatedNode | Service,
         every_s: float = 60.0,
@@ -197,7 +197,7 @@ class World:
             await asyncio.sleep(every_s - for_s)
             one, way, gone_s = chance.choice(whom), chance.choice(how), for_s * chance.random()
             if one.is_up and way == "pause":
-                self.tell(f"pauses {one.host.name} for {gone_s:.1f} s")
+                self.log(f"pauses {one.host.name} for {gone_s:.1f} s")
                 one.host.pause()
             elif one.is_up:
                 getattr(one, way)()
@@ -208,7 +208,7 @@ class World:
                 one.start()
             await asyncio.sleep(for_s - gone_s)
 
-    def calm(self) -> None:
+    def stop_faults(self) -> None:
         """Stop injecting faults, and restart or resume every broker and service that is down."""
         for trouble in self._troubles:
             trouble.cancel()
@@ -221,6 +221,11 @@ class World:
             service.host.resume()
             service.start()
 
-    def tell(self, text: str) -> None:
+    def log(self, text: str) -> None:
         """Add a line to the event log, which is printed if the test fails."""
-        self.universe.tell(text)
+        self.universe.log(text)
+
+    # Earlier names, kept for compatibility.
+    trouble = inject_faults
+    calm = stop_faults
+    tell = log
