@@ -72,7 +72,7 @@ async def test_acls_are_shown_before_they_are_made_and_before_they_go(guarded: C
             ),
             ({"who": "bob", "what": "cluster.alter_configs"}, ["alter configs cluster kafka-cluster"]),
         ):
-            shown = await surfer.send(form, "Show what that means", **fields)
+            shown = await surfer.send(form, "Preview", **fields)
             assert rules(shown) == [f"User:bob allow {rule} everywhere" for rule in expected]
             assert not rules(await surfer.get("/access/acls?q=bob"))
             done = await surfer.send(shown, "Add")
@@ -82,7 +82,7 @@ async def test_acls_are_shown_before_they_are_made_and_before_they_go(guarded: C
                 assert len(rules(farewell)) == 1
                 assert "1 ACL is gone." in (await surfer.send(farewell, "Remove")).main
             assert not rules(await surfer.get("/access/acls?q=bob"))
-        shown = await surfer.send(form, "Show what that means", who="bob", what="consume", name="pay", group="b")
+        shown = await surfer.send(form, "Preview", who="bob", what="consume", name="pay", group="b")
         run(shown.command, guarded, tmp_path)  # the command line makes the same
         surfer.console.answers.forget()
         same = await surfer.get("/access/acls?q=bob")
@@ -95,14 +95,14 @@ async def test_acls_are_shown_before_they_are_made_and_before_they_go(guarded: C
         for fields, complaint in (
             ({"who": " "}, "Who?"),
             ({"who": "bob", "what": "topic.read"}, "Which topic?"),
-            ({"who": "bob", "what": "consume", "name": "x"}, "Which group?"),
+            ({"who": "bob", "what": "consume", "name": "x"}, "Enter the group name"),
             (
                 {"who": "bob", "what": "consume", "name": "x", "group": "g", "permission": "deny"},
-                "choose a single thing",
+                "needs a single operation",
             ),
-            ({"who": "bob", "what": "topic.dance", "name": "x"}, "cannot be allowed"),
+            ({"who": "bob", "what": "topic.dance", "name": "x"}, "is not a valid operation"),
         ):
-            refused = await surfer.send(form, "Show what that means", **fields)
+            refused = await surfer.send(form, "Preview", **fields)
             assert (refused.status, complaint in refused.main) == (400, True)
         assert [rule for rule in rules(await surfer.get("/access/acls")) if "alice" in rule] == before
 
@@ -132,13 +132,13 @@ async def test_users_get_passwords_that_are_never_shown(
         assert ("bob", "SCRAM-SHA-512", "4096") in [tuple(row.values()) for row in made.rows()]
         assert may_log_in("bob", "open sesame")
         one = await surfer.get("/access/users/user?name=bob")
-        await surfer.send(one, "Set the password", password="another")
+        await surfer.send(one, "Set password", password="another")
         assert may_log_in("bob", "another")
         assert not may_log_in("bob", "open sesame")
         run(one.soup.select(".command code")[0].get_text().split(), guarded, tmp_path)
         assert may_log_in("bob", "by command")
         gone = await surfer.send(one, "Remove bob")
-        assert "bob cannot log in any more." in gone.main
+        assert "Removed user bob." in gone.main
         assert "bob" not in [row["user"] for row in gone.rows()]
     assert "open sesame" not in caplog.text
 
@@ -160,7 +160,7 @@ async def test_quotas_are_set_and_taken_away(guarded: Cluster, tmp_path: Path) -
         assert [row["request percentage"] for row in (await surfer.get("/access/quotas")).rows()] == ["12.5"]
         await surfer.send(one, "Save", producer_byte_rate="")
         for fields, complaint in (
-            ({"user": "alice", "ip": "127.0.0.1"}, "A quota is of a user"),
+            ({"user": "alice", "ip": "127.0.0.1"}, "A quota applies to a user"),
             ({"user": "alice", "producer_byte_rate": "much"}, "a quota is a number, not 'much'"),
             ({"user": "alice", "producer_byte_rate": "0"}, "must be greater than 0"),
         ):
@@ -180,8 +180,8 @@ async def test_a_token_is_shown_once_renewed_and_ended(guarded: Cluster) -> None
         assert [(row["owner"], row["renewers"]) for row in listed.rows()] == [("User:alice", "User:bob")]
         assert secret not in listed.html
         one = await alice.get(listed.soup.select_one("td a")["href"])
-        assert "counts until" in (await alice.send(one, "Renew")).main
-        assert not (await alice.send(one, "End it now")).rows()
+        assert "Renewed token" in (await alice.send(one, "Renew")).main
+        assert not (await alice.send(one, "Expire now")).rows()
 
 
 def _quoted(words: list[str]) -> Iterator[str]:
@@ -192,13 +192,13 @@ def _quoted(words: list[str]) -> Iterator[str]:
 
 async def test_who_may_not_see_something_is_told_why(surfer: Surfer, guarded: Cluster) -> None:
     assert "This cluster has no authorizer" in (await surfer.get("/access/acls")).main
-    assert "Delegation tokens are for who has logged in" in (await surfer.get("/access/tokens")).main
+    assert "Delegation tokens require a connection that is authenticated" in (await surfer.get("/access/tokens")).main
     for path in ("users", "quotas"):
         assert (await surfer.get(f"/access/{path}")).status == 200
     async with Surfer(guarded.bootstrap_servers, security=guarded.clients.security) as alice:
         for path in ("acls", "users", "quotas"):
             page = await alice.get(f"/access/{path}")
-            assert "does not tell this to the user as whom the console logs in" in page.main
+            assert "The console's user is not authorized" in page.main
             assert not page.soup.select("main .button")
         assert [row["topic"] for row in (await alice.get("/topics")).rows()] == ["orders"]
     async with Surfer(guarded.bootstrap_servers, security=guarded._security(), is_read_only=True) as reader:

@@ -108,7 +108,7 @@ async def test_a_topic_by_keyboard_alone(browser: Browser, kafka: Kafka) -> None
     await page.keyboard.press("Tab")
     await page.keyboard.type("3")
     await page.keyboard.press("Enter")
-    await page.get_by_text(f"{name} has 3 partitions now.").wait_for()
+    await page.get_by_text(f"{name} now has 3 partitions.").wait_for()
     assert len(kafka.offsets(name)) == 3
 
 
@@ -131,6 +131,6 @@ async def test_a_search_shows_what_it_finds_and_pages_renew_themselves(browser: 
 async def test_without_a_script_all_is_there(browser: Browser, kafka: Kafka) -> None:
     name = kafka.topic()
     page = await browser.open(f"/topics/{name}/delete", has_script=False)
-    await page.get_by_label("Type the topic's name").fill(name)
+    await page.get_by_label("Type the topic name").fill(name)
     await page.get_by_role("button", name=f"Delete {name}").click()
-    await page.get_by_text(f"{name} is gone.").wait_for()
+    await page.get_by_text(f"Deleted topic {name}.").wait_for()

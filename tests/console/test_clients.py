@@ -61,7 +61,7 @@ async def test_who_logged_in_is_named(kafka_broker: Cluster) -> None:
 async def test_without_control_ports_pages_say_why_they_cannot_know(surfer: Surfer, kafka: Kafka) -> None:
     for path in "/clients", f"/topics/{kafka.topic()}/clients":
         page = await surfer.get(path)
-        assert "Kafka's protocol does not tell who is connected" in page.main
+        assert "The Kafka protocol cannot list connected clients" in page.main
         assert page.command[:3] == ["blumfeld", "up", "--console"]
 
 
@@ -82,12 +82,12 @@ async def test_who_writes_to_a_topic_and_why_it_was_refused(kafka_broker: Cluste
         assert f"{name} got NOT_ENOUGH_REPLICAS to PRODUCE" in page.main
         page = await surfer.get(page.soup.select_one("tbody a")["href"])
         assert "NOT_ENOUGH_REPLICAS to PRODUCE about" in page.main
-        assert f"{topic} has enough of them now." in page.main
+        assert f"{topic} now has enough in-sync replicas." in page.main
         assert "PRODUCE" in {row["request"] for row in page.rows("requests")}
         with kafka_broker.fault("produce", throttle=0.05, topic=topic, times=1):
             producer.produce(topic, b"a tea")
             assert producer.flush(20) == 0
-        await surfer.until(page.url, lambda page: "last told to wait for 50 ms" in page.main)
+        await surfer.until(page.url, lambda page: "last throttle time was 50 ms" in page.main)
         page = await surfer.get("/clients/client?client_id=nobody")
         assert (page.status, "nobody has gone" in page.main) == (400, True)
 

@@ -27,8 +27,8 @@ from blumfeld.console.schemas import avro
         (b'{"a": 1', "text", '{"a": 1'),
         (b"\0\0\0\x05", "int32", "5"),
         (b"\xff" * 7 + b"\xfe", "int64", "-2"),
-        (b"\0\0\0\0\x07" + b'{"a":1}', "JSON of schema 7", '{"a": 1}'),
-        (b"\0\0\0\0\x07\x06Ada\x02", "bytes of schema 7", "00 00 00 00 07 06 41 64 61 02"),
+        (b"\0\0\0\0\x07" + b'{"a":1}', "JSON with schema ID 7", '{"a": 1}'),
+        (b"\0\0\0\0\x07\x06Ada\x02", "bytes with schema ID 7", "00 00 00 00 07 06 41 64 61 02"),
         (b"\x06Ada\x02", "bytes", "06 41 64 61 02"),
         (b"caf\xe9", "bytes", "63 61 66 e9"),
     ],
@@ -43,11 +43,11 @@ def test_as_somebody_wants_it() -> None:
     assert seen(b'{"a":1}', "text").text == '{"a":1}'
     assert seen(b"coffee", "hex").text == "000000  63 6f 66 66 65 65                                 coffee"
     assert seen(b"coffee", "json")[:3] == ("text", "coffee", "coffee")
-    assert seen(b"coffee", "json").problem == "This is no JSON."
+    assert seen(b"coffee", "json").problem == "The content is not valid JSON."
     assert (
         seen(b"\1", opened=Opened("Avro", plain({"a": b"\xff", "b": [1, None]}))).line == '{"a": "ff", "b": [1, null]}'
     )
-    assert seen(b"\1", opened=Opened("", trouble="It is damaged."))[:2] == ("bytes", "01")
+    assert seen(b"\1", opened=Opened("", problem="It is damaged."))[:2] == ("bytes", "01")
 
 
 def test_folds_are_json_again_and_bounded() -> None:
@@ -103,5 +103,5 @@ def test_records_cannot_end_the_reader_of_avro() -> None:
         *({"type": "array", "items": items} for items in ("null", empty, {"type": "fixed", "name": "f", "size": 0})),
         {"type": "record", "name": "Two", "fields": twice},
     ):
-        with pytest.raises(ValueError, match="cannot be read safely"):
+        with pytest.raises(ValueError, match="cannot be decoded safely"):
             avro(json.dumps(schema))

@@ -21,9 +21,9 @@ async def test_a_fault_by_keyboard(browser: Browser, kafka_broker: Cluster, kafk
     controls = Controls(lambda: {1: str(kafka_broker.control().url)})
     async with site_of(kafka.bootstrap_servers, controls=controls) as url:
         page = await browser.open(f"{url}/faults", width=375, is_dark=True)
-        await page.get_by_label("Only about this topic").fill(topic)
+        await page.get_by_label("Topic", exact=True).fill(topic)
         await page.keyboard.press("Enter")
-        await page.get_by_text("From now on, at broker 1.").wait_for()
+        await page.get_by_text("Fault added on broker 1.").wait_for()
         for path in "/faults", "/clients", f"/topics/{topic}/clients", "/faults/restore?name=morning":
             for width in 375, 1440:
                 await page.set_viewport_size({"width": width, "height": 900})
@@ -31,8 +31,8 @@ async def test_a_fault_by_keyboard(browser: Browser, kafka_broker: Cluster, kafk
                 await browser.keep_picture(page)
                 wide = "document.documentElement.scrollWidth - document.documentElement.clientWidth"
                 assert await page.evaluate(wide) <= 0, path
-        await page.get_by_role("button", name="Undo it").focus()
+        await page.get_by_role("button", name="Remove fault").focus()
         await page.keyboard.press("Enter")
-        await page.get_by_text("It is taken back.").wait_for()
+        await page.get_by_text("Fault removed.").wait_for()
         assert kafka_broker.faults() == []
         await browser.close()

@@ -10,7 +10,7 @@ from blumfeld.client.cluster import ClusterClient
 from blumfeld.console.console import Console
 from blumfeld.console.door import Door
 from blumfeld.console.visit import Visit
-from blumfeld.env import Env
+from blumfeld.env.environment import Env
 
 
 async def test_shared_and_go_accept_their_original_keywords() -> None:

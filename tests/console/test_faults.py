@@ -12,22 +12,22 @@ def test_what_is_wrong_is_said_in_words_and_by_the_command_that_does_it() -> Non
     fault = {"id": "7", "api": "PRODUCE", "client_id": "ada", "topic": "orders", "partition": 1, "done": 2}
     for what, words, option in (
         ({"error": "NOT_LEADER_OR_FOLLOWER", "times": 3}, "answered with NOT_LEADER_OR_FOLLOWER, 3 in all", "--error"),
-        ({"error": "UNKNOWN_SERVER_ERROR", "applied": True}, "UNKNOWN_SERVER_ERROR, though they are done", "--applied"),
-        ({"delay": 2.5, "drop": "reply"}, "wait for 2.5 s and are done, and their answers lost", "--drop"),
-        ({"close": "request", "probability": 0.25}, "end the connection, 25 % of them", "--close"),
-        ({"throttle": 1.0}, "held back by 1 s; 2 so far", "--throttle"),
+        ({"error": "UNKNOWN_SERVER_ERROR", "applied": True}, "UNKNOWN_SERVER_ERROR after being applied", "--applied"),
+        ({"delay": 2.5, "drop": "reply"}, "delayed by 2.5 s and are applied, but their responses are dropped", "--drop"),
+        ({"close": "request", "probability": 0.25}, "close the connection, with 25% probability", "--close"),
+        ({"throttle": 1.0}, "throttled for 1 s; 2 affected so far", "--throttle"),
     ):
         found = _of_fault(1, {**fault, **what})
-        assert found.words.startswith("PRODUCE requests of ada about orders-1 ")
-        assert words in found.words
+        assert found.text.startswith("PRODUCE requests of ada about orders-1 ")
+        assert words in found.text
         assert {option, "--client-id", "--partition"} <= {*found.command}
     for trouble, words in (
         ({"trouble": "cut", "to": None}, "nothing goes to all other nodes"),
-        ({"trouble": "delay", "to": 2, "seconds": 0.2}, "requests to node 2 are late by 0.2 s"),
-        ({"trouble": "isr", "topic": "orders", "partition": 0, "isr": [1]}, "only 1 may be in sync in orders-0"),
+        ({"trouble": "delay", "to": 2, "seconds": 0.2}, "requests to node 2 are delayed by 0.2 s"),
+        ({"trouble": "isr", "topic": "orders", "partition": 0, "isr": [1]}, "the ISR of orders-0 is restricted to 1"),
         ({"trouble": "full disk"}, "full disk"),
     ):
-        assert _of_trouble(1, {"id": "1", **trouble}).words == words
+        assert _of_trouble(1, {"id": "1", **trouble}).text == words
 
 
 async def test_a_fault_is_seen_on_every_page_until_it_is_taken_back(kafka_broker: Cluster, kafka: Kafka) -> None:
@@ -35,9 +35,9 @@ async def test_a_fault_is_seen_on_every_page_until_it_is_taken_back(kafka_broker
     controls = Controls(lambda: {1: str(kafka_broker.control().url)}, ["a file"])
     async with Surfer(kafka.bootstrap_servers, controls=controls) as surfer:
         page = await surfer.get("/faults")
-        wrong = await surfer.send(page, "Begin", error="NO_SUCH_ERROR", topic=topic)
+        wrong = await surfer.send(page, "Add fault", error="NO_SUCH_ERROR", topic=topic)
         assert "there is no error 'NO_SUCH_ERROR'" in wrong.main
-        page = await surfer.send(page, "Begin", error="UNKNOWN_SERVER_ERROR", topic=topic)
+        page = await surfer.send(page, "Add fault", error="UNKNOWN_SERVER_ERROR", topic=topic)
         words = f"PRODUCE requests about {topic} are answered with UNKNOWN_SERVER_ERROR; 0 so far"
         assert f"Broker 1: {words}." in page.main
         same = next(code.get_text() for code in page.soup.select(".command code") if "fault add" in code.get_text())
@@ -45,14 +45,14 @@ async def test_a_fault_is_seen_on_every_page_until_it_is_taken_back(kafka_broker
         assert same == f"blumfeld fault add PRODUCE {options}"
         page = await surfer.get("/topics")
         assert words in page.soup.select_one("#state").get_text()
-        page = await surfer.send(page, "Undo it")
-        assert "It is taken back." in page.main
+        page = await surfer.send(page, "Remove fault")
+        assert "Fault removed." in page.main
         assert page.soup.select_one("#state form") is None
         kafka.produce(topic, "two coffees")
     async with Surfer(kafka.bootstrap_servers, controls=controls, is_read_only=True) as surfer:
         with kafka_broker.fault("produce", delay=1, topic=topic):
             page = await surfer.get("/faults")
-            assert "wait for 1 s" in page.text
+            assert "delayed by 1 s" in page.text
             assert page.soup.select("form button") == []
 
 
@@ -61,7 +61,7 @@ async def test_without_control_ports_nothing_is_done(surfer: Surfer) -> None:
     token = (await surfer.get("/new-topic")).form("Create").input["value"]
     for path in "add", "clock", "save", "restore?name=morning":
         page = await surfer.post(f"/faults/{path}", {"token": token, "verb": "freeze"})
-        assert (page.status, "knows no control ports" in page.main) == (400, True), path
+        assert (page.status, "no control ports are available" in page.main) == (400, True), path
 
 
 async def test_clock_and_snapshots_of_several_brokers() -> None:
@@ -75,14 +75,14 @@ async def test_clock_and_snapshots_of_several_brokers() -> None:
             assert [row["snapshot"] for row in page.rows("snapshots")] == ["morning"]
             kafka.produce("orders", "a tea")
             page = await surfer.get(page.soup.select_one("#snapshots tbody a")["href"])
-            page = await surfer.send(page, "Go back")
-            assert "All is as it was when morning was saved." in page.main
+            page = await surfer.send(page, "Restore")
+            assert "Restored snapshot morning." in page.main
             assert [record.value for record in kafka.consume("orders")] == [b"two coffees"]
-            page = await surfer.send(await surfer.get("/faults"), "Set it forward", seconds="3600")
+            page = await surfer.send(await surfer.get("/faults"), "Advance clock", seconds="3600")
             assert "3 disturbances" in page.text
-            page = await surfer.send(page, "Hold it")
-            assert page.main.count("and it stands still") == 3
-            page = await surfer.send(page, "Undo all")
-            assert "There are no faults now." in page.main
+            page = await surfer.send(page, "Freeze clock")
+            assert page.main.count("(frozen)") == 3
+            page = await surfer.send(page, "Remove all")
+            assert "No active faults." in page.main
             page = await surfer.post("/faults/restore?name=evening", {"token": page.form("Save").input["value"]})
-            assert "there is no snapshot 'evening'" in page.main
+            assert "unknown snapshot 'evening'" in page.main

@@ -17,17 +17,17 @@ def change(leader: int, isr: list[int], before: tuple[int, list[int]]) -> dict[s
 
 def test_changes_in_words() -> None:
     for what, words in (
-        ({"term": 7, "controller": 2}, ["The quorum has a new leader, controller 2, in term 7."]),
-        ({"term": 7, "controller": None}, ["The quorum has a new leader, in term 7."]),
-        ({"broker": 3, "lives": False}, ["Broker 3 is gone."]),
+        ({"term": 7, "controller": 2}, ["The controller quorum elected a new leader, controller 2, in epoch 7."]),
+        ({"term": 7, "controller": None}, ["The controller quorum elected a new leader in epoch 7."]),
+        ({"broker": 3, "lives": False}, ["Broker 3 is offline."]),
         (
             change(1, [1, 2], (3, [1, 2, 3])),
             [
-                "orders-1: broker 1 leads from epoch 5 on, in place of broker 3.",
+                "orders-1: broker 1 is the leader in epoch 5 (previously broker 3).",
                 "orders-1: broker 3 is no longer in sync.",
             ],
         ),
-        (change(-1, [3], (3, [3])), ["orders-1: nobody leads from epoch 5 on, in place of broker 3."]),
+        (change(-1, [3], (3, [3])), ["orders-1: nobody leads from epoch 5 on, previously broker 3."]),
         (change(1, [1, 2, 3], (1, [1])), ["orders-1: brokers 2, 3 are in sync again."]),
     ):
         assert list(said(what)) == words
@@ -49,9 +49,9 @@ async def test_who_leads_is_seen_while_a_broker_goes() -> None:
                 ends = sorted(row[f"broker {broker}"] for broker in (1, 2, 3))
                 assert ends == ["○ in sync 2", "○ in sync 2", "● leader 2"]
             cluster.brokers[3].kill()
-            page = await surfer.until("/topics/orders/replicas", lambda page: "in place of broker 3" in page.main)
+            page = await surfer.until("/topics/orders/replicas", lambda page: "previously broker 3" in page.main)
             page = await surfer.until("/topics/orders/replicas", lambda page: page.main.count("no longer in sync") == 3)
-            assert {row["broker 3"] for row in page.rows()} == {"✕ gone"}
-            await surfer.until("/brokers", lambda page: "Broker 3 is gone." in page.main)
-            page = await surfer.send(await surfer.get("/faults"), "Hold it")
-            assert page.main.count("and it stands still") == 2
+            assert {row["broker 3"] for row in page.rows()} == {"✕ offline"}
+            await surfer.until("/brokers", lambda page: "Broker 3 is offline." in page.main)
+            page = await surfer.send(await surfer.get("/faults"), "Freeze clock")
+            assert page.main.count("(frozen)") == 2

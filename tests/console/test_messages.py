@@ -50,7 +50,7 @@ def values(page: Page) -> list[str]:
 async def follow(surfer: Surfer, page: Page, most: int = 1000) -> list[str]:
     """What all pages have, up to the end."""
     found = values(page)
-    while link := page.soup.find("a", string="Go on"):
+    while link := page.soup.find("a", string="Load more"):
         assert (most := most - 1) > 0
         page = await surfer.get(str(link["href"]))
         found += values(page)
@@ -140,13 +140,13 @@ async def test_ten_megabytes_are_shown_by_their_beginning_and_taken_along_whole(
     assert values(await surfer.get(url(name, q='"1,\\"xxx"'))) == values(page)[1:]
     for offset in range(2):
         alone = await surfer.get(f"/topics/{name}/messages/0/{offset}")
-        assert "This is the beginning. Its bytes" in alone.main
+        assert "The value is truncated. Download value" in alone.main
         assert len(alone.html) < 2_000_000
     assert (await surfer.get(f"/topics/{name}/messages/0/0/value")).html.encode() == text
     lines = (await surfer.get(f"/topics/{name}/messages/download?format=jsonl&all=1")).html.splitlines()
     assert [from_line(line.encode()).value for line in lines] == [text, noise]
     again = await surfer.get(f"/topics/{name}/messages/new?partition=0&offset=1")
-    await surfer.send(again, "Send", headers="again=1")
+    await surfer.send(again, "Produce", headers="again=1")
     assert kafka.consume(name, offset=2)[0].value == noise
 
 
@@ -186,38 +186,38 @@ async def test_a_file_of_all_has_all_or_is_not_made(
 
     monkeypatch.setattr(scanning, "offsets", told)
     refused = await surfer.get(everything)
-    assert (refused.status, "Without partition 1: no leader answers for it." in refused.main) == (400, True)
-    assert "Without partition 1: no leader answers for it." in (await surfer.get(url(name))).main
+    assert (refused.status, "Skipped partition 1 because no leader responded." in refused.main) == (400, True)
+    assert "Skipped partition 1 because no leader responded." in (await surfer.get(url(name))).main
     assert len((await surfer.get(f"{everything}&partition=2")).html.splitlines()) == 1
 
 
 async def test_send_a_record_and_send_it_again(surfer: Surfer, kafka: Kafka) -> None:
     name = kafka.topic(partitions=2)
     form = await surfer.get(f"/topics/{name}/messages/new")
-    sent = await surfer.send(form, "Send", key="table 4", value="two\ncoffees", headers="a=1\na=b=c", partition="1")
+    sent = await surfer.send(form, "Produce", key="table 4", value="two\ncoffees", headers="a=1\na=b=c", partition="1")
     assert (sent.status, sent.url) == (200, f"/topics/{name}/messages/1/0")
-    assert "Sent: partition 1, offset 0." in sent.main
+    assert "Produced to partition 1 at offset 0." in sent.main
     changed = await surfer.get(f"/topics/{name}/messages/new?partition=1&offset=0")
-    await surfer.send(changed, "Send", value="a tea", key_as="null", partition="0", headers="")
-    await surfer.send(changed, "Send", value_as="null", value="")
+    await surfer.send(changed, "Produce", value="a tea", key_as="null", partition="0", headers="")
+    await surfer.send(changed, "Produce", value_as="null", value="")
     assert contents(kafka.consume(name, partition=1)) == [
         (b"table 4", b"two\ncoffees", (("a", b"1"), ("a", b"b=c"))),
         (b"table 4", None, (("a", b"1"), ("a", b"b=c"))),
     ]
     assert contents(kafka.consume(name, partition=0)) == [(None, b"a tea", ())]
     for fields, complaint in (
-        ({"partition": "2"}, "There is no partition 2"),
-        ({"headers": "x"}, "is not written as name=value"),
-        ({"value": "%%", "value_as": "base64"}, "value: this is no base64"),
+        ({"partition": "2"}, "Partition 2 does not exist"),
+        ({"headers": "x"}, "expected name=value"),
+        ({"value": "%%", "value_as": "base64"}, "value: invalid base64"),
     ):
-        refused = await surfer.send(form, "Send", **fields)
+        refused = await surfer.send(form, "Produce", **fields)
         assert (refused.status, complaint in refused.main) == (400, True), refused.main
 
     odd = kafka.topic()
     kafka.produce_messages(odd, list(HOSTILE.values()))
     originals = kafka.consume(odd)
     for record in originals:
-        await surfer.send(await surfer.get(f"/topics/{odd}/messages/new?partition=0&offset={record.offset}"), "Send")
+        await surfer.send(await surfer.get(f"/topics/{odd}/messages/new?partition=0&offset={record.offset}"), "Produce")
     assert contents(kafka.consume(odd, offset=len(originals))) == contents(originals)
 
 
@@ -229,31 +229,31 @@ async def test_avro_and_protobuf_are_read_by_their_schemas(
     kafka.produce(name, avro, b"\0\0\0\0\x07" + avro, b"no Avro", None)
     kafka.produce(other, proto, b"\0\0\0\0\x09\x02\x02" + proto, b"\0\0\0\0\x09\0\x08\x05", b"\xff")
     page = await surfer.get(f"/topics/{name}/messages/schemas")
-    assert "This is no Avro schema" in (await surfer.send(page, "Read by it", schema='{"type": "colour"}')).main
-    refused = await surfer.send(page, "Read by it", schema="message Order {")
-    assert "This is no Protobuf file: line 1:" in refused.main
-    read = await surfer.send(page, "Read by it", schema=AVRO)
+    assert "Invalid Avro schema" in (await surfer.send(page, "Add schema", schema='{"type": "colour"}')).main
+    refused = await surfer.send(page, "Add schema", schema="message Order {")
+    assert "Invalid Protobuf file: line 1:" in refused.main
+    read = await surfer.send(page, "Add schema", schema=AVRO)
     assert "Read as Avro from now on." in read.main
     decoded = '{"dish": "coffee", "price": "3.50"}'
     assert values(read) == ["null", "no Avro", decoded, decoded]
-    assert "It is not what the schema says (Avro)" in read.main
+    assert "The data does not match the schema (Avro)" in read.main
     assert values(await surfer.get(url(name, q=".price>3"))) == [decoded, decoded]
     assert values(await surfer.get(url(name, q="3.50 -null"))) == [decoded, decoded]
-    gone = await surfer.send(await surfer.get(f"/topics/{name}/messages/schemas"), "Forget")
+    gone = await surfer.send(await surfer.get(f"/topics/{name}/messages/schemas"), "Remove")
     assert f"{name}-value.avsc is gone." in gone.main
 
     page = await surfer.get(f"/topics/{other}/messages/schemas")
-    read = await surfer.send(page, "Read by it", schema=PROTO, message="shop.Order")
+    read = await surfer.send(page, "Add schema", schema=PROTO, message="shop.Order")
     decoded = '{"dish": "coffee", "tables": [{"number": 4}]}'
     assert values(read)[1:] == ['{"number": 5}', decoded, decoded]
-    soup = await surfer.send(page, "Read by it", schema=PROTO, message="Soup")
+    soup = await surfer.send(page, "Add schema", schema=PROTO, message="Soup")
     assert "There is no message Soup in this file: it has shop.Table, shop.Order" in soup.main
 
     def missing(what: str, *modules: str) -> None:
         raise Missing(f"{what} needs more")
 
     monkeypatch.setattr("blumfeld.console.schemas._need", missing)
-    assert "Avro needs more" in (await surfer.send(page, "Read by it", schema='"long"')).main
+    assert "Avro needs more" in (await surfer.send(page, "Add schema", schema='"long"')).main
 
 
 async def test_schemas_are_files_of_a_directory(kafka_broker: Cluster, kafka: Kafka, tmp_path: Path) -> None:
@@ -266,10 +266,10 @@ async def test_schemas_are_files_of_a_directory(kafka_broker: Cluster, kafka: Ka
     async with Surfer(kafka_broker.bootstrap_servers, schemas=Schemas(str(tmp_path)), is_read_only=True) as surfer:
         assert values(await surfer.get(url(name))) == ['{"dish": "tea", "price": "3.50"}']
         page = await surfer.get(f"/topics/{name}/messages/schemas")
-        await surfer.send(page, "Read by it", schema='"string"', part="key", id="7")
+        await surfer.send(page, "Add schema", schema='"string"', part="key", id="7")
         assert (tmp_path / f"{name}-key.7.avsc").read_text() == '"string"'
         page = await surfer.get(f"/topics/{'x' * 249}/messages/schemas")
-        refused = await surfer.send(page, "Read by it", schema='"string"')
+        refused = await surfer.send(page, "Add schema", schema='"string"')
         assert (refused.status, "File name too long" in refused.main) == (400, True)
         (tmp_path / f"{name}-key.8.avsc").mkdir()
         assert "Is a directory" in (await surfer.get(url(name))).main
@@ -290,14 +290,14 @@ async def test_what_kafka_keeps_for_itself_can_be_read(surfer: Surfer, kafka: Ka
 @pytest.mark.parametrize(
     ("query", "complaint"),
     [
-        ({"from": "time", "at": "soon"}, "'soon' is no time: write 15 min"),
-        ({"from": "time", "at": "9" * 9 + " days"}, "is no time"),
-        ({"from": "offset", "at": "x"}, "offset: a whole number, not 'x'"),
+        ({"from": "time", "at": "soon"}, "Invalid time 'soon': use a format such as 15 min"),
+        ({"from": "time", "at": "9" * 9 + " days"}, "Invalid time"),
+        ({"from": "offset", "at": "x"}, "offset: expected a non-negative integer, got 'x'"),
         ({"partition": "7"}, "has no partition 7: it has only partition 0"),
-        ({"partition": "²"}, "partition: a whole number"),
+        ({"partition": "²"}, "partition: expected a non-negative integer"),
         ({"on": "0-"}, ""),
-        ({"on": "<b>"}, "This link is damaged"),
-        ({"as": "music"}, "asks for what the console does not have"),
+        ({"on": "<b>"}, "invalid scan position"),
+        ({"as": "music"}, "unsupported value"),
         ({"q": "a " * 30}, "at most 20 words"),
         ({"on": "0-99999999999", "read": "9" * 18}, ""),
         ({"from": "offset", "at": "9" * 19}, ""),
@@ -335,8 +335,8 @@ async def test_where_a_leader_is_lost_the_others_are_read(world: World) -> None:
     async with Surfer(world.bootstrap_servers, env=env) as surfer:
         assert values(await surfer.get(url("kept"))) == ["2", "1", "0"]
         world.brokers[2].kill()
-        page = await surfer.until(url("lost"), lambda page: "no leader answers for it" in page.main)
-        assert f"Without partition {gone}: no leader answers for it." in page.main
+        page = await surfer.until(url("lost"), lambda page: "no leader responded" in page.main)
+        assert f"Skipped partition {gone} because no leader responded." in page.main
         assert len(values(page)) == 2
         await surfer.until(url("kept"), lambda page: values(page) == ["2", "1", "0"])
     await cluster.close()
@@ -347,9 +347,9 @@ async def test_what_is_not_there_is_said(surfer: Surfer, kafka: Kafka) -> None:
     kafka.produce(name, "a")
     assert (await surfer.get(url(f"{name}-2"))).status == 404
     page = await surfer.get(f"/topics/{name}/messages/0/1")
-    assert "Partition 0 has offsets from 0 to 0 now." in page.main
+    assert "partition 0 has offsets 0 to 0." in page.main
     assert "has no partition 1" in (await surfer.get(f"/topics/{name}/messages/1/0")).main
-    assert "There is no such format" in (await surfer.get(f"/topics/{name}/messages/download?format=exe")).main
+    assert "Unknown format" in (await surfer.get(f"/topics/{name}/messages/download?format=exe")).main
 
 
 async def test_a_search_says_soon_how_far_it_came(

@@ -22,7 +22,7 @@ async def test_new_records_come_on_top(browser: Browser, kafka: Kafka) -> None:
         await rows.nth(count - 1).wait_for()
         assert value in await rows.first.inner_text()
     await page.get_by_role("button", name="Stop").click()
-    await page.get_by_role("link", name="What came since").wait_for()
+    await page.get_by_role("link", name="Load new records").wait_for()
 
 
 async def test_a_page_is_filled_though_brokers_are_slow(

@@ -21,7 +21,7 @@ async def test_a_topic_from_its_beginning_to_its_end(surfer: Surfer, kafka: Kafk
     form = await surfer.get("/new-topic")
     made = await surfer.send(form, "Create", name=name, partitions="2", configs="retention.ms=3600000\n\n")
     assert (made.status, made.url) == (200, f"/topics/{name}")
-    assert f"{name} is there." in made.main
+    assert f"Created topic {name}." in made.main
     assert [row["partition"] for row in made.rows()] == ["0", "1"]
 
     kafka.produce(name, "two coffees", "a tea", partition=1)
@@ -29,7 +29,7 @@ async def test_a_topic_from_its_beginning_to_its_end(surfer: Surfer, kafka: Kafk
     assert [(row["topic"], row["partitions"], row["replicas"], row["state"]) for row in found.rows()] == [
         (name, "2", "1", "")
     ]
-    assert f"{name} is there." not in found.main  # that was said once
+    assert f"Created topic {name}." not in found.main  # that was said once
 
     grown = await surfer.send(await surfer.get(f"/topics/{name}"), "Add partitions", partitions="5")
     assert len(grown.rows()) == 5
@@ -39,28 +39,28 @@ async def test_a_topic_from_its_beginning_to_its_end(surfer: Surfer, kafka: Kafk
     assert refused.form("Add partitions").select_one("[name=partitions]")["value"] == "4"
 
     farewell = await surfer.get(f"/topics/{name}/delete")
-    assert "2 records are lost" in farewell.main
-    assert "Nothing was deleted" in (await surfer.send(farewell, f"Delete {name}", name="another")).main
+    assert "2 records will be deleted" in farewell.main
+    assert "The topic was not deleted" in (await surfer.send(farewell, f"Delete {name}", name="another")).main
     gone = await surfer.send(farewell, f"Delete {name}", name=name)
     assert (gone.status, gone.url, gone.rows()) == (
         200,
         "/topics",
         [row for row in gone.rows() if row["topic"] != name],
     )
-    assert f"{name} is gone." in gone.main
+    assert f"Deleted topic {name}." in gone.main
     assert (await surfer.get(f"/topics/{name}")).status == 404
 
 
 @pytest.mark.parametrize(
     ("fields", "complaint"),
     [
-        ({"name": ""}, "A topic needs a name"),
+        ({"name": ""}, "Enter a topic name"),
         ({"name": "a b"}, "INVALID_TOPIC_EXCEPTION"),
-        ({"name": "x", "partitions": "none"}, "partitions: a whole number from 1 on, not 'none'"),
-        ({"name": "x", "partitions": "0"}, "partitions: a whole number from 1 on"),
-        ({"name": "x", "replicas": "9" * 30}, "replicas: a whole number"),
+        ({"name": "x", "partitions": "none"}, "partitions: expected an integer of at least 1, got 'none'"),
+        ({"name": "x", "partitions": "0"}, "partitions: expected an integer of at least 1"),
+        ({"name": "x", "replicas": "9" * 30}, "replicas: expected an integer"),
         ({"name": "x", "replicas": "7"}, "INVALID_REPLICATION_FACTOR"),
-        ({"name": "x", "configs": "retention.ms"}, "is not written as name=value"),
+        ({"name": "x", "configs": "retention.ms"}, "expected name=value"),
         ({"name": "x", "configs": "<b>colour</b>=red"}, "INVALID_CONFIG"),
     ],
 )
@@ -87,7 +87,7 @@ async def test_configs_are_set_and_given_back(surfer: Surfer, kafka: Kafka) -> N
     assert changed.rows()[0] == {"config": "retention.ms", "value": "3600000  = 1 h", "set by": "this topic"}
     again = await surfer.get(f"/config?of=topic&id={name}&name=retention.ms")
     assert "INVALID_CONFIG" in (await surfer.send(again, "Set", value="soon")).main
-    back = await surfer.send(again, "Back to the default")
+    back = await surfer.send(again, "Reset to default")
     assert "this topic" not in [row["set by"] for row in back.rows()]
 
 
@@ -96,7 +96,7 @@ async def test_a_config_of_all_brokers(surfer: Surfer) -> None:
     changed = await surfer.send(await surfer.get(url), "Set", value="8192", for_all="1")
     assert changed.url == "/brokers/1"
     assert changed.rows()[0] == {"config": "log.index.interval.bytes", "value": "8192", "set by": "all brokers"}
-    back = await surfer.send(await surfer.get(url), "Back to the default")
+    back = await surfer.send(await surfer.get(url), "Reset to default")
     assert "log.index.interval.bytes" not in [row["config"] for row in back.rows() if row["set by"] == "all brokers"]
 
 
@@ -110,7 +110,7 @@ async def test_the_value_of_a_secret_config_is_on_no_page(surfer: Surfer) -> Non
     token = surfer.console.auth.token("")
     changed = await surfer.post(f"{url}{name}", {"token": token, "value": "open sesame"}, origin=ORIGIN)
     await configs.change(Owner.BROKER, "1", {name: None})
-    assert f"{name} is another one now." in changed.main
+    assert f"{name} was updated." in changed.main
     assert "open sesame" not in refused.html + changed.html
 
 
@@ -175,7 +175,7 @@ async def test_nothing_is_changed_by_who_may_not(kafka_broker: Cluster, kafka: K
             assert (await other.post(url, data, **headers)).status == 403
         assert (await other.get(url)).status == 200
         gone = await other.post(url, {"name": name, "token": token}, origin=ORIGIN)
-        assert f"{name} is gone." in gone.main
+        assert f"Deleted topic {name}." in gone.main
 
 
 async def test_a_password_is_asked_for_before_anything_is_shown(
@@ -187,9 +187,9 @@ async def test_a_password_is_asked_for_before_anything_is_shown(
         assert login.url == "/login?to=%2Ftopics%3Fq%3Da"
         assert kafka_broker.bootstrap_servers not in login.html
         assert (await surfer.get("/login/x")).html.count(kafka_broker.bootstrap_servers) == 0
-        assert "This is not the password." in (await surfer.send(login, "Log in", password="Secret")).main
+        assert "Incorrect password." in (await surfer.send(login, "Log in", password="Secret")).main
         large = await surfer.send(login, "Log in", password="x" * forms.LARGEST_OF_STRANGERS)
-        assert "a form has at most" in large.main
+        assert "the form exceeds the limit" in large.main
         page = await surfer.send(login, "Log in", password="secret")
         assert page.url == "/topics?q=a"
         assert (await surfer.send(page, "Log out")).url == "/login"
@@ -210,14 +210,14 @@ async def test_no_host_opens_the_door(monkeypatch: pytest.MonkeyPatch) -> None:
 async def test_a_cluster_that_goes_away_is_shown_as_it_was() -> None:
     async with Surfer("127.0.0.1:1") as surfer:
         page = await surfer.get("/topics")
-        assert (page.status, "No broker answers" in page.main) == (503, True)
+        assert (page.status, "No broker is responding" in page.main) == (503, True)
     with Cluster() as cluster:
         name = cluster.kafka.topic()
         async with Surfer(cluster.bootstrap_servers) as surfer:
             await surfer.until("/topics", lambda page: [row["topic"] for row in page.rows()] == [name])
             cluster.broker.kill()
             surfer.console.overview.changed()
-            page = await surfer.until("/topics", lambda page: "No broker answers." in page.text)
+            page = await surfer.until("/topics", lambda page: "No broker is responding." in page.text)
             assert [row["topic"] for row in page.rows()] == [name]
             assert (await surfer.get(f"/topics/{name}")).status == 503
 

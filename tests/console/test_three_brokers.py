@@ -25,7 +25,7 @@ async def test_a_broker_that_is_lost_is_seen_on_every_page_and_holds_up_none(wor
         page = await surfer.until("/topics/orders", lambda page: page.rows()[0]["leader"] in "13")
         assert {row["state"] for row in page.rows()} == {"2 not in sync"}
         page = await surfer.get("/topics/orders/replicas")
-        assert {row["broker 2"] for row in page.rows()} == {"✕ gone"}
+        assert {row["broker 2"] for row in page.rows()} == {"✕ offline"}
         for row in page.rows():
             assert sorted((row["broker 1"], row["broker 3"])) == ["○ in sync", "● leader"]
         before = env.clock.monotonic()

@@ -28,32 +28,32 @@ async def test_who_waits_for_an_open_transaction_is_seen_everywhere_until_it_end
         assert row["open for"].endswith(" s")
         with reading(kafka.bootstrap_servers, kafka_group, topic):
             page = await surfer.until(
-                f"/groups/group?id={kafka_group}", lambda page: page.rows("partitions")[0]["read by"] == "ada"
+                f"/groups/group?id={kafka_group}", lambda page: page.rows("partitions")[0]["consumer"] == "ada"
             )
-            assert page.rows("partitions")[0]["state"] == "waits for a transaction"
+            assert page.rows("partitions")[0]["state"] == "blocked by an open transaction"
             why = page.soup.select_one("#why")
-            assert f"waits in {topic}-0 at offset 1: transaction {name} of producer" in why.get_text()
+            assert f"blocked in {topic}-0 at offset 1: transaction {name} of producer" in why.get_text()
             assert (await surfer.get(why.select_one("a")["href"])).status == 200
         producers = await surfer.get(f"/topics/{topic}/producers")
         (row,) = (row for row in producers.rows() if row["transaction"] == name)
-        assert row["open from"] == "1"
+        assert row["transaction start offset"] == "1"
 
         link = next(a["href"] for a in producers.soup.select("td a") if a.get_text() == name)
         page = await surfer.get(link)
         assert not page.soup.select("main i")
         assert [(row["topic"], row["from"], row["waiting"]) for row in page.rows()] == [(topic, "1", kafka_group)]
         assert page.command[1:4] == ["transactions", name, "--abort"]
-        done = await surfer.send(page, "Abort it")
-        assert f"{name} is aborted." in done.main
+        done = await surfer.send(page, "Abort")
+        assert f"Aborted transaction {name}." in done.main
         kafka.wait_until(lambda: len(kafka.consume(topic, read_committed=True)) == 2, "readers go on")
         page = await surfer.get(link)
-        assert "Nothing is open" in page.main
+        assert "has no open transaction" in page.main
         assert not page.soup.select("main form")
         transaction.commit = lambda: None  # its producer is fenced
 
 
 async def test_a_transaction_that_hangs_is_looked_for_and_ended(surfer: Surfer, kafka: Kafka) -> None:
-    assert "There are none" in (await surfer.send(await surfer.get("/transactions"), "Look for them")).main
+    assert "No hanging transactions" in (await surfer.send(await surfer.get("/transactions"), "Find hanging transactions")).main
     with Cluster(config={"transaction.partition.verification.enable": False}) as cluster:
         client, topic = ClusterClient(Env.real(), cluster.bootstrap_servers), cluster.kafka.topic()
         careless = TransactionalProducer(client, "careless", old_protocol=True)
@@ -62,9 +62,9 @@ async def test_a_transaction_that_hangs_is_looked_for_and_ended(surfer: Surfer, 
         await careless.send(topic, [Message(b"hangs")], now_ms=1)
         await client.close()
         async with Surfer(cluster.bootstrap_servers) as other:
-            found = await other.send(await other.get("/transactions"), "Look for them")
+            found = await other.send(await other.get("/transactions"), "Find hanging transactions")
             (link,) = (a["href"] for a in found.soup.select("td[data-title=producer] a"))
             page = await other.get(link)
             assert [(row["topic"], row["from"]) for row in page.rows()] == [(topic, "0")]
-            assert "is aborted." in (await other.send(page, "Abort it")).main
-            assert "There are none" in (await other.send(await other.get("/transactions"), "Look for them")).main
+            assert "Aborted transaction" in (await other.send(page, "Abort")).main
+            assert "No hanging transactions" in (await other.send(await other.get("/transactions"), "Find hanging transactions")).main

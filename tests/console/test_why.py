@@ -27,10 +27,10 @@ async def test_why_a_group_was_rebalanced_and_who_does_not_read(
     home, controls = url("groups", "group", id=kafka_group), Controls(lambda: {1: str(kafka_broker.control().url)})
     async with Surfer(kafka.bootstrap_servers, controls=controls) as surfer:
         page = await surfer.get(home)
-        assert why(page) == "Nobody is in the group: what is there stays unread until somebody joins."
+        assert why(page) == "The group has no active members, so its lag will remain until a consumer joins."
         with reading(kafka.bootstrap_servers, kafka_group, topic, **{"group.protocol": protocol}):
-            page = await surfer.until(home, lambda page: f"Nobody reads {other}-0, though records wait" in why(page))
-            assert "no member has subscribed to them" in why(page)
+            page = await surfer.until(home, lambda page: f"unconsumed records in {other}-0, but no member" in why(page))
+            assert "no member subscribes to the topic" in why(page)
             page = await surfer.until(home, lambda page: "Rebalanced" in why(page))
             assert "joins" in why(page)
-        page = await surfer.until(home, lambda page: "Nobody is in the group" in why(page))
+        page = await surfer.until(home, lambda page: "The group has no active members" in why(page))

@@ -82,7 +82,7 @@ def test_who_has_to_show_who_they_are_needs_the_secret(tmp_path: Path) -> None:
         url = process.wait_ready(60).control["1"]
         assert stat.S_IMODE(os.stat(ready).st_mode) == 0o600
         assert Control(url).ask("verbs")["openapi"]
-        with pytest.raises(ControlRefused, match="has no login of its own"):
+        with pytest.raises(ControlRefused, match="has no inter-broker credentials"):
             Control(url).ask("wait/assigned", group="kitchen")
         with pytest.raises(ControlRefused, match="must start with the secret"):
             Control(url.rpartition("/")[0]).ask("verbs")

@@ -20,7 +20,7 @@ def test_data_are_text_or_bytes(given: object) -> None:
 
 @pytest.mark.parametrize("given", [1, 1.5, True, {"a": 1}, ["a"], uuid4(), object()])
 def test_what_has_many_encodings_is_the_tests_to_encode(given: object) -> None:
-    with pytest.raises(TypeError, match=r"key: text, bytes or None are allowed, not .*encode it first"):
+    with pytest.raises(TypeError, match=r"key: expected str, bytes or None, got .*serialize it first"):
         arguments.data("key", given)
 
 
@@ -77,7 +77,7 @@ def test_times() -> None:
     assert arguments.timestamp(12) == 12
     assert arguments.seconds("timeout", timedelta(minutes=1)) == 60
     assert arguments.seconds("timeout", 0.5) == 0.5
-    with pytest.raises(TypeError, match="whole milliseconds"):
+    with pytest.raises(TypeError, match="Unix milliseconds"):
         arguments.timestamp(1577836800.5)
     with pytest.raises(TypeError, match="timeout: seconds or a timedelta"):
         arguments.seconds("timeout", "5")

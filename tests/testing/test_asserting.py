@@ -59,7 +59,7 @@ def test_committed(kafka: Kafka, kafka_group: str) -> None:
     next(consumer)
     consumer.commit()
     assert kafka.assert_committed(kafka_group, orders, 1) == 1
-    with pytest.raises(AssertionError, match=f"has committed 1 of {orders}-0, not 2 .its end.; .* {orders}-0: 1"):
+    with pytest.raises(AssertionError, match=f"offset 2 .the end offset. of {orders}-0, but found 1; .* {orders}-0: 1"):
         kafka.assert_committed(kafka_group, orders, timeout=0)
     next(consumer)
     consumer.commit()

@@ -93,7 +93,7 @@ def test_a_member_that_is_not_heard_of_is_gone_and_comes_back(
     ("verb", "asked", "words"),
     [
         ("assigned", {"group": "nobody's", "timeout": 0.05}, "not so that group nobody's has 1 .*; there is no such"),
-        ("assigned", {"group": "nobody's", "timeout": -1}, "timeout is seconds"),
+        ("assigned", {"group": "nobody's", "timeout": -1}, "timeout must be between"),
         ("consumed", {"group": "nobody's", "topic": "nowhere"}, "UNKNOWN_TOPIC_OR_PARTITION"),
     ],
 )
@@ -175,5 +175,5 @@ def test_the_clock_by_the_command_line(kafka_broker: Cluster) -> None:
     assert json.loads(run("advance", "60", "--json"))[0]["time_ms"] == shown[0]["time_ms"] + 60_000
     assert "frozen" in run("show")
     assert "+0.000 s" in run("resume")
-    with pytest.raises(ControlRefused, match="goes forward"):
+    with pytest.raises(ControlRefused, match="must be between 0 and"):
         kafka_broker.clock.advance(-1)

@@ -36,10 +36,10 @@ def job(monkeypatch: pytest.MonkeyPatch) -> pytest.MonkeyPatch:
 
 
 def test_a_broker_that_is_not_there_is_refused_with_those_that_are(kafka_broker: Cluster) -> None:
-    with pytest.raises(KeyError, match="no broker 0: brokers by id are 1"):
+    with pytest.raises(KeyError, match="no broker 0: the broker IDs are 1"):
         kafka_broker.brokers[0]
     idle = Cluster()
-    with pytest.raises(KeyError, match="the cluster was not started"):
+    with pytest.raises(KeyError, match="the cluster has not been started"):
         idle.brokers[1]
     idle.stop()
 
@@ -60,13 +60,13 @@ def test_refused_values_are_passed_over_with_a_warning(job: pytest.MonkeyPatch) 
     job.setenv("KAFKA_COMPRESSION_TYPE", "none")
     job.setenv("KAFKA_CFG_LOG_RETENTION_MS", "a week")
     job.setenv("KAFKA_DEFAULT_REPLICATION_FACTOR", "3")
-    with pytest.warns(UserWarning, match="passed over by the brokers of this test") as warned, Cluster() as cluster:
+    with pytest.warns(UserWarning, match="The test brokers ignore") as warned, Cluster() as cluster:
         cluster.kafka.topic("orders")
     text = "\n".join(str(warning.message) for warning in warned)
     assert "KAFKA_COMPRESSION_TYPE" in text
     assert "'none' (environment) is not allowed; it must be one of" in text
     assert "KAFKA_CFG_LOG_RETENTION_MS" in text
-    assert "at most 1, as many as there are brokers" in text
+    assert "at most 1, the number of brokers" in text
 
 
 def test_what_the_test_itself_gives_is_not_passed_over() -> None:
@@ -116,13 +116,13 @@ def test_data_that_were_guarded_still_are_and_clients_know_how_to_get_in(guarded
 def test_before_the_start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     for ask in (lambda c: c.kafka, lambda c: c.bootstrap_servers, lambda c: c.broker):
-        with pytest.raises(RuntimeError, match="not started: write `with Cluster"):
+        with pytest.raises(RuntimeError, match="not started: use `with Cluster"):
             ask(Cluster())
     with pytest.raises(ValueError, match="at least 1"):
         Cluster(brokers=0)
-    with pytest.raises(TypeError, match="whole number"):
+    with pytest.raises(TypeError, match="expected int"):
         Cluster("localhost:9092")  # type: ignore[arg-type]
-    with pytest.raises(ValueError, match="ACLs need clients that log in"):
+    with pytest.raises(ValueError, match="ACLs require authenticated clients"):
         Cluster(seed={"acls": ["alice --producer --topic orders"]})
     assert not list(tmp_path.iterdir())
 

@@ -30,4 +30,4 @@ def test_the_suite_runs_against_apache_kafka(tmp_path: Path) -> None:
     assert int(ran[1]) >= 20
     skipped = [line for line in done.stdout.splitlines() if line.startswith("SKIPPED")]
     assert skipped
-    assert all("needs a broker under the test's control" in line for line in skipped), skipped
+    assert all("this test controls its broker," in line for line in skipped), skipped

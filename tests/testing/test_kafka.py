@@ -75,7 +75,7 @@ def test_waiting_in_vain_says_what_was_seen(kafka: Kafka) -> None:
 
 
 async def test_waiting_in_a_coroutine_says_that_its_loop_stands(kafka: Kafka) -> None:
-    with pytest.raises(TimeoutError, match="the event loop stood still"):
+    with pytest.raises(TimeoutError, match="blocked the event loop"):
         kafka.wait_until(lambda: False, "it is so", timeout=0.05)
     await asyncio.to_thread(kafka.wait_until, lambda: True, "it is so")
 
@@ -84,7 +84,7 @@ def test_a_condition_is_no_coroutine_function(kafka: Kafka) -> None:
     async def condition() -> bool:
         return False
 
-    with pytest.raises(TypeError, match="not a coroutine function"):
+    with pytest.raises(TypeError, match="got the coroutine function"):
         kafka.wait_until(condition, "it is so")
 
 
@@ -94,9 +94,9 @@ def test_a_cluster_that_is_not_there() -> None:
     with Kafka(servers, timeout_s=0.2) as kafka:
         with pytest.raises(NoBroker, match=servers.partition(":")[2]):
             kafka.topics()
-        with pytest.raises(RuntimeError, match="were not started here"):
+        with pytest.raises(RuntimeError, match="is external"):
             kafka.cluster  # noqa: B018
-    with pytest.raises(RuntimeError, match="closed already"):
+    with pytest.raises(RuntimeError, match="client is closed"):
         kafka.topics()
 
 

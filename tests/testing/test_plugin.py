@@ -325,13 +325,13 @@ def test_a_failure_shows_what_the_cluster_had(tmp_path: Path) -> None:
             pass
     """
     said = run(tmp_path, code=1, test_suite=text)
-    assert said.count("Kafka when it failed") == 3
+    assert said.count("Kafka state at failure") == 3
     for words in (
         "orders: ends {0: 20}",
         "0:19  key b'table 4'  value b'19'",
         "group kitchen: Stable, 1 member(s), lag 19",
         "cook → 1: OFFSET_COMMIT {'orders': [0]}: fine",
-        "broker 1 does not run:",
+        "broker 1 is not running; its last log lines:",
     ):
         assert words in said
     assert "value b'1'" not in said
@@ -345,13 +345,13 @@ def test_one_can_look_at_the_cluster_of_a_test_that_failed(tmp_path: Path) -> No
     command = [*PYTEST, "--kafka-keep", "test_it.py"]
     with subprocess.Popen(command, cwd=tmp_path, stdout=subprocess.PIPE, text=True) as running:
         assert running.stdout is not None
-        line = next(line for line in running.stdout if "Ctrl-C goes on" in line)
-        with Kafka(line.partition("its cluster is at ")[2].partition(". ")[0]) as kafka:
+        line = next(line for line in running.stdout if "Press Ctrl-C to continue" in line)
+        with Kafka(line.partition("still running at ")[2].partition(". ")[0]) as kafka:
             assert kafka.topics() == ["orders"]
         running.send_signal(signal.SIGINT)
         assert "1 failed" in running.stdout.read()
     assert running.returncode == 1
-    assert "needs tests that run in this process" in run(tmp_path, "--kafka-keep", "-n", "2", code=4)
+    assert "add -n 0" in run(tmp_path, "--kafka-keep", "-n", "2", code=4)
 
 
 def test_ctrl_c_while_a_broker_starts_leaves_none(tmp_path: Path) -> None:
@@ -415,7 +415,7 @@ def test_a_job_with_a_broker_of_its_own(tmp_path: Path) -> None:
             assert len(kafka.leaders("orders")) == 3
     """
     said = run(tmp_path, conftest=conftest, test_suite=text)
-    assert "KAFKA_COMPRESSION_TYPE is passed over by the brokers of this test" in said
+    assert "The test brokers ignore KAFKA_COMPRESSION_TYPE" in said
     assert "1 passed" in run(tmp_path, "-W", "error", "-p", "no:asyncio", conftest=conftest, test_suite=text)
 
 
@@ -476,7 +476,7 @@ def test_on_a_cluster_of_others_only_our_topics_go(kafka_broker: Cluster, kafka:
     """
     said = run(tmp_path, "--kafka", kafka_broker.bootstrap_servers, test_suite=text)
     assert "2 passed, 1 skipped" in said
-    assert "needs a broker under the test's control" in said
+    assert "this test controls its broker," in said
     assert {before, others} <= set(kafka.topics())
 
 

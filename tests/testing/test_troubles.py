@@ -253,9 +253,9 @@ def test_nobody_waits_for_a_broker_that_is_paused(three: Cluster) -> None:
     [
         ("isr/hold", {"topic": "none", "isr": [1]}, "no replica of none-0"),
         ("links/cut", {"to": 1}, "node 1 has no link to 1: the others are 2, 3"),
-        ("links/cut", {"lost": "packets"}, "lost is requests or answers"),
+        ("links/cut", {"lost": "packets"}, "lost must be 'requests' or 'answers'"),
         ("links/delay", {}, "needs seconds"),
-        ("links/delay", {"seconds": 0}, "more than 0"),
+        ("links/delay", {"seconds": 0}, "greater than 0"),
     ],
 )
 def test_what_cannot_be_broken(three: Cluster, verb: str, arguments: dict[str, Any], words: str) -> None:

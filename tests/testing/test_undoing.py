@@ -15,8 +15,8 @@ def test_what_no_block_takes_back_ends_with_the_test() -> None:
         undo_all()
         assert done == ["second", "first"]
         second.undo()
-        assert "taken back" in repr(second)
-        assert "taken back" not in repr(block)
+        assert "undone" in repr(second)
+        assert "undone" not in repr(block)
     assert done == ["second", "first", "block"]
 
 

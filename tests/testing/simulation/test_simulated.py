@@ -38,7 +38,7 @@ def test_a_failure_tells_what_happened_and_how_to_repeat_it() -> None:
     with pytest.raises(AssertionError) as failure:
         test(seed=7)
     (note,) = failure.value.__notes__
-    assert "kafka-1    is up" in note
+    assert "kafka-1    is ready" in note
     assert "world      the last thing" in note
     assert f"pytest --seeds 7 '{Path(__file__).relative_to(Path.cwd())}::{_this_test()}'" in note
 
@@ -79,7 +79,7 @@ def test_a_service_lives_on_a_host_of_its_own() -> None:
         await asyncio.sleep(1)
         services[1].kill()
         assert not services[1].is_up
-        with pytest.raises(ValueError, match="there is a host clean already"):
+        with pytest.raises(ValueError, match="a host named clean already exists"):
             world.start("clean", clean)
         weak_one = world.start("restarted", weak, restart_after_s=10)
         await asyncio.sleep(30)
