@@ -1,8 +1,7 @@
-"""What a controller listener serves, as a dispatcher's table: deciders, the raft replica, readings, envelopes.
+"""Build the dispatcher of a controller listener from the table in `cluster/controller/api_table.py`.
 
-Owns the way from a row of `cluster/controller/api_table.py` to a handler. Knows no API's meaning. Client requests that
-reach a controller directly (KIP-919) and those that a broker passed on in an Envelope (KIP-590) end in the same
-deciders.
+Requests that clients send directly (KIP-919) and requests that brokers forward in an Envelope (KIP-590) reach the same
+controller handlers.
 """
 
 from __future__ import annotations
@@ -35,7 +34,7 @@ if TYPE_CHECKING:
 
 @dataclass(slots=True)
 class ControllerNode:
-    """The parts of a node that its controller listener serves."""
+    """The components of a node that its controller listener uses."""
 
     controller: LocalController
     member: Member

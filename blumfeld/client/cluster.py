@@ -1,6 +1,6 @@
-"""One cluster seen from outside: its brokers, links to them, metadata, and requests sent to the right one.
+"""The connections to a cluster, its broker addresses, and request routing.
 
-Owns the links and the metadata fetched last. Retries what Kafka's errors call retriable until the caller's time is up.
+Retriable errors are retried with exponential backoff until the client's timeout expires.
 """
 
 from __future__ import annotations
@@ -46,10 +46,12 @@ _OTHER_PROTOCOLS = {"HTTP", "HTTPS"}
 
 
 def parse_servers(bootstrap_servers: str, access: Access = OPEN) -> list[tuple[str, int]]:
-    """`host:port,host,[::1]:port` → addresses, also as they stand in `advertised.listeners` (`PLAINTEXT://host:port`).
-    `access`: how they will be spoken to.
+    """Parse `host:port,host,[::1]:port` into addresses. The form `PLAINTEXT://host:port` is also accepted.
 
-    Raises ValueError with the part that is wrong.
+    `access` holds the TLS and SASL settings, which a secured listener requires.
+
+    Raises:
+        ValueError: The list is empty or an entry is invalid.
     """
     servers = []
     for part in filter(None, (p.strip() for p in bootstrap_servers.split(","))):
@@ -70,17 +72,17 @@ def parse_servers(bootstrap_servers: str, access: Access = OPEN) -> list[tuple[s
 
 
 class ClusterClient:
-    """Requests to one cluster.
+    """A client that sends requests to the brokers of one cluster.
 
     Args:
-        env: clock and network.
-        bootstrap_servers: comma-separated host:port.
-        client_id: shown in the brokers' logs.
-        timeout_s: how long a call retries before it raises.
-        unknown_topic_s: how long it retries where a topic is not known; as long as anything else if left out.
-        request_timeout_ms: how long a broker may take to answer, before another one is asked or this one again.
-        connect_timeout_ms: how long connecting and logging in may take.
-        access: what it takes to be let in.
+        env: The clock and network to use.
+        bootstrap_servers: A comma-separated list of host:port.
+        client_id: The client ID sent with every request.
+        timeout_s: How long a call retries before it raises.
+        unknown_topic_s: How long a call retries if a topic is unknown. Defaults to `timeout_s`.
+        request_timeout_ms: How long to wait for a response before retrying or trying another broker.
+        connect_timeout_ms: The timeout for connecting and authenticating.
+        access: The TLS and SASL settings.
     """
 
     def __init__(
@@ -105,20 +107,20 @@ class ClusterClient:
         self._access = access
         self._bootstrap = [self._link(host, port) for host, port in parse_servers(bootstrap_servers, access)]
         self._answered_last: list[Link] = []
-        """One at most."""
+        """The connection that responded last, if any. A list, so that copies of this client share it."""
         self._addresses: dict[int, tuple[str, int]] = {}
         self._pool = ConnectionPool(self._addresses.get, self._link)
         self._controller_id = -1
 
     @property
     def env(self) -> Env:
-        """The clock and the network."""
+        """The environment that provides the clock and the network."""
         return self._env
 
     def patient(self, timeout_s: float, request_timeout_ms: int | None = None) -> ClusterClient:
-        """The same client, whose calls retry for so long, and whose brokers may take so long to answer.
+        """Return a copy of this client with a different retry timeout and, optionally, request timeout.
 
-        What is known of brokers they have in common, and the links, which this one closes.
+        The copy shares broker addresses and connections with this client, so only one of them needs to be closed.
         """
         other = copy(self)
         other.timeout_s = timeout_s
@@ -143,7 +145,7 @@ class ClusterClient:
         await yield_to_loop()
 
     async def retry(self, attempt: Callable[[], Awaitable[T]]) -> T:
-        """Call `attempt` until it succeeds, fails for good, or time is up; then the last error is raised."""
+        """Call `attempt` until it succeeds and return its result. Raise the last error if it is fatal or time runs out."""
         began = self._env.clock.monotonic()
         backoff = Backoff(RETRY_S, MAX_RETRY_S)
         while True:
@@ -155,7 +157,7 @@ class ClusterClient:
             await asyncio.sleep(backoff.delay_s)
 
     def patience_s(self, error: ClientError | LinkError) -> float:
-        """How long what failed so is tried again, from the first time on."""
+        """Return how long to retry after `error`, in seconds from the first attempt; 0 means that the error is fatal."""
         if isinstance(error, _NOT_LET_IN) or isinstance(error.__cause__, _NOT_LET_IN):
             return 0.0
         if not isinstance(error, RequestFailed):
@@ -165,7 +167,12 @@ class ClusterClient:
         return self.timeout_s if error.code.retriable else 0.0
 
     async def any_broker(self, request: Request) -> Any:
-        """Send to whichever broker answers. Raises NoBroker, and NoKafka where the last that answered is none."""
+        """Send a request to the first broker that responds and return the response.
+
+        Raises:
+            NoBroker: No broker could be reached.
+            NoKafka: The last server that was tried does not speak the Kafka protocol.
+        """
         last: LinkError | None = None
         links = sorted([*self._pool, *self._bootstrap], key=lambda link: link not in self._answered_last)
         for link in links:
@@ -197,7 +204,11 @@ class ClusterClient:
         timeout_ms: float | None = None,
         max_version: int | None = None,
     ) -> Any:
-        """Send to one broker, known by node id from metadata."""
+        """Send a request to the broker with this node ID and return the response.
+
+        Raises:
+            NoBroker: The broker is unreachable, or no earlier response has provided its address.
+        """
         try:
             return await self._link_to(node_id).send(
                 request, timeout_ms=timeout_ms or self.request_timeout_ms, max_version=max_version
@@ -206,7 +217,7 @@ class ClusterClient:
             raise OutOfReach(f"broker {node_id} can't be reached where the cluster says it is: {error}") from error
 
     async def tell_broker(self, node_id: int, request: Request) -> None:
-        """Send what has no answer to one broker; see `Link.tell`."""
+        """Send a request that has no response, such as Produce with acks=0, to one broker."""
         await self._link_to(node_id).tell(request)
 
     def _link_to(self, node_id: int) -> Link:
@@ -216,14 +227,14 @@ class ClusterClient:
         return link
 
     def connection_to(self, node_id: int) -> Link:
-        """A connection of the caller's own, for requests that others must not wait behind."""
+        """Return a dedicated connection to a broker, for requests that would delay others. The caller closes it."""
         address = self._addresses.get(node_id)
         if address is None:
             raise NoBroker(f"broker {node_id} is not known")
         return self._link(*address)
 
     async def metadata(self, topics: Iterable[str] | None = None, *, create: bool = False) -> MetadataResponse:
-        """Cluster metadata: of all topics (None) or of those named. Errors of topics are left in the response."""
+        """Fetch the metadata of the given topics, or of all topics if None. Topic errors stay in the response."""
         wanted = None if topics is None else [MetadataRequest.Topic(name=name) for name in topics]
         request = MetadataRequest(topics=wanted, allow_auto_topic_creation=create)
         response: MetadataResponse = await self.any_broker(request)
@@ -233,7 +244,7 @@ class ClusterClient:
         return response
 
     def _know(self, node_id: int, host: str, port: int) -> None:
-        """Where a broker is now."""
+        """Record a broker's address, and close the existing connection if the address has changed."""
         if self._addresses.get(node_id) != (host, port):
             self._addresses[node_id] = host, port
             self._pool.close_stale()
@@ -241,14 +252,14 @@ class ClusterClient:
     async def topic(
         self, name: str, *, create: bool = False, leading: Container[int] | None = None
     ) -> MetadataResponse.Topic:
-        """One topic, once it exists and its partitions have leaders: those of `leading`, or all."""
+        """Return a topic's metadata, retrying until the partitions in `leading` (default: all) have leaders."""
 
         return await self.retry(lambda: self.topic_now(name, create=create, leading=leading))
 
     async def topic_now(
         self, name: str, *, create: bool = False, leading: Container[int] | None = None
     ) -> MetadataResponse.Topic:
-        """As `topic`, in one attempt."""
+        """Return a topic's metadata like `topic`, but without retrying."""
         found = (await self.metadata([name], create=create)).topics[0]
         missing = found.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
         check(found.error_code, f"topic {name}", "no such topic" if missing else None)
@@ -264,7 +275,7 @@ class ClusterClient:
         replication_factor: int = -1,
         configs: dict[str, str] | None = None,
     ) -> None:
-        """Create a topic; returns when its leaders serve. -1: the cluster's default."""
+        """Create a topic and wait until its partitions have leaders. A value of -1 selects the cluster's default."""
         config_type = CreateTopicsRequest.Topic.Config
         topic = CreateTopicsRequest.Topic(
             name=name,
@@ -283,7 +294,7 @@ class ClusterClient:
         await self.topic(name)
 
     async def add_partitions(self, name: str, count: int) -> None:
-        """Have a topic have `count` partitions, more than now; returns when their leaders serve."""
+        """Increase a topic's partition count to `count` and wait until the new partitions have leaders."""
         before = len((await self.topic(name, leading=())).partitions)
         topic = CreatePartitionsRequest.Topic(name=name, count=count, assignments=None)
         request = CreatePartitionsRequest(topics=[topic], timeout_ms=int(self.timeout_s * 1000), validate_only=False)
@@ -301,7 +312,7 @@ class ClusterClient:
         await self.retry(is_visible)
 
     async def delete_topic(self, name: str) -> None:
-        """Delete a topic."""
+        """Delete a topic. Raise RequestFailed if the cluster rejects the request."""
         request = DeleteTopicsRequest(
             topics=[DeleteTopicsRequest.Topic(name=name, topic_id=ZERO_UUID)],
             timeout_ms=int(self.timeout_s * 1000),
@@ -314,7 +325,7 @@ class ClusterClient:
         await self.retry(attempt)
 
     async def coordinator(self, name: str, *, of_transactions: bool = False) -> int:
-        """The node id of a group's coordinator, or of a transactional id's."""
+        """Return the node ID of the coordinator of a group or, with `of_transactions`, of a transactional ID."""
 
         async def attempt() -> int:
             request = FindCoordinatorRequest(key_type=int(of_transactions), coordinator_keys=[name])

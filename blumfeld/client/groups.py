@@ -1,4 +1,4 @@
-"""Groups seen from outside: listing, describing, committed offsets and lag."""
+"""List and describe groups, and read their committed offsets and lag."""
 
 from __future__ import annotations
 
@@ -26,18 +26,18 @@ if TYPE_CHECKING:
 
 
 CLASSIC = "classic"
-"""The type of groups whose members assign their partitions; older brokers leave it out of a list."""
+"""The group type of the classic protocol. Older brokers omit the type from ListGroups responses."""
 SHARE = "share"
-"""The type of share groups in a list."""
+"""The group type of share groups."""
 STREAMS = "streams"
-"""That of applications whose tasks the broker assigns."""
+"""The group type of streams groups (KIP-1071)."""
 PIECE: Final = 25
-"""Groups in one request."""
+"""The maximum number of groups per request."""
 
 
 @dataclass(frozen=True, slots=True)
 class Lag:
-    """How far one group is on one partition. `committed` -1: nothing committed."""
+    """The committed offset and end offset of a group in one partition. `committed` is -1 if there is no commit."""
 
     topic: str
     partition: int
@@ -52,7 +52,7 @@ class Lag:
 
 @dataclass(frozen=True, slots=True)
 class Members:
-    """A group of any kind with its members: whether each has what the group assigned it."""
+    """The state of a group and, by member ID, whether each member has received its assignment."""
 
     state: str
     assigned: Mapping[str, bool]
@@ -60,7 +60,7 @@ class Members:
 
 @dataclass(frozen=True, slots=True)
 class Summary:
-    """One group in a list. `lag`: records that it has yet to read, of the partitions for which it has committed."""
+    """An overview of one group. `lag` is the total over the partitions in which the group has an offset."""
 
     group_id: str
     state: str
@@ -69,21 +69,21 @@ class Summary:
     members: int
     lag: int
     lags: Mapping[str, int] = field(default_factory=dict, compare=False)
-    """The same by topic."""
+    """The lag by topic."""
 
 
 class Groups:
-    """Requests about consumer groups."""
+    """An admin client for listing and describing groups."""
 
     def __init__(self, cluster: ClusterClient) -> None:
         self._cluster = cluster
 
     async def listed(self) -> list[ListGroupsResponse.Group]:
-        """All groups of the cluster."""
+        """Return all groups in the cluster."""
         return [group for groups in (await self._listed()).values() for group in groups]
 
     async def _listed(self) -> dict[int, list[ListGroupsResponse.Group]]:
-        """All groups, by the broker that coordinates them."""
+        """Return all groups by the node ID of their coordinator."""
 
         async def attempt() -> dict[int, list[ListGroupsResponse.Group]]:
             listed: dict[int, list[ListGroupsResponse.Group]] = {}
@@ -97,7 +97,7 @@ class Groups:
         return await self._cluster.retry(attempt)
 
     async def members(self, group_id: str) -> Members:
-        """State and members of one group."""
+        """Return the state and members of a group."""
 
         async def attempt() -> Members:
             node = await self._cluster.coordinator(group_id)
@@ -110,7 +110,7 @@ class Groups:
         return await self._cluster.retry(attempt)
 
     async def _described(self, node: int, group_ids: list[str]) -> dict[str, Members | ErrorCode]:
-        """Groups of one coordinator: who knows none of a kind is asked for the next."""
+        """Describe groups on one coordinator, trying the describe request of each group type in turn."""
         found: dict[str, Members | ErrorCode] = {}
         classic = await self._cluster.broker(node, DescribeGroupsRequest(groups=group_ids))
         for group in classic.groups:
@@ -131,9 +131,9 @@ class Groups:
         return found
 
     async def summaries(self, end: Callable[[str, int], int | None] | None = None) -> list[Summary]:
-        """All groups, with the numbers of their members and their lag.
+        """Return a summary of every group, with its member count and lag.
 
-        `end`: where a partition ends, for who knows already; None where it does not: that partition counts for nothing.
+        `end` optionally supplies known end offsets. A partition for which `end` returns None adds no lag.
         """
         consumer, ends = Consumer(self._cluster), dict[str, Mapping[int, int]]()
         summaries = []
@@ -170,7 +170,7 @@ class Groups:
         return summaries
 
     async def committed(self, group_id: str) -> dict[tuple[str, int], int]:
-        """Committed offset by (topic, partition)."""
+        """Return a group's committed offsets by (topic, partition)."""
 
         async def attempt() -> dict[tuple[str, int], int]:
             return (await self._committed(await self._cluster.coordinator(group_id), [group_id]))[group_id]
@@ -178,7 +178,7 @@ class Groups:
         return await self._cluster.retry(attempt)
 
     async def all_committed(self) -> dict[str, dict[tuple[str, int], int]]:
-        """The same of every group that commits offsets: share groups do not."""
+        """Return the committed offsets of all groups except share groups, by group ID."""
 
         async def attempt() -> dict[str, dict[tuple[str, int], int]]:
             found: dict[str, dict[tuple[str, int], int]] = {}
@@ -191,9 +191,9 @@ class Groups:
         return await self._cluster.retry(attempt)
 
     async def _committed(self, node: int, group_ids: list[str]) -> dict[str, dict[tuple[str, int], int]]:
-        """Committed offsets of groups that one broker coordinates."""
+        """Return the committed offsets of groups that one broker coordinates."""
         groups = [OffsetFetchRequest.Group(group_id=group_id, topics=None) for group_id in group_ids]
-        # Topic names came back as ids in version 10: versions up to 9 keep this readable.
+        # Version 10 identifies topics by ID, so use version 9 to get their names.
         response = await self._cluster.broker(node, OffsetFetchRequest(groups=groups), max_version=9)
         for found in response.groups:
             check(found.error_code, f"offsets of group {found.group_id}")
@@ -208,7 +208,7 @@ class Groups:
         }
 
     async def is_unstable(self, group_id: str, places: Mapping[str, Sequence[int]]) -> bool:
-        """Whether a transaction that is open has positions of the group for any of these partitions, by topic."""
+        """Return whether an open transaction has pending offset commits of the group for any of the partitions."""
         topics = [
             OffsetFetchRequest.Group.Topic(name=name, partition_indexes=list(found)) for name, found in places.items()
         ]
@@ -230,7 +230,7 @@ class Groups:
         return await self._cluster.retry(attempt)
 
     async def lags(self, group_id: str, read: Iterable[tuple[str, int]] = ()) -> list[Lag]:
-        """Committed offset and end of every partition the group committed for, and of others that it reads."""
+        """Return the lag in each partition for which the group has committed, and in the extra partitions given."""
         committed = {**dict.fromkeys(read, -1), **await self.committed(group_id)}
         consumer = Consumer(self._cluster)
         lags = []

@@ -1,6 +1,6 @@
-"""Where partitions end for consumers, and where they begin, wherever they are led: for the lag of groups.
+"""Look up high watermarks and log start offsets, for computing the lag of groups.
 
-Owns nothing but the way to their leaders: here, or by ListOffsets.
+Offsets of local leaders are read directly; those of remote leaders are requested with ListOffsets.
 """
 
 from __future__ import annotations
@@ -23,13 +23,13 @@ if TYPE_CHECKING:
     from blumfeld.env.environment import Env
 
 _Place: TypeAlias = tuple[bytes, int]
-"""A topic's id and the partition's index."""
+"""A topic ID and a partition index."""
 LATEST: Final = -1
 EARLIEST: Final = -2
 
 
 class PartitionEnds:
-    """See above. `listener`: the name of the inter-broker listener."""
+    """A lookup service for partition offsets. `listener` is the name of the inter-broker listener."""
 
     def __init__(self, env: Env, config: Config, replicas: ReplicaManager, listener: str) -> None:
         self._replicas = replicas
@@ -37,11 +37,11 @@ class PartitionEnds:
         self._brokers = OtherBrokers(env, replicas.membership, listener, "partition-ends")
 
     async def of(self, places: Iterable[_Place], *, timeout_ms: float | None = None) -> dict[_Place, int]:
-        """The high watermark of each; none where its leader does not answer."""
+        """Return the high watermark of each partition, omitting those whose leader does not respond."""
         return await self._look_up(places, LATEST, lambda partition: partition.high_watermark, timeout_ms)
 
     async def starts(self, places: Iterable[_Place], *, timeout_ms: float | None = None) -> dict[_Place, int]:
-        """The first offset of each, in the same way."""
+        """Return the log start offset of each partition, omitting those whose leader does not respond."""
         return await self._look_up(places, EARLIEST, lambda partition: partition.log_start_offset, timeout_ms)
 
     async def _look_up(
@@ -61,13 +61,13 @@ class PartitionEnds:
         return found
 
     async def stop(self) -> None:
-        """Ask nobody any more."""
+        """Close the connections to other brokers."""
         self._brokers.close()
 
     async def _ask(
         self, broker: int, places: Sequence[_Place], what: int, timeout_ms: float, found: dict[_Place, int]
     ) -> None:
-        """Add to `found` what a broker leads, some partitions after the other, until it does not answer."""
+        """Request offsets from one broker in batches and add them to `offsets`. Stop at the first failed request."""
         try:
             async with asyncio.timeout(timeout_ms / 1000):
                 for first in range(0, len(places), budgets.END_OFFSET_PARTITIONS):

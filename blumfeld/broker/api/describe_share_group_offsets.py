@@ -1,7 +1,7 @@
-"""DescribeShareGroupOffsets 0–1: where share groups stand in their partitions (KIP-932), and their lag (1, KIP-1226).
+"""DescribeShareGroupOffsets 0–1: report share groups' start offsets (KIP-932) and lag (version 1, KIP-1226).
 
-The lag is what lies between the group's start and the partition's end, without what is done with in between. Ends of
-partitions that others lead are asked of their leaders.
+The lag is the number of records between the start offset and the partition's end offset, minus those whose delivery is
+complete. End offsets of remote partitions are fetched from their leaders.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ LAG_VERSION: Final = 1
 async def describe_share_group_offsets(
     broker: Broker, context: Context, request: DescribeShareGroupOffsetsRequest
 ) -> DescribeShareGroupOffsetsResponse | EncodedResponse:
-    """One group after the other."""
+    """Describe the requested groups in order."""
     groups = [await _describe(broker, group, with_lag=context.api_version >= LAG_VERSION) for group in request.groups]
     response = DescribeShareGroupOffsetsResponse(groups=groups)
     if sum(len(topic.partitions) for group in groups for topic in group.topics) > budgets.SHARE_DESCRIBE_PARTITIONS:

@@ -1,7 +1,7 @@
-"""Questions to one broker about thousands of its partitions: where they end, how large they are.
+"""Query one broker for the offsets or sizes of thousands of partitions.
 
-Asked in pieces, one after the other: an answer holds up neither the broker nor this loop. What a broker does not know,
-or does not tell us, is left out.
+Each query is split into sequential requests, so that no response blocks the broker or this event loop. Partitions for
+which the broker returns an error or no data are omitted.
 """
 
 from __future__ import annotations
@@ -18,14 +18,14 @@ if TYPE_CHECKING:
     from blumfeld.client.cluster import ClusterClient
 
 PIECE: Final = 250
-"""Partitions in one request; a topic that has more is asked about at once."""
+"""The maximum number of partitions per request. A larger topic is not split and gets a request of its own."""
 
 Place: TypeAlias = tuple[str, Sequence[int]]
-"""A topic, and some of its partitions."""
+"""A topic name with some of the topic's partition indexes."""
 
 
 class Known(NamedTuple):
-    """What a broker told of one partition: an offset, or a number of bytes."""
+    """An offset or a size in bytes that a broker reported for one partition."""
 
     topic: str
     partition: int
@@ -35,9 +35,9 @@ class Known(NamedTuple):
 async def offsets(
     cluster: ClusterClient, leader: int, places: Sequence[Place], timestamp: int, *, is_stable: bool = False
 ) -> AsyncGenerator[Known, None]:
-    """The offset at `timestamp` (ms, EARLIEST or LATEST) of partitions that `leader` leads.
+    """Yield the offset at `timestamp` (ms, EARLIEST or LATEST) of each given partition that `leader` leads.
 
-    `is_stable`: the end is where readers of committed records get to.
+    If `is_stable` is true, LATEST is the last stable offset instead of the high watermark.
     """
     for piece in pieces(places):
         request = list_offsets_request(piece, timestamp, read_committed=is_stable)
@@ -49,7 +49,7 @@ async def offsets(
 
 
 async def sizes(cluster: ClusterClient, broker: int, places: Sequence[Place]) -> AsyncGenerator[Known, None]:
-    """The bytes of a broker's replicas. Raises RequestFailed where we may not know."""
+    """Yield the size in bytes of each given replica on a broker. Raise RequestFailed if access is denied."""
     for piece in pieces(places):
         topics = [DescribeLogDirsRequest.Topic(topic=name, partitions=list(partitions)) for name, partitions in piece]
         answer = await cluster.broker(broker, DescribeLogDirsRequest(topics=topics))
@@ -62,7 +62,7 @@ async def sizes(cluster: ClusterClient, broker: int, places: Sequence[Place]) ->
 
 
 def pieces(places: Sequence[Place]) -> Iterator[list[Place]]:
-    """Places in as many requests as it takes."""
+    """Split the topics into batches of at most PARTITIONS_PER_REQUEST partitions, without splitting a topic."""
     piece: list[Place] = []
     count = 0
     for place in places:

@@ -1,6 +1,6 @@
-"""Where groups go on, changed from outside: other offsets planned and set, some forgotten, whole groups deleted.
+"""Plan and apply offset resets, delete committed offsets, and delete groups.
 
-Brokers let nobody but members commit while a group has some; `HasMembers` says so beforehand.
+A broker accepts commits only from members while a group is active. `GroupNotEmpty` reports that case.
 """
 
 from __future__ import annotations
@@ -34,37 +34,37 @@ _NOT_FROM_OUTSIDE: Final = {ErrorCode.NON_EMPTY_GROUP, ErrorCode.UNKNOWN_MEMBER_
 
 @dataclass(frozen=True, slots=True)
 class AtTime:
-    """The first record from then on, the end where there is none; EARLIEST and LATEST are times, too."""
+    """Reset target: the first record at or after a timestamp (or EARLIEST or LATEST), else the end offset."""
 
     timestamp_ms: int
 
 
 @dataclass(frozen=True, slots=True)
 class AtOffset:
-    """The same offset in every partition."""
+    """Reset target: the same offset in every partition."""
 
     offset: int
 
 
 @dataclass(frozen=True, slots=True)
 class ShiftedBy:
-    """So many records after where it is."""
+    """Reset target: the committed offset plus a positive or negative number of records."""
 
     records: int
 
 
 @dataclass(frozen=True, slots=True)
 class AsCommitted:
-    """Where it is; the end where it has committed nothing."""
+    """Reset target: the committed offset, or the end offset if the group has not committed one."""
 
 
 Destination: TypeAlias = AtTime | AtOffset | ShiftedBy | AsCommitted
 Places: TypeAlias = Mapping[str, Sequence[int] | None]
-"""Partitions by topic; None: all of them."""
+"""Partition indexes by topic. None selects all partitions of the topic."""
 
 
 def places(text: str) -> tuple[str, list[int] | None]:
-    """`orders`, or `orders:0,2`: some of its partitions. Raises ValueError."""
+    """Parse `orders` or `orders:0,2` into a topic and its partitions. Raise ValueError if the text is invalid."""
     topic, colon, partitions = text.partition(":")
     if not topic or (colon and not re.fullmatch(r"\d{1,9}(,\d{1,9})*", partitions)):
         raise ValueError(f"{text!r} is not written as TOPIC or TOPIC:0,2")
@@ -73,23 +73,23 @@ def places(text: str) -> tuple[str, list[int] | None]:
 
 @dataclass(frozen=True, slots=True)
 class Move:
-    """One group in one partition. `committed` -1: nothing yet."""
+    """A planned offset reset for one partition. `committed` is -1 if the group has no committed offset."""
 
     topic: str
     partition: int
     committed: int
     offset: int
-    """Where it is to go on: between the partition's first record and its end."""
+    """The new offset, between the log start offset and the end offset."""
     end: int
 
     @property
     def lag(self) -> int:
-        """Records that it will have to read."""
+        """The group's lag after the reset, in records."""
         return consumer_lag(self.offset, self.end) or 0
 
 
 class HasMembers(ClientError):
-    """Offsets of a group change from outside only while nobody is in it."""
+    """The offsets of a group cannot be changed, or the group deleted, because the group has active members."""
 
     def __init__(self, group_id: str, count: int = 0) -> None:
         has = f"{count} member{'' if count == 1 else 's'}" if count else "members"
@@ -97,7 +97,7 @@ class HasMembers(ClientError):
 
 
 class GroupOffsets:
-    """Changes of one group. `kind`: its type in a list of groups, empty for one that is yet to be."""
+    """Offset administration for one group. `kind` is the group type, or empty if the group does not exist yet."""
 
     def __init__(self, cluster: ClusterClient, group_id: str, kind: str) -> None:
         self._cluster = cluster
@@ -105,15 +105,18 @@ class GroupOffsets:
         self._kind = kind
 
     async def check_empty(self) -> None:
-        """Raise HasMembers if it has some."""
+        """Raise GroupNotEmpty if the group has members."""
         if self._kind and (members := (await Groups(self._cluster).members(self._group_id)).assigned):
             raise HasMembers(self._group_id, len(members))
 
     async def plan(self, destination: Destination, places: Places | None = None) -> list[Move]:
-        """Where it would go on in those partitions, or in all for which it has offsets.
+        """Compute the new offsets for the given partitions, or for all partitions in which the group has offsets.
 
-        Of a streams group those are its input: what it has written between its own steps is not read again.
-        Raises ValueError for partitions that there are not, and where nothing tells from where to shift.
+        For a streams group, only input topics are reset; repartition topics are not reprocessed.
+
+        Raises:
+            ValueError: A partition does not exist, a topic is not an input of the streams group, or a shift has no
+                committed offset to start from.
         """
         known = await self._known()
         if places is None:
@@ -154,7 +157,7 @@ class GroupOffsets:
         return committed
 
     async def move(self, moves: Sequence[Move]) -> None:
-        """Have the group go on there. Raises HasMembers if somebody has joined."""
+        """Commit the planned offsets. Raise GroupNotEmpty if a member has joined in the meantime."""
         by_topic: dict[str, list[Move]] = {}
         for move in moves:
             by_topic.setdefault(move.topic, []).append(move)
@@ -195,7 +198,7 @@ class GroupOffsets:
                 check(partition.error_code, f"offset of {place}", partition.error_message)
 
     async def forget(self, places: Places) -> None:
-        """Forget where the group is in those topics; a share group forgets whole topics only."""
+        """Delete the group's offsets for the given partitions. A share group supports only whole topics."""
         await self._from_outside(self._forget_shared if self._kind == SHARE else self._forget, places)
 
     async def _forget(self, places: Places) -> None:
@@ -222,7 +225,7 @@ class GroupOffsets:
             check(topic.error_code, f"topic {topic.topic_name}", topic.error_message)
 
     async def delete(self) -> None:
-        """Delete the group with all its offsets. Raises HasMembers while there are some."""
+        """Delete the group and all its offsets. Raise GroupNotEmpty if the group has members."""
         await self._from_outside(self._delete, None)
 
     async def _delete(self, _: None) -> None:

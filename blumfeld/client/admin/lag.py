@@ -1,7 +1,7 @@
-"""How far a group of any kind is: what it reads next in each partition, how many records are behind it, and how old.
+"""Compute the position and lag of a group of any type, and the timestamp of its next record in each partition.
 
-How old the next record is tells the header of its batch: records are not opened, and within a batch their times are
-taken to rise evenly. Batches may be large, so this is asked for the partitions that are furthest behind, up to a sum.
+The timestamp is interpolated linearly from the batch header, so records are never decoded. Batches can be large, so
+timestamps are fetched only for the partitions with the highest lag, up to a byte limit.
 """
 
 from __future__ import annotations
@@ -24,43 +24,43 @@ if TYPE_CHECKING:
     from blumfeld.protocol.messages.fetch import FetchResponse
 
 MOST_DATED: Final = 100
-"""Partitions whose next record is looked at."""
+"""The maximum number of partitions for which the next record's timestamp is fetched."""
 MOST_BYTES: Final = 4 << 20
-"""Of their batches, from one broker."""
+"""The limit on the bytes fetched from one broker to find timestamps."""
 _PIECE_BYTES: Final = 16 << 10
-"""Of one partition; the first batch of an answer may be larger."""
+"""The fetch limit per partition. The first batch of a response may exceed this limit."""
 
 _Partition: TypeAlias = tuple[str, int]
 
 
 class Standing(NamedTuple):
-    """One group in one partition. None: nobody knows, or there is none."""
+    """The position and lag of a group in one partition. A field is None if it is unknown or does not apply."""
 
     topic: str
     partition: int
     next: int | None
-    """The offset that it goes on with; None: it has committed nothing."""
+    """The next offset that the group will consume, or None if the group has not committed an offset."""
     end: int | None
     stable: int | None
-    """Readers of committed records get no further: behind it a transaction is open, or it is the end."""
+    """The last stable offset, which limits read_committed consumers."""
     lag: int | None
     next_ms: int | None
-    """When the next record was written (Unix ms), where there is one."""
+    """The timestamp of the next record to consume (Unix ms), if there is such a record."""
     delivering: int | None
-    """Of a share group: how many records members have now."""
+    """The number of records that members of a share group have currently acquired."""
 
     @property
     def is_held(self) -> bool:
-        """Whether who reads committed records waits here for a transaction."""
+        """Whether an open transaction blocks the group's read_committed consumers in this partition."""
         return self.next is not None and self.next == self.stable and self.stable != self.end
 
 
 async def standings(
     cluster: ClusterClient, group_id: str, kind: str, read: Iterable[_Partition] = ()
 ) -> list[Standing]:
-    """Where it is in all partitions for which it has offsets, and in others that it reads.
+    """Return the group's lag in each partition for which it has an offset, and in the extra partitions given.
 
-    `kind`: its type in a list of groups.
+    `kind` is the group type, as reported by ListGroups.
     """
     shared = {(p.topic, p.partition): p for p in (await positions(cluster, group_id) if kind == SHARE else ())}
     known = {place: p.start for place, p in shared.items()} if shared else await _committed(cluster, group_id, kind)
@@ -93,11 +93,11 @@ async def _committed(cluster: ClusterClient, group_id: str, kind: str) -> dict[_
 
 
 class _Leader(NamedTuple):
-    """What one broker leads."""
+    """The partitions that one broker leads."""
 
     places: list[_Partition]
     ids: dict[str, bytes]
-    """Of its topics."""
+    """Topic IDs by topic name."""
 
     def by_topic(self) -> list[tuple[str, list[int]]]:
         topics: dict[str, list[int]] = {}
@@ -107,7 +107,7 @@ class _Leader(NamedTuple):
 
 
 async def _leaders(cluster: ClusterClient, places: Collection[_Partition]) -> dict[int, _Leader]:
-    """Who leads what of these; partitions without a leader are nobody's."""
+    """Group the partitions by leader, omitting partitions that have no leader."""
     found = await cluster.retry(lambda: cluster.metadata(sorted({topic for topic, _ in places})))
     leaders: dict[int, _Leader] = {}
     for topic in found.topics:
@@ -131,7 +131,7 @@ async def _ends(cluster: ClusterClient, leaders: Mapping[int, _Leader], *, is_st
 async def _written(
     cluster: ClusterClient, leaders: Mapping[int, _Leader], wanted: Mapping[_Partition, int]
 ) -> dict[_Partition, int]:
-    """When the records at these offsets were written, of each leader as far as some megabytes of batches say."""
+    """Return the timestamps of the records at the given offsets, fetching about MAX_FETCH_BYTES per leader at most."""
     dates: dict[_Partition, int] = {}
 
     async def ask(node: int, leader: _Leader) -> None:
@@ -146,7 +146,7 @@ async def _written(
                     size += len(answer.records or b"")
                     batch = next(iterate_batches(answer.records or b"", torn_tail=True), None)
                     if place not in missing or (batch is None and answer.error_code == ErrorCode.NONE):
-                        continue  # it did not fit: the next answer may begin with it
+                        continue  # The batch did not fit in this response; request it again.
                     offset = missing.pop(place)
                     if batch is not None and (date := _date(batch, offset)) >= 0:
                         dates[place] = date

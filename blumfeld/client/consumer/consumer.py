@@ -1,4 +1,4 @@
-"""Consume: records of a topic's partitions from a position on, without a group."""
+"""A consumer that reads partitions from given offsets, without a group."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ RETRY_S: Final = 0.05
 
 @dataclass(frozen=True, slots=True)
 class Consumed:
-    """One record as it was read."""
+    """A consumed record with its topic, partition and offset."""
 
     topic: str
     partition: int
@@ -47,39 +47,40 @@ class Consumed:
 
 
 class Fetched(NamedTuple):
-    """What a partition's leader has answered."""
+    """The decoded fetch result of one partition."""
 
     topic: str
     partition: int
     code: ErrorCode
     records: list[Consumed]
     following: int
-    """Where to go on."""
+    """The offset at which the next fetch starts."""
 
 
 class Answer(NamedTuple):
-    """What a partition's leader has answered, unopened."""
+    """The fetch result of one partition, with its batches still encoded."""
 
     topic: str
     partition: int
     code: ErrorCode
     batches: Buffer
     aborted: set[tuple[int, int]]
-    """Producers of transactions that were aborted, and their first offsets."""
+    """The (producer ID, first offset) of each aborted transaction."""
     log_start: int
 
 
 class Consumer:
-    """Reads partitions by offset."""
+    """A consumer that reads partitions by offset."""
 
     def __init__(self, cluster: ClusterClient, *, read_committed: bool = False) -> None:
         self._cluster = cluster
         self._isolation = int(read_committed)
 
     async def offsets(self, topic: str, partitions: Iterable[int] | None, timestamp: int) -> dict[int, int]:
-        """Offset of each partition at `timestamp` (ms, EARLIEST or LATEST); -1 where there is none.
+        """Return each partition's offset at `timestamp` (ms, EARLIEST or LATEST), or -1 if there is none.
 
-        Raises ValueError where the topic has no such partition.
+        Raises:
+            ValueError: The topic does not have one of the partitions.
         """
         asked = None if partitions is None else list(partitions)
 
@@ -103,9 +104,9 @@ class Consumer:
     async def records(
         self, topic: str, positions: dict[int, int], *, stop_at: dict[int, int] | None = None
     ) -> AsyncGenerator[Consumed, None]:
-        """Records from `positions` (partition → offset) on; for ever, or up to `stop_at` (exclusive).
+        """Yield records starting at `positions` (offsets by partition), forever or up to `stop_at` (exclusive).
 
-        `positions` moves along with what was read.
+        `positions` is updated in place as records are read.
         """
         while not _reached(positions, stop_at):
             wanted = [p for p in positions if stop_at is None or positions[p] < stop_at.get(p, 0)]
@@ -124,9 +125,11 @@ class Consumer:
     async def _fetch_from_leaders(
         self, topic: str, wanted: Sequence[int], positions: Mapping[int, int]
     ) -> list[tuple[list[Consumed], dict[int, int]]]:
-        """One fetch from each leader of the wanted partitions; records, and the positions after them.
+        """Fetch once from each leader and return the records with the new positions.
 
-        Raises ValueError where the topic has no such partition."""
+        Raises:
+            ValueError: The topic does not have one of the partitions.
+        """
         found = await self._cluster.topic(topic, leading=positions)
         leaders = {p.partition_index: p.leader_id for p in found.partitions}
         _check_partitions(topic, wanted, leaders)
@@ -159,11 +162,15 @@ class Consumer:
         connection: Link | None = None,
         epochs: Mapping[tuple[str, int], int] | None = None,
     ) -> list[Fetched]:
-        """One fetch from the leader of partitions, each from its position on; waits a little where nothing is new.
+        """Send one Fetch request to a leader and decode the records. Wait briefly if there are no new records.
 
-        `connection`: one to that broker, for who does not want others to wait behind this.
-        `epochs`: in which the broker is known to lead; in another one it refuses (KIP-320), as its log may be another.
-        Raises ClientError where the broker sends less than a batch.
+        Args:
+            connection: A dedicated connection to the leader, so that the fetch does not delay other requests.
+            epochs: The known leader epochs. A broker in another epoch rejects the fetch, as its log may differ
+                (KIP-320).
+
+        Raises:
+            ClientError: The broker returned only a partial batch.
         """
         fetched: list[Fetched] = []
         cut_off: str | None = None
@@ -192,7 +199,7 @@ class Consumer:
         max_wait_ms: int = MAX_WAIT_MS,
         partition_max_bytes: int = PARTITION_MAX_BYTES,
     ) -> list[Answer]:
-        """The same for who opens the batches; the last one may be cut off, and a first one is larger than asked for."""
+        """Fetch like `fetch`, but without decoding. The first batch may exceed the limits; the last may be truncated."""
         asked: dict[str, list[FetchRequest.Topic.Partition]] = {}
         for (topic, partition), position in positions.items():
             asked.setdefault(topic, []).append(
@@ -246,16 +253,16 @@ def _reached(positions: dict[int, int], stop_at: dict[int, int] | None) -> bool:
 def _open(
     topic: str, partition: int, data: Buffer, position: int, aborted: set[tuple[int, int]]
 ) -> tuple[list[Consumed], int]:
-    """Records of whole batches from `position` on, without control batches and aborted ones; and what comes next.
+    """Decode the records from `position` on and return them with the next fetch offset.
 
-    The last batch may be cut off, as Apache Kafka does at the limit of a fetch: it comes whole with the next one.
-    Raises CorruptRecords if the first batch is damaged.
+    Control batches and aborted transactions are skipped. Apache Kafka may truncate the last batch at the fetch limit;
+    the next fetch returns that batch in full. Raise CorruptRecords if the first batch is damaged.
     """
     consumed: list[Consumed] = []
     following = position
     beginnings = deque(sorted(aborted, key=lambda transaction: transaction[1]))
     ongoing: set[int] = set()
-    """Producers whose records are aborted from here on to their next marker."""
+    """The producers with an aborted transaction that has started and whose marker has not been reached yet."""
     for batch in _intact_batches(topic, partition, data, position):
         following = max(following, batch.next_offset)
         while beginnings and beginnings[0][1] < batch.next_offset:
