@@ -58,12 +58,14 @@ def parse_servers(bootstrap_servers: str, access: Access = OPEN) -> list[tuple[s
         found = _SERVER.fullmatch(part)
         port = int(found["port"] or DEFAULT_PORT) if found else 0
         if found is None or not 0 < port < 65536:
-            raise ValueError(f"bootstrap server {part!r}: expected host:port[,host:port…], an IPv6 host in brackets")
+            raise ValueError(
+                f"bootstrap server {part!r}: expected host:port[,host:port…], with an IPv6 host in brackets"
+            )
         protocol = (found["protocol"] or "").upper()
         if protocol in _OTHER_PROTOCOLS:
-            raise ValueError(f"bootstrap server {part!r}: only listeners that speak Kafka's protocol can be asked")
+            raise ValueError(f"bootstrap server {part!r}: expected a Kafka listener, not an HTTP URL")
         if protocol in _GUARDED and access == OPEN:
-            needed = f"security.protocol={protocol} and the like in a file for --command-config"
+            needed = f"a --command-config file with security.protocol={protocol} and its related settings"
             raise ValueError(f"bootstrap server {part!r}: a listener with TLS or SASL needs {needed}")
         servers.append((found["ipv6"] or found["host"], port))
     if not servers:
@@ -184,7 +186,7 @@ class ClusterClient:
                 last = error
             except ProtocolError as error:
                 if link is links[-1]:
-                    raise NoKafka(f"what answers there is no Kafka broker: {error}") from error
+                    raise NoKafka(f"the server is not a Kafka broker: {error}") from error
         raise NoBroker(f"no broker could be reached: {last}") from last
 
     async def supports(self, request_class: type[Request], version: int) -> bool:
@@ -214,7 +216,7 @@ class ClusterClient:
                 request, timeout_ms=timeout_ms or self.request_timeout_ms, max_version=max_version
             )
         except Unreachable as error:
-            raise OutOfReach(f"broker {node_id} can't be reached where the cluster says it is: {error}") from error
+            raise OutOfReach(f"broker {node_id} cannot be reached at its advertised address: {error}") from error
 
     async def tell_broker(self, node_id: int, request: Request) -> None:
         """Send a request that has no response, such as Produce with acks=0, to one broker."""
@@ -223,14 +225,14 @@ class ClusterClient:
     def _link_to(self, node_id: int) -> Link:
         link = self._pool.get(node_id)
         if link is None:
-            raise NoBroker(f"broker {node_id} is not known")
+            raise NoBroker(f"broker {node_id} is not in the cluster metadata")
         return link
 
     def connection_to(self, node_id: int) -> Link:
         """Return a dedicated connection to a broker, for requests that would delay others. The caller closes it."""
         address = self._addresses.get(node_id)
         if address is None:
-            raise NoBroker(f"broker {node_id} is not known")
+            raise NoBroker(f"broker {node_id} is not in the cluster metadata")
         return self._link(*address)
 
     async def metadata(self, topics: Iterable[str] | None = None, *, create: bool = False) -> MetadataResponse:

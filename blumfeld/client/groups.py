@@ -104,7 +104,7 @@ class Groups:
             found = (await self._described(node, [group_id]))[group_id]
             if isinstance(found, ErrorCode):
                 check(found, f"group {group_id}")
-                raise AssertionError("an error without one")
+                raise AssertionError("a failed group description must have an error code")
             return found
 
         return await self._cluster.retry(attempt)

@@ -53,7 +53,7 @@ async def sizes(cluster: ClusterClient, broker: int, places: Sequence[Place]) ->
     for piece in pieces(places):
         topics = [DescribeLogDirsRequest.Topic(topic=name, partitions=list(partitions)) for name, partitions in piece]
         answer = await cluster.broker(broker, DescribeLogDirsRequest(topics=topics))
-        check(answer.error_code, f"sizes at broker {broker}")
+        check(answer.error_code, f"describing replica sizes on broker {broker}")
         for directory in answer.results:
             for topic in directory.topics:
                 for partition in topic.partitions:

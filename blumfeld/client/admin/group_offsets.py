@@ -67,7 +67,7 @@ def places(text: str) -> tuple[str, list[int] | None]:
     """Parse `orders` or `orders:0,2` into a topic and its partitions. Raise ValueError if the text is invalid."""
     topic, colon, partitions = text.partition(":")
     if not topic or (colon and not re.fullmatch(r"\d{1,9}(,\d{1,9})*", partitions)):
-        raise ValueError(f"{text!r} is not written as TOPIC or TOPIC:0,2")
+        raise ValueError(f"invalid topic {text!r}: expected TOPIC or TOPIC:0,2")
     return topic, sorted({int(part) for part in partitions.split(",")}) if colon else None
 
 
@@ -93,7 +93,9 @@ class HasMembers(ClientError):
 
     def __init__(self, group_id: str, count: int = 0) -> None:
         has = f"{count} member{'' if count == 1 else 's'}" if count else "members"
-        super().__init__(f"group {group_id} has {has}, who would go on as they are: stop them first")
+        super().__init__(
+            f"group {group_id} has {has} and must be inactive for this operation: stop its consumers first"
+        )
 
 
 class GroupOffsets:
@@ -123,7 +125,9 @@ class GroupOffsets:
             topics = sorted({topic for topic, _ in known})
             places = {topic: sorted(p for t, p in known if t == topic) for topic in topics}
         elif self._kind == STREAMS and (others := places.keys() - {topic for topic, _ in known}):
-            raise ValueError(f"group {self._group_id} does not read {', '.join(sorted(others))}")
+            raise ValueError(
+                f"streams group {self._group_id} has no offsets for input topic(s) {', '.join(sorted(others))}"
+            )
         consumer, moves = Consumer(self._cluster), []
         for topic, partitions in places.items():
             starts = await consumer.offsets(topic, partitions, EARLIEST)
@@ -140,7 +144,9 @@ class GroupOffsets:
                         pass
                     case ShiftedBy(records):
                         if committed < 0:
-                            raise ValueError(f"nothing to shift: {self._group_id} has no offset of {topic}-{partition}")
+                            raise ValueError(
+                                f"cannot shift {topic}-{partition}: group {self._group_id} has no committed offset"
+                            )
                         offset = committed + records
                     case AsCommitted():
                         offset = committed if committed >= 0 else end
@@ -217,7 +223,10 @@ class GroupOffsets:
 
     async def _forget_shared(self, places: Places) -> None:
         if parts := [topic for topic, partitions in places.items() if partitions is not None]:
-            raise ValueError(f"a share group forgets whole topics: name {', '.join(parts)} without partitions")
+            raise ValueError(
+                f"share group offsets can only be deleted for whole topics: specify {', '.join(parts)} without "
+                "partitions"
+            )
         topics = [DeleteShareGroupOffsetsRequest.Topic(topic_name=topic) for topic in places]
         response = await self._ask(DeleteShareGroupOffsetsRequest(group_id=self._group_id, topics=topics))
         check(response.error_code, f"group {self._group_id}", response.error_message)

@@ -183,9 +183,9 @@ class Consumer:
             records, following = _open(topic, index, answer.batches, position, answer.aborted)
             fetched.append(Fetched(topic, index, answer.code, records, following))
             if answer.batches and following <= position:
-                cut_off = f"{topic}-{index} at {position}"
+                cut_off = f"{topic}-{index} at offset {position}"
         if cut_off is not None and all(found.following <= positions[found[:2]] for found in fetched):
-            raise ClientError(f"broker {leader} sends no whole batch of {cut_off}")
+            raise ClientError(f"broker {leader} returned no complete batch for {cut_off}")
         return fetched
 
     async def ask(
