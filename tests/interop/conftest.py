@@ -1,4 +1,4 @@
-"""The clients, and one broker process with a data directory for the stories of a module."""
+"""Fixtures for the third-party clients and a shared broker process with a data directory."""
 
 from __future__ import annotations
 
@@ -11,19 +11,20 @@ from tests.interop.clients.all import CLIENTS
 from tests.interop.clients.face import PATIENCE_S, Client
 
 UNHURRIED = {"group.initial.rebalance.delay.ms": "500"}
-"""A lone member of kafka-python that joins before it has its topic's metadata assigns nothing and never looks again; on
-a busy machine the profile's 150 ms may pass before it has."""
+"""A sole kafka-python member that joins before it has topic metadata assigns nothing and never retries. On a busy
+machine, fetching the metadata can take longer than the profile's 150 ms delay.
+"""
 
 
 @pytest.fixture(scope="session")
 def durable_broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """One broker process that keeps its data on disk."""
+    """A broker process that stores its data on disk."""
     with Cluster(data=tmp_path_factory.mktemp("durable"), timeout_s=PATIENCE_S, config=UNHURRIED) as cluster:
         yield cluster
 
 
 @pytest.fixture(params=CLIENTS, ids=lambda kind: kind.name)
 def client(request: pytest.FixtureRequest, durable_broker: Cluster) -> Client:
-    """One foreign client, connected to a real broker process."""
+    """A third-party client connected to the broker process."""
     kind: type[Client] = request.param
     return kind(durable_broker.bootstrap_servers)

@@ -14,7 +14,7 @@ QUICK = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx256m", "-Dfile.enco
 
 
 def require_java() -> list[str]:
-    """The jars, for a test that needs Java; skips it where Java or the jars are missing."""
+    """Return Apache Kafka's jars, or skip the test if Java or the jars are missing."""
     if shutil.which("java") is None:
         pytest.skip("needs Java: no `java` on the path")
     try:
@@ -28,5 +28,5 @@ def class_path(jars: list[str]) -> str:
 
 
 def java_command(jars: list[str], *options: str) -> list[str]:
-    """How the command of a program begins that lives for a short time; `options` are the virtual machine's."""
+    """Return the start of a `java` command tuned for short-lived programs. `options` are JVM options."""
     return ["java", *QUICK, *common_classes(jars), *options, "-cp", class_path(jars)]

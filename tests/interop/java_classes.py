@@ -1,7 +1,7 @@
-"""Classes that Java processes have in common, loaded and verified by one of them for all: half of what a start takes.
+"""Builds a class data sharing archive, which halves the start-up time of the tests' Java processes.
 
-They lie beside the jars, in an archive that `java/Common.java` leaves when it ends. Whoever is first makes it; until it
-is there, and where there can be none, the others load for themselves.
+The archive is stored next to the jars and is written when `java/Common.java` exits. The first process that needs the
+archive creates it. Other processes load their classes normally while no archive is available.
 """
 
 from __future__ import annotations
@@ -21,28 +21,28 @@ PROGRAM = Path(__file__).parent / "java" / "Common.java"
 HOST = "127.0.0.1"
 TIMEOUT_S = 200
 NOT_A_WORD = "-Xlog:disable"
-"""Of classes that cannot be archived, or an archive that does not fit: programs print what tests read."""
+"""Suppresses JVM warnings about the archive, because tests parse the programs' output."""
 
 
 def common_classes(jars: list[str]) -> list[str]:
-    """Options of a virtual machine that has these jars, and no others before them, on its class path."""
+    """Return the JVM options that enable the archive. The class path must start with these jars."""
     archive = _archive(tuple(jars))
     if not archive.exists():
-        with suppress(OSError):  # nobody may write there, or there is no such module
+        with suppress(OSError):  # the directory is read-only, or another process holds the lock
             _make(archive, jars)
     return [f"-XX:SharedArchiveFile={archive}", NOT_A_WORD] if archive.exists() and archive.stat().st_size else []
 
 
 @cache
 def _archive(jars: tuple[str, ...]) -> Path:
-    """Another virtual machine, or other jars, have another one."""
+    """Return the archive path, which is specific to the JVM and the jars."""
     files = [os.path.realpath(shutil.which("java") or "java"), *jars]
     known = [(file, os.stat(file).st_mtime_ns if os.path.exists(file) else 0) for file in files]
     return Path(jars[0]).parent / f"classes-{hashlib.sha256(repr(known).encode()).hexdigest()[:16]}.jsa"
 
 
 def _make(archive: Path, jars: list[str]) -> None:
-    """Where it fails, an empty one says so. Raises OSError where somebody else is at it."""
+    """Create the archive, or an empty file on failure. Raises OSError if another process is creating it."""
     import fcntl
 
     with archive.with_suffix(".lock").open("w") as lock, TemporaryDirectory(dir=archive.parent) as directory:

@@ -1,4 +1,4 @@
-"""Java's and Apache Kafka's reading of configurations, in one Java process for all questions."""
+"""Parses and validates configurations with Java and Apache Kafka, in one long-lived JVM."""
 
 from __future__ import annotations
 
@@ -9,18 +9,18 @@ from tests.interop.java_program import JavaProgram
 
 
 class JavaConfigs:
-    """`configs.read(b"a=1")`, `configs.refusal({"node.id": "1", …})`."""
+    """A client for `java/Configs.java`."""
 
     def __init__(self) -> None:
         self._program = JavaProgram("Configs.java")
         self.close = self._program.close
 
     def read(self, content: bytes) -> dict[str, str] | str:
-        """What `java.util.Properties` reads from a file, or why it does not."""
+        """Return the properties that `java.util.Properties` parses from `content`, or its error message."""
         return self._program.ask("file", b64encode(content).decode())  # type: ignore[no-any-return]
 
     def refusal(self, broker: Mapping[str, str], topic: Mapping[str, str] | None = None) -> str | None:
-        """Why Apache Kafka refuses to start with these properties, or a topic of such a broker; None: it does not."""
+        """Return Apache Kafka's error for the broker config, or for the topic config if given. None means valid."""
         matter = ["broker", dict(broker)] if topic is None else ["topic", dict(broker), dict(topic)]
         answer = self._program.ask(*matter)
         return None if answer is None else str(answer)

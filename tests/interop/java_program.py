@@ -1,4 +1,4 @@
-"""A Java program of ours that answers one line of JSON by another: a JVM takes longer to start than most answers."""
+"""Runs a Java helper that exchanges JSON lines, so that one JVM serves many requests."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ PROGRAMS = Path(__file__).parent / "java"
 
 
 class JavaProgram:
-    """`JavaProgram("Tools.java").ask("TopicCommand", "--list")`, with Apache Kafka's jars on the class path."""
+    """A running program from `java/`, with Apache Kafka's jars on the class path."""
 
     def __init__(self, name: str, *options: str) -> None:
-        """`options`: of the virtual machine."""
+        """Start the program. `options` are JVM options."""
         self._process = subprocess.Popen(
             [*java_command(require_java(), *options), str(PROGRAMS / name)],
             stdin=subprocess.PIPE,
@@ -28,7 +28,7 @@ class JavaProgram:
         )
 
     def ask(self, *words: object) -> Any:
-        """The answer; what else Java prints is passed over."""
+        """Send a request and return the response, skipping output that is not JSON."""
         assert self._process.stdin is not None
         assert self._process.stdout is not None
         print(json.dumps(words), file=self._process.stdin, flush=True)
@@ -38,10 +38,9 @@ class JavaProgram:
         raise AssertionError("Java has gone")
 
     def close(self) -> None:
-        """End the process."""
+        """Close the process's input and wait for it to exit."""
         self._process.communicate(timeout=30)
 
     def kill(self) -> None:
-        """The same, whatever it does."""
         self._process.kill()
         self._process.communicate()

@@ -1,4 +1,4 @@
-"""Apache Kafka's own share consumer, any number of them in one Java process."""
+"""Runs any number of Java share consumers in one JVM."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ TIMEOUT_S = 90
 
 
 class Taken(NamedTuple):
-    """A record as it was delivered."""
+    """A record delivered to a share consumer."""
 
     value: str
     partition: int
@@ -25,7 +25,7 @@ class Taken(NamedTuple):
 
 
 class JavaShares:
-    """The process; `member(servers, group, *topics)` starts a consumer in it."""
+    """The JVM that hosts the share consumers."""
 
     def __init__(self) -> None:
         self._process = subprocess.Popen(
@@ -43,13 +43,13 @@ class JavaShares:
         self._reader.start()
 
     def member(self, servers: str, group: str, *topics: str, **settings: object) -> JavaShareConsumer:
-        """A member of a share group; settings with `_` for `.`."""
+        """Start a share group member. Underscores in setting names stand for dots."""
         member = JavaShareConsumer(self, next(self._members))
         member.ask("open", servers, group, topics, {name.replace("_", "."): str(v) for name, v in settings.items()})
         return member
 
     def send(self, member: int, what: str, *words: Any) -> Future[Any]:
-        """Have a member do something."""
+        """Send a command to a member and return a future for the result."""
         number = next(self._ids)
         answer = self._waiting[number] = Future()
         assert self._process.stdin is not None
@@ -58,7 +58,7 @@ class JavaShares:
         return answer
 
     def close(self) -> None:
-        """End the process, members or not."""
+        """Kill the JVM without closing its members."""
         assert self._process.stdin is not None
         assert self._process.stdout is not None
         self._process.kill()
@@ -82,7 +82,7 @@ class JavaShares:
 
 
 class JavaShareConsumer:
-    """One KafkaShareConsumer."""
+    """A `KafkaShareConsumer` in the JVM."""
 
     def __init__(self, java: JavaShares, number: int) -> None:
         self._java = java
@@ -92,20 +92,20 @@ class JavaShareConsumer:
         return self._java.send(self._number, what, *words).result(TIMEOUT_S)
 
     def poll(self, timeout_ms: int = 500) -> list[Taken]:
-        """One poll; without explicit acknowledgement it accepts what the last one gave."""
+        """Poll once. In implicit acknowledgement mode, this accepts the records of the previous poll."""
         return [Taken(*record) for record in self.ask("poll", timeout_ms)]
 
     def acknowledge(self, kind: str, *values: str) -> None:
-        """ACCEPT, RELEASE, REJECT or RENEW, by value."""
+        """Acknowledge the records with these values as ACCEPT, RELEASE, REJECT or RENEW."""
         self.ask("acknowledge", kind, *values)
 
     def commit(self) -> dict[str, str]:
-        """Errors by partition; none: all is confirmed."""
+        """Commit the acknowledgements and return the errors by partition."""
         errors: dict[str, str] = self.ask("commit")
         return errors
 
     def refused(self) -> list[str]:
-        """What the callback for acknowledgements was told went wrong, since last asked."""
+        """Return the errors passed to the acknowledgement callback since the last call."""
         refused: list[str] = self.ask("refused")
         return refused
 

@@ -1,4 +1,4 @@
-"""Apache Kafka's command line tools, all in one Java process."""
+"""Runs Apache Kafka's command-line tools in one JVM."""
 
 from __future__ import annotations
 
@@ -6,27 +6,27 @@ from tests.interop.java_program import JavaProgram
 
 TOOLS = "org.apache.kafka.tools"
 _shared: list[JavaProgram] = []
-"""The process that serves all who want nothing special of it, once somebody has asked; it ends with this one."""
+"""The JVM shared by all users without JVM options. It starts on first use and exits with this process."""
 
 
 class ToolFailed(Exception):
-    """A tool ended with another code than 0; the text is what it said."""
+    """A tool exited with a non-zero code. The message contains its output."""
 
 
 class JavaTools:
-    """`tools.run("TopicCommand", "--list", …)`; classes are of `org.apache.kafka.tools` unless they say otherwise."""
+    """A runner for tool classes. Unqualified class names are looked up in `org.apache.kafka.tools`."""
 
     def __init__(self, *options: str) -> None:
-        """`options`: of a virtual machine of their own."""
+        """Use the shared JVM, or a dedicated JVM if `options` are given."""
         self._programs = [JavaProgram("Tools.java", *options)] if options else _shared
 
     def run(self, tool: str, *arguments: str) -> str:
-        """Run a tool; its standard output. Raises ToolFailed."""
+        """Run a tool and return its standard output. Raises `ToolFailed`."""
         if not self._programs:
             self._programs.append(JavaProgram("Tools.java"))
         try:
             answer = self._programs[0].ask(tool if "." in tool else f"{TOOLS}.{tool}", *arguments)
-        except BaseException:  # a test whose time is up leaves an answer, which the next one would take for its own
+        except BaseException:  # after a test timeout, the next test would read the pending response as its own
             self._programs.pop().kill()
             raise
         if answer["code"]:
@@ -34,6 +34,6 @@ class JavaTools:
         return str(answer["out"])
 
     def close(self) -> None:
-        """End the process, unless others use it."""
+        """Stop the JVM unless it is shared."""
         if self._programs and self._programs is not _shared:
             self._programs.pop().close()

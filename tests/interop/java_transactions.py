@@ -1,4 +1,4 @@
-"""Apache Kafka's own transactional producer and its consumer, any number of them in one Java process."""
+"""Runs any number of Java transactional producers and their consumers in one JVM."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from tests.interop.java_program import JavaProgram
 
 
 class JavaTransactions:
-    """`java.ask("open", servers, transactional_id, timeout_ms)`: {"answer": …}, or {"fenced": why}."""
+    """A client for `java/Transactions.java`. A response has either the key "answer" or the key "fenced"."""
 
     def __init__(self) -> None:
         self._program = JavaProgram("Transactions.java")

@@ -1,1 +1,1 @@
-"""Who may ask what of a broker and of a controller: one row for each API and resource, for Apache Kafka and for us."""
+"""Authorization matrix with one row per API and resource, run against Apache Kafka and Blumfeld."""

@@ -1,4 +1,4 @@
-"""Ask Apache Kafka, and keep its answers: `python -m tests.interop.acls`."""
+"""Records Apache Kafka's responses: `python -m tests.interop.acls`."""
 
 from __future__ import annotations
 

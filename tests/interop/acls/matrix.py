@@ -1,8 +1,8 @@
-"""The rows, and how they are played.
+"""Defines the rows of the authorization matrix and runs them.
 
-Nobody logs in here: everybody is User:ANONYMOUS, and ACLs tell them apart by their hosts. The administrator comes from
-127.0.0.1; each row has an address of its own, which has that row's ACLs, and is asked from a stranger's address, too.
-So all ACLs are there before the first row, and rows do not disturb each other.
+No client authenticates: every principal is User:ANONYMOUS, and ACLs distinguish clients by host. The administrator
+connects from 127.0.0.1. Each row has its own source address, which holds the row's ACLs, and is also sent from an
+address without ACLs. All ACLs can therefore be created up front, and rows do not affect each other.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ ADMIN = "127.0.0.1"
 STRANGER = "127.9.0.1"
 SETTINGS = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-    "allow.everyone.if.no.acl.found": "true",  # until the administrator has given himself everything
+    "allow.everyone.if.no.acl.found": "true",  # until the administrator's ACLs exist
     "auto.create.topics.enable": "true",
     "offsets.topic.replication.factor": "1",
     "transaction.state.log.replication.factor": "1",
@@ -46,7 +46,7 @@ PATIENCE_S = 30.0
 TOPICS = ("t", "u", "gone", "gone2", "gone3")
 CLOSED = "closed"
 RECORDED = Path(__file__).parent / "recorded.json"
-"""What Apache Kafka answered."""
+"""The recorded responses of Apache Kafka."""
 IDENTIFYING = (
     "name",
     "topic",
@@ -65,7 +65,7 @@ T0: dict[str, Any] = {"partition_index": 0}
 
 
 class Row(NamedTuple):
-    """One request, and what it takes: `allow` as `operation type name, …`; `on_controller`: where it is asked."""
+    """A request and the ACLs granted for it. `allow` has the form `operation type name, ...`."""
 
     name: str
     key: ApiKey
@@ -76,7 +76,7 @@ class Row(NamedTuple):
 
 
 def topics(field: str = "name", **partition: Any) -> list[dict[str, Any]]:
-    """`u`, which the row may do nothing with, before and after `t`."""
+    """Return entries for topic `t` and for topic `u`, on which most rows have no permissions."""
     return [{field: name, "partitions": [partition]} for name in ("t", "u")]
 
 
@@ -134,7 +134,7 @@ def _rows() -> Iterator[Row]:
     yield Row("delete records", A.DELETE_RECORDS, 2, deleted, "delete topic t")
     yield Row("describe producers", A.DESCRIBE_PRODUCERS, 0, {"topics": indexes()}, "read topic t")
 
-    # The cluster's topics
+    # Topics
     named = [{"name": name} for name in ("u", "t")]
     asked = {"include_topic_authorized_operations": True, "include_cluster_authorized_operations": True}
     yield Row("metadata of all", A.METADATA, 10, {"topics": None, **asked}, "describe topic t, describe cluster")
@@ -269,7 +269,7 @@ def _rows() -> Iterator[Row]:
         yield Row(key.name.lower().replace("_", " "), key, version, groups, "describe group g")
     yield Row("delete groups", A.DELETE_GROUPS, 2, {"groups_names": ["h", "g"]}, "delete group g")
 
-    # Positions
+    # Offsets
     commit = topics(**T0, committed_offset=1)
     both = "read group g, read topic t"
     yield Row("offset commit", A.OFFSET_COMMIT, 9, {"group_id": "g", "topics": commit}, both)
@@ -403,7 +403,7 @@ def _rows() -> Iterator[Row]:
         ):
             yield Row(name + where, key, version, fields, f"{operation} cluster", on_controller)
 
-    # Quotas, passwords, delegation tokens
+    # Quotas, SCRAM credentials and delegation tokens
     rate = {
         "entity": [{"entity_type": "user", "entity_name": "a"}],
         "ops": [{"key": "producer_byte_rate", "value": 1.0}],
@@ -428,7 +428,7 @@ def _rows() -> Iterator[Row]:
     )
     yield from secrets
 
-    # A controller
+    # Requests sent to a controller
     kept = {"topic_names": ["u", "nothing", "gone3"], "timeout_ms": 10_000}
     alike = (
         Row("delete topics", A.DELETE_TOPICS, 5, kept, "describe topic gone3"),
@@ -481,17 +481,17 @@ def _rows() -> Iterator[Row]:
 ROWS = tuple(_rows())
 
 
-# --- playing them --------------------------------------------------------------------------------------------------
+# --- Running the matrix ---
 
 
 def play_kafka(directory: Path) -> dict[str, dict[str, Any]]:
-    """Play them against Apache Kafka, which is started for that. It needs Java."""
+    """Start Apache Kafka and run the matrix against it. Requires Java."""
     with ApacheKafka(directory, require_java(), properties=SETTINGS) as kafka:
         return play(kafka.bootstrap_servers, f"127.0.0.1:{kafka.controller_port}")
 
 
 def play(broker: str, controller: str) -> dict[str, dict[str, Any]]:
-    """What strangers are told, and those who have the ACLs; by row."""
+    """Return, for each row, the responses to a client without ACLs and to a client with the row's ACLs."""
     world = _prepare(broker)
     names = {topic_id: name.removeprefix("id of ") for name, topic_id in world.items()}
     answers: dict[str, dict[str, Any]] = {row.name: {} for row in ROWS}
@@ -521,7 +521,7 @@ def _ask(address: str, host: str, request: Any, version: int, names: dict[bytes,
 
 
 class From(Raw):
-    """A connection that comes from another address of this machine."""
+    """A connection bound to a given loopback source address."""
 
     def __init__(self, address: str, host: str) -> None:
         server, _, port = address.rpartition(":")
@@ -531,7 +531,7 @@ class From(Raw):
 
 
 def verdict(struct: Any, version: int, names: dict[bytes, str]) -> Any:
-    """Error codes and what may be done, by the names of what they are about; nothing else."""
+    """Reduce a response to its error codes and authorized operations, keyed by resource name."""
     found: dict[str, Any] = {}
     for field in type(struct).fields:
         if version not in field.versions or field.name in ("brokers", "node_endpoints", "configs", "members"):
@@ -558,7 +558,7 @@ def _identity(item: Any, place: int, names: dict[bytes, str]) -> str:
 
 
 def _built(kind: Any, fields: Any, world: dict[str, bytes]) -> Any:
-    """A struct of nested dictionaries; `id of t` stands for a topic's id."""
+    """Build a struct from nested dictionaries, replacing `id of t` with the ID of topic `t`."""
     made = kind()
     types = {field.name: field for field in kind.fields}
     for name, value in fields.items():
@@ -574,7 +574,7 @@ def _built(kind: Any, fields: Any, world: dict[str, bytes]) -> Any:
 
 
 def _prepare(broker: str) -> dict[str, bytes]:
-    """Topics, a group with positions, coordinators, and everybody's ACLs."""
+    """Create the topics, a group with committed offsets, the coordinators and all ACLs. Return the topic IDs."""
     with Raw(broker, PATIENCE_S) as admin:
         create = CreateTopicsRequest.Topic
         made = admin.ask(

@@ -1,7 +1,7 @@
-"""Who is refused what, with which code: as Apache Kafka's StandardAuthorizer does it.
+"""Checks that authorization errors match those of Apache Kafka's StandardAuthorizer.
 
-`recorded.json` has the answers of Apache Kafka (`python -m tests.interop.acls` asks for them anew); `make test-full`
-compares them with what it answers now.
+`recorded.json` holds Apache Kafka's responses; `python -m tests.interop.acls` records them again. `make test-full`
+compares the recording with a running Apache Kafka.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from tests.interop.acls.matrix import RECORDED, ROWS, SETTINGS, play, play_kafka
 
 HOST = "127.0.0.1"
 ELSEWISE = {"describe passwords": {"stranger": {"error_code": "CLUSTER_AUTHORIZATION_FAILED"}}}
-"""What we answer differently: there, who may not and names no users never gets an answer."""
+"""Known differences. Apache Kafka never responds to an unauthorized request that names no users."""
 
 
 def recorded() -> dict[str, dict[str, Any]]:

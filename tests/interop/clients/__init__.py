@@ -1,1 +1,1 @@
-"""Foreign clients behind one face, so that one story is told through each of them."""
+"""Wraps third-party clients in one interface, so that each test can run with all of them."""

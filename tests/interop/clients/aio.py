@@ -1,4 +1,4 @@
-"""aiokafka, driven from an event loop in a thread of its own."""
+"""Adapter for aiokafka, which runs on an event loop in a background thread."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ ACKS: dict[str, Any] = {"0": 0, "1": 1, "all": "all"}
 
 
 class _Loop:
-    """One loop for all aiokafka clients of the process."""
+    """The event loop shared by all aiokafka clients in the process."""
 
     def __init__(self) -> None:
         self.loop = asyncio.new_event_loop()
@@ -80,7 +80,7 @@ class AioMember(Member):
         return list(self._got)
 
     def commit(self, *, wait: bool) -> None:
-        # aiokafka's commit is a coroutine: awaited at once, or started and looked at later.
+        # aiokafka has no asynchronous commit call, so start the coroutine without waiting for it.
         future = asyncio.run_coroutine_threadsafe(self._consumer.commit(), _loop().loop)
         if wait:
             future.result(PATIENCE_S)

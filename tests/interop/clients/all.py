@@ -1,4 +1,4 @@
-"""Every foreign client that the stories are told through."""
+"""Lists the third-party clients that the tests run with."""
 
 from __future__ import annotations
 
@@ -9,4 +9,4 @@ from tests.interop.clients.kafka_python import KafkaPython
 
 CLIENTS: tuple[type[Client], ...] = (KafkaPython, Confluent, Aio)
 GROUP_CLIENTS: tuple[type[Client], ...] = (*CLIENTS, ConfluentConsumerProtocol)
-"""Those, and again the one whose groups speak two protocols."""
+"""`CLIENTS` plus confluent-kafka with the consumer group protocol (KIP-848)."""

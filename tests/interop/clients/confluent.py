@@ -1,4 +1,4 @@
-"""confluent-kafka (librdkafka)."""
+"""Adapter for confluent-kafka (librdkafka)."""
 
 from __future__ import annotations
 
@@ -170,7 +170,7 @@ class Confluent(Client):
         return AdminClient({"bootstrap.servers": self.bootstrap_servers})
 
     def _admin(self) -> AdminClient:
-        """The same one each time: an answer is lost with the handle it was asked through."""
+        """Return the cached admin client. Pending results are lost if their client is garbage collected."""
         return self._handle
 
     def create_topic(self, name: str, partitions: int, config: Mapping[str, str] | None = None) -> None:
@@ -215,7 +215,7 @@ class Confluent(Client):
 
 
 class ConfluentConsumerProtocolMember(ConfluentMember):
-    """A member by KIP-848: there the broker knows how long a session is, and who assigns."""
+    """A KIP-848 group member. The session timeout and the assignor are configured on the broker."""
 
     def open(self) -> None:
         for name in ("session.timeout.ms", "heartbeat.interval.ms", "partition.assignment.strategy"):
@@ -225,7 +225,7 @@ class ConfluentConsumerProtocolMember(ConfluentMember):
 
 
 class ConfluentConsumerProtocol(Confluent):
-    """The same library, whose groups speak the new protocol."""
+    """confluent-kafka with `group.protocol=consumer`."""
 
     name = "confluent-kafka-consumer-protocol"
 

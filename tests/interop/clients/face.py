@@ -1,4 +1,4 @@
-"""The face: what a story needs of a client. Each client's module implements it with that client's own calls."""
+"""Defines the interface that each client adapter implements."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 PATIENCE_S = 60
-"""How long a client may take for anything, on a machine that is busy with something else."""
+"""Timeout for any client operation, long enough for a heavily loaded machine."""
 
 
 @dataclass(frozen=True)
@@ -24,7 +24,7 @@ class Sent:
 
 @dataclass(frozen=True)
 class Got:
-    """A record as the client gave it."""
+    """A record returned by a consumer."""
 
     partition: int
     offset: int
@@ -36,25 +36,25 @@ class Got:
 
 @dataclass(frozen=True)
 class Membership:
-    """How somebody is a member of a group."""
+    """The settings of a consumer group member."""
 
     group: str
     topic: str
     session_timeout_ms: int = 30_000
     reset: str = "earliest"
-    """Where to begin without a commit; or "latest"."""
+    """The value of `auto.offset.reset`."""
     instance: str | None = None
-    """A static member's name (KIP-345)."""
+    """The `group.instance.id` of a static member (KIP-345)."""
     cooperates: bool = False
-    """Gives up in a rebalance only what goes to others (KIP-429)."""
+    """Whether the member uses cooperative rebalancing (KIP-429)."""
 
 
 class TooLarge(Exception):
-    """The broker said MESSAGE_TOO_LARGE."""
+    """The broker returned MESSAGE_TOO_LARGE."""
 
 
 class Member(ABC):
-    """One consumer of a group, polled by a thread of its own so that rebalances go on by themselves."""
+    """A group member that is polled in the background, so that rebalances complete without the test's help."""
 
     @abstractmethod
     def assignment(self) -> frozenset[tuple[str, int]]: ...
@@ -64,7 +64,7 @@ class Member(ABC):
 
     @abstractmethod
     def commit(self, *, wait: bool) -> None:
-        """Commit the positions, synchronously or in the background."""
+        """Commit the current offsets, synchronously if `wait` is true."""
 
     @abstractmethod
     def close(self) -> None:
@@ -72,12 +72,12 @@ class Member(ABC):
 
 
 class Client(ABC):
-    """One client library against one cluster."""
+    """A client library connected to a cluster."""
 
     name: str
     codecs: tuple[str, ...] = ("none", "gzip", "snappy", "lz4", "zstd")
     can_cooperate: bool = True
-    """Whether the library has cooperative rebalances."""
+    """Whether the library supports cooperative rebalancing."""
 
     def __init__(self, bootstrap_servers: str) -> None:
         self.bootstrap_servers = bootstrap_servers
@@ -93,7 +93,7 @@ class Client(ABC):
         idempotent: bool = False,
         max_request_bytes: int = 1_000_000,
     ) -> list[tuple[int, int]]:
-        """Send in order, wait for all; (partition, offset) of each. Raises TooLarge."""
+        """Send the records in order and return the (partition, offset) of each. Raises `RecordTooLargeError`."""
 
     @abstractmethod
     def consume(self, topic: str, partitions: Sequence[int], count: int, *, start: str | int = "earliest") -> list[Got]:
@@ -101,14 +101,14 @@ class Client(ABC):
 
     @abstractmethod
     def offset_at(self, topic: str, partition: int, timestamp_ms: int) -> int | None:
-        """The first offset at or after a time."""
+        """Return the first offset whose timestamp is at least `timestamp_ms`."""
 
     @abstractmethod
     def produce_after_seek_to_end(self, topic: str, value: bytes) -> list[Got]:
-        """Take position at the end of partition 0, produce `value`, and return the first record that comes."""
+        """Seek to the end of partition 0, produce `value`, and return the first record consumed."""
 
     def join(self, group: str, topic: str, **how: Any) -> Member:
-        """A new member; `how` are fields of Membership."""
+        """Start a group member. The keyword arguments are fields of `MemberConfig`."""
         return self.member(Membership(group, topic, **how))
 
     @abstractmethod

@@ -1,4 +1,4 @@
-"""kafka-python."""
+"""Adapter for kafka-python."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class KafkaPythonMember(PollingMember):
     def poll(self) -> tuple[list[Got], frozenset[tuple[str, int]]]:
         try:
             found = self._consumer.poll(timeout_ms=50)
-        except KafkaConnectionError:  # the broker is down for a moment: applications poll again
+        except KafkaConnectionError:  # the broker is briefly down; an application would poll again
             found = {}
         got = [_got(record) for records in found.values() for record in records]
         return got, frozenset((tp.topic, tp.partition) for tp in self._consumer.assignment())
@@ -199,7 +199,7 @@ class KafkaPython(Client):
 
 
 def _flat_config(found: Any, topic: str) -> Mapping[str, Any]:
-    """{name: value}, whatever shape this release wraps it in."""
+    """Return the configs as {name: value}. The nesting differs between kafka-python releases."""
     if isinstance(found, dict) and topic in found:
         found = found[topic]
     if isinstance(found, dict) and len(found) == 1:

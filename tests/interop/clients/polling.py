@@ -1,4 +1,4 @@
-"""A group member that a thread of its own polls: the part that is the same for every synchronous client."""
+"""Base class for group members of synchronous clients, polled by a background thread."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from tests.interop.clients.face import PATIENCE_S, Got, Member
 
 
 class PollingMember(Member):
-    """Subclasses poll and commit with their client; all calls to the client happen in the one thread."""
+    """A group member that makes all client calls on one thread. Subclasses implement the calls."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -27,7 +27,7 @@ class PollingMember(Member):
 
     @abstractmethod
     def poll(self) -> tuple[list[Got], frozenset[tuple[str, int]]]:
-        """Poll for at most 50 ms: records, and the assignment as it is now."""
+        """Poll for at most 50 ms and return the records and the current assignment."""
 
     @abstractmethod
     def commit_now(self, *, wait: bool) -> None: ...

@@ -1,4 +1,4 @@
-"""Foreign members of share groups behind one face: librdkafka's and Java's."""
+"""Wraps the share consumers of librdkafka and the Java client in one interface."""
 
 from __future__ import annotations
 
@@ -15,23 +15,23 @@ SET = 0
 
 
 class Member(Protocol):
-    """A share consumer that acknowledges explicitly, or implicitly where it is told so."""
+    """A share consumer that acknowledges explicitly or implicitly, depending on its configuration."""
 
     def poll(self, timeout_ms: int = 500) -> list[Taken]: ...
 
     def acknowledge(self, kind: str, *values: str) -> None:
-        """ACCEPT, RELEASE or REJECT, by value."""
+        """Acknowledge the records with these values as ACCEPT, RELEASE or REJECT."""
         ...
 
     def commit(self) -> dict[str, str]:
-        """Errors by partition; none: all is confirmed."""
+        """Commit the acknowledgements and return the errors by partition."""
         ...
 
     def close(self) -> None: ...
 
 
 class Confluent:
-    """librdkafka's."""
+    """A factory for librdkafka share consumers."""
 
     name = "confluent-kafka"
 
@@ -48,7 +48,7 @@ class Confluent:
 
 
 class ConfluentMember:
-    """One ShareConsumer."""
+    """A confluent-kafka `ShareConsumer`."""
 
     def __init__(self, servers: str, group: str, topics: Iterable[str], settings: dict[str, object]) -> None:
         from confluent_kafka import ShareConsumer
@@ -85,7 +85,7 @@ class ConfluentMember:
 
 
 class Java(JavaShares):
-    """Apache Kafka's."""
+    """A factory for Java share consumers."""
 
     name = "Java"
 
@@ -94,7 +94,7 @@ SHARES = (Confluent, Java)
 
 
 def set_group_config(servers: str, group: str, **configs: object) -> None:
-    """Configs of a group, with `_` for `.`, in force when this returns."""
+    """Set group configs and wait for them to take effect. Underscores in names stand for dots."""
     resource = IncrementalAlterConfigsRequest.Resource(resource_type=GROUP, resource_name=group, configs=[])
     for name, value in configs.items():
         resource.configs.append(
@@ -105,11 +105,11 @@ def set_group_config(servers: str, group: str, **configs: object) -> None:
     with Raw(servers.split(",")[0]) as broker:
         [result] = broker.ask(IncrementalAlterConfigsRequest(resources=[resource], validate_only=False), 1).responses
     assert not result.error_code, result.error_message
-    time.sleep(0.1)  # every broker hears of it
+    time.sleep(0.1)  # let the change reach every broker
 
 
 def take(member: Member, count: int, timeout_s: float = 60) -> list[Taken]:
-    """Poll until there are so many records; nothing is acknowledged between."""
+    """Poll until at least `count` records have arrived, without acknowledging them explicitly."""
     taken: list[Taken] = []
     deadline = time.monotonic() + timeout_s
     while len(taken) < count:

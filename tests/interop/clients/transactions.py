@@ -1,4 +1,4 @@
-"""Transactions of foreign clients behind one face: consume, transform and produce, exactly once."""
+"""Wraps the transactional APIs of third-party clients in one consume-transform-produce interface."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ FORGETFUL_S = 30
 
 
 def within(seconds: float, method: Callable[..., T], *arguments: Any) -> T:
-    """What a call gives that may never return. Raises TimeoutError, and leaves it to itself."""
+    """Call `method` in a thread and return its result. On timeout, raise TimeoutError and abandon the thread."""
     answer: Future[T] = Future()
 
     def call() -> None:
@@ -42,58 +42,58 @@ def within(seconds: float, method: Callable[..., T], *arguments: Any) -> T:
 
 
 class Fenced(Exception):
-    """Somebody else has the transactional id now, or the transaction's time was up."""
+    """The producer was fenced by a newer instance or by a transaction timeout."""
 
 
 class Transactions(ABC):
-    """One instance of an application: a transactional producer, and a consumer whose positions join transactions."""
+    """An application instance: a transactional producer and a consumer whose offsets it commits."""
 
     name: str
 
     @abstractmethod
     def __init__(self, servers: str, transactional_id: str, timeout_ms: int = 60_000) -> None:
-        """Ready to begin: earlier instances with this id are fenced off, what they left open is aborted."""
+        """Initialize transactions, which fences earlier instances with this ID and aborts their open transaction."""
 
     @abstractmethod
     def begin(self) -> None: ...
 
     @abstractmethod
     def send(self, topic: str, *values: bytes, partition: int = 0) -> None:
-        """Send, and wait until the broker has them. Raises Fenced."""
+        """Send the values and wait for the acknowledgements. Raises `Fenced`."""
 
     @abstractmethod
     def commit(self) -> None:
-        """Raises Fenced."""
+        """Commit the transaction. Raises `Fenced`."""
 
     @abstractmethod
     def abort(self) -> None: ...
 
     @abstractmethod
     def join(self, group: str, topic: str) -> None:
-        """Become a member that reads what is committed."""
+        """Join the group as a `read_committed` consumer."""
 
     @abstractmethod
     def poll(self) -> list[bytes]:
-        """A few values, or none for now."""
+        """Return the values from one poll, which may be empty."""
 
     @abstractmethod
     def send_positions(self) -> None:
-        """Commit where the consumer is with the transaction. Raises Fenced."""
+        """Add the consumer's offsets to the transaction. Raises `Fenced`."""
 
     @abstractmethod
     def end(self) -> None:
-        """Leave the group and close, whatever state it is in."""
+        """Leave the group and close the clients, in any transaction state."""
 
     _ended = False
 
     def close(self) -> None:
-        """For those that may have been closed before."""
+        """Close the instance unless it is already closed."""
         if not self._ended:
             self._ended = True
             self.end()
 
     def take(self, count: int) -> list[bytes]:
-        """At least so many values."""
+        """Poll until at least `count` values have arrived."""
         taken: list[bytes] = []
         deadline = time.monotonic() + PATIENCE_S
         while len(taken) < count:
@@ -103,7 +103,7 @@ class Transactions(ABC):
 
 
 class ConfluentTransactions(Transactions):
-    """librdkafka."""
+    """Transactions with confluent-kafka (librdkafka)."""
 
     name = "confluent-kafka"
 
@@ -131,7 +131,7 @@ class ConfluentTransactions(Transactions):
     def send(self, topic: str, *values: bytes, partition: int = 0) -> None:
         for value in values:
             self._ask(lambda sent: self._producer.produce(topic, sent, partition=partition), value)
-        assert self._ask(self._producer.flush, PATIENCE_S) == 0  # what the broker refused is raised by `commit`
+        assert self._ask(self._producer.flush, PATIENCE_S) == 0  # `commit` raises any produce errors
 
     def commit(self) -> None:
         self._ask(self._producer.commit_transaction, PATIENCE_S)
@@ -153,7 +153,7 @@ class ConfluentTransactions(Transactions):
         assert self._consumer is not None
         positions = [at for at in self._consumer.position(self._consumer.assignment()) if at.offset >= 0]
         metadata = self._consumer.consumer_group_metadata()
-        # librdkafka 2.16 may wait for ever, whatever it is told, for a coordinator whose connection it has given up.
+        # librdkafka 2.16 can ignore the timeout and wait forever for a coordinator whose connection it has dropped.
         within(FORGETFUL_S, self._ask, self._producer.send_offsets_to_transaction, positions, metadata, PATIENCE_S)
 
     def end(self) -> None:
@@ -297,7 +297,7 @@ class AioTransactions(Transactions):
 
 
 class Java(Transactions):
-    """Apache Kafka's own producer and consumer; with KIP-890 where the cluster has it."""
+    """Transactions with the Java client, which uses KIP-890 if the cluster supports it."""
 
     name = "java"
     _process: JavaTransactions | None = None
@@ -347,7 +347,7 @@ TRANSACTIONS: Sequence[type[Transactions]] = (
 )
 
 
-# What readers see of partition 0: up to where each may read now.
+# Each function reads partition 0 up to the end offset that is visible at the isolation level.
 
 
 def read_with_confluent(servers: str, topic: str, *, committed: bool) -> list[bytes]:

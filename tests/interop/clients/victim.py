@@ -1,4 +1,4 @@
-"""A group member in a process of its own, to be killed.
+"""Runs a group member in a separate process, so that a test can kill it.
 
 `python -m tests.interop.clients.victim CLIENT SERVERS GROUP TOPIC SESSION_TIMEOUT_MS`
 """

@@ -1,1 +1,1 @@
-"""One script of requests, asked of two brokers: what they answer, made comparable, and what may differ."""
+"""Sends the same requests to Apache Kafka and Blumfeld and compares the normalized responses."""

@@ -1,7 +1,7 @@
-"""The transcript of one broker, or of two and their differences.
+"""Prints the responses of one broker, or the differences between two brokers.
 
-python -m tests.interop.differential HOST:PORT                 what it answers, as JSON
-python -m tests.interop.differential KAFKA:PORT OURS:PORT      where they differ, as rows for docs/reference/compatibility.md
+- `python -m tests.interop.differential HOST:PORT` prints the responses as JSON.
+- `python -m tests.interop.differential KAFKA:PORT OURS:PORT` prints the differences as compatibility table rows.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The broker and its cluster: versions, brokers, quorum, disks, elections, reassignments, features."""
+"""Differential steps for API versions, brokers, the quorum, log directories, elections and features."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def versions(script: Script) -> None:
 
 
 def frames(script: Script) -> None:
-    """What can't be understood."""
+    """Send malformed and unsupported request frames."""
     script.send("frames/unknown key", struct.pack(">hhih", 999, 0, 1, -1))
     script.send("frames/dead key", struct.pack(">hhih", ApiKey.LEADER_AND_ISR, 0, 1, -1))
     script.send("frames/a controller's key", struct.pack(">hhih", ApiKey.VOTE, 0, 1, -1) + b"\0")
@@ -90,7 +90,7 @@ def describe(script: Script) -> None:
 
 
 def voters(script: Script) -> None:
-    """Changes of the quorum that make no sense, whoever votes (the others are in `test_mixed_quorum.py`)."""
+    """Send voter changes that are invalid for any quorum. `test_mixed_quorum.py` covers valid changes."""
     other, listener = b"another directory"[:16], AddRaftVoterRequest.Listener
 
     def add(step: str, voter_id: int, directory_id: bytes, *names: str, cluster_id: str | None = None) -> None:

@@ -1,7 +1,8 @@
-"""Two transcripts side by side: where they differ, and whether `docs/reference/compatibility.md` says so.
+"""Compares two transcripts and checks the differences against the documented compatibility table.
 
-Owns the table's format: rows of `| step | field | Apache Kafka | Blumfeld | why |` between two markers. Step and field
-may have `*`; a value may be `*` where it does not matter. Every difference has a row, and every row a difference.
+The table lies between two markers and has rows of the form `| step | field | Apache Kafka | Blumfeld | why |`. Step and
+field may contain the wildcard `*`, and a value of `*` matches anything. Every difference must have a row, and every row
+must match a difference.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ MAX_SHOWN = 300
 
 
 class Difference(NamedTuple):
-    """One field of one step."""
+    """A response field whose value differs between the two brokers."""
 
     step: str
     field: str
@@ -48,7 +49,7 @@ class Difference(NamedTuple):
 
 
 class Row(NamedTuple):
-    """One row of the table."""
+    """A row of the compatibility table."""
 
     step: str
     field: str
@@ -66,7 +67,7 @@ class Row(NamedTuple):
 
 
 def differences(kafka: Mapping[str, Any], ours: Mapping[str, Any]) -> list[Difference]:
-    """Field by field, in the order of the script."""
+    """Return the fields that differ, in step order."""
     return [
         Difference(step, field, left, right)
         for step in dict.fromkeys((*kafka, *ours))
@@ -92,7 +93,7 @@ def _has_elements(value: Any) -> bool:
 
 
 def _by_identity(items: list[Any]) -> dict[str, Any]:
-    """Elements by what identifies them; the second of a name is `name 2`."""
+    """Key the elements by their identifying field. The second element with a name gets the key `name 2`."""
     found: dict[str, Any] = {}
     for item in items:
         name = identity(item)
@@ -115,7 +116,7 @@ def identity(item: Mapping[str, Any]) -> str:
 
 
 def matches(text: str, pattern: str) -> bool:
-    """`*` stands for anything; brackets for themselves."""
+    """Match `text` against a pattern in which `*` is a wildcard and brackets are literal."""
     return fnmatchcase(text, pattern.replace("[", "[[]"))
 
 
@@ -124,7 +125,7 @@ def escaped(text: str) -> str:
 
 
 def rows(text: str | None = None) -> list[Row]:
-    """The table's rows."""
+    """Parse the rows of the compatibility table."""
     text = TABLE.read_text() if text is None else text
     found = []
     for line in text[text.index(BEGIN) : text.index(END)].splitlines():
@@ -137,7 +138,7 @@ def rows(text: str | None = None) -> list[Row]:
 
 
 def unexplained(found: list[Difference], table: list[Row]) -> tuple[list[Difference], list[Row]]:
-    """Differences without a row, and rows without a difference."""
+    """Return the differences that have no row and the rows that match no difference."""
     return (
         [difference for difference in found if not any(row.explains(difference) for row in table)],
         [row for row in table if not any(row.explains(difference) for difference in found)],

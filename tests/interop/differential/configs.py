@@ -1,4 +1,4 @@
-"""Configs described and altered, of topics, brokers and what else has some."""
+"""Differential steps that describe and alter the configs of topics, brokers and other resources."""
 
 from __future__ import annotations
 
@@ -123,7 +123,7 @@ def alter_configs(script: Script) -> None:
 
 
 def describe_once(script: Script, step: str, topic: str, keys: list[str], *, retention_ms: str) -> None:
-    """Describe a topic's configs once the broker has heard of the last change, which is answered before that."""
+    """Describe a topic's configs once the broker has applied the last change, which can follow its response."""
     resource = DescribeConfigsRequest.Resource(resource_type=TOPIC, resource_name=topic, configuration_keys=keys)
     request = DescribeConfigsRequest(resources=[resource])
 

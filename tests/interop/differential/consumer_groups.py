@@ -1,4 +1,4 @@
-"""Consumer groups (KIP-848): heartbeats in every state in which they are answered otherwise."""
+"""Differential steps for consumer group heartbeats (KIP-848) in each group state."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ GROUP = "consumers"
 
 
 def beating(member: str = "ada", epoch: int = 0, **more: Any) -> ConsumerGroupHeartbeatRequest:
-    """A heartbeat; one that joins says everything."""
+    """Build a heartbeat request. At epoch 0 it includes all fields required to join."""
     fields: dict[str, Any] = {"group_id": GROUP, "member_id": member, "member_epoch": epoch}
     if epoch == 0:
         fields |= {"rebalance_timeout_ms": 60_000, "subscribed_topic_names": ["consumed"], "topic_partitions": []}
@@ -104,7 +104,7 @@ def static_consumers(script: Script) -> None:
 
 
 def other_members(script: Script) -> None:
-    """A classic member in a consumer group, and groups that do not change."""
+    """Join a consumer group with the classic protocol, and try groups whose type cannot be converted."""
     script.quietly(beating(group_id="mixed"), 1)
     given = script.ask("mixed group/a classic member asks for an id", joining("mixed"), 9)
     script.ask("mixed group/a classic member joins", joining("mixed", given.member_id), 9)

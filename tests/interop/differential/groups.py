@@ -1,4 +1,4 @@
-"""Groups and committed offsets: every request in every state in which it is refused."""
+"""Differential steps for classic groups and committed offsets, including the error cases."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ from tests.interop.differential.topics import UNKNOWN_ID, make
 
 OFFSETS_PARTITIONS = 50
 PATIENT_MS = 600_000
-"""Members that are not heard of again stay as long as the script may take."""
+"""Session and rebalance timeout, long enough that no member expires while the script runs."""
 SUBSCRIPTION = bytes.fromhex("0001 00000001 0006") + b"groups" + bytes.fromhex("ffffffff 00000000")
 
 
 def find_coordinator(script: Script) -> None:
-    """Also makes the offsets topic, and waits until its partitions have loaded."""
+    """Run the FindCoordinator steps, after creating the offsets topic and waiting for it to load."""
 
     def ask(step: str, keys: list[str], kind: int = 0, version: int = 4) -> None:
         fields: Any = {"coordinator_keys": keys} if version >= 4 else {"key": keys[0]}
@@ -47,7 +47,7 @@ def find_coordinator(script: Script) -> None:
 
 
 def is_loaded(script: Script) -> bool:
-    """Whether every partition of the offsets topic has a coordinator that has read it: a group of each is asked for."""
+    """Return whether every partition of the offsets topic is loaded, by querying one group in each."""
     groups = list({partition_for(name, OFFSETS_PARTITIONS): name for name in map(str, range(1000))}.values())
     assert len(groups) == OFFSETS_PARTITIONS
     found = script.quietly(FindCoordinatorRequest(coordinator_keys=groups), 4)
@@ -264,7 +264,7 @@ def offsets(script: Script) -> None:
 
 
 def forgetting(script: Script) -> None:
-    """Offsets and groups deleted."""
+    """Delete offsets and groups."""
     script.quietly(committing("gone", "", -1, "groups", offsets={0: 1, 1: 1}), 8)
 
     def forget(step: str, group: str, *topics: tuple[str, list[int]]) -> None:

@@ -1,4 +1,4 @@
-"""The whole script, in order."""
+"""Runs all sections of the differential script in order."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ SECTIONS = (
 
 
 def play(address: str, only: str = "") -> dict[str, Any]:
-    """Ask everything of a broker that was just started; its transcript by step."""
+    """Run the script against a freshly started broker and return the responses by step."""
     script = Script(address)
     try:
         for section in SECTIONS:

@@ -1,4 +1,4 @@
-"""Quotas set, refused, described and removed."""
+"""Differential steps that set, describe and remove client quotas."""
 
 from __future__ import annotations
 
@@ -73,13 +73,13 @@ def _describe(script: Script, step: str, version: int = 1) -> None:
 
 
 def _has(script: Script, user: str) -> bool:
-    """Whether the broker has heard of a user's quota: of all that was set, the last."""
+    """Return whether the broker reports a quota for `user`."""
     asked = [DescribeClientQuotasRequest.Component(entity_type="user", match_type=0, match=user)]
     return bool(script.quietly(DescribeClientQuotasRequest(components=asked, strict=False), 1).entries)
 
 
 def client_quotas(script: Script) -> None:
-    """Every entity with its quota, bad values, filters, and an end to all of them."""
+    """Set a quota for each entity, try invalid values and each filter, then remove all quotas."""
     for name, (entity, key) in ENTITIES.items():
         script.ask(f"client quotas/set/{name}", _alter((entity, [(key, 1e9)])), 1)
     for key in ("producer_byte_rate", "request_percentage"):

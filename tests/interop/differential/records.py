@@ -1,4 +1,4 @@
-"""Records produced, fetched, looked up and deleted: what is taken, and every way of being refused."""
+"""Differential steps for Produce, Fetch, ListOffsets and DeleteRecords, including the error cases."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def batch(count: int = 1, *, key: bytes | None = b"k", timestamp: int = T0, size
 
 
 def patched(data: bytes, at: int, form: str, value: int, *, seal: bool = True) -> bytes:
-    """A batch with another number in its header; with the right CRC, unless told otherwise."""
+    """Return the batch with one header field overwritten. The CRC is recomputed unless disabled."""
     changed = bytearray(data)
     struct.pack_into(form, changed, at, value)
     if seal:
@@ -40,7 +40,7 @@ def patched(data: bytes, at: int, form: str, value: int, *, seal: bool = True) -
 
 
 def message_set(magic: int) -> bytes:
-    """One message of the formats before version 2."""
+    """Build a message set with one message in format version 0 or 1."""
     times = struct.pack(">q", T0) if magic else b""
     body = struct.pack(">bb", magic, 0) + times + struct.pack(">ii", -1, 1) + b"v"
     return struct.pack(">qiI", 0, len(body) + 4, 0) + body
@@ -89,11 +89,13 @@ BATCHES: dict[str, bytes | None] = {
 
 
 UNOPENED = ("count and offsets too large", "codec of another")
-"""What can be known to be wrong only by opening it: in a topic of their own, since offsets depend on who does."""
+"""Batches that are detectably invalid only when their records are parsed. They go to a separate topic, because later
+offsets depend on whether the broker accepts them.
+"""
 
 
 SILENT = ("no records",)
-"""What Apache Kafka never answers, so that it is not worth a long wait."""
+"""Steps to which Apache Kafka never responds. They use a short timeout."""
 SILENT_S = 5.0
 
 

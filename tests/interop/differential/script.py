@@ -1,7 +1,7 @@
-"""The script's stage: ask a broker, and write down what it answers so that two transcripts can be compared.
+"""Sends requests to a broker and records normalized responses, so that two transcripts can be compared.
 
-Owns normalization. What differs from run to run (ids that the broker draws, addresses, times, sizes of files) becomes a
-word; ids that the script knows become their name; lists whose order means nothing are sorted. Everything else stays.
+Values that vary between runs (generated IDs, addresses, times and file sizes) become placeholders. IDs known to the
+script become their names, and lists are sorted. All other values are unchanged.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ CLOSED = "connection closed"
 SILENCE = "no answer"
 ANSWER_S = 20.0
 ALIKE = ("throttle_time_ms",)
-"""Fields that say nothing about the answer."""
+"""Fields that are left out of the comparison."""
 DRAWN = {
     "host": "<host>",
     "port": "<port>",
@@ -42,16 +42,16 @@ DRAWN = {
     "producer_id": "<producer>",
     "documentation": "<text>",
 }
-"""Fields whose value differs from run to run, unless it is one of those that mean "none"."""
+"""Placeholders for fields that vary between runs. Values that mean "none" are kept."""
 NOTHING = (None, -1, 0, "")
 MEMBER_FIELDS = ("member_id", "leader")
 A_TIME = 1_500_000_000_000
 SHORT = 20
-"""Member ids up to this are the script's own; those that a broker draws have a UUID in them."""
+"""Maximum length of a member ID chosen by the script. Broker-generated IDs contain a UUID and are longer."""
 
 
 class Script:
-    """What was asked of one broker, and its answers by step."""
+    """A connection to one broker and the responses recorded from it, by step."""
 
     def __init__(self, address: str) -> None:
         self.steps: dict[str, Any] = {}
@@ -65,14 +65,14 @@ class Script:
             self._raw = None
 
     def ask(self, step: str, request: Request, version: int, within_s: float = ANSWER_S) -> Any:
-        """Ask, write the answer down under `step`, and return it (None where there was none)."""
+        """Send a request and record the response under `step`. Return the response, or None if there was none."""
         assert step not in self.steps, f"two steps are called {step!r}"
         response = self.quietly(request, version, within_s)
         self.steps[step] = response if isinstance(response, str) else self._shown(response, version)
         return None if isinstance(response, str) else response
 
     def quietly(self, request: Request, version: int, within_s: float = ANSWER_S) -> Any:
-        """Ask without writing down. Another time than usual takes a connection of its own."""
+        """Send a request without recording the response. A non-default timeout uses a separate connection."""
         if within_s != ANSWER_S:
             self.close()
         if self._raw is None:
@@ -89,7 +89,7 @@ class Script:
         return answer
 
     def send(self, step: str, frame: bytes) -> None:
-        """Send a frame as it is (without its size), and write down the bytes that come back."""
+        """Send a raw frame, given without its size prefix, and record the response bytes."""
         self.close()
         with Raw(self._address, ANSWER_S) as raw:
             raw.send(len(frame).to_bytes(4) + frame)
@@ -101,16 +101,16 @@ class Script:
                 self.steps[step] = SILENCE
 
     def until(self, condition: Callable[[], bool]) -> None:
-        """Wait until what was asked for has spread through the broker."""
+        """Wait until `condition` returns true."""
         deadline = time.monotonic() + ANSWER_S
         while not condition():
             assert time.monotonic() < deadline, "it did not happen"
             time.sleep(0.02)
 
-    # --- names for what the broker draws -----------------------------------------------------------------------
+    # --- Normalization ---
 
     def name(self, value: str | bytes, name: str) -> None:
-        """From now on, an id is called `name`."""
+        """Replace this ID with `name` in all later responses."""
         self._names[value if isinstance(value, str) else uuid_to_text(value)] = f"<{name}>"
 
     def _shown(self, struct: Struct, version: int) -> dict[str, Any]:
@@ -158,7 +158,7 @@ class Script:
 
 
 def title(key: int) -> str:
-    """An API's name, or its number."""
+    """Return the name of an API key, or its number if the key is unknown."""
     try:
         return ApiKey(key).name
     except ValueError:

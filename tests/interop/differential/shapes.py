@@ -1,4 +1,4 @@
-"""A plain request of every API in every version: the same fields with the same values."""
+"""Differential steps that send a basic request for every version of every API."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ ELSEWHERE = (
     "LIST_GROUPS",
     *(key.name for key in REQUESTS if "SHARE" in key.name),
 )
-"""Compared in detail by other sections; here they would only list what is known to differ."""
+"""APIs that other sections compare in detail. Here they would only repeat known differences."""
 
 
 class Stage:
-    """What the requests of `test_every_version` are made for."""
+    """The topic context that the request builders of `test_every_version` expect."""
 
     def __init__(self, topic: str, topic_id: bytes) -> None:
         self.topic = topic

@@ -1,4 +1,4 @@
-"""Share groups (KIP-932): members, records and what becomes of them, states, offsets, and every way to be refused."""
+"""Differential steps for share groups (KIP-932): members, acknowledgements, state, offsets and errors."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ ACCEPT, RELEASE, REJECT = 1, 2, 3
 
 
 def beating(member: str = "ada", epoch: int = 0, **more: Any) -> ShareGroupHeartbeatRequest:
-    """A heartbeat; one that joins says what it wants."""
+    """Build a heartbeat request. At epoch 0 it includes the subscription."""
     fields: dict[str, Any] = {"group_id": GROUP, "member_id": member, "member_epoch": epoch}
     if epoch == 0:
         fields["subscribed_topic_names"] = [TOPIC]
@@ -49,7 +49,7 @@ class Fetcher:
     def fetch(
         self, step: str | None, said: Iterable[tuple[int, int, list[int]]] = (), partition: int = 0, **more: Any
     ) -> Any:
-        """ShareFetch, with what became of earlier records."""
+        """Send a ShareFetch request with acknowledgements for earlier records."""
         kind = ShareFetchRequest.Topic.Partition
         batches = [kind.AcknowledgementBatch(first_offset=f, last_offset=e, acknowledge_types=k) for f, e, k in said]
         parts = [kind(partition_index=partition, acknowledgement_batches=batches)]
@@ -120,7 +120,7 @@ def share_members(script: Script) -> None:
 
 
 def _has_all(script: Script, answer: Any) -> bool:
-    """Whether the member has its partitions; it goes on with what it was told."""
+    """Send a heartbeat, merge its response into the previous one, and return whether partitions are assigned."""
     told = script.quietly(beating(epoch=answer.member_epoch), 1)
     answer.member_epoch = told.member_epoch
     if told.assignment is not None:
@@ -166,7 +166,7 @@ def share_records(script: Script) -> None:
 
 
 def _states(script: Script, topic_id: bytes) -> list[Any]:
-    """Where the group stands, once it does."""
+    """Return the group's share offsets for the topic, which are empty until they are initialized."""
     group = DescribeShareGroupOffsetsRequest.Group(group_id=GROUP, topics=None)
     [found] = script.quietly(DescribeShareGroupOffsetsRequest(groups=[group]), 0).groups
     return [topic for topic in found.topics if topic.topic_id == topic_id]
@@ -177,7 +177,7 @@ def _acquired(answer: Any) -> list[Any]:
 
 
 def share_states(script: Script) -> None:
-    """The APIs of brokers among themselves."""
+    """Run the steps for the inter-broker share state APIs."""
     (topic_id,) = make(script, "with-states", partitions=2)
 
     def ask(step: str, kind: Any, partition: int = 0, group_id: str = "states", **fields: Any) -> None:

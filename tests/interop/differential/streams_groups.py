@@ -1,4 +1,4 @@
-"""Streams groups (KIP-1071): heartbeats in every state in which they are answered otherwise."""
+"""Differential steps for streams group heartbeats (KIP-1071) in each group state."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ COUNTING = topology(
 
 
 def beating(member: str = "ada", epoch: int = 0, **more: Any) -> StreamsGroupHeartbeatRequest:
-    """A heartbeat; one that joins says everything."""
+    """Build a heartbeat request. At epoch 0 it includes all fields required to join."""
     fields: dict[str, Any] = {
         "group_id": GROUP,
         "member_id": member,
@@ -43,13 +43,13 @@ def beating(member: str = "ada", epoch: int = 0, **more: Any) -> StreamsGroupHea
 
 
 def holding(*tasks: tuple[str, list[int]]) -> dict[str, Any]:
-    """What a member says that it has."""
+    """Return the heartbeat fields that report these active tasks as owned."""
     ids = [TaskIds(subtopology_id=name, partitions=partitions) for name, partitions in tasks]
     return {"active_tasks": ids, "standby_tasks": [], "warmup_tasks": []}
 
 
 def refused_by_streams_groups(script: Script) -> None:
-    """What no group could answer."""
+    """Send heartbeats that are invalid in any group state."""
 
     def beat(step: str, request: StreamsGroupHeartbeatRequest) -> None:
         script.ask(f"streams group/{step}", request, 0)

@@ -1,4 +1,4 @@
-"""Apache Kafka and Blumfeld asked the same: they differ where `docs/reference/compatibility.md` says so, and nowhere else."""
+"""Checks that Blumfeld differs from Apache Kafka exactly as the compatibility table documents."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ SETTINGS = {
     "group.streams.initial.rebalance.delay.ms": "0",
     "group.streams.assignment.interval.ms": "0",
     "offsets.topic.replication.factor": "1",
-    "log.retention.ms": "-1",  # the script's records are old
+    "log.retention.ms": "-1",  # the script's records have old timestamps
 }
 
 

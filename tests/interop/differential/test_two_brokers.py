@@ -1,4 +1,4 @@
-"""Apache Kafka and Blumfeld as clusters of two, asked the same about transactions, each broker its share or not."""
+"""Compares the transaction APIs of two-broker clusters, with correctly routed and misrouted requests."""
 
 from __future__ import annotations
 

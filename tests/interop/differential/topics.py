@@ -1,4 +1,4 @@
-"""Topics made, grown, deleted and described: every way in which that is refused."""
+"""Differential steps that create, expand, delete and describe topics, including the error cases."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ def topic(
     assignments: Mapping[int, list[int]] | None = None,
     configs: Mapping[str, str | None] | None = None,
 ) -> Any:
-    """One topic of a CreateTopics request."""
+    """Build a topic entry for a CreateTopics request."""
     return Topic(
         name=name,
         num_partitions=partitions,
@@ -97,7 +97,7 @@ def topic(
 
 
 def make(script: Script, *names: str, partitions: int = 1, configs: Mapping[str, str] | None = None) -> list[bytes]:
-    """Make topics, wait until they have leaders, and call their ids by their names. Not part of the transcript."""
+    """Create topics, wait for their leaders, and register names for their IDs. Nothing is recorded."""
     wanted = [topic(name, partitions, configs=configs) for name in names]
     answer = script.quietly(CreateTopicsRequest(topics=wanted, timeout_ms=10_000), 7)
     assert not any(made.error_code for made in answer.topics), answer
@@ -118,7 +118,7 @@ def has_leaders(script: Script, names: tuple[str, ...]) -> bool:
 
 
 def serves(script: Script, name: str, partitions: int) -> bool:
-    """Whether the broker has begun to lead: a moment after it has told the world."""
+    """Return whether the broker serves the partitions, which starts shortly after metadata lists it as leader."""
     asked = ListOffsetsRequest.Topic.Partition
     topic = ListOffsetsRequest.Topic(
         name=name, partitions=[asked(partition_index=index, timestamp=-1) for index in range(partitions)]

@@ -1,4 +1,4 @@
-"""Transactions: begun, joined, ended and looked at, in both generations of the protocol, and every way of refusal."""
+"""Differential steps for transactions in protocol versions 1 and 2, including the error cases."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ HOUR_MS = 3_600_000
 
 
 class Producer(NamedTuple):
-    """Who speaks."""
+    """The identity of a transactional producer."""
 
     transactional_id: str
     producer_id: int
@@ -35,7 +35,7 @@ class Producer(NamedTuple):
 
 
 def begin(script: Script, name: str) -> Producer:
-    """A producer that is ready. Not part of the transcript."""
+    """Initialize a transactional producer without recording the responses."""
     request = InitProducerIdRequest(transactional_id=name, transaction_timeout_ms=60_000)
     script.until(lambda: script.quietly(request, 4).error_code == 0)
     answer = script.quietly(request, 4)
@@ -43,7 +43,7 @@ def begin(script: Script, name: str) -> Producer:
 
 
 def calm(script: Script, name: str) -> None:
-    """Wait until no markers of this id are on their way."""
+    """Wait until no transaction markers are pending for this transactional ID."""
     request = DescribeTransactionsRequest(transactional_ids=[name])
     script.until(lambda: not script.quietly(request, 0).transaction_states[0].transaction_state.startswith("Prepare"))
 
@@ -71,7 +71,7 @@ def end(who: Producer, *, committed: bool = True) -> Any:
 
 
 def wrong(who: Producer) -> dict[str, Producer]:
-    """Those that are not `who`."""
+    """Return invalid variants of the producer's identity, by step label."""
     return {
         "unknown id": who._replace(transactional_id="nobody"),
         "no id": who._replace(transactional_id=""),
@@ -189,7 +189,7 @@ def writing(script: Script) -> None:
 
 
 def look(script: Script, topic: str, when: str = "ended") -> None:
-    """What readers and DescribeProducers see of a partition."""
+    """Record the ListOffsets, Fetch and DescribeProducers responses for partition 0."""
     for isolation in (0, 1):
         at = ListOffsetsRequest.Topic.Partition(partition_index=0, timestamp=-1)
         topics = [ListOffsetsRequest.Topic(name=topic, partitions=[at])]

@@ -1,6 +1,6 @@
-"""The script about transactions, told to two brokers: node 1 leads the data, node 2 coordinates.
+"""Runs the transaction steps on two brokers: node 1 leads the partitions and node 2 is the coordinator.
 
-So verification, markers and offsets cross the wire, and each request has a broker that must refuse it.
+Verification, markers and offsets therefore cross the network, and every request can be sent to a wrong broker.
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ COORDINATED = {
     ApiKey.LIST_TRANSACTIONS,
 }
 INTERNAL = (("__consumer_offsets", 0), ("__transaction_state", 1))
-"""Each with the kind of coordinator that it is for."""
+"""The internal topics, each with its FindCoordinator key type."""
 
 
 class TwoBrokers(Script):
-    """Asks whom a client would ask; or, where `astray`, writes down what the other one says."""
+    """A script that routes requests as a client would. With `misrouted`, recorded steps go to the other broker."""
 
     def __init__(self, leader: str, coordinator: str, *, astray: bool) -> None:
         super().__init__(leader)
@@ -65,13 +65,13 @@ class TwoBrokers(Script):
 
 
 def play(addresses: str, *, astray: bool) -> dict[str, Any]:
-    """Ask two brokers that were just started, nodes 1 and 2, everything about transactions; the transcript by step."""
+    """Run the transaction steps against freshly started nodes 1 and 2 and return the responses by step."""
     leader, coordinator = addresses.split(",")
     script = TwoBrokers(leader, coordinator, astray=astray)
     for topic, kind in INTERNAL:
         request = FindCoordinatorRequest(key_type=kind, coordinator_keys=["anybody"])
         script.until(lambda request=request: script.quietly(request, 4).coordinators[0].error_code == 0)
-        for address in (leader, coordinator):  # both have to know
+        for address in (leader, coordinator):  # both brokers must see the new leader
             place(address, topic, [COORDINATOR, LEADER])
     try:
         for section in transactions.SECTIONS:

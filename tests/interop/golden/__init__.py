@@ -1,1 +1,1 @@
-"""What each foreign client is made to do while its frames are recorded: as many of its calls as it has."""
+"""Defines the calls that each third-party client makes while its frames are recorded."""

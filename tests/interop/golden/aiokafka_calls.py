@@ -1,4 +1,4 @@
-"""aiokafka: transactions and administration."""
+"""Transaction and admin calls recorded for aiokafka."""
 
 from __future__ import annotations
 

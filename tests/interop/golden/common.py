@@ -1,4 +1,4 @@
-"""The steps that every client does, through the face that the stories use."""
+"""Calls recorded for every client, made through the common client interface."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""confluent-kafka: transactions, the consumer protocol (KIP-848) and administration."""
+"""Transaction, consumer protocol (KIP-848) and admin calls recorded for confluent-kafka."""
 
 from __future__ import annotations
 
@@ -87,7 +87,7 @@ def steps(servers: str) -> Iterator[Step]:
 
 
 def done(answer: Any) -> None:
-    """Wait for one future, or for each of a dictionary of them."""
+    """Wait for a future, or for every future in a dictionary."""
     for future in answer.values() if isinstance(answer, dict) else [answer]:
         future.result(timeout=15)
 

@@ -1,4 +1,4 @@
-"""kafka-python: transactions and administration."""
+"""Transaction and admin calls recorded for kafka-python."""
 
 from __future__ import annotations
 

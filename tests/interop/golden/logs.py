@@ -1,4 +1,4 @@
-"""What a stopped broker of Apache Kafka left in its internal logs."""
+"""Reads the internal logs of a stopped Apache Kafka broker."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.protocol.golden.logged import METADATA, OFFSETS, TRANSACTIONS, Logged
 
 
 def harvest(data: Path) -> Iterator[Logged]:
-    """Every record of the internal logs and of the metadata snapshots, control records too."""
+    """Yield every record of the internal logs and metadata snapshots, including control records."""
     for log in (METADATA, OFFSETS, TRANSACTIONS):
         for file in sorted(data.glob(f"{log}-*/*")):
             if file.suffix in (".log", ".checkpoint"):
