@@ -26,11 +26,11 @@ def recorded() -> dict[str, dict[str, Any]]:
     return answers
 
 
-def test_there_is_an_answer_for_each_row() -> None:
+def test_every_row_has_a_recorded_response() -> None:
     assert set(recorded()) == {row.name for row in ROWS}
 
 
-def test_everybody_is_told_what_apache_kafka_tells_them() -> None:
+def test_authorization_results_match_apache_kafka() -> None:
     port = free_port(HOST)
     listeners = {
         "listeners": f"PLAINTEXT://{HOST}:0,CONTROLLER://{HOST}:{port}",
@@ -43,5 +43,5 @@ def test_everybody_is_told_what_apache_kafka_tells_them() -> None:
 
 @pytest.mark.java
 @pytest.mark.full
-def test_apache_kafka_still_answers_so(tmp_path: Path) -> None:
+def test_recording_matches_running_apache_kafka(tmp_path: Path) -> None:
     assert play_kafka(tmp_path) == recorded()

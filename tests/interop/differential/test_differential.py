@@ -54,7 +54,7 @@ def blumfeld(tmp_path: Path) -> Iterator[str]:
 
 @pytest.mark.java
 @pytest.mark.slow
-def test_the_differences_are_exactly_those_that_are_listed(apache_kafka: str, blumfeld: str) -> None:
+def test_differences_from_apache_kafka_match_the_documented_table(apache_kafka: str, blumfeld: str) -> None:
     kafka, ours = play(apache_kafka), play(blumfeld)
     assert len(kafka) > 900
     new, stale = unexplained(differences(kafka, ours), rows())
@@ -62,7 +62,7 @@ def test_the_differences_are_exactly_those_that_are_listed(apache_kafka: str, bl
     assert not stale, "no longer different:\n" + "\n".join(map(str, stale))
 
 
-def test_every_row_of_the_table_says_why() -> None:
+def test_every_documented_difference_has_a_reason() -> None:
     table = rows()
     assert len(table) > 20
     assert all(row.why for row in table)
@@ -86,18 +86,18 @@ FOUND = [
 ]
 
 
-def test_differences_are_named_by_step_and_path() -> None:
+def test_differences_are_identified_by_step_and_field_path() -> None:
     assert differences(KAFKA, OURS) == FOUND
 
 
-def test_a_row_explains_what_it_matches() -> None:
+def test_unexplained_returns_unmatched_differences_and_stale_rows() -> None:
     table = [Row("oth*", "topics[a].*", "*", "*", "why"), Row("closed", "answer", "connection closed", "*", "why")]
     assert unexplained(FOUND, table) == ([FOUND[2]], [])
     stale = Row("other", "topics[b]", "(something)", "else", "why")
     assert unexplained(FOUND, [*table, stale]) == ([FOUND[2]], [stale])
 
 
-def test_what_is_written_into_the_table_is_read_out_of_it() -> None:
+def test_table_row_round_trips_special_characters() -> None:
     odd = Difference("a step", "topics[a].text", "with | and\nmore", "*plain*")
     line = (
         f"{str(odd).replace('| a step |', '| `a step` |').replace('| topics[a].text |', '| `topics[a].text` |')} why |"
@@ -107,7 +107,7 @@ def test_what_is_written_into_the_table_is_read_out_of_it() -> None:
     assert row.explains(odd)
 
 
-def test_stars_match_and_brackets_are_brackets() -> None:
+def test_pattern_treats_star_as_wildcard_and_brackets_as_literals() -> None:
     assert matches("topics[a].offset", "topics[a].*")
     assert matches("topics[a].offset", "*offset")
     assert not matches("topicsa.offset", "topics[a].offset")

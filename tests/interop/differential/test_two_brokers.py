@@ -34,7 +34,7 @@ A_FOLLOWERS = Row("transactions/*: records at isolation *", "*", "*", "*", "how 
 @pytest.mark.java
 @pytest.mark.full
 @pytest.mark.parametrize("astray", [False, True], ids=["whom-it-concerns", "the-other-one"])
-def test_two_brokers_differ_where_one_does(tmp_path: Path, astray: bool) -> None:
+def test_two_broker_cluster_has_only_known_differences(tmp_path: Path, astray: bool) -> None:
     require_java()
     peer = KafkaPeer(tmp_path / "kafka", 2)
     for node in (1, 2):
