@@ -35,7 +35,7 @@ class JavaProgram:
         while line := self._process.stdout.readline():
             with suppress(ValueError):
                 return json.loads(line)
-        raise AssertionError("Java has gone")
+        raise AssertionError("the Java process exited")
 
     def close(self) -> None:
         """Close the process's input and wait for it to exit."""

@@ -78,7 +78,7 @@ class JavaShares:
                 else:
                     waiting.set_result(answer["answer"])
         for waiting in self._waiting.values():
-            waiting.set_exception(AssertionError("Java has gone"))
+            waiting.set_exception(AssertionError("the Java process exited"))
 
 
 class JavaShareConsumer:

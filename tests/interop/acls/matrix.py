@@ -638,5 +638,5 @@ def _acl(text: str, host: str) -> CreateAclsRequest.Creation:
 def _until(condition: Callable[[], bool]) -> None:
     deadline = time.monotonic() + PATIENCE_S
     while not condition():
-        assert time.monotonic() < deadline, "it did not happen"
+        assert time.monotonic() < deadline, "timed out waiting for the condition"
         time.sleep(0.05)

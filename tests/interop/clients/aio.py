@@ -69,7 +69,7 @@ class AioMember(Member):
 
     def _check(self) -> None:
         if self._task.done() and not self._task.cancelled() and self._task.exception():
-            raise AssertionError("the member failed") from self._task.exception()
+            raise AssertionError("the group member failed") from self._task.exception()
 
     def assignment(self) -> frozenset[tuple[str, int]]:
         self._check()

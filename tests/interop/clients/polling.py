@@ -54,7 +54,7 @@ class PollingMember(Member):
 
     def _check(self) -> None:
         if self._failure is not None:
-            raise AssertionError(f"the member failed: {self._failure!r}") from self._failure
+            raise AssertionError(f"the group member failed: {self._failure!r}") from self._failure
 
     def assignment(self) -> frozenset[tuple[str, int]]:
         self._check()
@@ -69,11 +69,11 @@ class PollingMember(Member):
     def commit(self, *, wait: bool) -> None:
         self._committed.clear()
         self._commit = "sync" if wait else "async"
-        assert self._committed.wait(PATIENCE_S), "commit was not done"
+        assert self._committed.wait(PATIENCE_S), "timed out waiting for the commit"
         self._check()
 
     def close(self) -> None:
         self._ending = True
         self._thread.join(PATIENCE_S)
-        assert not self._thread.is_alive(), "the member does not end"
+        assert not self._thread.is_alive(), "timed out waiting for the group member to stop"
         self._check()

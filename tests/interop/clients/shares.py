@@ -113,6 +113,6 @@ def take(member: Member, count: int, timeout_s: float = 60) -> list[Taken]:
     taken: list[Taken] = []
     deadline = time.monotonic() + timeout_s
     while len(taken) < count:
-        assert time.monotonic() < deadline, f"{len(taken)} of {count} records: {taken}"
+        assert time.monotonic() < deadline, f"received only {len(taken)} of {count} records: {taken}"
         taken += member.poll()
     return taken

@@ -97,7 +97,7 @@ class Transactions(ABC):
         taken: list[bytes] = []
         deadline = time.monotonic() + PATIENCE_S
         while len(taken) < count:
-            assert time.monotonic() < deadline, f"{len(taken)} of {count} came"
+            assert time.monotonic() < deadline, f"received only {len(taken)} of {count} records"
             taken += self.poll()
         return taken
 
@@ -358,7 +358,7 @@ def read_with_confluent(servers: str, topic: str, *, committed: bool) -> list[by
     found: list[bytes] = []
     while True:
         message = consumer.poll(PATIENCE_S)
-        assert message is not None, "nothing came"
+        assert message is not None, "timed out waiting for a record"
         if message.error() is None:
             found.append(message.value())
         elif message.error().code() == KafkaError._PARTITION_EOF:
@@ -375,7 +375,7 @@ def read_with_kafka_python(servers: str, topic: str, *, committed: bool) -> list
     end, found = consumer.end_offsets([partition])[partition], []
     deadline = time.monotonic() + PATIENCE_S
     while consumer.position(partition) < end:
-        assert time.monotonic() < deadline, f"{found} until now"
+        assert time.monotonic() < deadline, f"timed out after reading {found}"
         found += [record.value for record in consumer.poll(100).get(partition, ())]
     consumer.close()
     return found
@@ -392,7 +392,7 @@ def read_with_aiokafka(servers: str, topic: str, *, committed: bool) -> list[byt
         end, found = (await consumer.end_offsets([partition]))[partition], []
         deadline = time.monotonic() + PATIENCE_S
         while await consumer.position(partition) < end:
-            assert time.monotonic() < deadline, f"{found} until now"
+            assert time.monotonic() < deadline, f"timed out after reading {found}"
             found += [record.value for record in (await consumer.getmany(timeout_ms=100)).get(partition, ())]
         await consumer.stop()
         return found

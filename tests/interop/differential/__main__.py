@@ -16,9 +16,9 @@ from tests.interop.differential.play import play
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.interop.differential", description=__doc__)
-    parser.add_argument("address", nargs="+", help="host:port of a broker just started, node id 1")
-    parser.add_argument("--only", default="", help="sections whose name contains this")
-    parser.add_argument("--all", action="store_true", help="also the differences that the table has")
+    parser.add_argument("address", nargs="+", help="HOST:PORT of a freshly started broker with node ID 1")
+    parser.add_argument("--only", default="", help="Run only the sections whose name contains this text")
+    parser.add_argument("--all", action="store_true", help="Also print the documented differences")
     options = parser.parse_args()
     transcripts = [play(address, options.only) for address in options.address[:2]]
     if len(transcripts) == 1:
@@ -29,7 +29,7 @@ def main() -> int:
     for difference in found if options.all else new:
         print(difference)
     for row in stale if not options.only else []:
-        print(f"no such difference: {row}")
+        print(f"Documented difference not found: {row}")
     print(f"{len(transcripts[0])} steps, {len(found)} differences, {len(new)} of them not in the table")
     return int(bool(new))
 

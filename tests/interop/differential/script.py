@@ -66,7 +66,7 @@ class Script:
 
     def ask(self, step: str, request: Request, version: int, within_s: float = ANSWER_S) -> Any:
         """Send a request and record the response under `step`. Return the response, or None if there was none."""
-        assert step not in self.steps, f"two steps are called {step!r}"
+        assert step not in self.steps, f"duplicate step name {step!r}"
         response = self.quietly(request, version, within_s)
         self.steps[step] = response if isinstance(response, str) else self._shown(response, version)
         return None if isinstance(response, str) else response
@@ -104,7 +104,7 @@ class Script:
         """Wait until `condition` returns true."""
         deadline = time.monotonic() + ANSWER_S
         while not condition():
-            assert time.monotonic() < deadline, "it did not happen"
+            assert time.monotonic() < deadline, "timed out waiting for the condition"
             time.sleep(0.02)
 
     # --- Normalization ---

@@ -24,11 +24,17 @@ OF_TWO = {
 
 ONLY_OF_TWO = (
     Row(
-        "transactions/init producer id: timeout 1", "*", "*", "*", "there replication may take as long as a transaction"
+        "transactions/init producer id: timeout 1",
+        "*",
+        "*",
+        "*",
+        "Apache Kafka uses the transaction timeout as the replication timeout",
     ),
-    Row("transactions/*: producers", "*.coordinator_epoch", "*", "*", "how often a coordinator was elected"),
+    Row("transactions/*: producers", "*.coordinator_epoch", "*", "*", "depends on the number of coordinator elections"),
 )
-A_FOLLOWERS = Row("transactions/*: records at isolation *", "*", "*", "*", "how much a follower has heard of by now")
+A_FOLLOWERS = Row(
+    "transactions/*: records at isolation *", "*", "*", "*", "depends on how far the follower has replicated"
+)
 
 
 @pytest.mark.java
