@@ -1,20 +1,17 @@
-"""Who works next when many want the event loop at once: connections take turns.
+"""A fair scheduler for the connections that share one event loop.
 
-A connection's requests start in the moment in which they arrive, until the loop has worked for `BURST_S` without
-looking at its sockets. From then on connections stand in line: some are called, for `BURST_S` in all, then the loop
-looks at its sockets again.
+Requests start on arrival until the loop has worked for `BURST_S` without polling its sockets. After that, connections
+are queued. The scheduler runs queued connections for a total of `BURST_S`, then lets the loop poll again.
 
-There are three lines, and each gets its part of the time: for records, for all else, and for what takes long. So a
-client that asks for little never waits for more than what is under way: not for fifty who read everything from the
-start, and its record not for a thousand members of a group who each ask for little, too. For the same reason records
-have half a burst of their own when they arrive: they need not wait until a thousand sockets are read.
+There are three queues with equal shares of the time: Produce and Fetch, other requests, and slow requests. A small
+request therefore never waits behind many expensive fetches, and a produce does not wait behind thousands of heartbeats.
+Produce and Fetch requests also get an extra half burst on arrival, so that they need not wait until thousands of
+sockets have been read.
 
-Owns the lines. Knows nothing of sockets or requests. `Stalls` counts how late the loop was.
-
-Invariants
-- Whoever stands in line is called once, soon; it stands in line again if it has more to do.
-- A line is served in the order in which it formed: nobody is passed for ever, however many come.
-- An idle loop is left alone: nothing is scheduled while nobody works.
+Invariants:
+- A queued worker is called exactly once, and must queue itself again if it has more work.
+- Each queue is served in FIFO order, so no worker starves.
+- No callback is scheduled while the loop is idle.
 """
 
 from __future__ import annotations
@@ -26,11 +23,11 @@ from collections.abc import Callable
 from typing import Final, Protocol
 
 BURST_S: Final = 0.001
-"""For so long the loop works before it looks at its sockets again."""
+"""The time that the event loop works before it polls its sockets again."""
 LOOK_S: Final = 0.01
 LATENESS_MS: Final = (1, 2, 5, 10, 20, 50, 100, 200, 500, 1000)
 OFTEN: Final = 10
-"""So many times late by 2 ms or more is more than a few imports."""
+"""The number of delays of 2 ms or more that indicates real load rather than a few lazy imports."""
 
 
 RECORDS: Final = 0
@@ -39,26 +36,24 @@ LONG: Final = 2
 
 
 class Worker(Protocol):
-    """Who takes turns."""
+    """A connection or other unit of work that the scheduler can run."""
 
     @property
     def errand(self) -> int:
-        """What it is to do next: give or take `RECORDS`, something of `OTHERS`, or what takes `LONG`, whatever it
-        is."""
+        """The queue for the worker's next turn: `RECORDS`, `OTHERS` or `LONG`."""
         ...
 
     def take_turn(self) -> None:
-        """Work for about `BURST_S` at most."""
+        """Do pending work for at most about `BURST_S`."""
         ...
 
 
 class Turns:
-    """The order in which workers use one event loop.
+    """The scheduler that decides the order in which workers use one event loop.
 
     Args:
-        monotonic: the clock, in seconds.
-        on_often_late: called once, when the loop has been late several times: it does much, or the processors are
-            others'.
+        monotonic: The clock, in seconds.
+        on_often_late: A callback that is called once, after the loop has lagged repeatedly from load or CPU contention.
     """
 
     def __init__(self, monotonic: Callable[[], float], on_often_late: Callable[[], None] | None = None) -> None:
@@ -66,23 +61,23 @@ class Turns:
         self._lines: tuple[deque[Worker], ...] = deque(), deque(), deque()
         self._is_scheduled = False
         self._burst_ends = 0.0
-        self._is_long = False  # this burst; another one begins when the loop has looked at its sockets
-        self._extra_s = 0.0  # what records have taken since its end
+        self._is_long = False  # the burst is half used, so the next one waits for a socket poll
+        self._extra_s = 0.0  # time used by Produce and Fetch after the burst ended
         self._is_extra = False
         self.stalls = Stalls(monotonic, on_often_late)
 
     def may_work(self, worker: Worker, now: float) -> bool:
-        """Whether it may work at once; otherwise it is to stand in line."""
+        """Return whether a worker may run immediately. Otherwise it must call `enqueue`."""
         if now < self._burst_ends:
             return True
-        if not self._is_scheduled and not self._is_long:  # the loop has looked at its sockets since
+        if not self._is_scheduled and not self._is_long:  # the loop has polled its sockets since the last burst
             self._begin(now)
             return True
         self._is_extra = self._extra_s < BURST_S / 2 and not self._lines[RECORDS] and worker.errand == RECORDS
         return self._is_extra
 
     def worked(self, since: float, until: float) -> None:
-        """Count the time of a turn."""
+        """Record the duration of a worker's turn."""
         if self._is_extra:
             self._is_extra = False
             self._extra_s += until - since
@@ -92,7 +87,7 @@ class Turns:
             self.stalls.watch(since)
 
     def stand_in_line(self, worker: Worker) -> None:
-        """Have `worker` called when its turn has come."""
+        """Queue a worker for a later call to its `take_turn`."""
         self._lines[worker.errand].append(worker)
         self._schedule()
 
@@ -109,7 +104,7 @@ class Turns:
             asyncio.get_running_loop().call_soon(self._call_next)
 
     def _call_next(self) -> None:
-        """Call some of each line, until a burst is over; the others when the loop has looked at its sockets."""
+        """Run workers from each queue for one burst, and schedule the rest for after the next socket poll."""
         self._begin(self._monotonic())
         waiting = [line for line in self._lines if line]
         try:
@@ -120,7 +115,9 @@ class Turns:
             self._schedule()
 
     def _call(self, line: deque[Worker], time_s: float) -> None:
-        """Call at least one, then others until the time is over. Who stands in line again is not called again now."""
+        """Run at least one worker from a queue, and more until `time_s` is used. Requeued workers wait for the next
+        burst.
+        """
         ends = self._monotonic() + time_s
         for _ in range(len(line)):
             line.popleft().take_turn()
@@ -129,10 +126,9 @@ class Turns:
 
 
 class Stalls:
-    """How late the loop was with what was due while it had work: a histogram by `LATENESS_MS`.
+    """A histogram of event loop lag, with the buckets in `LATENESS_MS`.
 
-    Looks every 10 ms as long as there is more than a moment's work: a loop that is woken for a heartbeat now and then
-    is not woken a second time to look.
+    Lag is sampled every 10 ms, but only while the loop is busy, so that an almost idle loop gets no extra wake-ups.
     """
 
     def __init__(self, monotonic: Callable[[], float], on_often_late: Callable[[], None] | None = None) -> None:
@@ -141,10 +137,10 @@ class Stalls:
         self._is_watching = False
         self._due = 0.0
         self.counts = [0] * (len(LATENESS_MS) + 1)
-        """So many times it was late by less than 1 ms, 2 ms, … and, last, by a second or more."""
+        """The sample count per bucket: below 1 ms, below 2 ms and so on, ending with one second or more."""
 
     def watch(self, now: float) -> None:
-        """Somebody has worked since then: look in a moment how late the loop is."""
+        """Schedule a lag sample after work that started at `now`, unless one is already scheduled."""
         if not self._is_watching:
             self._is_watching = True
             self._due = now + LOOK_S

@@ -54,7 +54,7 @@ class TimeSlice:
 
 
 async def unhurried(items: Iterable[T], at_once: int) -> AsyncIterator[T]:
-    """The items, for a coroutine that gives way to others after every `at_once` of them."""
+    """Iterate over `items` asynchronously, yielding to the event loop after every `batch_size` items."""
     for number, item in enumerate(items, 1):
         yield item
         if number % at_once == 0:
@@ -62,11 +62,11 @@ async def unhurried(items: Iterable[T], at_once: int) -> AsyncIterator[T]:
 
 
 class Pace:
-    """Does one piece of work after the other.
+    """A FIFO queue of generators that run on the event loop in time slices.
 
     Args:
-        monotonic: the clock, in seconds.
-        turn_s: how long a turn is; `budgets.DEFAULT_SLICE_S` if left out.
+        monotonic: The clock, in seconds.
+        slice_s: The length of a time slice. The default is `budgets.DEFAULT_SLICE_S`.
     """
 
     def __init__(self, monotonic: Callable[[], float], turn_s: float | None = None) -> None:
@@ -76,15 +76,15 @@ class Pace:
         self._is_over = False
 
     def do(self, work: Iterator[None]) -> None:
-        """Do it now, or when what came before it is done."""
+        """Run a generator now, or after the work that is already queued."""
         self._works.append(work)
         if len(self._works) == 1:
             self._go_on()
 
     def result_of(self, work: Generator[None, None, T]) -> T | asyncio.Future[T]:
-        """What `work` returns, or the future of it where that takes more than a turn.
+        """Run a generator for one slice immediately. Return its result, or a future if it needs more slices.
 
-        If the future is cancelled, no further step is taken.
+        Cancelling the future stops the generator.
         """
         ends = self._monotonic() + self._turn_s
         try:
@@ -102,13 +102,13 @@ class Pace:
         return future
 
     async def done(self, work: Generator[None, None, T]) -> T:
-        """Do it in its order, as `do`; returns what it returns, and raises what it raises."""
+        """Queue a generator like `do`, wait for it, and return its result or raise its exception."""
         future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
         self.do(_finishing(work, future))
         return await future
 
     async def stop(self) -> None:
-        """Take no further step."""
+        """Stop running queued work."""
         self._is_over = True
 
     def _go_on(self) -> None:
@@ -128,14 +128,15 @@ class Pace:
 
 
 def _finishing(work: Generator[None, None, T], future: asyncio.Future[T]) -> Iterator[None]:
-    """The rest of that work, for whoever waits for the future."""
+    """Run the remaining steps of a generator and set its result or exception on `future`."""
     while not future.done():
         try:
             next(work)
         except StopIteration as end:
             future.set_result(end.value)
-        except Exception as error:  # noqa: BLE001  whoever waits raises it
+        except Exception as error:  # noqa: BLE001  passed to the caller through the future
             ours = error.__traceback__
-            future.set_exception(error.with_traceback(ours and ours.tb_next))  # ours would know the future
+            # drop this frame to avoid a reference cycle with the future
+            future.set_exception(error.with_traceback(ours and ours.tb_next))
             del ours
         yield

@@ -1,9 +1,7 @@
-"""The other brokers of the cluster, as coordinators reach them: one connection each.
+"""A pool with one connection to each broker, for requests from coordinators.
 
-Owns the links, by broker id, and where they lead to. Knows nothing of what is asked.
-
-Invariant: every request goes to the broker's address in the current metadata. An owner that calls `brokers_changed`
-also fails the requests in flight to a broker that has moved or is fenced, so that they can be retried sooner.
+Invariant: every request goes to the broker's address in the current metadata. If the pool's owner calls
+`brokers_changed`, requests in flight to a moved or fenced broker also fail, so that they can be retried sooner.
 """
 
 from __future__ import annotations
@@ -21,13 +19,13 @@ if TYPE_CHECKING:
 
 
 class OtherBrokers:
-    """Links by broker id, each made when first asked for.
+    """Connections by broker ID, each opened on first use.
 
     Args:
-        env: the network and the clock.
-        membership: who we are, and where the others listen.
-        listener: the name of the inter-broker listener.
-        purpose: goes into the client id, for the other broker's operator.
+        env: The network and clock to use.
+        membership: The source of this node's ID and the other brokers' addresses.
+        listener: The name of the inter-broker listener.
+        purpose: A suffix for the client ID, which identifies the connection in the other broker's logs.
     """
 
     def __init__(self, env: Env, membership: Membership, listener: str, purpose: str) -> None:
@@ -39,22 +37,22 @@ class OtherBrokers:
         )
 
     async def ask(self, broker_id: int, request: Request, timeout_ms: float, max_version: int | None = None) -> Any:
-        """Send `request`, in `max_version` at most, and return the answer. Raises LinkError and ProtocolError."""
+        """Send a request, using at most `max_version`, and return the response. Raise LinkError or ProtocolError."""
         link = self._pool.get(broker_id)
         if link is None:
             raise Unreachable(f"broker {broker_id} is not there")
         return await link.send(request, timeout_ms=timeout_ms, max_version=max_version)
 
     def is_there(self, broker_id: int) -> bool:
-        """Whether it is registered, unfenced, and has a listener for brokers."""
+        """Return whether a broker is registered, is unfenced and has an inter-broker listener."""
         return self._address_of(broker_id) is not None
 
     def brokers_changed(self) -> None:
-        """Metadata moved: give up links to brokers that went or moved."""
+        """Close the connections to brokers that are no longer available or whose address has changed."""
         self._pool.close_stale()
 
     def close(self) -> None:
-        """Close all links; what is in flight fails."""
+        """Close all connections, which fails the requests in flight."""
         self._pool.close()
 
     def _address_of(self, broker_id: int) -> tuple[str, int] | None:

@@ -1,7 +1,7 @@
-"""Threads for what waits for the device or computes for long.
+"""Thread pools for blocking disk I/O and long computations.
 
-Owns nothing: whoever asks for a pool has it, and shuts it down. Loops' own `run_in_executor` is used beside this one
-where any thread will do.
+The caller that creates a pool owns it and must shut it down. Code that needs no dedicated pool uses the event loop's
+default executor.
 """
 
 from __future__ import annotations
@@ -19,24 +19,27 @@ T = TypeVar("T")
 
 
 class Threads(Protocol):
-    """Where pools of threads come from."""
+    """A factory for thread pools, with related scheduling controls."""
 
     def pool(self, count: int, name: str) -> Executor:
-        """A new pool of up to `count` threads, which are called `name`."""
+        """Create a pool of up to `count` threads with the name prefix `name`."""
         ...
 
     def waits(self) -> int:
-        """How often the calling thread has waited, for the device above all; always 0 where the system does not say."""
+        """Return how often the calling thread has blocked, mostly on disk I/O, or 0 if the OS does not report it."""
         ...
 
     def expect_much(self) -> None:
-        """The process has much to do. From now on, where the system can, the calling thread runs sooner when it wakes
-        while others want its processor, and large blocks of memory are given back when they are free."""
+        """Tune the process for heavy load, where the OS supports it.
+
+        The calling thread gets short time slices so that it runs sooner after waking, and large freed memory blocks are
+        returned to the OS.
+        """
         ...
 
 
 class RealThreads:
-    """Threads of the operating system."""
+    """Operating system threads."""
 
     __slots__ = ()
 
@@ -61,9 +64,11 @@ class RealThreads:
 
 
 def detached(work: Callable[[], T], name: str) -> asyncio.Future[T]:
-    """What `work` returns or raises, by a thread of its own that nobody waits for, not even the end of the process.
+    """Run `work` in its own daemon thread and return a future for the result.
 
-    For what cannot be interrupted and may take long for others' reasons."""
+    Use this for calls that cannot be interrupted and may block on other systems. The thread does not delay process
+    exit.
+    """
     loop = asyncio.get_running_loop()
     done: asyncio.Future[T] = loop.create_future()
 
@@ -79,7 +84,7 @@ def detached(work: Callable[[], T], name: str) -> asyncio.Future[T]:
         result, error = None, None
         try:
             result = work()
-        except Exception as failure:  # noqa: BLE001  whoever asked is told
+        except Exception as failure:  # noqa: BLE001  passed to the caller through the future
             error = failure
         with suppress(RuntimeError):  # the thread may outlive the loop
             loop.call_soon_threadsafe(tell, result, error)

@@ -1,12 +1,12 @@
-"""One established connection to another node: frames out, frames in, answers matched to requests.
+"""One established outgoing connection, which sends requests and matches responses to them.
 
-Owns the receive state of one socket and the requests in flight on it. Used by `Link` alone.
+Only `NodeClient` uses this class.
 
-Invariants
-- Answers are matched by correlation id; one that nobody waits for breaks the connection (`ProtocolError`).
-- A frame larger than the small receive buffer is received straight into a buffer of its own, of which the memory grows
-  with the bytes that have arrived, never with the length that was claimed.
-- After the end, no future is pending.
+Invariants:
+- Responses are matched by correlation ID. An unexpected response closes the connection with `ProtocolError`.
+- A frame that does not arrive in one read gets its own buffer, which grows with the bytes received, not with the
+  declared length.
+- No future is left pending after the connection closes.
 """
 
 from __future__ import annotations
@@ -32,12 +32,12 @@ SMALL_BYTES: Final = 16 << 10
 FIRST_ALLOCATION_BYTES: Final = 1 << 20
 LARGEST_FRAME_BYTES: Final = 1 << 30
 API_VERSIONS_VERSION: Final = 4
-"""The first that tells of features whose range starts at 0; every Apache Kafka since 4.0 has it."""
+"""The first ApiVersions version that reports features with a minimum level of 0. Kafka 4.0 and later support it."""
 CORRELATION_IDS: Final = 1 << 31
 
 
 class Conversation(asyncio.BufferedProtocol):
-    """The asyncio protocol of one connection that this node opened."""
+    """The asyncio protocol of one outgoing connection."""
 
     def __init__(self, name: str, client_id: str, on_end: Callable[[Conversation], None]) -> None:
         self._name = name
@@ -53,15 +53,15 @@ class Conversation(asyncio.BufferedProtocol):
         self._filled = 0
         self._expected = 0
 
-    # --- asking ------------------------------------------------------------------------------------------------
+    # Sending requests.
 
     @property
     def is_over(self) -> bool:
-        """Whether the connection has ended."""
+        """True if the connection has closed."""
         return self._transport is None
 
     async def negotiate(self, timeout_s: float) -> None:
-        """Learn which versions the other node serves (KIP-35, KIP-511)."""
+        """Fetch the API versions that the other node supports (KIP-35, KIP-511)."""
         request = ApiVersionsRequest(client_software_name="blumfeld", client_software_version=__version__)
         response: ApiVersionsResponse = await self.ask(request, API_VERSIONS_VERSION, timeout_s)
         if response.error_code == ErrorCode.UNSUPPORTED_VERSION:
@@ -72,16 +72,16 @@ class Conversation(asyncio.BufferedProtocol):
         self._versions = {a.api_key: (a.min_version, a.max_version) for a in response.api_keys}
 
     async def log_in(self, login: ClientLogin, timeout_s: float) -> int:
-        """Say who we are (KIP-43, KIP-152). Returns for how many ms that holds; 0: as long as the connection lives.
+        """Authenticate with SASL (KIP-43, KIP-152) and return the session lifetime in ms, or 0 if it is unlimited.
 
-        Raises LoginFailed.
+        Raise LoginFailed if authentication fails.
         """
         from blumfeld.rpc.sasl_client import log_in
 
         return await log_in(self, self._name, login, timeout_s)
 
     def version_of(self, request_class: type[Request], max_version: int | None = None) -> int:
-        """The highest version of a request that both sides know, at most `max_version`."""
+        """Return the highest version of a request, up to `max_version`, that both sides support."""
         ours = request_class.VERSIONS
         low, high = self._versions.get(request_class.KEY, (0, -1))
         version = min(high, ours.high if max_version is None else min(ours.high, max_version))
@@ -93,7 +93,7 @@ class Conversation(asyncio.BufferedProtocol):
         return version
 
     async def ask(self, request: Request, version: int, timeout_s: float) -> Any:
-        """Write one request and wait for its answer."""
+        """Send one request and wait for its response."""
         loop = asyncio.get_running_loop()
         future: asyncio.Future[Any] = loop.create_future()
         key = type(request).KEY
@@ -105,7 +105,7 @@ class Conversation(asyncio.BufferedProtocol):
             deadline.cancel()
 
     def tell(self, request: Request, version: int) -> int:
-        """Write one request; returns its correlation id. Raises Closed."""
+        """Send one request without waiting and return its correlation ID. Raise Closed if the connection is closed."""
         transport = self._transport
         if transport is None or transport.is_closing():
             raise Closed(f"{self._name}: the connection is closed")
@@ -119,7 +119,7 @@ class Conversation(asyncio.BufferedProtocol):
         self._fail(TimedOut(f"{self._name}: no answer to {key.title} within {round(timeout_s, 2):g} s"))
 
     def close(self) -> None:
-        """End it; whoever waits is told `Closed`."""
+        """Close the connection and fail all in-flight requests with `Closed`."""
         self._fail(Closed(f"{self._name}: the link was closed"))
 
     def _fail(self, error: Exception) -> None:
@@ -132,10 +132,10 @@ class Conversation(asyncio.BufferedProtocol):
             transport.abort()
             self._on_end(self)
 
-    # --- the socket's side -------------------------------------------------------------------------------------
+    # Transport callbacks.
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = cast("asyncio.Transport", transport)  # uvloop's are none by name
+        self._transport = cast("asyncio.Transport", transport)  # uvloop's transports do not subclass asyncio's
 
     def connection_lost(self, exc: Exception | None) -> None:
         broken = Closed(f"{self._name}: the connection broke{f' ({exc})' if exc else ''}")
@@ -169,7 +169,7 @@ class Conversation(asyncio.BufferedProtocol):
             self._fail(error)
 
     def _cut(self, received: memoryview) -> None:
-        """Take whole frames; start a buffer of its own for one that is not complete."""
+        """Process the complete frames in received data, and allocate a buffer for a trailing incomplete frame."""
         if self._partial:
             received = memoryview(self._partial + bytes(received))
             self._partial = b""
@@ -190,14 +190,14 @@ class Conversation(asyncio.BufferedProtocol):
         self._partial = bytes(received[position:end])
 
     def _take(self, frame: Buffer) -> None:
-        """Decode one answer for whoever waits for it."""
+        """Decode one response and complete its request's future."""
         correlation_id = int.from_bytes(frame[:4], "big", signed=True)
         asked = self._waiting.pop(correlation_id, None)
         if asked is None:
             raise ProtocolError(f"{self._name} answers request {correlation_id}, which is not in flight")
         future, key, version = asked
         if key is ApiKey.API_VERSIONS and version and frame[4:6] == b"\x00\x23":
-            version = 0  # UNSUPPORTED_VERSION comes with a version-0 body, whatever was asked (KIP-511)
+            version = 0  # UNSUPPORTED_VERSION always has a version 0 body (KIP-511)
         try:
             response = decode_response(frame, key, version)[1]
         except ProtocolError as error:

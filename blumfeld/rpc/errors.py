@@ -1,35 +1,35 @@
-"""How a conversation with another node fails. The tree is drawn in `node_client.py`."""
+"""The errors raised by requests to another node."""
 
 from __future__ import annotations
 
 
 class LinkError(Exception):
-    """No answer was had from the other node."""
+    """The base class of errors in which no response was received from the other node."""
 
 
 class Unreachable(LinkError):
-    """No connection could be made in time."""
+    """A connection could not be established."""
 
 
 class Refused(Unreachable):
-    """The host answered that nobody listens on that port: the process is gone, or not there yet."""
+    """The host refused the connection, so the process has exited or has not started listening yet."""
 
 
 class Closed(LinkError):
-    """The connection broke while the request was in flight, or the link was closed."""
+    """The connection was lost or closed while a request was in flight."""
 
 
 class TimedOut(LinkError):
-    """The other node was connected but did not answer in time."""
+    """The other node accepted the connection but did not respond in time."""
 
 
 class HandshakeFailed(LinkError):
-    """The other node was connected, but no encrypted connection came about: one of us does not trust the other."""
+    """The TLS handshake failed, usually because one side does not trust the other's certificate."""
 
 
 class LoginFailed(LinkError):
-    """The other node was connected but did not let us in."""
+    """SASL authentication with the other node failed."""
 
 
 class UnsupportedByPeer(LinkError):
-    """The other node does not know the request, or no version of it that we know."""
+    """The other node does not support the request in any version that this client can send."""

@@ -1,29 +1,25 @@
-"""A connection from this node to another one, or from a tool to a broker: the client side of the protocol.
+"""A Kafka protocol client for one node, used between nodes and by tools.
 
-Owns one connection: opened when first needed, ApiVersions negotiated before anything else is sent, requests pipelined
-and matched to answers by correlation id, each with a deadline.
+The client connects on first use, negotiates API versions, and pipelines requests, each with a timeout. It reports how a
+request failed and leaves retries to the caller. Only `Refused` is evidence that the other process is dead.
 
-Must never know what a request means, nor who leads what: it reports how a conversation failed and leaves the
-conclusions to others. In particular it tells *refused* (nobody listens there: evidence that the process is dead) from
-*unreachable*, *timed out* and *closed* (which prove nothing).
-
-Failures
     LinkError
-    ├── Unreachable          no connection could be made in time
-    │   └── Refused          the host answered: nobody listens on that port
-    ├── Closed               the connection broke while the request was in flight, or the link was closed
-    ├── TimedOut             connected, but no answer in time; the connection is closed, as its answers are now late
-    ├── HandshakeFailed      connected, but without TLS, or one of us does not trust the other's certificate
-    ├── LoginFailed          connected, but not let in
-    └── UnsupportedByPeer    connected, but the other node knows no version of the request that we know
+    ├── Unreachable          no connection could be established
+    │   └── Refused          nothing listens on the port
+    ├── Closed               the connection was lost or closed with the request in flight
+    ├── TimedOut             no response in time; the connection is then closed
+    ├── HandshakeFailed      the TLS handshake failed
+    ├── LoginFailed          SASL authentication failed
+    └── UnsupportedByPeer    the two sides have no version of the request in common
 
-Invariants
-- A request is written at most once; whether it was carried out is unknown after `Closed` and `TimedOut`.
-- The first request on a connection is ApiVersions; no other leaves before its answer, nor before we have logged in,
-  where that is needed. Where a login holds for a time, it is made anew before that is over (KIP-368).
-- A request's version is the highest that both sides know, never above the caller's ceiling.
-- When the connection ends, every request in flight fails; none is left waiting.
-- Who was not let in tries again only after a pause, which grows: until then every request fails for the same reason.
+Invariants:
+- A request is sent at most once. After `Closed` or `TimedOut`, it may or may not have been applied.
+- ApiVersions and any SASL authentication complete before other requests are sent. A SASL session is renewed before it
+  expires (KIP-368).
+- A request uses the highest version that both sides support, up to the caller's maximum.
+- When the connection closes, every in-flight request fails.
+- A failed handshake or authentication is retried with exponential backoff. Until then, requests fail with the same
+  error.
 """
 
 from __future__ import annotations
@@ -70,24 +66,25 @@ REQUEST_TIMEOUT_MS = 30_000.0
 CONNECT_TIMEOUT_MS = 5_000.0
 PROBE_TIMEOUT_MS = 250.0
 FIRST_PAUSE_S, LAST_PAUSE_S = 0.1, 5.0
-"""After a handshake or a login that failed."""
+"""The backoff range after a failed TLS handshake or authentication."""
 PART_OF_LOGIN = 0.85
-"""After this part of its time a login is made anew, as by Apache Kafka's clients."""
+"""The fraction of a SASL session's lifetime after which it is renewed, as in Apache Kafka's clients."""
 NOT_CONNECTED = (OSError, ValueError, OverflowError)
-"""How connecting fails: TimeoutError is an OSError; the others say that a node registered with what is no address."""
+"""The exceptions of a failed connection attempt. ValueError and OverflowError mean an invalid host or port."""
 
 
 class Link:
-    """One connection to one address, made again whenever it is needed and broken.
+    """A client for one address that reconnects on demand.
 
     Args:
-        env: the network and the clock.
-        host, port: where the other node listens.
-        client_id: goes into each request header.
-        request_timeout_ms: the deadline of a request, unless `send` is told another.
-        connect_timeout_ms: how long connecting and negotiating may take.
-        on_lost: called once for each established connection that ends, other than by `close()`.
-        access: what it takes to be let in there.
+        env: The environment that provides the network and the clock.
+        host: The other node's host.
+        port: The other node's port.
+        client_id: The client ID for request headers.
+        request_timeout_ms: The default request timeout.
+        connect_timeout_ms: The time allowed for connecting, negotiating versions and authenticating.
+        on_lost: A callback for each established connection that ends other than through `close()`.
+        access: The TLS and SASL settings.
     """
 
     def __init__(
@@ -113,7 +110,7 @@ class Link:
         self._refusal: HandshakeFailed | LoginFailed | None = None
         self._backoff = Backoff(FIRST_PAUSE_S, LAST_PAUSE_S)
         self._paused_until = 0.0
-        self._logs_in_at: float | None = None  # anew
+        self._logs_in_at: float | None = None  # the time of the next re-authentication
         self._conversation: Conversation | None = None
         self._connecting: asyncio.Task[Conversation] | None = None
 
@@ -122,51 +119,51 @@ class Link:
 
     @property
     def connected(self) -> bool:
-        """Whether there is a negotiated connection now."""
+        """True if a connection is established and its API versions are negotiated."""
         return self._conversation is not None
 
     @property
     def _ready(self) -> Conversation | None:
-        """The connection, if there is one and its login need not be made anew."""
+        """The current connection, or None if there is none or it must re-authenticate first."""
         if self._logs_in_at is not None and self._env.clock.monotonic() >= self._logs_in_at:
             return None
         return self._conversation
 
     async def send(self, request: Request, *, timeout_ms: float | None = None, max_version: int | None = None) -> Any:
-        """Send `request` and return the decoded answer, an instance of `type(request).RESPONSE`.
+        """Send `request` and return the decoded response, an instance of `type(request).RESPONSE`.
 
-        Connects first where there is no connection; a failed connect is reported, not retried.
+        Connect first if necessary. A failed connection attempt is not retried.
 
         Raises:
-            LinkError: see the tree above.
-            ProtocolError: the answer could not be decoded (the connection is closed).
+            LinkError: No response was received.
+            ProtocolError: The response could not be decoded. The connection is closed.
         """
         conversation = self._ready or await self._connect()
         timeout_s = (self._request_timeout_ms if timeout_ms is None else timeout_ms) / 1000
         return await conversation.ask(request, conversation.version_of(type(request), max_version), timeout_s)
 
     async def tell(self, request: Request) -> None:
-        """Send a `request` that has no answer (Produce with acks=0); returns when the other node has handled it: when
-        what was sent behind it is answered.
+        """Send a request that has no response (Produce with acks=0), and wait until the other node has handled it.
 
-        Raises LinkError: `Closed` may be how the other node refuses what it cannot answer.
+        An ApiVersions request sent after it confirms this. Raise LinkError on failure; `Closed` can mean that the node
+        rejected the request.
         """
         conversation = self._ready or await self._connect()
         conversation.tell(request, conversation.version_of(type(request)))
         await conversation.negotiate(self._request_timeout_ms / 1000)
 
     async def version_for(self, request_class: type[Request], max_version: int | None = None) -> int:
-        """The version that a request of this class would be sent with; connects first if need be."""
+        """Return the version that would be used for a request class, connecting first if necessary."""
         conversation = self._conversation or await self._connect()
         return conversation.version_of(request_class, max_version)
 
     async def connect(self) -> None:
-        """Have a negotiated connection. Raises LinkError."""
+        """Connect and negotiate API versions unless already connected. Raise LinkError on failure."""
         if self._conversation is None:
             await self._connect()
 
     def close(self) -> None:
-        """Close the connection; requests in flight fail with `Closed`. The link may be used again."""
+        """Close the connection and fail in-flight requests with `Closed`. The client can be used again."""
         if self._connecting is not None:
             self._connecting.cancel()
             self._connecting = None
@@ -175,7 +172,7 @@ class Link:
             conversation.close()
 
     async def _connect(self) -> Conversation:
-        """Connect and negotiate, or log in anew, once for all who ask meanwhile."""
+        """Connect or re-authenticate. Concurrent callers share one attempt."""
         if self._connecting is None:
             self._connecting = asyncio.get_running_loop().create_task(self._open())
             self._connecting.add_done_callback(self._connected)
@@ -191,10 +188,10 @@ class Link:
         if self._connecting is task:
             self._connecting = None
         if not task.cancelled():
-            task.exception()  # whoever asked has been told; nobody may be left to ask
+            task.exception()  # mark the exception as retrieved; all callers may have been cancelled
 
     async def _open(self) -> Conversation:
-        """A connection, unless the last one was refused just now."""
+        """Open a connection, or repeat the last authentication error during its backoff."""
         now = self._env.clock.monotonic
         if self._refusal is not None and now() < self._paused_until:
             raise type(self._refusal)(str(self._refusal))
@@ -222,7 +219,7 @@ class Link:
             try:
                 await self._log_in(standing, access.login, deadline)
                 return standing
-            except (LinkError, ProtocolError):  # the next connection may do better
+            except (LinkError, ProtocolError):  # fall back to a new connection
                 standing.close()
         try:
             _, conversation = await self._env.network.connect(
@@ -244,15 +241,16 @@ class Link:
         except BaseException as error:
             conversation.close()
             if access.tls is not None:
-                self._look_for_mistrust(name, error.__cause__)  # with TLS 1.3 a server says so only now
+                # TLS 1.3 reports a rejected client certificate after the handshake
+                self._look_for_mistrust(name, error.__cause__)
             raise
-        if conversation.is_over:  # it ended in the turn in which the last answer came: so it is after a stall
+        if conversation.is_over:  # after a stall, the last response and the close can arrive together
             raise Closed(f"{name}: the connection broke as it was made")
         self._conversation = conversation
         return conversation
 
     def _look_for_mistrust(self, name: str, error: BaseException | None) -> None:
-        """Raise HandshakeFailed where that is why there is no connection."""
+        """Raise HandshakeFailed if `error` is a TLS error."""
         if error is not None:
             from blumfeld.security.tls.failures import server_failure
 
@@ -276,7 +274,7 @@ class Link:
 
 
 async def probe(env: Env, host: str, port: int, *, timeout_ms: float = PROBE_TIMEOUT_MS) -> LinkError | None:
-    """Try to open a bare connection: None when somebody listens, otherwise what went wrong (`Refused` is evidence)."""
+    """Open and close a TCP connection. Return None if it succeeds, otherwise the error."""
     try:
         transport, _ = await env.network.connect(host, port, asyncio.Protocol, timeout_ms / 1000)
     except ConnectionRefusedError:

@@ -1,7 +1,4 @@
-"""A login at another node, from the client's side: the handshake, and a mechanism's tokens (KIP-43, KIP-152).
-
-Owns the words for what goes wrong. Imported where there is something to log in to.
-"""
+"""The client side of SASL authentication: the handshake and the token exchange (KIP-43, KIP-152)."""
 
 from __future__ import annotations
 
@@ -22,7 +19,7 @@ T = TypeVar("T")
 
 
 async def log_in(conversation: Conversation, name: str, login: ClientLogin, timeout_s: float) -> int:
-    """See `Conversation.log_in`. `name`: the other node."""
+    """Authenticate a connection and return the session lifetime in ms. `name` identifies the node in errors."""
     version = conversation.version_of(SaslHandshakeRequest)
     agreed: SaslHandshakeResponse = await conversation.ask(
         SaslHandshakeRequest(mechanism=login.mechanism), version, timeout_s
