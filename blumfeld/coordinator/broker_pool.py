@@ -40,7 +40,7 @@ class OtherBrokers:
         """Send a request, using at most `max_version`, and return the response. Raise LinkError or ProtocolError."""
         link = self._pool.get(broker_id)
         if link is None:
-            raise Unreachable(f"broker {broker_id} is not there")
+            raise Unreachable(f"broker {broker_id} is unregistered, fenced or has no inter-broker listener")
         return await link.send(request, timeout_ms=timeout_ms, max_version=max_version)
 
     def is_there(self, broker_id: int) -> bool:

@@ -68,7 +68,7 @@ class Conversation(asyncio.BufferedProtocol):
             own = next((a.max_version for a in response.api_keys if a.api_key == ApiKey.API_VERSIONS), 0)
             response = await self.ask(request, min(own, API_VERSIONS_VERSION - 1), timeout_s)
         if response.error_code != ErrorCode.NONE:
-            raise ProtocolError(f"{self._name} answers ApiVersions with error {response.error_code}")
+            raise ProtocolError(f"{self._name} responded to ApiVersions with error {response.error_code}")
         self._versions = {a.api_key: (a.min_version, a.max_version) for a in response.api_keys}
 
     async def log_in(self, login: ClientLogin, timeout_s: float) -> int:
@@ -87,8 +87,8 @@ class Conversation(asyncio.BufferedProtocol):
         version = min(high, ours.high if max_version is None else min(ours.high, max_version))
         if version < max(low, ours.low):
             raise UnsupportedByPeer(
-                f"{self._name} serves {request_class.KEY.title} {low} to {high}, we speak {ours} "
-                f"(at most {max_version})"
+                f"{self._name} supports {request_class.KEY.title} versions {low} to {high}, but this client "
+                f"supports {ours} (at most {max_version})"
             )
         return version
 
@@ -116,11 +116,11 @@ class Conversation(asyncio.BufferedProtocol):
         return correlation_id
 
     def _give_up(self, key: ApiKey, timeout_s: float) -> None:
-        self._fail(TimedOut(f"{self._name}: no answer to {key.title} within {round(timeout_s, 2):g} s"))
+        self._fail(TimedOut(f"{self._name}: no response to {key.title} within {round(timeout_s, 2):g} s"))
 
     def close(self) -> None:
         """Close the connection and fail all in-flight requests with `Closed`."""
-        self._fail(Closed(f"{self._name}: the link was closed"))
+        self._fail(Closed(f"{self._name}: the connection was closed locally"))
 
     def _fail(self, error: Exception) -> None:
         transport, self._transport = self._transport, None
@@ -138,7 +138,7 @@ class Conversation(asyncio.BufferedProtocol):
         self._transport = cast("asyncio.Transport", transport)  # uvloop's transports do not subclass asyncio's
 
     def connection_lost(self, exc: Exception | None) -> None:
-        broken = Closed(f"{self._name}: the connection broke{f' ({exc})' if exc else ''}")
+        broken = Closed(f"{self._name}: the connection was lost{f' ({exc})' if exc else ''}")
         broken.__cause__ = exc
         self._fail(broken)
         self._frame = None
@@ -177,7 +177,7 @@ class Conversation(asyncio.BufferedProtocol):
         while end - position >= SIZE_BYTES:
             size = int.from_bytes(received[position : position + SIZE_BYTES], "big", signed=True)
             if not SIZE_BYTES <= size <= LARGEST_FRAME_BYTES:
-                raise ProtocolError(f"{self._name} sends an answer of {size} bytes")
+                raise ProtocolError(f"{self._name} sent a response with an invalid size of {size} bytes")
             position += SIZE_BYTES
             if end - position < size:
                 frame = bytearray(min(size, FIRST_ALLOCATION_BYTES))
@@ -194,7 +194,9 @@ class Conversation(asyncio.BufferedProtocol):
         correlation_id = int.from_bytes(frame[:4], "big", signed=True)
         asked = self._waiting.pop(correlation_id, None)
         if asked is None:
-            raise ProtocolError(f"{self._name} answers request {correlation_id}, which is not in flight")
+            raise ProtocolError(
+                f"{self._name} sent a response with correlation ID {correlation_id}, which is not in flight"
+            )
         future, key, version = asked
         if key is ApiKey.API_VERSIONS and version and frame[4:6] == b"\x00\x23":
             version = 0  # UNSUPPORTED_VERSION always has a version 0 body (KIP-511)

@@ -182,7 +182,7 @@ class Link:
             task = asyncio.current_task()
             if task is not None and task.cancelling():
                 raise
-            raise Closed(f"the link to {self.host}:{self.port} was closed while it connected") from None
+            raise Closed(f"the connection to {self.host}:{self.port} was closed locally while connecting") from None
 
     def _connected(self, task: asyncio.Task[Conversation]) -> None:
         if self._connecting is task:
@@ -230,7 +230,7 @@ class Link:
                 tls=access.tls,
             )
         except ConnectionRefusedError as error:
-            raise Refused(f"{name}: nobody listens") from error
+            raise Refused(f"{name}: connection refused") from error
         except NOT_CONNECTED as error:
             if access.tls is not None:
                 self._look_for_mistrust(name, error)
@@ -245,7 +245,7 @@ class Link:
                 self._look_for_mistrust(name, error.__cause__)
             raise
         if conversation.is_over:  # after a stall, the last response and the close can arrive together
-            raise Closed(f"{name}: the connection broke as it was made")
+            raise Closed(f"{name}: the connection was lost during setup")
         self._conversation = conversation
         return conversation
 
@@ -278,7 +278,7 @@ async def probe(env: Env, host: str, port: int, *, timeout_ms: float = PROBE_TIM
     try:
         transport, _ = await env.network.connect(host, port, asyncio.Protocol, timeout_ms / 1000)
     except ConnectionRefusedError:
-        return Refused(f"{host}:{port}: nobody listens")
+        return Refused(f"{host}:{port}: connection refused")
     except NOT_CONNECTED as error:
         return Unreachable(f"{host}:{port}: {error}")
     transport.abort()

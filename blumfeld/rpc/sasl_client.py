@@ -34,18 +34,18 @@ async def log_in(conversation: Conversation, name: str, login: ClientLogin, time
             answer: SaslAuthenticateResponse = await conversation.ask(request, version, timeout_s)
             if answer.error_code != ErrorCode.NONE:
                 why = answer.error_message or ErrorCode(answer.error_code).text
-                raise LoginFailed(f"{name} refuses the login by {login.mechanism}: {why}")
+                raise LoginFailed(f"{name} rejected authentication with {login.mechanism}: {why}")
             token = await _waited_for(exchange.step(bytes(answer.auth_bytes)))
     except LoginRefused as refusal:
-        raise LoginFailed(f"{name}: no login by {login.mechanism}: {refusal.why}") from refusal
+        raise LoginFailed(f"{name}: authentication with {login.mechanism} failed: {refusal.why}") from refusal
     return answer.session_lifetime_ms
 
 
 def _why(agreed: SaslHandshakeResponse, mechanism: str) -> str:
     if agreed.error_code == ErrorCode.UNSUPPORTED_SASL_MECHANISM:
-        return f"it has no login by {mechanism}, but by {', '.join(agreed.mechanisms)} (sasl.mechanism)"
+        return f"the listener does not support {mechanism}; set sasl.mechanism to one of {', '.join(agreed.mechanisms)}"
     if agreed.error_code == ErrorCode.ILLEGAL_SASL_STATE:
-        return "there is no login at that listener (security.protocol=PLAINTEXT, or SSL)"
+        return "the listener does not use SASL; set security.protocol to PLAINTEXT or SSL"
     return ErrorCode(agreed.error_code).text
 
 

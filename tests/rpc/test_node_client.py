@@ -104,7 +104,7 @@ async def test_a_peer_with_older_api_versions_is_asked_again() -> None:
 async def test_what_the_peer_does_not_serve_is_not_sent() -> None:
     async with listening(peer(versions={ApiKey.FETCH: (90, 99)})) as node:
         link = Link(ENV, "127.0.0.1", node.port)
-        with pytest.raises(UnsupportedByPeer, match="Fetch 90 to 99"):
+        with pytest.raises(UnsupportedByPeer, match="Fetch versions 90 to 99"):
             await link.send(FETCH)
         with pytest.raises(UnsupportedByPeer):
             await link.send(LIST)
@@ -318,7 +318,7 @@ async def test_who_is_not_let_in_tries_again_only_after_a_while() -> None:
         access = Access(login=ClientLogin("PLAIN", lambda: PlainClient("broker", "secret")))
         link = Link(ENV, "127.0.0.1", node.port, access=access)
         for _ in range(10):
-            with pytest.raises(LoginFailed, match="refuses the login by PLAIN: no such user"):
+            with pytest.raises(LoginFailed, match="rejected authentication with PLAIN: no such user"):
                 await link.send(FETCH)
         assert len(node.transports) == 1
         while True:
