@@ -55,9 +55,9 @@ async def test_acls_are_shown_before_they_are_made_and_before_they_go(guarded: C
         listed = await surfer.get("/access")
         assert listed.url == "/access/acls"
         before = [
-            "User:alice allow describe topic orders everywhere",
-            "User:alice allow read group kitchen everywhere",
-            "User:alice allow read topic orders everywhere",
+            "User:alice allow describe topic orders any",
+            "User:alice allow read group kitchen any",
+            "User:alice allow read topic orders any",
         ]
         assert [rule for rule in rules(listed) if "alice" in rule] == before
         form = await surfer.get("/access/acls/new")
@@ -73,7 +73,7 @@ async def test_acls_are_shown_before_they_are_made_and_before_they_go(guarded: C
             ({"who": "bob", "what": "cluster.alter_configs"}, ["alter configs cluster kafka-cluster"]),
         ):
             shown = await surfer.send(form, "Preview", **fields)
-            assert rules(shown) == [f"User:bob allow {rule} everywhere" for rule in expected]
+            assert rules(shown) == [f"User:bob allow {rule} any" for rule in expected]
             assert not rules(await surfer.get("/access/acls?q=bob"))
             done = await surfer.send(shown, "Add")
             assert rules(done) == rules(shown)
@@ -148,7 +148,7 @@ async def test_quotas_are_set_and_taken_away(guarded: Cluster, tmp_path: Path) -
         new = await surfer.get("/access/quotas/quota")
         made = await surfer.send(new, "Save", **{"user": "alice", "client-id": "*", "producer_byte_rate": "1,500,000"})
         (row,) = made.rows()
-        assert (row["whose"], row["producer byte rate"]) == ("user alice, any client-id", "1.5 MB")
+        assert (row["entity"], row["producer byte rate"]) == ("user alice, any client-id", "1.5 MB")
         one = await surfer.get(made.soup.select_one("td a")["href"])
         typed = {"producer_byte_rate": "", "request_percentage": "12.5"}
         changed = await surfer.send(one, "Save", **typed)

@@ -71,14 +71,14 @@ async def test_who_writes_to_a_topic_and_why_it_was_refused(kafka_broker: Cluste
     producer = Producer({"bootstrap.servers": kafka.bootstrap_servers, "client.id": name})
     async with Surfer(kafka.bootstrap_servers, controls=Controls(lambda: ports)) as surfer:
         page = await surfer.get(f"/topics/{topic}/clients")
-        assert "Without some clients: node 2 does not answer" in page.main
+        assert "Some clients may be missing: the control port of node 2" in page.main
         with kafka_broker.fault("produce", error="NOT_ENOUGH_REPLICAS", topic=topic, times=1):
             producer.produce(topic, b"two coffees")
             assert producer.flush(20) == 0
         page = await surfer.until(f"/topics/{topic}/clients", lambda page: page.rows())
         [row] = page.rows()
-        assert (row["client"], row["writes"], row["state"]) == (name, topic, "NOT_ENOUGH_REPLICAS")
-        assert "1 client wrote here and none read" in page.main
+        assert (row["client"], row["produces to"], row["state"]) == (name, topic, "NOT_ENOUGH_REPLICAS")
+        assert "1 client produced to this topic and none consumed" in page.main
         assert f"{name} got NOT_ENOUGH_REPLICAS to PRODUCE" in page.main
         page = await surfer.get(page.soup.select_one("tbody a")["href"])
         assert "NOT_ENOUGH_REPLICAS to PRODUCE about" in page.main

@@ -11,18 +11,22 @@ from tests.console.surfer import Surfer
 def test_what_is_wrong_is_said_in_words_and_by_the_command_that_does_it() -> None:
     fault = {"id": "7", "api": "PRODUCE", "client_id": "ada", "topic": "orders", "partition": 1, "done": 2}
     for what, words, option in (
-        ({"error": "NOT_LEADER_OR_FOLLOWER", "times": 3}, "answered with NOT_LEADER_OR_FOLLOWER, 3 in all", "--error"),
+        ({"error": "NOT_LEADER_OR_FOLLOWER", "times": 3}, "fail with NOT_LEADER_OR_FOLLOWER, limit 3", "--error"),
         ({"error": "UNKNOWN_SERVER_ERROR", "applied": True}, "UNKNOWN_SERVER_ERROR after being applied", "--applied"),
-        ({"delay": 2.5, "drop": "reply"}, "delayed by 2.5 s and are applied, but their responses are dropped", "--drop"),
+        (
+            {"delay": 2.5, "drop": "reply"},
+            "delayed by 2.5 s and are applied, but their responses are dropped",
+            "--drop",
+        ),
         ({"close": "request", "probability": 0.25}, "close the connection, with 25% probability", "--close"),
         ({"throttle": 1.0}, "throttled for 1 s; 2 affected so far", "--throttle"),
     ):
         found = _of_fault(1, {**fault, **what})
-        assert found.text.startswith("PRODUCE requests of ada about orders-1 ")
+        assert found.text.startswith("PRODUCE requests from ada for orders-1 ")
         assert words in found.text
         assert {option, "--client-id", "--partition"} <= {*found.command}
     for trouble, words in (
-        ({"trouble": "cut", "to": None}, "nothing goes to all other nodes"),
+        ({"trouble": "cut", "to": None}, "the link to all other nodes is cut"),
         ({"trouble": "delay", "to": 2, "seconds": 0.2}, "requests to node 2 are delayed by 0.2 s"),
         ({"trouble": "isr", "topic": "orders", "partition": 0, "isr": [1]}, "the ISR of orders-0 is restricted to 1"),
         ({"trouble": "full disk"}, "full disk"),
@@ -36,9 +40,9 @@ async def test_a_fault_is_seen_on_every_page_until_it_is_taken_back(kafka_broker
     async with Surfer(kafka.bootstrap_servers, controls=controls) as surfer:
         page = await surfer.get("/faults")
         wrong = await surfer.send(page, "Add fault", error="NO_SUCH_ERROR", topic=topic)
-        assert "there is no error 'NO_SUCH_ERROR'" in wrong.main
+        assert "unknown error 'NO_SUCH_ERROR'" in wrong.main
         page = await surfer.send(page, "Add fault", error="UNKNOWN_SERVER_ERROR", topic=topic)
-        words = f"PRODUCE requests about {topic} are answered with UNKNOWN_SERVER_ERROR; 0 so far"
+        words = f"PRODUCE requests for {topic} fail with UNKNOWN_SERVER_ERROR; 0 affected so far"
         assert f"Broker 1: {words}." in page.main
         same = next(code.get_text() for code in page.soup.select(".command code") if "fault add" in code.get_text())
         options = f"--topic {topic} --error UNKNOWN_SERVER_ERROR --ready-file 'a file'"
@@ -79,7 +83,7 @@ async def test_clock_and_snapshots_of_several_brokers() -> None:
             assert "Restored snapshot morning." in page.main
             assert [record.value for record in kafka.consume("orders")] == [b"two coffees"]
             page = await surfer.send(await surfer.get("/faults"), "Advance clock", seconds="3600")
-            assert "3 disturbances" in page.text
+            assert "3 active faults" in page.text
             page = await surfer.send(page, "Freeze clock")
             assert page.main.count("(frozen)") == 3
             page = await surfer.send(page, "Remove all")

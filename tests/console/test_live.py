@@ -27,7 +27,7 @@ def test_changes_in_words() -> None:
                 "orders-1: broker 3 is no longer in sync.",
             ],
         ),
-        (change(-1, [3], (3, [3])), ["orders-1: nobody leads from epoch 5 on, previously broker 3."]),
+        (change(-1, [3], (3, [3])), ["orders-1: no leader in epoch 5 (previously broker 3)."]),
         (change(1, [1, 2, 3], (1, [1])), ["orders-1: brokers 2, 3 are in sync again."]),
     ):
         assert list(said(what)) == words
@@ -43,7 +43,7 @@ async def test_who_leads_is_seen_while_a_broker_goes() -> None:
         async with Surfer(cluster.bootstrap_servers, controls=controls) as surfer:
             await surfer.get("/brokers")
             page = await surfer.until(
-                "/topics/orders/replicas", lambda page: {row["committed"] for row in page.rows()} == {"2"}
+                "/topics/orders/replicas", lambda page: {row["high watermark"] for row in page.rows()} == {"2"}
             )
             for row in page.rows():
                 ends = sorted(row[f"broker {broker}"] for broker in (1, 2, 3))

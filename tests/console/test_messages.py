@@ -64,7 +64,7 @@ async def test_newest_first_and_from_wherever_one_wants(surfer: Surfer, kafka: K
     page = await surfer.get(url(name))
     newest = [f"order {number}" for number in range(249, -1, -1)]
     assert values(page) == newest[:100]
-    assert "100 of 250 read, back to 2001-09-09T01:49:" in page.main
+    assert "100 of 250 scanned, back to 2001-09-09T01:49:" in page.main
     assert await follow(surfer, page) == newest
     assert await follow(surfer, await surfer.get(url(name, **{"from": "start"}))) == newest[::-1]
     since = await surfer.get(url(name, **{"from": "time", "at": "2001-09-09 01:50:40"}))
@@ -74,7 +74,7 @@ async def test_newest_first_and_from_wherever_one_wants(surfer: Surfer, kafka: K
     assert values(one) == ["order 241", "order 244", "order 247"]
     assert values(await surfer.get(url(name, **{"from": "time", "at": "15 min"}))) == []
     found = await surfer.get(url(name, q="order -1 -2 -3"))
-    assert "found. 250 of 250 read" in found.main
+    assert "matched. 250 of 250 scanned" in found.main
     assert values(found) == [each for each in newest if not set("123") & set(each)]
 
 
@@ -233,21 +233,21 @@ async def test_avro_and_protobuf_are_read_by_their_schemas(
     refused = await surfer.send(page, "Add schema", schema="message Order {")
     assert "Invalid Protobuf file: line 1:" in refused.main
     read = await surfer.send(page, "Add schema", schema=AVRO)
-    assert "Read as Avro from now on." in read.main
+    assert "Records are now decoded as Avro." in read.main
     decoded = '{"dish": "coffee", "price": "3.50"}'
     assert values(read) == ["null", "no Avro", decoded, decoded]
     assert "The data does not match the schema (Avro)" in read.main
     assert values(await surfer.get(url(name, q=".price>3"))) == [decoded, decoded]
     assert values(await surfer.get(url(name, q="3.50 -null"))) == [decoded, decoded]
     gone = await surfer.send(await surfer.get(f"/topics/{name}/messages/schemas"), "Remove")
-    assert f"{name}-value.avsc is gone." in gone.main
+    assert f"Removed schema {name}-value.avsc." in gone.main
 
     page = await surfer.get(f"/topics/{other}/messages/schemas")
     read = await surfer.send(page, "Add schema", schema=PROTO, message="shop.Order")
     decoded = '{"dish": "coffee", "tables": [{"number": 4}]}'
     assert values(read)[1:] == ['{"number": 5}', decoded, decoded]
     soup = await surfer.send(page, "Add schema", schema=PROTO, message="Soup")
-    assert "There is no message Soup in this file: it has shop.Table, shop.Order" in soup.main
+    assert "has no message Soup. It defines: shop.Table, shop.Order" in soup.main
 
     def missing(what: str, *modules: str) -> None:
         raise Missing(f"{what} needs more")
@@ -298,7 +298,7 @@ async def test_what_kafka_keeps_for_itself_can_be_read(surfer: Surfer, kafka: Ka
         ({"on": "0-"}, ""),
         ({"on": "<b>"}, "invalid scan position"),
         ({"as": "music"}, "unsupported value"),
-        ({"q": "a " * 30}, "at most 20 words"),
+        ({"q": "a " * 30}, "at most 20 terms"),
         ({"on": "0-99999999999", "read": "9" * 18}, ""),
         ({"from": "offset", "at": "9" * 19}, ""),
     ],
@@ -360,6 +360,6 @@ async def test_a_search_says_soon_how_far_it_came(
         kafka.produce(name, *(f"{number:05}" for number in range(first, first + 500)))
     monkeypatch.setattr(search, "PIECE_S", 0)
     page = await surfer.get(url(name, q="00042"))
-    assert "0 found. " in page.main
+    assert "0 matched. " in page.main
     assert page.soup.select_one("a[data-follow=append]")
     assert await follow(surfer, page) == ["00042"]

@@ -33,7 +33,7 @@ async def test_a_page_is_filled_though_brokers_are_slow(
         kafka.produce(name, "a tea", partition=partition)
     monkeypatch.setattr(search, "PIECE_S", 0)
     page = await browser.open(f"/topics/{name}/messages")
-    await page.get_by_text("3 of 3 read").wait_for()
+    await page.get_by_text("3 of 3 scanned").wait_for()
     assert await page.locator("#records tbody tr").count() == 3
 
 
@@ -47,7 +47,7 @@ async def test_a_search_goes_on_by_itself(browser: Browser, kafka: Kafka, monkey
     await page.keyboard.press("/")
     await page.keyboard.type("needle")
     await page.keyboard.press("Enter")
-    await page.get_by_text("1 found. 18,001 of 18,001 read").wait_for()
+    await page.get_by_text("1 matched. 18,001 of 18,001 scanned").wait_for()
     assert await page.locator("#records tbody tr").count() == 1
     await page.locator("#records summary").click()
     assert await page.locator("#records pre").inner_text() == "a needle"

@@ -130,7 +130,7 @@ async def test_brokers_their_quorum_and_their_configs(surfer: Surfer) -> None:
     broker, *others = page.rows("brokers")
     assert (others, broker["broker"], broker["state"]) == ([], "1", "")
     assert broker["address"] == surfer.console.cluster.bootstrap_servers
-    assert [(row["role"], row["behind"]) for row in page.rows("quorum")] == [("leader", "0")]
+    assert [(row["role"], row["lag"]) for row in page.rows("quorum")] == [("leader", "0")]
     configs = await surfer.get("/brokers/1?q=log.retention")
     assert {row["config"] for row in configs.rows()} >= {"log.retention.ms", "log.retention.hours"}
     assert (await surfer.get("/brokers/77")).status >= 400

@@ -79,7 +79,7 @@ def test_it_comes_with_a_broker_stays_at_its_address_and_goes_with_it(tmp_path: 
 def test_with_a_login_it_wants_a_password_and_may_do_everything(tmp_path: Path) -> None:
     options = ("--user", "alice:secret", "--acl", "alice --consumer --topic x --group y", "--port", "0")
     refused = blumfeld("up", *options, "--console")
-    assert "--console needs a password, as clients of this cluster have to log in" in refused.stderr
+    assert "--console needs a password because the cluster requires authentication" in refused.stderr
     os.environ["BLUMFELD_CONSOLE_PASSWORD"] = "secret"
     try:
         with running(tmp_path, *options[:4], "--console=0"):
@@ -101,11 +101,11 @@ def test_of_a_cluster_that_runs_already(kafka_broker: Cluster, tmp_path: Path) -
 @pytest.mark.parametrize(
     ("arguments", "complaint"),
     [
-        (("--host", "0.0.0.0"), "others reach 0.0.0.0, so the console needs a password"),
+        (("--host", "0.0.0.0"), "needs a password because 0.0.0.0 is reachable"),
         (("http://127.0.0.1:9092",), "only listeners that speak Kafka's protocol can be asked"),
-        (("--ready-file", __file__), "is no ready file that can be read"),
-        (("--password-file", os.devnull), f"{os.devnull} has no password in its first line"),
-        (("--host", "192.0.2.7", "--password", "x"), "192.0.2.7 is no address of this machine"),
+        (("--ready-file", __file__), "Cannot read the ready file"),
+        (("--password-file", os.devnull), f"password file {os.devnull} is empty"),
+        (("--host", "192.0.2.7", "--password", "x"), "192.0.2.7 is not an address of this machine"),
     ],
 )
 def test_what_it_refuses_is_said_in_a_line(arguments: tuple[str, ...], complaint: str) -> None:

@@ -31,7 +31,7 @@ async def test_a_broker_that_is_lost_is_seen_on_every_page_and_holds_up_none(wor
         before = env.clock.monotonic()
         page = await surfer.get("/brokers")
         assert env.clock.monotonic() - before < 3
-        assert [row["state"] for row in page.rows("brokers")] == ["", "gone", ""]
+        assert [row["state"] for row in page.rows("brokers")] == ["", "offline", ""]
         assert [row["role"] for row in page.rows("quorum")] == ["leader", "voter", "voter"]
 
         await world.brokers[2].start()

@@ -41,7 +41,9 @@ async def test_who_waits_for_an_open_transaction_is_seen_everywhere_until_it_end
         link = next(a["href"] for a in producers.soup.select("td a") if a.get_text() == name)
         page = await surfer.get(link)
         assert not page.soup.select("main i")
-        assert [(row["topic"], row["from"], row["waiting"]) for row in page.rows()] == [(topic, "1", kafka_group)]
+        assert [(row["topic"], row["first offset"], row["blocked groups"]) for row in page.rows()] == [
+            (topic, "1", kafka_group)
+        ]
         assert page.command[1:4] == ["transactions", name, "--abort"]
         done = await surfer.send(page, "Abort")
         assert f"Aborted transaction {name}." in done.main
@@ -53,7 +55,10 @@ async def test_who_waits_for_an_open_transaction_is_seen_everywhere_until_it_end
 
 
 async def test_a_transaction_that_hangs_is_looked_for_and_ended(surfer: Surfer, kafka: Kafka) -> None:
-    assert "No hanging transactions" in (await surfer.send(await surfer.get("/transactions"), "Find hanging transactions")).main
+    assert (
+        "No hanging transactions"
+        in (await surfer.send(await surfer.get("/transactions"), "Find hanging transactions")).main
+    )
     with Cluster(config={"transaction.partition.verification.enable": False}) as cluster:
         client, topic = ClusterClient(Env.real(), cluster.bootstrap_servers), cluster.kafka.topic()
         careless = TransactionalProducer(client, "careless", old_protocol=True)
@@ -65,6 +70,9 @@ async def test_a_transaction_that_hangs_is_looked_for_and_ended(surfer: Surfer, 
             found = await other.send(await other.get("/transactions"), "Find hanging transactions")
             (link,) = (a["href"] for a in found.soup.select("td[data-title=producer] a"))
             page = await other.get(link)
-            assert [(row["topic"], row["from"]) for row in page.rows()] == [(topic, "0")]
+            assert [(row["topic"], row["first offset"]) for row in page.rows()] == [(topic, "0")]
             assert "Aborted transaction" in (await other.send(page, "Abort")).main
-            assert "No hanging transactions" in (await other.send(await other.get("/transactions"), "Find hanging transactions")).main
+            assert (
+                "No hanging transactions"
+                in (await other.send(await other.get("/transactions"), "Find hanging transactions")).main
+            )

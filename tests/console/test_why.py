@@ -32,5 +32,5 @@ async def test_why_a_group_was_rebalanced_and_who_does_not_read(
             page = await surfer.until(home, lambda page: f"unconsumed records in {other}-0, but no member" in why(page))
             assert "no member subscribes to the topic" in why(page)
             page = await surfer.until(home, lambda page: "Rebalanced" in why(page))
-            assert "joins" in why(page)
+            assert "joined" in why(page)
         page = await surfer.until(home, lambda page: "The group has no active members" in why(page))
