@@ -1,7 +1,8 @@
-"""The control ports of our own brokers, asked without blocking: what Kafka's protocol does not tell, and faults.
+"""An asynchronous client for the control ports, which expose faults and state that the Kafka protocol does not.
 
-`await visit.controls.ask(1, "requests", api="produce")` answers what the verb answers (`GET` of a port describes all).
-Knows no verb. The ports are looked up for each question: a broker that was started again has another one.
+`await visit.controls.ask(1, "requests", api="produce")` returns the JSON response of node 1's `requests` endpoint. A
+`GET` on a control port lists its endpoints. Port addresses are looked up for every request, because a restarted broker
+may listen on a different port.
 """
 
 from __future__ import annotations
@@ -18,49 +19,53 @@ if TYPE_CHECKING:
 
 TIMEOUT_S: Final = 10.0
 STEP_S: Final = 60.0
-"""How long a step may take of several: a snapshot has all that a broker has, and what is given up is half done."""
+"""The timeout of one snapshot step. It is long because a step covers all of a broker's data and an abandoned step is
+left half done.
+"""
 LARGEST_BYTES: Final = 16 << 20
-"""Of an answer: that about 500 clients may have more than one megabyte."""
+"""The maximum response size. The description of 500 clients can exceed one megabyte."""
 SHORTLY_S: Final = 2.0
-"""How long a page waits that does without those that do not answer."""
+"""The timeout of `ask_each`, whose callers can render a page without the unresponsive nodes."""
 REST_S: Final = 10.0
-"""How long one that was silent for so long is left alone by pages."""
+"""How long `ask_each` skips a node after a request to it timed out."""
 
 
 class Told(NamedTuple):
-    """What nodes answered, and why others did not, by node id."""
+    """The responses of the nodes that succeeded and the error messages of those that failed, by node ID."""
 
     answers: dict[int, Any]
     failures: dict[int, str]
 
 
 class Controls:
-    """The ports by node id, as `find` gives them at any time; none where a cluster has none.
+    """A client for the control ports of all nodes. It is falsy if the cluster has no control ports.
 
-    `ready_files`: from which they are.
+    Args:
+        find: Returns the current control port URLs by node ID.
+        ready_files: The ready files that the URLs are read from.
     """
 
     def __init__(self, find: Callable[[], Mapping[int, str]] = dict, ready_files: Sequence[str] = ()) -> None:
         self._find = find
         self._ready_files = ready_files
         self._silent: dict[int, tuple[float, ControlRefused]] = {}
-        """Nodes that pages need not wait for, until when, and what was wrong."""
+        """The nodes that recently timed out, with the time until which they are skipped and the error."""
 
     @property
     def options(self) -> list[str]:
-        """How command lines name the cluster. Addresses may have a secret, so they are not shown."""
+        """The CLI options that select this cluster. They name ready files, because a control URL can contain a secret."""
         return [word for file in self._ready_files for word in ("--ready-file", file)]
 
     @property
     def nodes(self) -> list[int]:
-        """Who can be asked."""
+        """The IDs of the nodes that have a control port."""
         return sorted(self._find())
 
     def __bool__(self) -> bool:
         return bool(self._find())
 
     async def ask(self, node: int, verb: str, /, **arguments: Any) -> Any:
-        """Ask one node. Raises ControlRefused."""
+        """Call an endpoint on one node and return its JSON response. Raises `ControlRefused` on failure."""
         return await self._ask(node, verb, arguments, TIMEOUT_S)
 
     async def _ask(self, node: int, verb: str, arguments: Mapping[str, Any], timeout_s: float) -> Any:
@@ -73,13 +78,13 @@ class Controls:
         return decode_response(name, response.status, response.body)
 
     async def take(self, steps: Steps[int]) -> None:
-        """Ask what `steps` say, one after the other. Raises what went wrong."""
+        """Send the requests that the `steps` generator yields, in order, and pass each response or error back to it."""
         try:
             node, verb, what = next(steps)
             while True:
                 try:
                     answer = await self._ask(node, verb, what, STEP_S)
-                except BaseException as error:  # noqa: BLE001  the steps end as they have to, and raise it
+                except BaseException as error:  # noqa: BLE001  the generator cleans up and re-raises the error
                     node, verb, what = steps.throw(error)
                 else:
                     node, verb, what = steps.send(answer)
@@ -87,7 +92,7 @@ class Controls:
             return
 
     async def ask_each(self, verb: str, /, **arguments: Any) -> Told:
-        """Ask every node, side by side; what is wrong with some concerns none of the others."""
+        """Call an endpoint on all nodes concurrently. A failure of one node does not affect the others."""
         nodes = self.nodes
         asked = (self._ask_shortly(node, verb, arguments) for node in nodes)
         told = Told({}, {})

@@ -1,6 +1,6 @@
-"""A node as its control port has it: what verbs may use, and what they keep.
+"""The parts of a node that control endpoints can use, and the state that they keep between requests.
 
-Owns nothing but what verbs keep between two requests. Made when somebody first asks.
+The `Node` is created on the first request to the control port.
 """
 
 from __future__ import annotations
@@ -24,35 +24,35 @@ T = TypeVar("T")
 
 
 class Refused(Exception):
-    """A verb that cannot do what it is asked for: the message says why, and what would do."""
+    """An endpoint cannot carry out a request. The message gives the cause and is returned with status 400."""
 
 
 @dataclass(slots=True)
 class Node:
-    """One node. `member` is a `Broker` where it has that role."""
+    """A node's components, as seen by control endpoints. `member` is a `Broker` if the node has the broker role."""
 
     member: Member
     logs: LogManager
     raft: RaftDriver
     links: AddressPool
-    """To other nodes' controllers."""
+    """The connections to the controllers on other nodes."""
     controller: QuorumController | None
     listeners: Sequence[Listener]
-    """For clients and other brokers."""
+    """The listeners for clients and other brokers."""
     set_middleware: Callable[[Layer, Middleware | None], None] | None
     """Installs or removes middleware on all broker listeners. None on a node without the broker role."""
     publish_to: Callable[[Publisher], None]
-    """Have somebody told of each change of the metadata, for as long as the node runs."""
+    """Registers a publisher that receives every metadata change until the node stops."""
     clock_moved: Callable[[], None] | None
-    """Tell the broker that its clock was held, let go, or set forward. None: there is none."""
+    """Notifies the broker that its clock was frozen, resumed or advanced. None on a controller-only node."""
     inside: tuple[str, GivesAccess] | None = None
-    """The listener by which brokers reach each other, and how they are let in there. None: this is no broker."""
+    """The inter-broker listener's name and credentials. None on a controller-only node."""
     at_the_end: list[Callable[[], object]] = field(default_factory=list)
-    """Called when the node stops: what is held lets go."""
+    """Callbacks that remove active faults when the node stops."""
     _kept: dict[object, object] = field(default_factory=dict)
 
     def part(self, make: Callable[[Node], T]) -> T:
-        """What `make` makes of this node, the same each time."""
+        """Return this node's single instance of a component, creating it with `factory` on first use."""
         if make not in self._kept:
             self._kept[make] = make(self)
         return cast("T", self._kept[make])

@@ -1,7 +1,7 @@
-"""What one node tells of the whole cluster, by the names of kafka_exporter: brokers, topics, partitions, groups.
+"""Cluster-wide broker, topic, partition and group metrics, with the names that kafka_exporter uses.
 
-Owns these families, and the rule by which exactly one node has them: the broker with the least id among those that are
-not fenced. Each series would be there several times otherwise, and sums too large.
+Only the unfenced broker with the lowest ID exports them. Otherwise every series would be duplicated and sums would be
+too large.
 """
 
 from __future__ import annotations
@@ -30,11 +30,11 @@ BY_PARTITION: Final = (
     ("under_replicated_partition", "1: not all replicas are in sync."),
 )
 Row: TypeAlias = tuple[str, int | None, int | None, int, int, int, int, int]
-"""Of a partition: its labels, and a value for each of `BY_PARTITION`, None where its leader does not tell."""
+"""A partition's labels and one value for each entry of `BY_PARTITION`. Unknown offsets are None."""
 
 
 class Gathered(NamedTuple):
-    """What other nodes know."""
+    """The groups and partition offsets collected from all brokers for one scrape."""
 
     groups: Mapping[str, Group]
     ends: Mapping[_Place, int]
@@ -42,24 +42,24 @@ class Gathered(NamedTuple):
 
 
 class ClusterMetrics:
-    """See above. `listener`: the name of the inter-broker listener."""
+    """The exporter of the cluster-wide metrics. `listener` is the name of the inter-broker listener."""
 
     def __init__(self, broker: Broker, listener: str) -> None:
         self._broker = broker
         self._groups = Groups(broker, listener)
 
     def close(self) -> None:
-        """Ask nobody any more."""
+        """Close the connections to the other brokers."""
         self._groups.close()
 
     @property
     def are_told_here(self) -> bool:
-        """Whether this node is the one."""
+        """Whether this node is the one that exports the cluster-wide metrics."""
         brokers = self._broker.image.cluster.brokers.values()
         return self._broker.node_id == min((broker.id for broker in brokers if not broker.fenced), default=None)
 
     async def gather(self) -> Gathered:
-        """Ask the others. Groups first: a partition's end is never before an offset that was committed there."""
+        """Collect groups and offsets from all brokers. Groups come first, so no committed offset exceeds an end offset."""
         groups = await self._groups.all()
         assert self._broker.shares is not None
         ends, topics = self._broker.shares.ends, self._broker.image.topics
@@ -69,7 +69,7 @@ class ClusterMetrics:
         return Gathered(groups, *found)
 
     def texts(self, gathered: Gathered) -> Iterator[str]:
-        """All families; an empty text after each step that yields nothing, so that others have their turn."""
+        """Yield the text of all metric families. An empty string marks a point at which the caller may yield."""
         image = self._broker.image
         brokers = [broker for broker in image.cluster.brokers.values() if not broker.fenced]
         yield single("kafka_brokers", GAUGE, "Brokers that serve.", len(brokers))

@@ -1,7 +1,7 @@
-"""All groups of the cluster, of every kind: who coordinates them is asked for their members and offsets.
+"""Collect the member counts and offsets of all groups from their coordinators.
 
-Owns the questions, which are those of Kafka's protocol: this broker's own handlers are called with them, the others get
-them by a connection each. A few groups are asked about at a time.
+The collector uses ordinary Kafka requests. It calls this broker's handlers directly and keeps one connection to each
+other broker. Groups are described in small batches.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from blumfeld.protocol.schema import Request
 
 PATIENCE_S: Final = 2.0
-"""What a broker has not told by then is left out: Prometheus waits for ten seconds in all."""
+"""How long to wait for a broker before omitting its data. Prometheus' default scrape timeout is 10 seconds."""
 SHARE: Final = "share"
 _THIS_HOST: Final = "127.0.0.1"
 
@@ -51,7 +51,7 @@ class Position(NamedTuple):
 
 
 class Group(NamedTuple):
-    """One group."""
+    """A group's member count and offsets."""
 
     members: int
     positions: Sequence[Position]
@@ -63,11 +63,11 @@ _DESCRIBE: Final[dict[str, tuple[Callable[[list[str]], Request], int]]] = {
     SHARE: (lambda ids: ShareGroupDescribeRequest(group_ids=ids, include_authorized_operations=False), 1),
     "streams": (lambda ids: StreamsGroupDescribeRequest(group_ids=ids, include_authorized_operations=False), 0),
 }
-"""By kind, how its groups are asked for, and in which version."""
+"""The describe request factory and the request version for each group type."""
 
 
 class Groups:
-    """See above. `listener`: the name of the inter-broker listener."""
+    """The collector of group metrics. `listener` is the name of the inter-broker listener."""
 
     def __init__(self, broker: Broker, listener: str) -> None:
         self._broker = broker
@@ -75,11 +75,11 @@ class Groups:
         self._handlers: dict[int, Handler] = {}
 
     def close(self) -> None:
-        """Ask nobody any more."""
+        """Close the connections to the other brokers."""
         self._others.close()
 
     async def all(self) -> dict[str, Group]:
-        """All that are coordinated by brokers that answer in time."""
+        """Return all groups whose coordinators respond in time, by group ID."""
         found: dict[str, Group] = {}
         brokers = [broker.id for broker in self._broker.image.cluster.brokers.values() if not broker.fenced]
         await asyncio.gather(*(self._coordinated_by(broker_id, found) for broker_id in brokers))
@@ -139,7 +139,7 @@ class Groups:
             for group in answer.groups
         }
 
-    # --- asking ------------------------------------------------------------------------------------------------
+    # --- Sending requests ---
 
     async def _ask(self, broker_id: int, request: Request, version: int) -> Any:
         broker = self._broker
@@ -147,7 +147,7 @@ class Groups:
             return await self._others.ask(broker_id, request, PATIENCE_S * 1000, version)
         key = type(request).KEY
         handler = self._handlers.get(key)
-        if handler is None:  # imported aside: clients are not to wait
+        if handler is None:  # import on the worker thread, so clients are not delayed
             handler = self._handlers[key] = await broker.computing.do(SERVED[key].load)
         header = RequestHeader(request_api_key=key, request_api_version=version, correlation_id=0, client_id="metrics")
         context = Context(header, Peer(0, "", _THIS_HOST, _THIS_HOST, 0))

@@ -1,6 +1,6 @@
-"""A broker's control port, as a test asks it: `cluster.control(1).ask("faults")`.
+"""A synchronous client for a node's control port, as in `cluster.control(1).call("faults")`.
 
-Synchronous, a connection for each question. Knows no verb.
+Each request uses a new connection.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ TIMEOUT_S: Final = 60.0
 
 
 class Control:
-    """One node's port.
+    """The client for one node's control port, available from `Cluster.control`.
 
     Args:
-        url: where it listens, as the ready file has it (`control`); None: it has no port.
-        who: what the node is called where something goes wrong.
-        is_paused: whether its process stands still, so that nobody waits for an answer.
+        url: The port's URL from the `control` key of the ready file, or None if the node has no control port.
+        who: The node's name in error messages.
+        is_paused: Returns whether the node's process is paused and therefore cannot respond.
     """
 
     def __init__(self, url: str | None, who: str = "the node", is_paused: Callable[[], bool] = lambda: False) -> None:
@@ -33,13 +33,31 @@ class Control:
         self._is_paused = is_paused
 
     def ask(self, verb: str, /, **arguments: Any) -> Any:
-        """Ask a verb of `blumfeld.control.routes`; what it answers. Raises ControlRefused, which says why not."""
+        """Call a control port endpoint and wait for its response.
+
+        Args:
+            verb: The endpoint's path, such as `"faults/add"`. The endpoint `"verbs"` describes all endpoints.
+            **arguments: The endpoint's arguments.
+
+        Returns:
+            The decoded JSON response.
+
+        Raises:
+            ControlError: If the node is paused, is unreachable or rejects the request.
+        """
         if self._is_paused():
             raise ControlRefused(f"{self._who} is paused: resume() lets it answer")
         return self._asked(verb, arguments, is_answered=True)
 
     def tell(self, verb: str, /, **arguments: Any) -> Any:
-        """As `ask`; but what a paused node is told it does when it goes on, and nobody hears of that: None."""
+        """Call an endpoint like `call`, but do not wait for a paused node, which handles the request on resuming.
+
+        Returns:
+            The decoded JSON response, or None if the node is paused.
+
+        Raises:
+            ControlError: If the node is unreachable or rejects the request.
+        """
         return self._asked(verb, arguments, is_answered=not self._is_paused())
 
     def _asked(self, verb: str, arguments: dict[str, Any], *, is_answered: bool) -> Any:
