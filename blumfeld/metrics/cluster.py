@@ -21,13 +21,13 @@ if TYPE_CHECKING:
 _Place: TypeAlias = tuple[bytes, int]
 
 BY_PARTITION: Final = (
-    ("current_offset", "The offset up to which it is committed."),
-    ("oldest_offset", "Its first offset."),
-    ("leader", "The broker that leads it; -1: none."),
-    ("leader_is_preferred", "1: the first of its replicas leads it."),
-    ("replicas", "How many replicas it has."),
-    ("in_sync_replica", "How many of them are in sync."),
-    ("under_replicated_partition", "1: not all replicas are in sync."),
+    ("current_offset", "High watermark of the partition."),
+    ("oldest_offset", "Log start offset of the partition."),
+    ("leader", "Broker ID of the partition's leader, or -1 if it has none."),
+    ("leader_is_preferred", "1 if the preferred replica leads the partition, otherwise 0."),
+    ("replicas", "Number of replicas of the partition."),
+    ("in_sync_replica", "Number of in-sync replicas of the partition."),
+    ("under_replicated_partition", "1 if the partition is under-replicated, otherwise 0."),
 )
 Row: TypeAlias = tuple[str, int | None, int | None, int, int, int, int, int]
 """A partition's labels and one value for each entry of `BY_PARTITION`. Unknown offsets are None."""
@@ -72,13 +72,13 @@ class ClusterMetrics:
         """Yield the text of all metric families. An empty string marks a point at which the caller may yield."""
         image = self._broker.image
         brokers = [broker for broker in image.cluster.brokers.values() if not broker.fenced]
-        yield single("kafka_brokers", GAUGE, "Brokers that serve.", len(brokers))
-        yield family("kafka_broker_info", GAUGE, "Where each of them is found.")
+        yield single("kafka_brokers", GAUGE, "Number of unfenced brokers in the cluster.", len(brokers))
+        yield family("kafka_broker_info", GAUGE, "ID and address of each unfenced broker.")
         for broker in brokers:
             end = next(iter(broker.listeners.values()), None)
             address = "" if end is None else f"{end.host}:{end.port}"
             yield f"kafka_broker_info{labelled(id=broker.id, address=address)} 1\n"
-        yield family("kafka_topic_partitions", GAUGE, "Partitions of the topic.")
+        yield family("kafka_topic_partitions", GAUGE, "Number of partitions of the topic.")
         for topic in image.topics.by_id.values():
             yield f'kafka_topic_partitions{{topic="{topic.name}"}} {len(topic.partitions)}\n'
         yield from _partitions(image.topics, gathered)
@@ -113,7 +113,7 @@ def _partitions(topics: TopicsImage, gathered: Gathered) -> Iterator[str]:
 
 def _groups(topics: TopicsImage, gathered: Gathered) -> Iterator[str]:
     name = "kafka_consumergroup_members"
-    yield family(name, GAUGE, "Members of the group.")
+    yield family(name, GAUGE, "Number of members of the group.")
     for group_id, group in gathered.groups.items():
         yield f"{name}{labelled(consumergroup=group_id)} {group.members}\n"
     offsets: list[tuple[str, int]] = []
@@ -138,10 +138,17 @@ def _groups(topics: TopicsImage, gathered: Gathered) -> Iterator[str]:
             offset_sums.append((f'{who},topic="{topic}"}}', offset_sum))
             lag_sums.append((f'{who},topic="{topic}"}}', lag_sum))
     for short, text, samples in (
-        ("current_offset", "Where the group is in a partition.", offsets),
-        ("current_offset_sum", "The same, of all partitions of the topic.", offset_sums),
-        ("lag", "Records between there and the partition's end; of a share group, those that are not done with.", lags),
-        ("lag_sum", "The same, of all partitions of the topic.", lag_sums),
+        ("current_offset", "Committed offset of the group for the partition.", offsets),
+        ("current_offset_sum", "Sum of the group's committed offsets over the topic's partitions.", offset_sums),
+        (
+            "lag",
+            (
+                "Number of records in the partition that the group has not yet consumed or, for a share group, "
+                "completed."
+            ),
+            lags,
+        ),
+        ("lag_sum", "Sum of the group's lag over the topic's partitions.", lag_sums),
     ):
         yield family(f"kafka_consumergroup_{short}", GAUGE, text)
         for labels, value in samples:

@@ -46,7 +46,7 @@ class Control:
             ControlError: If the node is paused, is unreachable or rejects the request.
         """
         if self._is_paused():
-            raise ControlRefused(f"{self._who} is paused: resume() lets it answer")
+            raise ControlRefused(f"{self._who} is paused and cannot respond: call resume() first")
         return self._asked(verb, arguments, is_answered=True)
 
     def tell(self, verb: str, /, **arguments: Any) -> Any:
