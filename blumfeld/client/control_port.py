@@ -8,28 +8,32 @@ from typing import Any
 from blumfeld.client.errors import ClientError
 
 
-class ControlRefused(ClientError, RuntimeError):
+class ControlError(ClientError, RuntimeError):
     """A node rejected a control port request, or its control port could not be reached."""
 
 
+ControlRefused = ControlError
+"""An earlier name of `ControlError`, kept for compatibility."""
+
+
 def endpoint_url(node: str, control_url: str | None, endpoint: str) -> str:
-    """Return the URL of an endpoint. Raises ControlRefused, which names `node`, if there is no control port."""
+    """Return the URL of an endpoint. Raises ControlError, which names `node`, if there is no control port."""
     if control_url is None:
-        raise ControlRefused(f"{node} has no control port: start it with blumfeld.control.port=0")
+        raise ControlError(f"{node} has no control port: start it with blumfeld.control.port=0")
     return f"{control_url}/{endpoint}"
 
 
-def no_response(node: str, cause: Exception) -> ControlRefused:
+def no_response(node: str, cause: Exception) -> ControlError:
     """Return the error for a request that received no valid response."""
-    return ControlRefused(f"the control port of {node} did not respond: {cause}")
+    return ControlError(f"the control port of {node} did not respond: {cause}")
 
 
 def decode_response(node: str, status: int, body: bytes) -> Any:
-    """Return the result in a response. Raises ControlRefused if the response is an error or is not JSON."""
+    """Return the result in a response. Raises ControlError if the response is an error or is not JSON."""
     try:
         result = json.loads(body)
     except ValueError as error:
         raise no_response(node, error) from error
     if status != 200:
-        raise ControlRefused(f"{node}: {result['error']}")
+        raise ControlError(f"{node}: {result['error']}")
     return result

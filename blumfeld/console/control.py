@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from blumfeld.client.control_port import ControlRefused, decode_response, endpoint_url, no_response
+from blumfeld.client.control_port import ControlError, decode_response, endpoint_url, no_response
 from blumfeld.env import web
 
 if TYPE_CHECKING:
@@ -48,12 +48,12 @@ class Controls:
     def __init__(self, find: Callable[[], Mapping[int, str]] = dict, ready_files: Sequence[str] = ()) -> None:
         self._find = find
         self._ready_files = ready_files
-        self._silent: dict[int, tuple[float, ControlRefused]] = {}
+        self._silent: dict[int, tuple[float, ControlError]] = {}
         """The nodes that recently timed out, with the time until which they are skipped and the error."""
 
     @property
     def options(self) -> list[str]:
-        """The CLI options that select this cluster. They name ready files, because a control URL can contain a secret."""
+        """The CLI options that select this cluster. They name ready files, because a URL can contain a secret."""
         return [word for file in self._ready_files for word in ("--ready-file", file)]
 
     @property
@@ -65,7 +65,7 @@ class Controls:
         return bool(self._find())
 
     async def ask(self, node: int, verb: str, /, **arguments: Any) -> Any:
-        """Call an endpoint on one node and return its JSON response. Raises `ControlRefused` on failure."""
+        """Call an endpoint on one node and return its JSON response. Raises `ControlError` on failure."""
         return await self._ask(node, verb, arguments, TIMEOUT_S)
 
     async def _ask(self, node: int, verb: str, arguments: Mapping[str, Any], timeout_s: float) -> Any:
@@ -97,7 +97,7 @@ class Controls:
         asked = (self._ask_shortly(node, verb, arguments) for node in nodes)
         told = Told({}, {})
         for node, answer in zip(nodes, await asyncio.gather(*asked, return_exceptions=True), strict=True):
-            if isinstance(answer, ControlRefused):
+            if isinstance(answer, ControlError):
                 told.failures[node] = str(answer)
             elif isinstance(answer, BaseException):
                 raise answer
@@ -112,7 +112,7 @@ class Controls:
             raise failure
         try:
             answer = await self._ask(node, verb, arguments, SHORTLY_S)
-        except ControlRefused as error:
+        except ControlError as error:
             if isinstance(error.__cause__, TimeoutError):
                 self._silent[node] = now() + REST_S, error
             raise

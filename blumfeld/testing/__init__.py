@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from blumfeld.testing.clients import Clients as Clients
     from blumfeld.testing.cluster import BrokerHandle as BrokerHandle
     from blumfeld.testing.cluster import Cluster as Cluster
+    from blumfeld.testing.controlling import ControlError as ControlError
     from blumfeld.testing.controlling import ControlRefused as ControlRefused
     from blumfeld.testing.kafka import Kafka as Kafka
     from blumfeld.testing.names import unique_name as unique_name
@@ -33,6 +34,7 @@ _HOMES = {
     "Clients": "blumfeld.testing.clients",
     "Cluster": "blumfeld.testing.cluster",
     "Consumed": "blumfeld.client.consumer.consumer",
+    "ControlError": "blumfeld.testing.controlling",
     "ControlRefused": "blumfeld.testing.controlling",
     "ErrorCode": "blumfeld.protocol.errors",
     "Kafka": "blumfeld.testing.kafka",
@@ -51,6 +53,7 @@ __all__ = [
     "Clients",
     "Cluster",
     "Consumed",
+    "ControlError",
     "ControlRefused",
     "ErrorCode",
     "Kafka",

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 from blumfeld.testing import arguments
-from blumfeld.testing.controlling import ControlRefused
+from blumfeld.testing.controlling import ControlError
 from blumfeld.testing.faults import running
 from blumfeld.testing.undoing import Undoing
 
@@ -69,13 +69,13 @@ class Clock:
     def _ask(self, verb: str, **what: Any) -> dict[str, Any]:
         """Call an endpoint on all running brokers and return the first response. Paused brokers apply it later."""
         first, *others = sorted(running(self._cluster), key=lambda broker: broker.is_paused)
-        shown = first.control.ask(verb, **what)
+        shown = first.control.call(verb, **what)
         for broker in others:
-            broker.control.tell(verb, **what)
+            broker.control.send(verb, **what)
         return dict(shown)
 
     def _go_back(self) -> None:
         for broker in self._cluster.brokers.values():
             if broker.is_running:
-                with suppress(ControlRefused):  # the broker has stopped, which resets its clock
-                    broker.control.tell("clock/resume")
+                with suppress(ControlError):  # the broker has stopped, which resets its clock
+                    broker.control.send("clock/resume")

@@ -11,9 +11,9 @@ from http.client import HTTPConnection
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-from blumfeld.client.control_port import ControlRefused, decode_response, endpoint_url, no_response
+from blumfeld.client.control_port import ControlError, ControlRefused, decode_response, endpoint_url, no_response
 
-__all__ = ["Control", "ControlRefused"]
+__all__ = ["Control", "ControlError", "ControlRefused"]
 
 TIMEOUT_S: Final = 60.0
 
@@ -32,7 +32,7 @@ class Control:
         self._who = who
         self._is_paused = is_paused
 
-    def ask(self, verb: str, /, **arguments: Any) -> Any:
+    def call(self, verb: str, /, **arguments: Any) -> Any:
         """Call a control port endpoint and wait for its response.
 
         Args:
@@ -46,10 +46,10 @@ class Control:
             ControlError: If the node is paused, is unreachable or rejects the request.
         """
         if self._is_paused():
-            raise ControlRefused(f"{self._who} is paused and cannot respond: call resume() first")
+            raise ControlError(f"{self._who} is paused and cannot respond: call resume() first")
         return self._asked(verb, arguments, is_answered=True)
 
-    def tell(self, verb: str, /, **arguments: Any) -> Any:
+    def send(self, verb: str, /, **arguments: Any) -> Any:
         """Call an endpoint like `call`, but do not wait for a paused node, which handles the request on resuming.
 
         Returns:
@@ -59,6 +59,10 @@ class Control:
             ControlError: If the node is unreachable or rejects the request.
         """
         return self._asked(verb, arguments, is_answered=not self._is_paused())
+
+    # Earlier names, kept for compatibility.
+    ask = call
+    tell = send
 
     def _asked(self, verb: str, arguments: dict[str, Any], *, is_answered: bool) -> Any:
         place = urlsplit(endpoint_url(self._who, self.url, verb))

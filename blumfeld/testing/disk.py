@@ -41,7 +41,7 @@ class Disk:
             ControlError: If the broker's control port is unavailable.
         """
         broker = self._broker
-        broker.control.ask("disk/fail")
+        broker.control.call("disk/fail")
         broker.process.wait(STOP_TIMEOUT_S)
 
         def repair() -> None:

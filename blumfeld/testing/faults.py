@@ -8,7 +8,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
 from blumfeld.testing import arguments
-from blumfeld.testing.controlling import ControlRefused
+from blumfeld.testing.controlling import ControlError
 from blumfeld.testing.undoing import Undoing
 
 if TYPE_CHECKING:
@@ -33,15 +33,15 @@ class Fault(Undoing):
         A broker that has stopped contributes only the count that was last read from it.
         """
         for broker, name in self._added.items():
-            with suppress(ControlRefused):
-                self._note(each for each in broker.control.ask("faults") if each["id"] == name)
+            with suppress(ControlError):
+                self._note(each for each in broker.control.call("faults") if each["id"] == name)
         return sum(self._done.values())
 
     def _remove(self) -> None:
         for broker, name in self._added.items():
             if broker.is_running:
-                with suppress(ControlRefused):  # the broker has stopped, which removes its faults
-                    self._note(broker.control.tell("faults/remove", id=name) or ())
+                with suppress(ControlError):  # the broker has stopped, which removes its faults
+                    self._note(broker.control.send("faults/remove", id=name) or ())
 
     def _note(self, found: Iterable[Mapping[str, Any]]) -> None:
         self._done |= {fault["id"]: fault["done"] for fault in found}
@@ -61,7 +61,7 @@ def add(cluster: Cluster, api: str | Sequence[str], broker: int | None, what: Ma
     fault = Fault(f"{asked.pop('api') or 'every request'}: {asked}", added)
     try:
         for each in running(cluster, broker):
-            added[each] = each.control.ask("faults/add", api=names(api), **asked)["id"]
+            added[each] = each.control.call("faults/add", api=names(api), **asked)["id"]
     except BaseException:
         fault.undo()
         raise
@@ -70,7 +70,7 @@ def add(cluster: Cluster, api: str | Sequence[str], broker: int | None, what: Ma
 
 def listed(cluster: Cluster) -> list[dict[str, Any]]:
     """Return the request faults of all running brokers."""
-    return [{"broker": each.id, **fault} for each in running(cluster) for fault in each.control.ask("faults")]
+    return [{"broker": each.id, **fault} for each in running(cluster) for fault in each.control.call("faults")]
 
 
 def names(given: str | Sequence[str]) -> str:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from blumfeld.client.consumer.consumer import EARLIEST
 from blumfeld.client.errors import ClientError
 from blumfeld.testing.asserting import shown_record
-from blumfeld.testing.controlling import ControlRefused
+from blumfeld.testing.controlling import ControlError
 
 if TYPE_CHECKING:
     from blumfeld.testing.cluster import Cluster
@@ -71,7 +71,7 @@ def _groups(kafka: Kafka) -> Iterator[str]:
 def _requests(cluster: Cluster) -> Iterable[str]:
     try:
         found = cluster.requests()
-    except (ControlRefused, RuntimeError) as error:
+    except (ControlError, RuntimeError) as error:
         return [f"requests: {error}"]
     if not found:
         return ["no client requests, apart from the test kit's own"]

@@ -7,7 +7,7 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, NamedTuple
 
-from blumfeld.testing.controlling import ControlRefused
+from blumfeld.testing.controlling import ControlError
 from blumfeld.testing.faults import names, running
 
 if TYPE_CHECKING:
@@ -42,8 +42,8 @@ def forget(cluster: Cluster) -> None:
     """Clear the request log of every running broker, and start logging if necessary."""
     for each in cluster.brokers.values():
         if each.is_running:
-            with suppress(ControlRefused):  # the broker has no control port or is stopping
-                each.control.tell("requests/forget")
+            with suppress(ControlError):  # the broker has no control port or is stopping
+                each.control.send("requests/forget")
 
 
 def listed(cluster: Cluster, *, client_id: str | None, api: str | Sequence[str], topic: str | None) -> list[Request]:
@@ -51,7 +51,7 @@ def listed(cluster: Cluster, *, client_id: str | None, api: str | Sequence[str],
     found = [
         (line["at_ms"], each.id, line)
         for each in running(cluster)
-        for line in each.control.ask("requests", client_id=client_id, api=names(api), topic=topic)
+        for line in each.control.call("requests", client_id=client_id, api=names(api), topic=topic)
     ]
     found.sort(key=lambda entry: entry[0])
     return [

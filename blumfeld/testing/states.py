@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from blumfeld.client.admin import snapshots
-from blumfeld.testing.controlling import ControlRefused
+from blumfeld.testing.controlling import ControlError
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -36,7 +36,7 @@ def _take(steps: snapshots.Steps[Control]) -> None:
         node, verb, what = next(steps)
         while True:
             try:
-                answer: Any = node.ask(verb, **what)
+                answer: Any = node.call(verb, **what)
             except BaseException as error:  # noqa: BLE001  the generator cleans up and re-raises the error
                 node, verb, what = steps.throw(error)
             else:
@@ -44,4 +44,4 @@ def _take(steps: snapshots.Steps[Control]) -> None:
     except StopIteration:
         return
     except snapshots.Impossible as error:
-        raise ControlRefused(str(error)) from error
+        raise ControlError(str(error)) from error

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from blumfeld.client.errors import NoBroker, RequestFailed
 from blumfeld.testing import arguments
-from blumfeld.testing.controlling import ControlRefused
+from blumfeld.testing.controlling import ControlError
 from blumfeld.testing.faults import running
 from blumfeld.testing.undoing import Undoing
 
@@ -30,13 +30,13 @@ def begin(what: str, asked: Iterable[Asked]) -> Undoing:
     def end() -> None:
         for broker, trouble in reversed(begun):
             if broker.is_running:
-                with suppress(ControlRefused):  # the broker has stopped
-                    broker.control.tell("troubles/end", id=trouble)
+                with suppress(ControlError):  # the broker has stopped
+                    broker.control.send("troubles/end", id=trouble)
 
     undoing = Undoing(what, end)
     try:
         for broker, verb, given in asked:
-            begun.append((broker, broker.control.ask(verb, **given)["id"]))
+            begun.append((broker, broker.control.call(verb, **given)["id"]))
     except BaseException:
         undoing.undo()
         raise
@@ -45,7 +45,7 @@ def begin(what: str, asked: Iterable[Asked]) -> Undoing:
 
 def listed(cluster: Cluster) -> list[dict[str, Any]]:
     """Return the link, disk and ISR faults of all running brokers."""
-    return [{"broker": each.id, **found} for each in running(cluster) for found in each.control.ask("troubles")]
+    return [{"broker": each.id, **found} for each in running(cluster) for found in each.control.call("troubles")]
 
 
 def cut(cluster: Cluster, one: int, other: int, *, one_way: bool) -> Undoing:
@@ -107,5 +107,5 @@ def move_leader(cluster: Cluster, topic: str, partition: int, to: int) -> Undoin
 
 def active_controller(cluster: Cluster) -> int | None:
     """Return the controller that a majority of the brokers follows, or None."""
-    found = [each.control.ask("node")["active_controller"] for each in running(cluster) if not each.is_paused]
+    found = [each.control.call("node")["active_controller"] for each in running(cluster) if not each.is_paused]
     return next((each for each in found if each is not None and found.count(each) * 2 > len(cluster.brokers)), None)

@@ -77,10 +77,10 @@ async def test_acls_are_shown_before_they_are_made_and_before_they_go(guarded: C
             assert not rules(await surfer.get("/access/acls?q=bob"))
             done = await surfer.send(shown, "Add")
             assert rules(done) == rules(shown)
-            for rule in done.soup.select("td[data-title=who] a"):
+            for rule in done.soup.select("td[data-title=principal] a"):
                 farewell = await surfer.get(rule["href"])
                 assert len(rules(farewell)) == 1
-                assert "1 ACL is gone." in (await surfer.send(farewell, "Remove")).main
+                assert "Removed 1 ACL." in (await surfer.send(farewell, "Remove")).main
             assert not rules(await surfer.get("/access/acls?q=bob"))
         shown = await surfer.send(form, "Preview", who="bob", what="consume", name="pay", group="b")
         run(shown.command, guarded, tmp_path)  # the command line makes the same
@@ -91,7 +91,7 @@ async def test_acls_are_shown_before_they_are_made_and_before_they_go(guarded: C
         surfer.console.answers.forget()
         all_of_bob = await surfer.get("/access/acls/remove?principal=User:bob")
         assert len(rules(all_of_bob)) == 2
-        assert "2 ACLs are gone." in (await surfer.send(all_of_bob, "Remove")).main
+        assert "Removed 2 ACLs." in (await surfer.send(all_of_bob, "Remove")).main
         for fields, complaint in (
             ({"who": " "}, "Who?"),
             ({"who": "bob", "what": "topic.read"}, "Which topic?"),
@@ -161,7 +161,7 @@ async def test_quotas_are_set_and_taken_away(guarded: Cluster, tmp_path: Path) -
         await surfer.send(one, "Save", producer_byte_rate="")
         for fields, complaint in (
             ({"user": "alice", "ip": "127.0.0.1"}, "A quota applies to a user"),
-            ({"user": "alice", "producer_byte_rate": "much"}, "a quota is a number, not 'much'"),
+            ({"user": "alice", "producer_byte_rate": "much"}, "invalid quota 'much'"),
             ({"user": "alice", "producer_byte_rate": "0"}, "must be greater than 0"),
         ):
             refused = await surfer.send(new, "Save", **fields)

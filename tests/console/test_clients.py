@@ -79,9 +79,9 @@ async def test_who_writes_to_a_topic_and_why_it_was_refused(kafka_broker: Cluste
         [row] = page.rows()
         assert (row["client"], row["produces to"], row["state"]) == (name, topic, "NOT_ENOUGH_REPLICAS")
         assert "1 client produced to this topic and none consumed" in page.main
-        assert f"{name} got NOT_ENOUGH_REPLICAS to PRODUCE" in page.main
+        assert f"{name} received NOT_ENOUGH_REPLICAS from PRODUCE" in page.main
         page = await surfer.get(page.soup.select_one("tbody a")["href"])
-        assert "NOT_ENOUGH_REPLICAS to PRODUCE about" in page.main
+        assert "NOT_ENOUGH_REPLICAS from PRODUCE for" in page.main
         assert f"{topic} now has enough in-sync replicas." in page.main
         assert "PRODUCE" in {row["request"] for row in page.rows("requests")}
         with kafka_broker.fault("produce", throttle=0.05, topic=topic, times=1):
@@ -89,7 +89,7 @@ async def test_who_writes_to_a_topic_and_why_it_was_refused(kafka_broker: Cluste
             assert producer.flush(20) == 0
         await surfer.until(page.url, lambda page: "last throttle time was 50 ms" in page.main)
         page = await surfer.get("/clients/client?client_id=nobody")
-        assert (page.status, "nobody has gone" in page.main) == (400, True)
+        assert (page.status, "nobody has disconnected" in page.main) == (400, True)
 
 
 @pytest.mark.parametrize("name", ["<b>", "../..", "\x1b[31m"])

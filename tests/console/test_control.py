@@ -8,7 +8,7 @@ import json
 import pytest
 
 from blumfeld.client.admin import snapshots
-from blumfeld.client.control_port import ControlRefused
+from blumfeld.client.control_port import ControlError
 from blumfeld.console import control
 from blumfeld.console.control import Controls
 from blumfeld.testing import Cluster
@@ -24,7 +24,7 @@ async def test_control_ports_are_asked_and_say_what_is_wrong(kafka_broker: Clust
         (2, "node", "the control port of node 2 did not respond"),
         (3, "node", "node 3 has no control port: start it with"),
     ):
-        with pytest.raises(ControlRefused, match=why):
+        with pytest.raises(ControlError, match=why):
             await controls.ask(node, verb)
     told = await controls.ask_each("node")
     assert ([found["id"] for found in told.answers.values()], list(told.failures)) == ([1], [2])

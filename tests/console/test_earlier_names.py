@@ -13,9 +13,9 @@ from blumfeld.console.visit import Visit
 from blumfeld.env.environment import Env
 
 
-async def test_shared_and_go_accept_their_original_keywords() -> None:
+async def test_shared_and_go_accept_their_original_keywords(kafka_bootstrap_servers: str) -> None:
     env = Env.real()
-    console = Console(lambda: ClusterClient(env, "127.0.0.1:1"), Door(env, "", 8080))
+    console = Console(lambda: ClusterClient(env, kafka_bootstrap_servers), Door(env, "", 8080))
     scope: dict[str, Any] = {"type": "http", "method": "GET", "headers": []}
     visit = Visit(console, Request(scope))
 

@@ -89,4 +89,4 @@ async def test_clock_and_snapshots_of_several_brokers() -> None:
             page = await surfer.send(page, "Remove all")
             assert "No active faults." in page.main
             page = await surfer.post("/faults/restore?name=evening", {"token": page.form("Save").input["value"]})
-            assert "unknown snapshot 'evening'" in page.main
+            assert "snapshot 'evening' does not exist" in page.main

@@ -100,8 +100,8 @@ async def test_groups_of_every_kind_are_listed_and_opened(surfer: Surfer, kafka:
             url = f"/groups/group?id={prefix}-{kind}"
             page = await surfer.until(url, lambda page: f"{topic} 0–2" in page.main)
             (member,) = page.rows("members")
-            assert (member["client"], member["host"], member["reads"]) == ("ada", "127.0.0.1", f"{topic} 0–2")
-            assert [(row["next"], row["lag"], row["read by"]) for row in page.rows("partitions")] == [
+            assert (member["client"], member["host"], member["assignment"]) == ("ada", "127.0.0.1", f"{topic} 0–2")
+            assert [(row["committed offset"], row["lag"], row["consumer"]) for row in page.rows("partitions")] == [
                 ("–", "–", "ada"),
                 ("–", "–", "ada"),
                 ("–", "–", "ada"),
@@ -118,7 +118,7 @@ async def test_groups_of_every_kind_are_listed_and_opened(surfer: Surfer, kafka:
         member = page.rows("members")[0]["member"]
         farewell = await surfer.get(f"/groups/member?id={prefix}-classic&member={member}")
         assert farewell.command[1:5] == ["groups", f"{prefix}-classic", "--remove-member", member]
-        assert f"{member} is out of the group." in (await surfer.send(farewell, "Remove it")).main
+        assert f"Removed {member} from the group." in (await surfer.send(farewell, "Remove member")).main
         await surfer.until(
             f"/groups/group?id={prefix}-classic", lambda page: page.rows("members") and member not in page.main
         )
@@ -138,35 +138,37 @@ async def test_a_group_is_moved_as_it_was_shown_and_ended(surfer: Surfer, kafka:
     page = await surfer.get(home)
     assert not page.soup.select("main b")
     row = next(row for row in page.rows("partitions") if row["topic"] == topic)
-    assert (row["next"], row["end"], row["lag"], row["behind"]) == ("2", "5", "3", "1 h")
+    assert (row["committed offset"], row["end offset"], row["lag"], row["time lag"]) == ("2", "5", "3", "1 h")
     link = page.soup.select_one(f"td[data-title=next] a[href*='{topic}']")["href"]
     form = await surfer.get(link)  # it has the present offset already
-    shown = await surfer.send(form, "Show what that means", value="4")
-    assert [(row["now"], row["then"], row["lag then"]) for row in shown.rows("main")] == [("2", "4", "1")]
+    shown = await surfer.send(form, "Preview", value="4")
+    assert [(row["current offset"], row["new offset"], row["new lag"]) for row in shown.rows("main")] == [
+        ("2", "4", "1")
+    ]
     assert kafka.committed(group)[topic, 0] == 2
     same = shown.command
-    done = await surfer.send(shown, "Go on there")
+    done = await surfer.send(shown, "Apply")
     assert (done.url, kafka.committed(group)[topic, 0]) == (home, 4)
     commit(servers, group, topic, 1)
     run(same)
     assert kafka.committed(group)[topic, 0] == 4
 
     for fields, complaint in (
-        ({"to": "offset", "value": "x"}, "a whole number"),
+        ({"to": "offset", "value": "x"}, "expected an integer"),
         ({"to": "datetime", "value": "soon"}, "is not written as 2026-01-31T18:00"),
         ({"to": "earliest", "places": f"{topic}:9"}, "has no partition 9"),
         ({"to": "shift", "value": "1", "places": f"{topic}:1"}, "nothing to shift"),
     ):
-        refused = await surfer.send(form, "Show what that means", **fields)
+        refused = await surfer.send(form, "Preview", **fields)
         assert refused.status >= 400
         assert complaint in refused.main
-        typed = refused.form("Show what that means").select_one("option[selected]")
+        typed = refused.form("Preview").select_one("option[selected]")
         assert typed["value"] == fields["to"]
     with reading(servers, group, topic):
         await surfer.until(home, lambda page: page.rows("members"))
         for page in (
-            await surfer.send(form, "Show what that means"),
-            await surfer.send(shown, "Go on there"),
+            await surfer.send(form, "Preview"),
+            await surfer.send(shown, "Apply"),
             await surfer.send(await surfer.get(f"/groups/delete?{home.partition('?')[2]}"), "Delete"),
         ):
             assert page.status == 409
@@ -174,9 +176,9 @@ async def test_a_group_is_moved_as_it_was_shown_and_ended(surfer: Surfer, kafka:
         assert kafka.committed(group)[topic, 0] == 4
     farewell = await surfer.get(f"/groups/delete?{home.partition('?')[2]}")
     less = await surfer.send(farewell, "Delete", topic=other)
-    assert f"has no offsets of {other} any more" in less.main
+    assert f"for {other}." in less.main
     assert kafka.committed(group) == {(topic, 0): 4}
-    assert "is gone." in (await surfer.send(farewell, "Delete")).main
+    assert "Deleted group" in (await surfer.send(farewell, "Delete")).main
     assert (await surfer.get(home)).status == 404
 
 
@@ -199,9 +201,9 @@ async def test_who_only_reads_sees_groups_and_moves_none(kafka_broker: Cluster, 
         ("shift", "-10", ShiftedBy(-10)),
         ("datetime", "1970-01-01T00:00:01", AtTime(1000)),
         ("duration", "1s", AtTime(9000)),
-        ("offset", "-1", "a whole number"),
+        ("offset", "-1", "expected an integer"),
         ("duration", "", "is not written as"),
-        ("", "", "where to?"),
+        ("", "", "unknown reset strategy"),
     ],
 )
 def test_where_a_group_may_go_on(to: str, value: str, expected: object) -> None:

@@ -4,14 +4,19 @@ from __future__ import annotations
 
 import pytest
 
+from blumfeld import testing
 from blumfeld.console import texts
 from blumfeld.console.tables import Table
 from blumfeld.console.visit import Visit
 from blumfeld.testing import Cluster, Kafka, simulation
+from blumfeld.testing.controlling import Control
 from blumfeld.testing.disk import Disk
 from blumfeld.testing.simulation.network import Network
 
 ALIASES: list[tuple[object, str, str]] = [
+    (testing, "ControlRefused", "ControlError"),
+    (Control, "ask", "call"),
+    (Control, "tell", "send"),
     (Kafka, "another", "with_timeout"),
     (Kafka, "made_topics", "created_topics"),
     (Cluster, "forget_requests", "clear_requests"),
