@@ -29,7 +29,7 @@ class InlineThread(Executor):
 
 
 class History:
-    """One replica of a replicated partition, and the things that routinely happen to it."""
+    """One replica of a replicated partition, and random routine operations on it."""
 
     def __init__(self, seed: int) -> None:
         self.random = Random(seed)

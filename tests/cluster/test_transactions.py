@@ -1,4 +1,4 @@
-"""Readers of committed records while the partition's leader changes."""
+"""The last stable offset and aborted transactions across leader changes."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def end(leader: Member, producer_id: int, *, commit: bool) -> None:
 
 
 def aborted(broker: Member) -> list[tuple[int, int]]:
-    """(producer id, first offset) of what a reader of all committed records is told to leave out."""
+    """Return the (producer ID, first offset) of the aborted transactions in a read_committed fetch."""
     part = FetchRequest.Topic.Partition(partition=0, fetch_offset=0, partition_max_bytes=1 << 20)
     topics = [FetchRequest.Topic(topic="t", partitions=[part])]
     asked = FetchRequest(max_wait_ms=0, min_bytes=0, isolation_level=READ_COMMITTED, topics=topics)
@@ -96,7 +96,7 @@ def test_a_new_leader_holds_readers_where_the_old_one_did(world: World) -> None:
 def test_a_marker_that_was_lost_with_its_leader_is_written_again(world: World) -> None:
     write(world[1], 7)
     world.replicate()
-    end(world[1], 7, commit=False)  # nobody has fetched it
+    end(world[1], 7, commit=False)  # not replicated
     world.elect(2, [2, 3])
     world.replicate()
     assert latest(world[2], READ_COMMITTED) == 0

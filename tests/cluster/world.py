@@ -1,7 +1,7 @@
-"""A replicating cluster in one process, moved by hand: brokers over memory disks, metadata by real records.
+"""An in-process cluster driven by the test, with in-memory disks and real metadata records.
 
-`World` is controller and network: it decides what the tests say, publishes it to the brokers one by one, and carries
-Fetch and AlterPartition as bytes. Nothing happens unless a test asks for it.
+The harness acts as controller and network. It publishes metadata to each broker and serializes Fetch requests. Nothing
+runs in the background.
 """
 
 from __future__ import annotations
@@ -57,23 +57,23 @@ from blumfeld.storage.log.unified_log import Log
 FETCH_VERSION = 17
 TOPIC = "t"
 DIRECTORY = bytes(16)
-"""Where all replicas of a world lie, as their metadata says."""
+"""The directory ID of every replica."""
 
 
 def context(key: ApiKey, version: int, client_id: str = "test") -> Context:
-    """A request's surroundings, as if it came from a client on this machine."""
+    """Return the context of a request from a local client."""
     header = RequestHeader(request_api_key=key, request_api_version=version, correlation_id=1, client_id=client_id)
     return Context(header, Peer(1, "PLAINTEXT", "127.0.0.1", "127.0.0.1", 9092))
 
 
 def batch(*values: str, **options: Any) -> bytearray:
-    """A record batch as a producer sends it."""
+    """Build a record batch as a producer sends it."""
     records = [Record(i, 1_700_000_000_000, None, value.encode(), ()) for i, value in enumerate(values)]
     return bytearray(build_batch(records, **options))
 
 
 class Logs:
-    """What a replica manager asks of a log manager, over one disk."""
+    """A fake log manager on one disk."""
 
     has_futures = False
 
@@ -113,12 +113,12 @@ class Logs:
         return self.by_name.get((topic, partition))
 
     def flushed(self, log: Log, offset: int) -> Future[int]:
-        """A flush that is done when the test says so."""
+        """Return a future that `flush` completes."""
         self.flushes.append((log, Future()))
         return self.flushes[-1][1]
 
     def flush(self, *, error: OSError | None = None) -> None:
-        """All that was asked for is on the device, or cannot be brought there."""
+        """Complete all pending flushes, or fail them with `error`."""
         for log, future in self.flushes:
             if future.set_running_or_notify_cancel():
                 future.set_exception(error) if error is not None else future.set_result(log.flush())
@@ -170,7 +170,7 @@ class Logs:
 
 
 class Follows:
-    """The replica manager's fetchers, moved by hand."""
+    """A fake fetcher manager that tracks the leader of each followed partition."""
 
     def __init__(self, broker: Member) -> None:
         self._broker = broker
@@ -194,7 +194,7 @@ class Follows:
 
 
 class Member:
-    """One broker of the world."""
+    """One broker of the test cluster."""
 
     def __init__(self, world: World, node_id: int, disk: Disk) -> None:
         self.world = world
@@ -249,7 +249,7 @@ class Member:
         self.isr_queue.submit(proposal)
 
     def with_purgatory(self) -> Purgatory:
-        """Let requests wait here (needs a running loop)."""
+        """Give the broker a purgatory. This needs a running event loop."""
         self.purgatory = self.broker.purgatory = Purgatory(self.world.clock)
         return self.purgatory
 
@@ -264,7 +264,7 @@ class Member:
         assert found is not None, f"broker {self.node_id} has no replica of {topic}-{index}"
         return found
 
-    # --- verbs -------------------------------------------------------------------------------------------------
+    # Actions.
 
     def apply(self, image: MetadataImage, delta: MetadataDelta) -> None:
         self.image = self.broker.image = image
@@ -273,7 +273,7 @@ class Member:
     def produce(
         self, *values: str, acks: int = 1, index: int = 0, leader_epoch: int | None = None, **options: Any
     ) -> AppendResult:
-        """Append one batch here, as a client would."""
+        """Append one batch as the leader."""
         partition = self.partition(index)
         clock = self.world.clock
         result = partition.append_as_leader(
@@ -287,7 +287,7 @@ class Member:
         return result
 
     def fetch(self, leader: Member, *, times: int = 1) -> FetchResponse | None:
-        """Fetch from `leader` and take the answer in, `times` times."""
+        """Fetch from `leader` and apply the response, `times` times."""
         answer = None
         for _ in range(times):
             request = self.ask(leader)
@@ -302,7 +302,7 @@ class Member:
         return self.replication(leader.node_id).next_request(self.membership.broker_epoch, self.world.clock.monotonic())
 
     def serve(self, request: FetchRequest) -> FetchResponse:
-        """Answer a replica's fetch, through the wire format both ways."""
+        """Handle a follower's fetch, serializing both request and response."""
         decoded = FetchRequest.decode(request.encode(FETCH_VERSION), FETCH_VERSION)
         answer = fetch(self.broker, context(ApiKey.FETCH, FETCH_VERSION, "replica"), decoded)
         assert isinstance(answer, FetchResponse)
@@ -314,7 +314,7 @@ class Member:
             self.replicas.settle(partition)
 
     def values(self, index: int = 0) -> list[str]:
-        """All record values of the log here."""
+        """Return all record values in this broker's log."""
         from blumfeld.protocol.batch import iterate_batches
         from blumfeld.protocol.records import read_records
 
@@ -327,7 +327,7 @@ class Member:
 
 
 class World:
-    """Controller, network and clock of a few brokers."""
+    """A few brokers with a fake controller, network and clock."""
 
     def __init__(self, brokers: int = 3) -> None:
         self.clock = ManualClock()
@@ -336,7 +336,7 @@ class World:
         self.next_topic = 1
         self.members: dict[int, Member] = {}
         self.deaf: set[int] = set()
-        """Brokers that metadata does not reach now."""
+        """Brokers that currently receive no metadata updates."""
         for node_id in range(1, brokers + 1):
             self.members[node_id] = Member(self, node_id, MemoryDisk())
             self.register(node_id)
@@ -344,10 +344,10 @@ class World:
     def __getitem__(self, node_id: int) -> Member:
         return self.members[node_id]
 
-    # --- the controller's part ---------------------------------------------------------------------------------
+    # Controller actions.
 
     def commit(self, *records: MetadataRecord) -> None:
-        """Append metadata; brokers that are not deaf apply it."""
+        """Append metadata records and publish them to the brokers that receive updates."""
         delta = MetadataDelta(self.image).replay_all(records)
         self.offset += len(records)
         self.image = delta.apply(self.offset, 1)
@@ -363,7 +363,7 @@ class World:
         member.apply(self.image, difference(member.image, self.image))
 
     def register(self, node_id: int, *, rack: str | None = None) -> None:
-        """A broker (re)registers, unfenced: a new broker epoch."""
+        """Register a broker, unfenced, with a new broker epoch."""
         epoch = self.offset + 1
         self.commit(
             RegisterBrokerRecord(
@@ -393,7 +393,7 @@ class World:
     def create_topic(
         self, replicas: Iterable[int], *, partitions: int = 1, name: str = TOPIC, min_isr: int = 1
     ) -> bytes:
-        """A topic whose partitions all have these replicas; the first one leads."""
+        """Create a topic whose partitions all have these replicas, with the first one as leader."""
         topic_id = b"topic-id" + self.next_topic.to_bytes(8, "big")
         self.next_topic += 1
         chosen = list(replicas)
@@ -424,7 +424,7 @@ class World:
         self.commit(RemoveTopicRecord(topic_id=self.image.topics.get(name).id))
 
     def change(self, index: int = 0, topic: str = TOPIC, **fields: Any) -> None:
-        """PartitionChangeRecord: `leader=2`, `isr=[2, 3]`, `replicas=[…]`."""
+        """Commit a PartitionChangeRecord with the given fields."""
         topic_id = self.image.topics.get(topic).id
         self.commit(PartitionChangeRecord(partition_id=index, topic_id=topic_id, **fields))
 
@@ -432,7 +432,7 @@ class World:
         self.change(index, leader=leader, isr=list(isr))
 
     def decide_isr(self, member: Member, *, publish: bool = True) -> AlterPartitionResponse | None:
-        """Take the broker's AlterPartition and agree; it hears the answer, and the metadata unless told otherwise."""
+        """Handle the broker's next AlterPartition request and deliver the response and, by default, the metadata."""
         request = member.isr_queue.next_request()
         if request is None:
             return None
@@ -446,7 +446,7 @@ class World:
         return answer
 
     def answer_to(self, request: AlterPartitionRequest) -> AlterPartitionResponse:
-        """The controller's decision, committed; nobody hears of it yet."""
+        """Commit the valid ISR changes without publishing them, and return the response."""
         topics = []
         for topic in request.topics:
             answers = []
@@ -486,14 +486,14 @@ class World:
     # --- conveniences ------------------------------------------------------------------------------------------
 
     def replicate(self, *, rounds: int = 3) -> None:
-        """Let every follower fetch from every leader, a few times."""
+        """Let every follower fetch from each of its leaders, `rounds` times."""
         for _ in range(rounds):
             for follower in self.members.values():
                 for leader in set(follower.follows.leaders.values()):
                     follower.fetch(self.members[leader])
 
     def restart(self, node_id: int, *, lose_unsynced: bool = False) -> Member:
-        """The broker's process ends and begins again on its disk, deaf to metadata until published to."""
+        """Restart a broker on the same disk. It has no metadata until the next publication."""
         old = self.members[node_id]
         high_watermarks = {(log.topic, log.partition): log.high_watermark for log in old.logs.by_name.values()}
         for log in old.logs.by_name.values():

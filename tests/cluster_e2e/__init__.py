@@ -1,1 +1,1 @@
-"""Stories of three broker processes: what clients see when one of them dies, stands still, leaves or comes back."""
+"""End-to-end tests in which one of three broker processes is killed, paused, stopped or restarted."""

@@ -1,4 +1,4 @@
-"""One cluster of three broker processes for the stories of a module; each story leaves all three running."""
+"""A cluster of three broker processes, shared by the tests of a module."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def _cluster() -> Iterator[Cluster]:
 
 @pytest.fixture
 def cluster(_cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[Cluster]:
-    """The module's cluster, with every broker up again after the story."""
+    """The module's cluster. All brokers are resumed or restarted after each test."""
     yield _cluster
     for broker in _cluster.brokers.values():
         broker.resume()

@@ -1,4 +1,4 @@
-"""What the stories ask a cluster, and what they wait for."""
+"""Queries and waits shared by the end-to-end cluster tests."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from blumfeld.testing import Cluster, Kafka
 METADATA_TOPIC = "__cluster_metadata"
 EVERYBODY = [1, 2, 3]
 BACK_S = 60.0
-"""How long a broker may take until it is back in every ISR, on a machine that is busy with something else."""
+"""The time allowed for a broker to rejoin every ISR on a busy machine."""
 
 
 def wait_until(condition: Callable[[], bool], what: str, timeout_s: float = BACK_S) -> None:
-    """Poll until it holds."""
+    """Poll until `condition` holds."""
     deadline = time.monotonic() + timeout_s
     while not condition():
         assert time.monotonic() < deadline, f"after {timeout_s:g} s it is still not so that {what}"
@@ -49,7 +49,7 @@ async def _quorum(cluster: Cluster) -> DescribeQuorumResponse:
 
 
 def active_controller(cluster: Cluster) -> int:
-    """The node that leads the metadata quorum; waits until there is one."""
+    """Wait for an active controller and return its node ID."""
     found = -1
 
     def look() -> bool:
@@ -66,7 +66,7 @@ def active_controller(cluster: Cluster) -> int:
 
 
 def elect_preferred_leaders(cluster: Cluster) -> int:
-    """ElectLeaders for every partition that is not led by its preferred leader; how many were elected."""
+    """Run a preferred leader election for all partitions and return the number of leaders elected."""
 
     async def ask() -> int:
         broker = next(b for b in cluster.brokers.values() if b.is_running)
@@ -82,7 +82,7 @@ def elect_preferred_leaders(cluster: Cluster) -> int:
 
 
 def leader(cluster: Cluster, topic: str, partition: int = 0) -> int:
-    """The partition's leader; waits until there is one."""
+    """Wait until the partition has a leader and return its ID."""
     found = -1
 
     def look() -> bool:
@@ -97,19 +97,19 @@ def leader(cluster: Cluster, topic: str, partition: int = 0) -> int:
 def wait_for_isr(
     cluster: Cluster, topic: str, isr: list[int] | None = None, partition: int = 0, *, at: int | None = None
 ) -> None:
-    """Return when the ISR is that, as any broker tells it or the one `at`; everybody by default."""
+    """Wait until the ISR equals `isr` (default: all brokers), as reported by broker `at` or by any broker."""
     wanted = EVERYBODY if isr is None else isr
     what = f"the ISR of {topic}-{partition} is {wanted}"
     if at is None:
         wait_until(lambda: cluster.kafka.isr(topic, partition) == wanted, what)
     else:
         broker = cluster.brokers[at]
-        with Kafka(f"{broker.host}:{broker.port}") as kafka:  # it knows no other broker, and so asks no other
+        with Kafka(f"{broker.host}:{broker.port}") as kafka:  # this client queries only that broker
             wait_until(lambda: kafka.isr(topic, partition) == wanted, f"{what} at broker {at}")
 
 
 def wait_until_all_in_sync(cluster: Cluster) -> None:
-    """Return when every partition of every topic has all its replicas in sync."""
+    """Wait until no partition is under-replicated."""
     kafka = cluster.kafka
 
     def in_sync() -> bool:
@@ -120,8 +120,8 @@ def wait_until_all_in_sync(cluster: Cluster) -> None:
 
 
 def put_leader_on(cluster: Cluster, node: int, config: Mapping[str, str] | None = None) -> str:
-    """A new topic of one partition that this node leads."""
-    for _ in range(100):  # the controller draws who leads
+    """Create a single-partition topic whose leader is this node, and return its name."""
+    for _ in range(100):  # placement is random
         topic = cluster.kafka.topic(partitions=1, config=config)
         if leader(cluster, topic) == node:
             return topic
@@ -129,12 +129,12 @@ def put_leader_on(cluster: Cluster, node: int, config: Mapping[str, str] | None 
 
 
 def numbers(cluster: Cluster, topic: str, partition: int = 0) -> list[int]:
-    """The numbers in a partition, in its order."""
+    """Return the values of a partition as integers, in offset order."""
     return [int(record.value or b"-1") for record in cluster.kafka.consume(topic, partition=partition)]
 
 
 def assert_exact(cluster: Cluster, topic: str, producer: SteadyProducer) -> None:
-    """All that an idempotent producer sent is there once and in order; call it after `finish`."""
+    """Assert that every record of a finished idempotent producer is stored once and in order."""
     assert not producer.failed, producer.failed[:3]
     found = numbers(cluster, topic)
     assert found == sorted(set(found)), "doubled or out of order"

@@ -1,4 +1,4 @@
-"""Any broker is a door to the whole cluster."""
+"""A client can bootstrap from any broker."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def test_a_client_goes_on_when_the_broker_it_started_from_dies(cluster: Cluster)
         wait_until(lambda: read() > 10, "the consumer reads")
         door.kill()
         producer.wait_for_acks(100)
-        cluster.brokers[1].kill()  # now the leader: the client has to learn of broker 3 as leader from broker 3 itself
+        cluster.brokers[1].kill()  # kill the leader too; neither it nor the bootstrap broker can report its successor
         cluster.brokers[2].restart()
         wait_until(lambda: leader(cluster, topic) != 1, "another broker leads")
         producer.wait_for_acks(100)

@@ -1,4 +1,4 @@
-"""Preferred leaders get their partitions back when they are asked for."""
+"""Preferred leader election on request."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def test_leadership_goes_back_to_the_preferred_leader_on_request(cluster: Cluste
         wait_until(lambda: leader(cluster, topic) != 2, "another broker leads")
         cluster.brokers[2].restart()
         wait_for_isr(cluster, topic)
-        assert leader(cluster, topic) != 2  # not by itself: that is due every leader.imbalance.check.interval.seconds
+        assert leader(cluster, topic) != 2  # the automatic rebalance is not due yet
         assert elect_preferred_leaders(cluster) >= 1
         wait_until(lambda: leader(cluster, topic) == 2, "the preferred leader leads again")
         producer.wait_for_acks(50)

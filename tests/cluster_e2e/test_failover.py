@@ -1,4 +1,4 @@
-"""One of three brokers dies, stands still or leaves while an idempotent producer with acks=all goes on."""
+"""One of three brokers is killed, paused or stopped while an idempotent producer writes with acks=all."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from tests.raw import Raw
 
 SESSION_S = 30
 PATIENCE_S = 25.0
-"""Less than a session, whose end nobody is to wait for, on a busy machine either; `bench.cluster` measures."""
+"""Shorter than the broker session, which failover must not wait for. `bench.cluster` measures the actual time."""
 
 
 @pytest.fixture(scope="module")
@@ -35,7 +35,7 @@ def _cluster() -> Iterator[Cluster]:
 
 
 def a_leader(cluster: Cluster) -> tuple[int, str]:
-    """The leader of a partition that is not the active controller."""
+    """Return a partition leader that is not the active controller, and its topic."""
     node = next(n for n in cluster.brokers if n != active_controller(cluster))
     return node, put_leader_on(cluster, node)
 
@@ -46,13 +46,13 @@ def a_leader_and_controller(cluster: Cluster) -> tuple[int, str]:
 
 
 def a_controller(cluster: Cluster) -> tuple[int, str]:
-    """The active controller, following only."""
+    """Return the active controller and a topic of which it is a follower."""
     node = active_controller(cluster)
     return node, put_leader_on(cluster, next(n for n in cluster.brokers if n != node))
 
 
 def a_follower(cluster: Cluster) -> tuple[int, str]:
-    """Neither the leader nor the active controller."""
+    """Return a follower that is not the active controller, and its topic."""
     controller = active_controller(cluster)
     victim, leading = (n for n in cluster.brokers if n != controller)
     return victim, put_leader_on(cluster, leading)

@@ -1,4 +1,4 @@
-"""Faults over the wire in clusters that replicate, and in one that is guarded: clients meet them, brokers do not."""
+"""Injected faults in replicated and secured clusters affect clients but not inter-broker traffic."""
 
 from __future__ import annotations
 

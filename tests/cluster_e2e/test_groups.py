@@ -1,4 +1,4 @@
-"""Groups outlive their coordinator: members stay, commits are kept, every record is seen."""
+"""Consumer groups survive coordinator failover without losing commits or records."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.cluster_e2e.story import assert_exact, wait_for_isr, wait_until
 
 
 class ConfluentMember:
-    """A member that polls and commits in a thread of its own."""
+    """A confluent-kafka group member that polls and commits in its own thread."""
 
     def __init__(self, servers: str, group: str, topic: str) -> None:
         self.seen: list[int] = []
@@ -45,7 +45,7 @@ class ConfluentMember:
                 try:
                     self._consumer.commit(asynchronous=False)
                 except KafkaException:
-                    continue  # the coordinator is gone: the next commit says more
+                    continue  # the coordinator is down; the next commit covers these records
         self._consumer.close()
 
     def finish(self) -> None:
@@ -54,7 +54,7 @@ class ConfluentMember:
 
 
 class PythonMember:
-    """The same by kafka-python."""
+    """A kafka-python group member that polls in its own thread."""
 
     def __init__(self, servers: str, group: str, topic: str) -> None:
         self.seen: list[int] = []
@@ -77,7 +77,7 @@ class PythonMember:
         while not self._ending.is_set():
             try:
                 found = self._consumer.poll(100)
-            except KafkaConnectionError:  # no broker answers at the moment: applications poll again
+            except KafkaConnectionError:  # no broker is reachable; poll again
                 continue
             for records in found.values():
                 self.seen.extend(int(record.value) for record in records)

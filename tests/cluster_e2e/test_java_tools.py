@@ -1,4 +1,4 @@
-"""Apache Kafka's own tools on three broker processes, and on what they leave on disk."""
+"""Apache Kafka's command-line tools against a three-broker cluster and its data directories."""
 
 from __future__ import annotations
 
@@ -77,9 +77,9 @@ def test_topics(cluster: Cluster, tools: JavaTools) -> None:
 
 
 def wait_until_everybody_knows(cluster: Cluster, topic: str, partitions: int) -> None:
-    """Until every broker tells of a topic with so many partitions, or of none where there are to be 0.
+    """Wait until every broker reports this partition count for the topic; 0 means that the topic is absent.
 
-    A change is answered when one broker knows it, and the tools ask whichever they like.
+    The response to a change comes when one broker has applied it, but the tools may query any broker.
     """
     for broker in cluster.brokers.values():
         with Kafka(f"{broker.host}:{broker.port}") as kafka:
@@ -146,7 +146,7 @@ def test_elections(cluster: Cluster, tools: JavaTools) -> None:
     done = tools.run("LeaderElectionCommand", "--bootstrap-server", cluster.bootstrap_servers, *what)
     assert f"Successfully completed leader election (PREFERRED) for partitions {topic}-0" in done
     wait_until(lambda: leader(cluster, topic) == 2, "the preferred leader leads")
-    wait_until_all_in_sync(cluster)  # or others can't be led by those whom they prefer
+    wait_until_all_in_sync(cluster)  # preferred leaders must be in the ISR
     again = tools.run(
         "LeaderElectionCommand", "--bootstrap-server", cluster.bootstrap_servers, "--election-type", "preferred",
         "--all-topic-partitions",
@@ -256,7 +256,7 @@ def _has_snapshot_of(topic: str, home: Path, dump: Callable[..., str]) -> bool:
 
 
 def _snapshots(home: Path) -> list[Path]:
-    """All but the one that the directory began with, oldest first."""
+    """Return the snapshots, oldest first, without the bootstrap checkpoint."""
     return [path for path in sorted(home.glob("*.checkpoint")) if not path.name.startswith("0" * 20)]
 
 

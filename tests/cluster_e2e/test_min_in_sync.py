@@ -1,4 +1,4 @@
-"""min.insync.replicas=2 of three: one broker may be missing; with two missing acks=all is refused, acks=1 goes on."""
+"""Producing with min.insync.replicas while one or two of three brokers are down."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ def test_a_topic_wants_more_than_there_are(cluster: Cluster) -> None:
     topic = put_leader_on(cluster, 1, config={"min.insync.replicas": "3"})
     cluster.kafka.produce(topic, b"three in sync")
     cluster.brokers[3].kill()
-    wait_for_isr(cluster, topic, [1, 2], at=1)  # before its leader knows, a record is refused after it is appended
+    wait_for_isr(cluster, topic, [1, 2], at=1)  # before that, the error would be NOT_ENOUGH_REPLICAS_AFTER_APPEND
     with Kafka(cluster.bootstrap_servers, timeout_s=3.0) as kafka:
         with pytest.raises(RequestFailed) as refused:
             kafka.produce(topic, b"never")
         assert refused.value.code == ErrorCode.NOT_ENOUGH_REPLICAS
     cluster.kafka.produce(topic, b"one is enough", acks=1)
-    # Below min.insync.replicas the high watermark stands still: nobody reads what could be lost.
+    # Below min.insync.replicas the high watermark does not advance, so consumers cannot read the acks=1 record.
     assert [r.value for r in cluster.kafka.consume(topic)] == [b"three in sync"]
     cluster.brokers[3].restart()
     wait_for_isr(cluster, topic)
@@ -50,7 +50,7 @@ def test_with_two_brokers_missing_nothing_is_acknowledged_and_nothing_is_lost(cl
     cluster.brokers[3].kill()
     with Kafka(cluster.bootstrap_servers, timeout_s=1.0) as kafka:
         started = time.monotonic()
-        with pytest.raises(Exception):  # noqa: B017  which one depends on who is asked when
+        with pytest.raises(Exception):  # noqa: B017  the error depends on timing
             kafka.produce(topic, b"not acknowledged")
         assert time.monotonic() - started < 30
     cluster.brokers[3].restart()
@@ -64,7 +64,7 @@ def test_with_two_brokers_missing_nothing_is_acknowledged_and_nothing_is_lost(cl
 
 
 def test_who_left_when_nothing_was_committed_any_more_leads_if_the_last_in_sync_is_gone(cluster: Cluster) -> None:
-    """An eligible leader replica (KIP-966)."""
+    """See KIP-966."""
     admin = AdminClient({"bootstrap.servers": cluster.bootstrap_servers})
     admin.create_topics([NewTopic("of-two", 1, replica_assignment=[[1, 2]])])["of-two"].result(60)
     wait_for_isr(cluster, "of-two", [1, 2])

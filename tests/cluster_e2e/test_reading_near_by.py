@@ -1,4 +1,4 @@
-"""Consumers read from the broker in their rack (KIP-392), whichever client they are, and go on when it is lost."""
+"""Consumers fetch from the follower in their rack (KIP-392) and fall back when it fails."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ CONFIG = {
 
 
 class InRacks(Cluster):
-    """Broker N stands in rack rN."""
+    """A cluster in which broker N is in rack rN."""
 
     def _handle(self, node_id: int) -> BrokerHandle:
         handle = super()._handle(node_id)
@@ -64,7 +64,7 @@ def read(reader: Consumer, count: int) -> list[str]:
 
 
 def last_read_from(cluster: Cluster, name: str) -> int:
-    """The broker that the client asked for records last."""
+    """Return the broker that received the client's latest fetch."""
     return cluster.requests(client_id=name, api="fetch")[-1].broker
 
 

@@ -1,4 +1,4 @@
-"""The whole cluster goes and comes back: by kill -9, by SIGTERM; quickly, and with all that was acknowledged."""
+"""The whole cluster restarts quickly after SIGKILL or SIGTERM and keeps all acknowledged records."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
-"""Brokers of one world with their coordinators, and requests that cross the wire in every version.
+"""In-process brokers with coordinators. Requests and responses are serialized in the given version.
 
-brokers = Brokers(3, replicas=(1, 2))            # __consumer_offsets on brokers 1 and 2, led by 1
-reply = brokers.call(1, HeartbeatRequest(…), 4)  # the handler of broker 1, through encode and decode
+Example:
+    brokers = Brokers(3, replicas=(1, 2))  # __consumer_offsets on brokers 1 and 2, led by 1
+    response = await brokers.call(1, HeartbeatRequest(...), 4)
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ OTHER_CONNECTION = 2
 
 
 class Controller:
-    """The controller, as far as coordinators ask it: it makes the topic, or refuses."""
+    """A fake controller channel that creates internal topics or returns a configured error."""
 
     def __init__(self, world: World, replicas: Iterable[int]) -> None:
         self.world = world
@@ -64,7 +65,7 @@ class Controller:
 
 
 class Brokers:
-    """A world whose brokers coordinate groups, and transactions where somebody asks for them."""
+    """A test cluster with group coordinators and lazily created transaction coordinators."""
 
     def __init__(
         self, count: int = 1, *, replicas: Iterable[int] = (1,), with_topic: bool = True, **settings: str
@@ -110,7 +111,7 @@ class Brokers:
             if member.node_id in self.transactions:
                 self.transactions[member.node_id].apply(delta, image)
 
-        member.apply = apply_to_both  # type: ignore[method-assign]  # as the node composes them
+        member.apply = apply_to_both  # type: ignore[method-assign]  # as a real node does
 
     async def __aenter__(self) -> Self:
         return self
@@ -127,7 +128,7 @@ class Brokers:
         return Context(header, Peer(connection_id, "PLAINTEXT", "127.0.0.1", "127.0.0.1", 9092))
 
     def start(self, node_id: int, request: Request, version: int, *, connection_id: int = 1) -> Any:
-        """Call the handler; the response, or a future of it. Both have crossed the wire."""
+        """Call the handler with a serialized request and return the decoded response or a future of it."""
         key = ApiKey(type(request).KEY)
         name = key.name.lower()
         handler = getattr(import_module(f"blumfeld.broker.api.{name}"), name)
@@ -138,14 +139,14 @@ class Brokers:
         return asyncio.ensure_future(_sent_later(reply, version))
 
     async def call(self, node_id: int, request: Request, version: int, *, connection_id: int = 1) -> Any:
-        """Call the handler and wait for the answer."""
+        """Call the handler and await the response."""
         reply = self.start(node_id, request, version, connection_id=connection_id)
         return await asyncio.wait_for(reply, 60) if isinstance(reply, Awaitable) else reply
 
-    # --- stories -----------------------------------------------------------------------------------------------------
+    # Scenarios.
 
     def leader_of(self, group_id: str) -> int:
-        """The broker that coordinates the group."""
+        """Return the ID of the group's coordinator."""
         index = self.groups[1].partition_for(group_id)
         partition = self.world.image.topics.partition_by_name(OFFSETS_TOPIC, index)
         assert partition is not None
@@ -155,12 +156,12 @@ class Brokers:
         self.world.replicate(rounds=rounds)
 
     def fail_over(self, leader: int, isr: Iterable[int]) -> None:
-        """Another broker leads all partitions of `__consumer_offsets`."""
+        """Move the leadership of all `__consumer_offsets` partitions."""
         for index in range(PARTITIONS):
             self.world.change(index, OFFSETS_TOPIC, leader=leader, isr=list(isr))
 
     async def loaded(self, node_id: int) -> None:
-        """Wait until the broker has loaded what it leads."""
+        """Wait until the broker has loaded its coordinator partitions."""
         async with asyncio.timeout(60):
             while self.groups[node_id].runtime.is_loading:
                 await asyncio.sleep(0)
@@ -168,7 +169,7 @@ class Brokers:
     async def joined(
         self, group_id: str = "g", *, node_id: int = 1, instance_id: str | None = None, connection_id: int = 1
     ) -> JoinGroupResponse:
-        """A lone consumer in a group, with its assignment."""
+        """Join and sync a single consumer, and return its JoinGroup response."""
         join = JoinGroupRequest(
             group_id=group_id,
             session_timeout_ms=10_000,

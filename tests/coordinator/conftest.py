@@ -12,7 +12,7 @@ from tests.coordinator.brokers import Brokers
 
 @pytest.fixture
 async def make_brokers() -> AsyncIterator[Callable[..., Brokers]]:
-    """`make_brokers(2, replicas=(1, 2))`; they are stopped at the end."""
+    """A factory such as `make_brokers(2, replicas=(1, 2))` whose brokers are stopped after the test."""
     made: list[Brokers] = []
 
     def make(*args: Any, **kwargs: Any) -> Brokers:

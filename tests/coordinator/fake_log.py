@@ -1,4 +1,4 @@
-"""A shard's log that is a list of batches: it commits, fails and reads when it is told to."""
+"""An in-memory coordinator log whose commits and failures the test controls."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class FakeLog:
             self.commit()
 
     def commit(self, offset: int | None = None) -> None:
-        """The high watermark moves to `offset`, by default to the end."""
+        """Move the high watermark to `offset`, by default the log end."""
         self.high_watermark = self.log_end_offset if offset is None else offset
         if self._on_commit is not None:
             self._on_commit()
@@ -77,12 +77,12 @@ class FakeLog:
         self._on_commit = None
 
     def reopened(self) -> FakeLog:
-        """The same records on a broker that leads from now on."""
+        """Return a copy of the log as a new leader would open it."""
         log = FakeLog(commits_at_once=self.commits_at_once, start=self.log_start_offset)
         log.batches = list(self.batches)
         log.log_end_offset = log.high_watermark = self.log_end_offset
         return log
 
     def records(self) -> list[Record]:
-        """Everything that was written."""
+        """Return all records in the log."""
         return [record for batch in self.batches for record in read_records(RecordBatch(batch))]

@@ -1,6 +1,6 @@
-"""Real drivers in one process: real logs on some disk, and a network that encodes, decodes and can be cut.
+"""Real Raft drivers in one process, with real logs and a fake network that serializes every message.
 
-`Machines` holds them by node id; a machine that is stopped refuses connections, one that is cut off is silent.
+A stopped node refuses connections. A partitioned node never responds.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ QUICK = RaftOptions(election_timeout_ms=200, fetch_timeout_ms=400, election_back
 
 
 class JumpingClock(AdjustableClock):
-    """One whose monotonic reading jumps, too, as after a machine's sleep."""
+    """A clock whose monotonic time can also jump, as after a system suspend."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -40,7 +40,7 @@ class JumpingClock(AdjustableClock):
 
 
 class Recorder:
-    """A state machine that remembers all it was told."""
+    """A Raft listener that records every callback."""
 
     def __init__(self) -> None:
         self.records: list[bytes] = []
@@ -70,12 +70,12 @@ class Recorder:
 
     @property
     def end(self) -> OffsetAndEpoch:
-        """Where a snapshot of this state would end."""
+        """The ID of a snapshot of the current state."""
         return OffsetAndEpoch(self.batches[-1].last_offset + 1, self.batches[-1].epoch)
 
 
 class Machine:
-    """One node: its disk outlives its driver."""
+    """One node, whose disk survives restarts of its driver."""
 
     def __init__(self, machines: Machines, node_id: int, disk: Disk, clock: Clock, options: RaftOptions) -> None:
         self.machines = machines
@@ -111,12 +111,12 @@ class Machine:
         return driver
 
     async def stop(self) -> None:
-        """Gracefully."""
+        """Shut the driver down gracefully."""
         await self.driver.stop(timeout_ms=1_000)
         self.machines.gone(self.id)
 
     async def kill(self) -> None:
-        """Nobody hears of it, and nothing is written any more."""
+        """Stop the driver as a crash would, without notifying peers or flushing."""
         self.machines.gone(self.id)
         driver = self.driver
         assert driver._pump is not None
@@ -128,18 +128,18 @@ class Machine:
 
     @property
     def leads(self) -> bool:
-        """Whether its state machine knows that it leads."""
+        """Whether the listener has been notified that this node is the leader."""
         return bool(self.recorder.leaders) and self.recorder.leaders[-1].leader_id == self.id
 
     async def commit(self, *records: bytes) -> int:
-        """Append, and wait until it has come back as committed."""
+        """Append records, wait until they are committed, and return the last offset."""
         offset = self.driver.append(records, self.recorder.leaders[-1].epoch)
         await wait_for(lambda: self.recorder.next_offset > offset)
         return offset
 
 
 class Machines:
-    """Some nodes and the network between them."""
+    """A set of nodes and the network between them."""
 
     def __init__(
         self,
@@ -168,18 +168,18 @@ class Machines:
         return self.nodes[node_id]
 
     def gone(self, node_id: int) -> None:
-        """The node's process is no more: its connections break."""
+        """Mark a node as down and break its connections."""
         self.up.pop(node_id, None)
         for connection in self.connections.pop(node_id, set()):
             connection.cancel()
 
     async def start(self) -> Machine:
-        """Start all; returns the leader, once it knows."""
+        """Start all nodes and return the elected leader."""
         await asyncio.gather(*(node.start() for node in self.nodes.values()))
         return await self.elected()
 
     async def elected(self) -> Machine:
-        """The leader that others follow, once there is one."""
+        """Wait for a leader that is running and reachable, and return it."""
 
         def leader() -> Machine | None:
             for node in self.nodes.values():
@@ -197,7 +197,7 @@ class Machines:
 
 
 class _Links:
-    """One node's way to the others."""
+    """One node's connections to the other nodes."""
 
     def __init__(self, machines: Machines, node_id: int) -> None:
         self._machines = machines
@@ -210,7 +210,7 @@ class _Links:
         data = request.encode(version)
         await asyncio.sleep(0)
         driver = machines.up.get(target)
-        if isinstance(request, ApiVersionsRequest) and driver is not None:  # which a node's listener answers
+        if isinstance(request, ApiVersionsRequest) and driver is not None:  # normally served by the listener
             known = ApiVersionsResponse.SupportedFeature(name="kraft.version", min_version=0, max_version=1)
             return ApiVersionsResponse(error_code=0, api_keys=[], supported_features=[known])
         if machines.cut_off & {self._id, target}:
@@ -237,7 +237,7 @@ class _Links:
 
 
 async def wait_for(condition: Callable[[], bool], *, timeout_s: float = 10) -> None:
-    """Wait until `condition` holds; fails after a while."""
+    """Wait until `condition` holds, or fail after `timeout_s`."""
     loop = asyncio.get_running_loop()
     deadline = loop.time() + timeout_s
     while not condition():

@@ -1,11 +1,11 @@
-"""A quorum under the test's hands: cores with perfect disks, a network that delivers when told, a clock that waits.
+"""A Raft quorum driven by the test: state machines with perfect disks, manual message delivery and a manual clock.
 
-leader, follower, other = quorum.of(3).with_leader(1)
-quorum.of(3)                     three voters that know nothing of each other yet
-node.time_out()                  its own deadline passes; nobody else's clock moves
-quorum.deliver(node, to=other)   what `node` sent to `other`, request or response
-quorum.deliver()                 everything, until nobody has anything to say
-node.assert_sent(VoteResponse, granted=True)
+Example:
+    leader, follower, other = quorum.of(3).with_leader(1)
+    node.time_out()                  # advance to this node's deadline and tick only this node
+    quorum.deliver(node, to=other)   # deliver the messages from `node` to `other`
+    quorum.deliver()                 # deliver messages until none are left
+    node.assert_sent(VoteResponse, granted=True)
 """
 
 from __future__ import annotations
@@ -82,7 +82,7 @@ class Entry(NamedTuple):
 
 @dataclass
 class Parcel:
-    """A message on its way."""
+    """A message in flight."""
 
     source: int
     target: int
@@ -116,10 +116,10 @@ class Node:
         self.answer: Any = None
         self.start()
 
-    # ------------------------------------------------------------ life
+    # Lifecycle.
 
     def start(self) -> None:
-        """Begin, from what is on disk."""
+        """Start the node from its persisted state."""
         end = self.entries[-1].batch.last_offset + 1 if self.entries else self.start_offset
         epochs: list[tuple[int, int]] = []
         for entry in self.entries:
@@ -148,7 +148,7 @@ class Node:
         self.carry_out(self.core.start(self.quorum.now))
 
     def restart(self) -> None:
-        """Stop and start; its connections break."""
+        """Kill and restart the node, breaking its connections."""
         self.quorum.kill(self)
         self.sent.clear()
         self.quorum.revive(self)
@@ -158,20 +158,20 @@ class Node:
         return self.core.role
 
     def is_a(self, *roles: type) -> bool:
-        """Whether it is in one of these roles now."""
+        """Return whether the node is in one of the given roles."""
         return isinstance(self.core.role, roles)
 
     def as_a(self, role: type[T]) -> T:
-        """Its role, which is this one."""
+        """Assert that the node is in the given role, and return the role's state."""
         assert isinstance(self.core.role, role), f"node {self.id} is {self.core.role}"
         return self.core.role
 
     @property
     def values(self) -> list[Any]:
-        """What the log holds but for control records."""
+        """The values in the log, without control records."""
         return [value for entry in self.entries for value in entry.values if value != "epoch start"]
 
-    # ------------------------------------------------------------ what happens to it
+    # Events.
 
     def step(self, event: Event) -> None:
         self.carry_out(self.core.step(self.quorum.now, event))
@@ -180,7 +180,7 @@ class Node:
         self.step(Tick())
 
     def time_out(self) -> None:
-        """The clock goes on to the deadline of its role, and this node notices first."""
+        """Advance the clock to the deadline of this node's role and tick only this node."""
         role = self.role
         if isinstance(role, Leader):
             deadline = role.check_quorum_deadline
@@ -192,18 +192,18 @@ class Node:
         self.tick()
 
     def append(self, *values: Any) -> int:
-        """One batch of the state machine; returns its last offset."""
+        """Append one batch and return its last offset."""
         self.step(Append(self.core.epoch, len(values), values))
         return self.core.log.end_offset - 1
 
     def flush(self) -> None:
-        """The disk answers a flush that was held."""
+        """Complete the pending flush."""
         assert self.flushing is not None, f"node {self.id} waits for no flush"
         flush, self.flushing = self.flushing, None
         self.step(Flushed(flush.generation, flush.up_to))
 
     def take_snapshot(self, offset: int | None = None) -> OffsetAndEpoch:
-        """A snapshot of what is committed (up to `offset`)."""
+        """Take a snapshot up to `offset`, by default the high watermark."""
         offset = self.core.high_watermark if offset is None else offset
         epoch = next(entry.batch.epoch for entry in self.entries if entry.batch.last_offset == offset - 1)
         id_ = OffsetAndEpoch(offset, epoch)
@@ -211,7 +211,7 @@ class Node:
         self.step(SnapshotTaken(id_))
         return id_
 
-    # ------------------------------------------------------------ what it does
+    # Effects.
 
     def carry_out(self, effects: list[Effect]) -> None:
         for effect in effects:
@@ -294,16 +294,16 @@ class Node:
     def _leader_changed(self, effect: LeaderChanged) -> None:
         self.leaders.append(effect.leader)
 
-    # ------------------------------------------------------------ what is asked of it
+    # Requests and assertions.
 
     def receive(self, request: Request) -> Any:
-        """Hand it a request made by hand; returns the response."""
+        """Pass a request to the node and return its response, or None if the response is delayed."""
         self.answer = None
         self.step(Received(request, None))
         return self.answer
 
     def assert_sent(self, kind: type[T], **fields: Any) -> T:
-        """The last message of that kind has these fields; returns it."""
+        """Assert that the last sent message of this type has these fields, and return it."""
         found = [message for message in self.sent if isinstance(message, kind)]
         assert found, f"node {self.id} sent no {kind.__name__}, but {self.sent}"
         actual = {name: getattr(found[-1], name) for name in fields}
@@ -314,13 +314,13 @@ class Node:
         assert not [message for message in self.sent if isinstance(message, kind)], self.sent
 
     def forget(self) -> Node:
-        """Forget what was sent and done so far."""
+        """Clear the recorded messages and effects."""
         self.sent.clear()
         self.effects.clear()
         return self
 
     def did(self, kind: type[T]) -> list[T]:
-        """The effects of that kind since `forget`."""
+        """Return the recorded effects of this type."""
         return [effect for effect in self.effects if isinstance(effect, kind)]
 
 
@@ -334,14 +334,14 @@ class Quorum:
         self.parcels: list[Parcel] = []
         self.bootstrap: tuple[Endpoint, ...] = ()
         self.static_voters = NO_VOTERS
-        """Those of configurations, where they are not written into the log."""
+        """The voters from `controller.quorum.voters`, used when the log has no voter set."""
         self.random = Random(0).random
         self.dead: set[int] = set()
         self.calls: dict[tuple[int, int], int] = {}
-        """Requests that have no answer yet: (who asked, correlation id) → who was asked."""
+        """In-flight requests: (source node, correlation ID) to target node."""
 
     def of(self, voters: int, observers: int = 0, **options: int) -> Quorum:
-        """So many voters, with ids from 1 on, and observers after them."""
+        """Create voters with IDs from 1, followed by observers."""
         self.options = self.options._replace(**options)
         voter_ids = range(1, voters + 1)
         self.bootstrap = tuple(endpoint_of(node_id) for node_id in voter_ids)
@@ -350,7 +350,7 @@ class Quorum:
         return self
 
     def with_leader(self, node_id: int) -> Quorum:
-        """That node has been elected, and everybody has heard of it."""
+        """Elect a node and deliver all resulting messages."""
         node = self.nodes[node_id]
         self.deliver()
         node.time_out()
@@ -375,21 +375,21 @@ class Quorum:
         return next(node.snapshots[id_] for node in self if id_ in node.snapshots)
 
     def advance(self, ms: float) -> None:
-        """The clock goes on; every node notices what is due."""
+        """Advance the clock and tick every live node."""
         self.now += ms
         for node in self.alive:
             node.tick()
 
     def settle(self, ms: int) -> None:
-        """So much time passes, in small steps, with everything delivered at once."""
+        """Advance the clock in 10 ms steps, delivering all messages after each step."""
         for _ in range(ms // 10):
             self.advance(10)
             self.deliver()
 
-    # ------------------------------------------------------------ network
+    # Network.
 
     def deliver(self, source: Node | None = None, to: Node | None = None, *, rounds: int = 200) -> None:
-        """Deliver what waits from `source` `to` a node, once; with neither, everything until nothing is left."""
+        """Deliver the queued messages that match `source` and `to`. With neither, deliver until none are left."""
         if source is not None or to is not None:
             for parcel in self._take(source, to):
                 self._hand_over(parcel)
@@ -401,7 +401,7 @@ class Quorum:
         raise AssertionError(f"the nodes have no end of things to say: {self.parcels}")
 
     def deliver_between(self, *nodes: Node, rounds: int = 200) -> None:
-        """Deliver among these nodes until nothing is left; what goes to or comes from others is lost."""
+        """Deliver messages among these nodes until none are left, and drop all other messages."""
         ids = {node.id for node in nodes}
         for _ in range(rounds):
             self.parcels = [parcel for parcel in self.parcels if {parcel.source, parcel.target} <= ids]
@@ -411,11 +411,11 @@ class Quorum:
         raise AssertionError(f"the nodes have no end of things to say: {self.parcels}")
 
     def lose(self, source: Node | None = None, to: Node | None = None) -> None:
-        """Lose what waits from, or to, a node."""
+        """Drop the queued messages that match `source` and `to`."""
         self._take(source, to)
 
     def kill(self, node: Node) -> None:
-        """Its process is gone: its connections break, and who connects again is refused."""
+        """Kill a node: its connections break and new ones are refused."""
         self.lose(node)
         self.lose(to=node)
         self.dead.add(node.id)
@@ -427,7 +427,7 @@ class Quorum:
                 self.nodes[source].step(Failed(correlation_id, Failure.LOST))
 
     def revive(self, node: Node) -> None:
-        """It starts again."""
+        """Restart a killed node."""
         self.dead.discard(node.id)
         node.start()
 
@@ -449,7 +449,7 @@ class Quorum:
             source = self.nodes[parcel.source]
             source.step(PeerUnreachable(target.id, "refused"))
             source.step(Failed(parcel.correlation_id, Failure.REFUSED))
-        elif isinstance(parcel.content, VersionsRequest):  # which the listener answers
+        elif isinstance(parcel.content, VersionsRequest):  # normally served by the listener
             versions = VersionsResponse(ErrorCode.NONE, 0, None, (), *target.kraft_versions)
             self.parcels.append(Parcel(target.id, parcel.source, versions, parcel.correlation_id))
         elif hasattr(parcel.content, "error"):

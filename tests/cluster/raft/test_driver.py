@@ -1,4 +1,4 @@
-"""The driver: the core on a real loop, real logs and a network that really encodes."""
+"""RaftDriver with a real event loop, real logs and serialized messages."""
 
 from __future__ import annotations
 
@@ -119,7 +119,7 @@ async def test_a_restart_brings_everything_back_in_a_new_epoch() -> None:
     await node.start()
     assert node.recorder.records == [b"a"]
     assert node.recorder.leaders == [LeaderAndEpoch(1, 2)]
-    assert node.recorder.story[-1] == "leader 1"  # the state is complete before
+    assert node.recorder.story[-1] == "leader 1"  # replay precedes the leader change
     await node.commit(b"b")
     assert node.recorder.batches[-1].epoch == 2
     await machines.stop()
@@ -358,7 +358,7 @@ async def test_a_voter_joins_and_the_first_one_goes() -> None:
     await second.commit(b"b")
     await wait_for(lambda: first.recorder.records == [b"a", b"b"])
     await machines.stop()
-    await second.start()  # it leads alone, by what its log says
+    await second.start()  # its log lists it as the only voter
     assert second.driver.voters.ids == {2}
     await machines.stop()
 
@@ -389,7 +389,7 @@ async def test_requests_after_the_end_are_refused() -> None:
     )
     response = await machines[1].driver.handle(fetch, 12)
     assert response.error_code == ErrorCode.BROKER_NOT_AVAILABLE  # type: ignore[attr-defined]
-    await machines[1].driver.stop()  # twice is harmless
+    await machines[1].driver.stop()  # stop is idempotent
 
 
 # ---------------------------------------------------------------- disks

@@ -1,4 +1,4 @@
-"""Snapshots of a running replica: written, served, when they are due, and the log that is cleaned behind them."""
+"""Snapshots of a running Raft replica: writing, serving, scheduling and log retention."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ async def test_snapshots_that_cannot_be() -> None:
 
 
 async def _snapshot(node: Machine) -> bool:
-    """Write one that is due; then none is."""
+    """Write a snapshot that is due, and return whether it was written and is no longer due."""
     assert node.driver.snapshot_due
     written = await node.driver.write_snapshot(node.recorder.end, 1, [b"x"])
     return written and not node.driver.snapshot_due
@@ -79,7 +79,7 @@ async def test_a_snapshot_is_due_by_size_or_by_time() -> None:
     await node.commit(bytes(1_000))
     assert await _snapshot(node)
     clock.advance(61)
-    assert not node.driver.snapshot_due  # nothing new to say
+    assert not node.driver.snapshot_due  # no new records
     await node.commit(b"y")
     assert await _snapshot(node)
     await machines.stop()
@@ -88,7 +88,7 @@ async def test_a_snapshot_is_due_by_size_or_by_time() -> None:
 async def test_who_asks_for_a_snapshot_from_beyond_its_end_is_refused(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Also from where no file can reach: a system refuses to read there."""
+    """This includes positions so large that the operating system rejects the read."""
     monkeypatch.setattr("tests.cluster.raft.drivers.DIRECTORY", f"{tmp_path}/__cluster_metadata-0")
     machines = Machines(1, disk=lambda node_id: RealDisk())
     node = await machines.start()

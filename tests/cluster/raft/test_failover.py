@@ -1,4 +1,4 @@
-"""Failover and resignation: fast where there is evidence, patient where there is none."""
+"""Raft failover and resignation: immediate when a connection is refused, otherwise after a timeout."""
 
 from __future__ import annotations
 

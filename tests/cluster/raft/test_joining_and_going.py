@@ -1,4 +1,4 @@
-"""Voters that join and go, while everybody else goes on (KIP-853)."""
+"""Adding and removing voters in a running quorum (KIP-853)."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def remove(node_id: int) -> RemoveVoterRequest:
 
 
 def with_observers(quorum: Quorum, voters: int, observers: int, *, auto_join: bool = False) -> Quorum:
-    """Node 1 leads, and the observers have found it."""
+    """Return a quorum in which node 1 is the leader and the observers have discovered it."""
     quorum.of(voters, observers=observers, auto_join=auto_join).with_leader(1).settle(600)
     for node in quorum:
         node.forget()
@@ -51,7 +51,7 @@ def known_to(*nodes: Node) -> list[list[int]]:
 def test_an_observer_becomes_a_voter_whose_vote_is_needed(quorum: Quorum) -> None:
     leader, second, third, joining = with_observers(quorum, 3, 1)
     assert leader.receive(add(4)) is None
-    for _ in range(2):  # its versions, and then the new set
+    for _ in range(2):  # ApiVersions, then the new voter set
         quorum.deliver(leader, to=joining)
         quorum.deliver(joining, to=leader)
     assert known_to(leader, joining) == [[1, 2, 3, 4]] * 2, "it counts as soon as it is written"
@@ -154,7 +154,7 @@ def test_who_waits_is_told_when_the_leader_is_none_any_more_and_the_change_may_b
     quorum.deliver(leader, to=joining)
     quorum.deliver(joining, to=leader)
     assert known_to(leader) == [[1, 2, 3, 4]]
-    quorum.parcels.clear()  # nobody else hears of it
+    quorum.parcels.clear()  # the change is not replicated
     leader.answer = None
     for _ in range(500):
         quorum.now += 10
@@ -175,7 +175,7 @@ def test_a_leader_that_goes_leads_until_that_is_committed(quorum: Quorum) -> Non
     quorum.deliver_between(leader, second)
     assert leader.is_a(Leader), "one of two has it"
     quorum.parcels.clear()
-    quorum.now += quorum.options.request_timeout_ms  # who asked is not answered in time
+    quorum.now += quorum.options.request_timeout_ms  # the RemoveRaftVoter request times out
     quorum.settle(600)
     assert leader.is_a(Resigned, Unattached, Follower)
     quorum.settle(3_000)
@@ -191,7 +191,7 @@ def test_a_leader_that_went_asks_who_leads_next_and_keeps_nobody_from_it(quorum:
     leader, *_ = quorum.of(3).with_leader(1)
     leader.receive(remove(1))
     while with_leader := [parcel for parcel in quorum.parcels if 1 in (parcel.source, parcel.target)]:
-        quorum.parcels.remove(with_leader[0])  # the others don't reach each other yet
+        quorum.parcels.remove(with_leader[0])  # hold messages between the other voters
         quorum._hand_over(with_leader[0])
     assert leader.as_a(Resigned).unacknowledged == set()
     leader.forget()
@@ -203,7 +203,7 @@ def test_a_leader_that_went_asks_who_leads_next_and_keeps_nobody_from_it(quorum:
 
 
 def test_a_leader_that_went_is_told_who_leads_next(quorum: Quorum) -> None:
-    """Once: Apache Kafka's would ask nobody but its bootstrap servers."""
+    """It does so once, because an Apache Kafka node would otherwise contact only its bootstrap servers."""
     leader, second = quorum.of(2).with_leader(1)
     leader.receive(remove(1))
     quorum.settle(20_000)
@@ -215,7 +215,7 @@ def test_a_leader_that_went_is_told_who_leads_next(quorum: Quorum) -> None:
 
 def test_one_grows_to_two_and_shrinks_to_one(quorum: Quorum) -> None:
     only, joining = with_observers(quorum, 1, 1)
-    quorum.settle(20_000)  # alone it needs nobody's fetches
+    quorum.settle(20_000)  # a single voter needs no fetches
     assert "last voter" in only.receive(remove(1)).message
     only.receive(add(2))
     quorum.settle(600)
@@ -248,7 +248,7 @@ def test_a_lost_disk_is_replaced_by_itself(quorum: Quorum, how: str) -> None:
 
 def test_who_is_to_join_by_itself_does_and_others_do_not(quorum: Quorum) -> None:
     leader, joining, broker = with_observers(quorum, 1, 2, auto_join=True)
-    broker.endpoints = ()  # it is no controller
+    broker.endpoints = ()  # a broker has no controller endpoints
     broker.restart()
     quorum.settle(3 * quorum.options.fetch_timeout_ms)
     assert known_to(*quorum) == [[1, 2]] * 3
@@ -260,7 +260,7 @@ def test_who_is_to_join_by_itself_does_and_others_do_not(quorum: Quorum) -> None
 
 
 def test_an_observer_that_others_know_as_a_voter_helps_to_elect(quorum: Quorum) -> None:
-    """Three of four are needed, and the leader that made it a voter is silent before it hears of that."""
+    """Three of four votes are needed, and the leader fails before the new voter has fetched the voter set."""
     leader, second, third, joining = with_observers(quorum, 3, 1)
     leader.receive(add(4))
     quorum.deliver(leader, to=joining)
@@ -278,7 +278,7 @@ def test_an_observer_that_others_know_as_a_voter_helps_to_elect(quorum: Quorum) 
 
 
 def test_who_stands_when_its_log_is_replaced_begins_anew(quorum: Quorum) -> None:
-    """The snapshot may name other voters than those whose votes it has."""
+    """The snapshot may contain a different voter set from the one that it collected votes for."""
     node, second, _ = quorum.of(3)
     node.time_out()
     quorum.deliver(node, to=second)

@@ -1,4 +1,4 @@
-"""Pre-votes (KIP-996): nobody is disturbed by who could not win."""
+"""Pre-votes (KIP-996) keep a voter that cannot win from disrupting the quorum."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ def test_who_loses_a_pre_vote_and_knows_no_leader_waits(quorum: Quorum) -> None:
     quorum.parcels.clear()
     for node in (two, three):
         node.receive(VoteRequest(1, key_of(9), 100, 0, False))
-        node.core.log.epochs.append((1, 0))  # their logs go further than one's
+        node.core.log.epochs.append((1, 0))  # their logs are ahead of node 1
     one.time_out()
     quorum.deliver()
     assert one.is_a(Unattached, Prospective, Follower)

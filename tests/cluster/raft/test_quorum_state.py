@@ -1,4 +1,4 @@
-"""The file `quorum-state`: what must never be forgotten."""
+"""Encoding of the `quorum-state` file."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Snapshots: taken, fetched in pieces, and the log that ends below them."""
+"""Raft snapshots: log cleaning, FetchSnapshot and installation."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from tests.cluster.raft.quorum import Node, Quorum, key_of
 
 
 def cleaned(quorum: Quorum) -> tuple[Node, Node, Node, OffsetAndEpoch]:
-    """Three nodes of which the last has missed what the leader has only in a snapshot now."""
+    """Return three nodes and a snapshot ID. The last node is behind the leader's log start offset."""
     leader, follower, late = quorum.of(3).with_leader(1)
     quorum.kill(late)
     leader.append("a")
@@ -98,7 +98,7 @@ def test_refusals_of_snapshot_fetches(quorum: Quorum) -> None:
 
 
 def downloading(quorum: Quorum) -> tuple[Node, Node, int]:
-    """A node in the middle of a download, and the correlation id of its request."""
+    """Return the leader, a node in the middle of a snapshot download, and the correlation ID of its request."""
     leader, _, late, _ = cleaned(quorum)
     quorum.revive(late)
     quorum.deliver(late, to=leader)

@@ -1,4 +1,4 @@
-"""ISR proposals on their way to the controller: batched, one request at a time, until there is an answer."""
+"""Sending ISR changes to the controller: batching, one in-flight request, and retries."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.cluster.world import World
 
 
 class Channel:
-    """A controller that answers when it is told to."""
+    """A fake controller channel that responds while `open` is set."""
 
     def __init__(self, world: World) -> None:
         self.world = world

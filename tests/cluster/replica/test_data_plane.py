@@ -1,4 +1,4 @@
-"""The wiring of a broker's replicas: the ISR turn."""
+"""The periodic ISR shrink check of a broker's data plane."""
 
 from __future__ import annotations
 

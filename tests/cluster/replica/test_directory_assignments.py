@@ -1,4 +1,4 @@
-"""Where replicas lie: noted, sent in batches, sent again until the controller knows."""
+"""Reporting the log directory of each replica to the controller, with batching and retries."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ TOPIC = b"t" * 16
 
 
 class Controller:
-    """A controller that notes what it is told."""
+    """A fake controller that records directory assignments."""
 
     def __init__(self) -> None:
         self.requests: list[Any] = []

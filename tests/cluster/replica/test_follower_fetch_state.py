@@ -1,4 +1,4 @@
-"""Following: what is asked, what answers do, how diverging logs become one again. Leader and follower are both real."""
+"""Follower fetch state against a real leader: fetch sessions, response handling and log truncation."""
 
 from __future__ import annotations
 
@@ -131,7 +131,7 @@ def test_very_many_partitions_are_added_to_a_session_little_by_little(
     assert asked == [3, 3, 2, 0]
     for index in range(8):
         world[1].produce("a", index=index)
-    world.replicate()  # what moved is named at once, or it would come again
+    world.replicate()  # new fetch offsets are not batched, or records would be fetched twice
     assert [world[2].values(index) for index in range(8)] == [["a"]] * 8
 
 
@@ -207,7 +207,7 @@ def test_an_answer_that_was_overtaken_is_not_taken_for_one_to_a_later_position(
     world[1].produce("b")
     world[2].take(world[1], second_number, world[1].serve(second))
     assert world[2].values() == ["a", "b"]
-    third, third_number = world[2].ask(world[1]), follower.request_number  # tells where the log ends by now
+    third, third_number = world[2].ask(world[1]), follower.request_number  # carries the new log end offset
     assert third is not None
     world[2].take(world[1], first_number, slow)
     assert follower.next_ready() is None, "delayed, as if the leader had sent nonsense"
@@ -238,7 +238,7 @@ def test_a_flush_from_before_an_epoch_promises_nothing_of_what_came_after(world:
     partition.log.update_config(LogConfig(flush_messages=1))
     world[1].produce("a")
     world[2].fetch(world[1])
-    world.elect(1, [1])  # a new leader epoch: followed anew
+    world.elect(1, [1])  # a new leader epoch resets the fetch state
     world[1].produce("b")
     world[2].fetch(world[1])
     assert (flushes, partition.log_end_offset) == ([1, 2], 2)
@@ -247,7 +247,7 @@ def test_a_flush_from_before_an_epoch_promises_nothing_of_what_came_after(world:
 
 
 def told(world: World, flushed: int) -> list[int]:
-    """The positions that broker 2 tells when it hears that so much is on the device."""
+    """Notify broker 2 of a completed flush and return the fetch offsets in its next request."""
     world[2].replication(1).flushed(world[2].partition())
     request = world[2].ask(world[1])
     topics = [] if request is None else request.topics
@@ -265,12 +265,12 @@ def test_partitions_follow_their_leader_to_another_broker(world: World) -> None:
     assert world[3].follows.leaders[world[3].partition()] == 2
 
 
-# --- trouble ------------------------------------------------------------------------------------------------------
+# Errors.
 
 
 def test_a_partition_in_trouble_is_delayed_alone_and_longer_each_time(world: World) -> None:
     world.deaf.add(1)
-    world.create_topic([1, 2], partitions=2)  # the leader has not heard of it
+    world.create_topic([1, 2], partitions=2)  # the leader does not get this metadata
     answer = world[2].fetch(world[1])
     assert answer is not None
     assert answer.responses[0].partitions[0].error_code == ErrorCode.UNKNOWN_TOPIC_ID
@@ -326,7 +326,7 @@ def test_what_the_new_leader_never_had_is_cut(world: World) -> None:
 
 
 def test_divergence_over_several_epochs_converges(world: World) -> None:
-    """Unclean elections back and forth: each broker has epochs that the others never saw (KIP-279)."""
+    """After alternating unclean elections, each broker has epochs that the others never saw (KIP-279)."""
     world.create_topic([1, 2, 3])
     world[1].produce("a")
     world.replicate()
@@ -391,7 +391,7 @@ def test_the_leaders_start_may_lie_within_a_batch(world: World) -> None:
 
 
 def test_an_empty_followers_start_may_lie_within_a_batch_of_a_leader_that_starts_earlier(world: World) -> None:
-    """It had followed a leader whose records were deleted up to there; its leader now never heard of that."""
+    """The previous leader had deleted records up to that offset, but the current leader has not."""
     world.create_topic([1, 2])
     world.elect(1, [1])
     world[1].produce("a", "b")
@@ -404,7 +404,7 @@ def test_an_empty_followers_start_may_lie_within_a_batch_of_a_leader_that_starts
 
 
 def test_a_follower_beyond_the_leaders_end_is_cut_to_it(world: World) -> None:
-    """After an unclean election of a replica that had nothing at all."""
+    """This happens after the unclean election of an empty replica."""
     world.create_topic([1, 2])
     world[1].produce("a")
     world[1].produce("b")
@@ -417,7 +417,7 @@ def test_a_follower_beyond_the_leaders_end_is_cut_to_it(world: World) -> None:
 
 
 def test_a_log_is_not_wiped_when_the_leaders_range_holds_its_end(world: World) -> None:
-    """Whatever made the leader say OFFSET_OUT_OF_RANGE, our records are not the problem."""
+    """The follower's records are then not the cause of OFFSET_OUT_OF_RANGE."""
     world.create_topic([1, 2])
     world[1].produce("a")
     world.replicate()
@@ -483,7 +483,7 @@ def test_a_refusal_of_the_whole_fetch_delays_everything(world: World) -> None:
     assert world[2].ask(world[1]) is None
 
 
-# --- brokers that come back ---------------------------------------------------------------------------------------
+# Broker restarts.
 
 
 def test_a_restarted_follower_goes_on_where_it_stood(world: World) -> None:
@@ -513,7 +513,7 @@ def test_a_restarted_leader_cuts_what_its_successor_never_had(world: World) -> N
     assert world[1].values() == ["a", "b"]
 
 
-# --- topics that go -----------------------------------------------------------------------------------------------
+# Deleted topics and removed replicas.
 
 
 def test_a_deleted_topic_is_fetched_no_more_and_its_log_is_gone(world: World) -> None:
@@ -592,7 +592,7 @@ def test_a_replica_that_is_assigned_away_is_deleted(world: World) -> None:
 
 def test_a_replica_that_went_and_came_back_between_two_fetches_is_fetched(world: World) -> None:
     world.create_topic([1, 2])
-    world.create_topic([1, 2], name="other")  # the session goes on
+    world.create_topic([1, 2], name="other")  # keeps the session alive
     world.replicate()
     world.change(replicas=[1], isr=[1], leader=1)
     world.change(replicas=[1, 2])
@@ -603,7 +603,7 @@ def test_a_replica_that_went_and_came_back_between_two_fetches_is_fetched(world:
 
 
 def test_a_replica_that_went_again_between_two_fetches_is_forgotten(world: World) -> None:
-    """Else the leader answers each fetch at once, and says no more than that it does not lead it."""
+    """Otherwise the leader would respond to every fetch immediately with NOT_LEADER_OR_FOLLOWER."""
     world.create_topic([1, 2])
     world.create_topic([1, 2], name="other")
     world.replicate()

@@ -1,4 +1,4 @@
-"""One replica: who may append, how far it is committed, who is in sync."""
+"""Partition: leader appends, the high watermark and ISR changes."""
 
 from __future__ import annotations
 
@@ -85,12 +85,12 @@ def test_the_high_watermark_is_what_every_in_sync_replica_has(world: World) -> N
 
 
 def test_a_leader_that_missed_an_interregnum_knows_nothing_of_its_followers_any_more(world: World) -> None:
-    """They may have followed somebody else meanwhile, and cut what they had."""
+    """The followers may have truncated their logs under another leader in between."""
     world.create_topic([1, 2, 3])
     world[1].produce("a")
     world.replicate()
     world[1].produce("b")
-    world[2].fetch(world[1], times=2)  # 2 has both, 3 has one, and 1 knows that
+    world[2].fetch(world[1], times=2)  # broker 2 has both records, broker 3 only one
     world.deaf.add(1)
     world.elect(3, [1, 2, 3])
     world[2].fetch(world[3], times=2)
@@ -113,7 +113,7 @@ def test_a_leader_elected_again_keeps_what_it_knows_of_its_followers(world: Worl
 
 def test_a_replica_that_went_and_came_back_unnoticed_by_its_leader_begins_from_nothing(world: World) -> None:
     world.create_topic([1, 2, 3])
-    world.create_topic([1, 2, 3], name="other")  # whose fetches are signs of life
+    world.create_topic([1, 2, 3], name="other")  # keeps the follower fetching
     world[1].produce("a")
     world.replicate()
     world.deaf = {1}
@@ -205,7 +205,7 @@ def test_a_stored_config_that_may_not_be_is_warned_of(world: World, caplog: pyte
     assert "log.retention.ms: '0' (dynamic config of the cluster) is not allowed" in caplog.text
 
 
-# --- in sync ------------------------------------------------------------------------------------------------------
+# ISR changes.
 
 
 def test_a_follower_that_caught_up_is_proposed_at_once_and_counts_at_once(world: World) -> None:
@@ -226,14 +226,14 @@ def test_a_follower_that_caught_up_is_proposed_at_once_and_counts_at_once(world:
 
 
 def test_a_follower_must_have_reached_the_start_of_this_leader_epoch(world: World) -> None:
-    """Or else records committed by the previous leader, above the high watermark known here, could be lost."""
+    """Otherwise records that the previous leader committed above this leader's high watermark could be lost."""
     world.create_topic([1, 2, 3])
     world[1].produce("a")
     world[2].fetch(world[1], times=2)
     world.elect(2, [1, 2])
     new_leader = world[2].partition()
     assert (new_leader.high_watermark, new_leader.leadership.epoch_start) == (0, 1)
-    world[3].fetch(world[2])  # asks from 0: at the high watermark, but not at the epoch's start
+    world[3].fetch(world[2])  # offset 0 is the high watermark, but below the epoch's start offset
     assert world[2].proposals == []
     world[3].fetch(world[2])
     assert [member for member, _ in world[2].proposals[0].isr] == [1, 2, 3]
@@ -251,7 +251,7 @@ def test_a_fenced_follower_is_not_proposed_until_metadata_says_it_is_fit(world: 
 
 def test_a_follower_whose_directory_failed_is_not_proposed_though_it_has_everything(world: World) -> None:
     world.create_topic([1, 2, 3])
-    world.create_topic([1, 2, 3], name="other")  # whose fetches are signs of life
+    world.create_topic([1, 2, 3], name="other")  # keeps the follower fetching
     world[1].produce("a")
     world.replicate()
     world.change(isr=[1, 3], directories=[bytes(16), LOST_DIRECTORY, bytes(16)])
@@ -318,7 +318,7 @@ def test_a_leader_whose_directory_failed_drops_nobody(world: World) -> None:
     world[1].produce("a")
     world[1].partition().log.home.fail(OSError(5, "Input/output error"), "reading")
     world.clock.advance(31)
-    world.replicate()  # in vain: it is no fault of the follower
+    world.replicate()  # fails because of the leader, not the follower
     world[1].replicas.shrink_isrs()
     assert world[1].proposals == []
 
@@ -365,7 +365,7 @@ def test_a_slow_follower_is_in_sync_while_it_reaches_what_was_the_end_at_its_las
 
 
 def test_the_high_watermark_waits_for_a_caught_up_replica_that_may_join(world: World) -> None:
-    """Or else a follower could chase a lone leader for ever."""
+    """Otherwise a follower might never catch up with a leader that is alone in the ISR."""
     world.create_topic([1, 2])
     world.elect(1, [1])
     world[1].produce("a")
@@ -391,7 +391,7 @@ def test_one_isr_change_at_a_time_and_the_next_follows_by_itself(world: World) -
     assert world[1].partition().isr.committed == {1, 2, 3}
 
 
-# --- answers of the controller ------------------------------------------------------------------------------------
+# AlterPartition responses.
 
 
 def _propose(world: World) -> None:
@@ -411,7 +411,7 @@ def test_a_refusal_that_changed_nothing_restores_the_isr(world: World, error: Er
 
 
 def _refuse(world: World, request: AlterPartitionRequest | None = None) -> None:
-    """The controller knows that who is proposed is not fit; the leader has not heard of it."""
+    """Respond with INELIGIBLE_REPLICA, as when the controller has fenced a broker but the leader does not know yet."""
     request = request or world[1].isr_queue.next_request()
     assert request is not None
     answer = AlterPartitionResponse.Topic
@@ -430,7 +430,7 @@ def _refuse(world: World, request: AlterPartitionRequest | None = None) -> None:
 
 
 def test_where_one_replica_is_refused_the_others_join_though_nothing_is_written(world: World) -> None:
-    """With too few in sync nothing can be written, so no fetch would name the partition again."""
+    """Below min.insync.replicas nothing can be written, so no later fetch would list the partition."""
     world.create_topic([1, 2, 3], min_isr=2)
     world.elect(1, [1])
     world[2].fetch(world[1], times=2)
@@ -448,7 +448,7 @@ def test_where_one_replica_is_refused_the_others_join_though_nothing_is_written(
 
 
 def test_who_is_fit_again_before_the_refusal_arrives_is_asked_for_again(world: World) -> None:
-    """Answers and metadata take ways of their own, and no fetch would name the partition again."""
+    """Responses and metadata arrive independently, and no later fetch would list the partition."""
     _propose(world)
     request = world[1].isr_queue.next_request()
     world.fence(2)
@@ -523,7 +523,7 @@ def test_metadata_may_come_before_the_answer(world: World) -> None:
 
 
 def test_metadata_that_repeats_the_answer_does_not_touch_the_next_proposal(world: World) -> None:
-    """The controller may be about to commit it: forgetting it would let the high watermark pass a member of the ISR."""
+    """The controller may still commit it, so dropping it could move the high watermark past an ISR member."""
     world.create_topic([1, 2, 3])
     world.elect(1, [1])
     world.deaf.add(1)
@@ -537,7 +537,7 @@ def test_metadata_that_repeats_the_answer_does_not_touch_the_next_proposal(world
 
 
 def test_a_smaller_isr_counts_when_metadata_says_so_with_the_min_insync_replicas_of_its_time(world: World) -> None:
-    """The controller counts who was needed by its own: by an older one the leader would acknowledge too early."""
+    """With an older min.insync.replicas than the controller's, the leader would acknowledge too early."""
     world.create_topic([1, 2])
     world.replicate()
     world[1].produce("a", acks=-1)

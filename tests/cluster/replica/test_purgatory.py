@@ -1,4 +1,4 @@
-"""The purgatory: answered once, by an attempt or by the deadline; one timer for all."""
+"""The purgatory completes each delayed operation once, on success or timeout, with a single timer."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from blumfeld.env.clock import ManualClock, SystemClock
 
 
 class Tries:
-    """An attempt that remembers what it was called with."""
+    """A completion callback that records the keys it is called with."""
 
     def __init__(self, *, succeed_with: str | None = None) -> None:
         self.keys: list[Hashable] = []

@@ -1,4 +1,4 @@
-"""Replica fetchers over real sockets: a leader's handlers behind a listener, a follower's fetcher before it."""
+"""Replica fetchers against a leader's request handlers over real sockets."""
 
 from __future__ import annotations
 
@@ -30,14 +30,14 @@ from tests.cluster.world import Member, World, batch, context
 
 
 class Replicating(World):
-    """A world in which brokers listen, and broker 2 has real fetchers."""
+    """A two-broker cluster in which broker 1 has a listener and broker 2 has real fetchers."""
 
     def __init__(self) -> None:
         super().__init__(2)
         self.peer: Peer = leader_peer(self[1])
 
     def listens(self, node_id: int, port: int) -> None:
-        """The broker's registration says where it listens."""
+        """Register a broker with a listener on this port."""
         epoch = self.offset + 1
         self.commit(
             RegisterBrokerRecord(
@@ -56,7 +56,7 @@ class Replicating(World):
 
 
 def leader_peer(member: Member) -> Peer:
-    """A node that serves Fetch and ListOffsets as that broker."""
+    """Return a node that serves Fetch and ListOffsets from this broker."""
     member.with_purgatory()
 
     def serve(request: Any) -> Any:
@@ -71,7 +71,7 @@ def leader_peer(member: Member) -> Peer:
 
 
 def flush(partition: Partition, offset: int) -> Future[int]:
-    """As the log manager's group commit, at once."""
+    """Flush synchronously, in place of the log manager's group commit."""
     future: Future[int] = Future()
     future.set_result(partition.log.flush(offset))
     return future
@@ -79,7 +79,7 @@ def flush(partition: Partition, offset: int) -> Future[int]:
 
 @asynccontextmanager
 async def fetching(world: Replicating, **properties: str) -> AsyncIterator[Fetchers]:
-    """Broker 2 with real fetchers."""
+    """Run real fetchers on broker 2."""
     member = world[2]
     env = Env(SystemClock(), SeededEntropy(2), member.disk, RealNetwork())
     config = Config([Layer("test", {"replica.fetch.backoff.ms": "200", **properties})])
@@ -118,19 +118,19 @@ async def test_a_partition_added_during_a_long_poll_does_not_wait_for_its_end(wo
     async with fetching(world, **{"replica.fetch.wait.max.ms": "30000"}):
         world.create_topic([1, 2], name="a")
         await until(lambda: len(world[1].broker.fetch_sessions) == 1)
-        await asyncio.sleep(0.05)  # a long poll hangs now
+        await asyncio.sleep(0.05)  # a long poll is now pending
         for number in range(5):
             world.create_topic([1, 2], name=f"b{number}")
             partition = world[1].replicas.find_by_name(f"b{number}", 0)
             assert partition is not None
             partition.append_as_leader(batch("x"), acks=1, now=world.clock.monotonic(), now_ms=world.clock.time_ms())
             world[1].replicas.settle(partition)
-            await until(lambda: partition.high_watermark == 1, 1.0)  # noqa: B023  (awaited within the turn)
+            await until(lambda: partition.high_watermark == 1, 1.0)  # noqa: B023  awaited in this iteration
         assert len(world[1].broker.fetch_sessions) == 1
 
 
 async def test_what_comes_while_both_connections_are_busy_is_told_when_one_is_free(world: Replicating) -> None:
-    """Apache Kafka's leader answers a fetch that was overtaken when its wait is over."""
+    """An Apache Kafka leader responds to a superseded fetch only after its max wait."""
     held: list[asyncio.Future[Any]] = []
     serve = world.peer.answers[ApiKey.FETCH]
 
@@ -144,7 +144,7 @@ async def test_what_comes_while_both_connections_are_busy_is_told_when_one_is_fr
     async with fetching(world) as fetchers:
         for number, name in enumerate("ab", 1):
             world.create_topic([1, 2], name=name)
-            await until(lambda: len(held) == number)  # noqa: B023  (awaited within the turn)
+            await until(lambda: len(held) == number)  # noqa: B023  awaited in this iteration
         topic_id = world.create_topic([1, 2], name="c")
         await until(lambda: fetchers._fetchers[1]._timer is None)
         assert len(held) == 2
@@ -226,12 +226,12 @@ async def test_a_follower_that_was_away_does_not_wait_for_its_old_connections(wo
         serve, seen = world.peer.answers[ApiKey.FETCH], len(world.peer.seen)
         world.peer.answers[ApiKey.FETCH] = lambda _: None
         world[1].produce("b")  # ends a long poll
-        await until(lambda: len(world.peer.seen) > seen)  # this request is never answered
+        await until(lambda: len(world.peer.seen) > seen)  # this request gets no response
         world.peer.answers[ApiKey.FETCH] = serve
         world[1].produce("c")
         await asyncio.sleep(0.05)
         assert "c" not in world[2].values()
-        for fenced in (1, -1):  # the metadata have it back
+        for fenced in (1, -1):  # fence and unfence the follower
             epoch = world[2].membership.broker_epoch
             world.commit(BrokerRegistrationChangeRecord(broker_id=2, broker_epoch=epoch, fenced=fenced))
         await until(lambda: world[2].values() == ["a", "b", "c"])
@@ -278,7 +278,7 @@ async def test_a_follower_behind_the_leaders_start_looks_up_where_to_begin(world
         world[1].produce("x")
     world[1].partition().delete_records(3)
     async with fetching(world):
-        world.elect(1, [1])  # a new leader epoch: followed anew
+        world.elect(1, [1])  # a new leader epoch resets the fetch state
         await until(lambda: world[2].partition().log_end_offset == 5)
         assert world[2].partition().log_start_offset == 3
 

@@ -1,4 +1,4 @@
-"""What metadata does to the replicas of a broker, step by step."""
+"""How the replica manager applies metadata changes."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def test_a_log_of_which_nobody_knows_the_topic_stays_only_where_somebody_counts_
     world.create_topic([1, 2, 3])
     world.elect(1, [1, 3])
     world[1].produce("new")
-    for node_id in (2, 3):  # a power cut has taken the file with the topic's id, and left the records
+    for node_id in (2, 3):  # a power loss removed partition.metadata but not the records
         logs = world[node_id].logs
         log = Log.open(f"/data/{TOPIC}-0", LogConfig(), logs.disk, world.clock)
         log.append_as_leader(batch("whose?"), 0, now_ms=world.clock.time_ms())
@@ -84,7 +84,7 @@ def test_who_is_in_sync_is_news_to_the_leader_alone_and_only_once() -> None:
     world.replicate()
     leader = world[1].partition()
     for act, news in (
-        (lambda: world.change(isr=[1, 2]), [leader.committed]),  # 3 is fit, and proposed again at once
+        (lambda: world.change(isr=[1, 2]), [leader.committed]),  # broker 3 is proposed again at once
         (lambda: world.decide_isr(world[1], publish=False), [leader.committed]),
         (lambda: world.publish(1), []),
         (lambda: world.publish(2), []),

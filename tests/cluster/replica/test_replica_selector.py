@@ -1,4 +1,4 @@
-"""Whom consumers are sent to: the rules of Apache Kafka's RackAwareReplicaSelector."""
+"""Preferred read replica selection, following Apache Kafka's RackAwareReplicaSelector."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Replicas that are far behind are caught up as fast as brokers' and topics' configs say, at either end."""
+"""Leader and follower replication throttles limit the rate of out-of-sync replicas."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ TOPICS, BROKERS = 2, 4
 
 @pytest.fixture(params=["leader", "follower"])
 def world(request: pytest.FixtureRequest) -> World:
-    """Broker 2 follows broker 1, is not in sync, and one of them is to be slow: 1,000 bytes a second."""
+    """Broker 2 is an out-of-sync follower of broker 1. One of them is throttled to 1,000 bytes per second."""
     world = World(2)
     world.create_topic([1, 2])
     world.change(isr=[1])
@@ -28,7 +28,7 @@ def world(request: pytest.FixtureRequest) -> World:
     world[1].replicas.throttle = sending
     replication = world[2].replication(1)
     replication._options.throttle = fetching
-    replication._session._max_bytes = 1  # a batch at once
+    replication._session._max_bytes = 1  # one batch per fetch
     return world
 
 

@@ -1,4 +1,4 @@
-"""The shape of the log: epochs, truncation points, snapshots, the voters in force."""
+"""LogOutline: epochs, truncation points, snapshots and the current voter set."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ DIVERGING, SNAPSHOT, VALID = Position.DIVERGING, Position.SNAPSHOT, Position.VAL
 
 
 def outline() -> LogOutline:
-    """Epoch 1 from 0 to 9, epoch 3 from 10 to 19, epoch 4 from 20 to 29."""
+    """Return a log with epoch 1 at offsets 0 to 9, epoch 3 at 10 to 19, and epoch 4 at 20 to 29."""
     return LogOutline(end_offset=30, epochs=[(1, 0), (3, 10), (4, 20)])
 
 
 def cleaned() -> LogOutline:
-    """The same, beginning at a snapshot that ends at 10, so that its last record is of epoch 1."""
+    """Return the log of `outline` with epoch 1 replaced by a snapshot that ends at offset 10."""
     log = LogOutline(start_offset=10, end_offset=30, epochs=[(3, 10), (4, 20)], snapshots=[OffsetAndEpoch(10, 1)])
     log.add_snapshot(OffsetAndEpoch(15, 3))
     return log

@@ -1,4 +1,4 @@
-"""Replication: fetches, the durability gate, diverging logs, the high watermark."""
+"""Raft replication: fetches, flushing before acknowledgement, diverging logs and the high watermark."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def test_a_quorum_of_one_commits_with_one_flush(quorum: Quorum) -> None:
     only.append("a")
     only.append("b")
     assert only.committed == []
-    only.flush()  # the one that began with a
+    only.flush()  # this flush covers only "a"
     assert only.committed == ["a"]
     only.flush()
     assert only.committed == ["a", "b"]
@@ -96,8 +96,8 @@ def test_a_voter_that_seeks_the_leader_acknowledges_no_more_than_its_disk_has(qu
     leader, _, _ = quorum.of(3).with_leader(1)
     leader.holds_flushes = True
     leader.append("a")
-    leader.receive(FetchRequest(2, key_of(2), 4, 1, 0, 1))  # somebody is in a later epoch …
-    leader.core.become_unattached(2)  # … and so is this one now
+    leader.receive(FetchRequest(2, key_of(2), 4, 1, 0, 1))  # another voter is in a later epoch
+    leader.core.become_unattached(2)  # move this voter to that epoch
     leader.forget().tick()
     leader.assert_not_sent(FetchRequest)
     leader.flush()
@@ -106,9 +106,9 @@ def test_a_voter_that_seeks_the_leader_acknowledges_no_more_than_its_disk_has(qu
 
 def test_an_observer_needs_no_disk_and_does_not_count(quorum: Quorum) -> None:
     leader, follower, other, observer = quorum.of(3, observers=1).with_leader(1)
-    observer.endpoints = ()  # who has some could become a voter
+    observer.endpoints = ()  # an observer with endpoints could become a voter
     observer.restart()
-    quorum.settle(200)  # it finds the leader
+    quorum.settle(200)  # let it discover the leader
     observer.holds_flushes = True
     leader.append("a")
     quorum.deliver_between(leader, observer)
@@ -234,7 +234,7 @@ def test_a_fetch_waits_no_longer_than_it_wants_to(quorum: Quorum) -> None:
 def test_a_fetch_is_answered_early_for_a_new_high_watermark(quorum: Quorum) -> None:
     leader, follower, _ = quorum.of(3).with_leader(1)
     assert leader.receive(fetch(follower.key, 1, 3, 1, high_watermark=2)).high_watermark == 3
-    assert leader.receive(fetch(follower.key, 1, 3, 1)) is None  # an older version says nothing of it
+    assert leader.receive(fetch(follower.key, 1, 3, 1)) is None  # older versions send no high watermark
 
 
 def test_a_replica_that_asks_again_gets_its_earlier_answer_first(quorum: Quorum) -> None:
@@ -304,7 +304,7 @@ def test_the_leader_knows_when_a_replica_was_caught_up(quorum: Quorum) -> None:
     before = _progress(leader, follower)
     quorum.now += 100
     leader.append("b")
-    leader.receive(fetch(follower.key, 1, 4, 1, max_wait_ms=0))  # as far as the log went at its last fetch
+    leader.receive(fetch(follower.key, 1, 4, 1, max_wait_ms=0))  # the log end offset at its previous fetch
     assert _progress(leader, follower) == before + 100
     leader.receive(fetch(follower.key, 1, 5, 1, max_wait_ms=0))
     assert _progress(leader, follower) == quorum.now

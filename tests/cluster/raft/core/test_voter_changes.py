@@ -1,4 +1,4 @@
-"""Voters that listen elsewhere than before: the leader is told, and then everybody is (KIP-853)."""
+"""UpdateRaftVoter: a voter reports changed endpoints to the leader, which replicates them (KIP-853)."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def test_a_follower_that_moved_is_found_by_everybody(quorum: Quorum) -> None:
     follower.forget()
     quorum.settle(2 * quorum.options.fetch_timeout_ms)
     follower.assert_not_sent(UpdateVoterRequest)
-    # Once it listens there only, the others call it by the name that they know.
+    # Each node picks the endpoint that matches its own listener name.
     other.core.listener = "SECURE"
     assert other.core.pick_endpoint(MOVED) == MOVED[1]
 

@@ -1,4 +1,4 @@
-"""Voter sets, and votes among them."""
+"""Voter sets, vote counting and per-peer request tracking."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Snapshot files, and the batches of the metadata log."""
+"""Snapshot files and record batches of the metadata log."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a replica makes of its files after it stopped, in whatever way."""
+"""Recovery of a Raft replica's state from its log and snapshots."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def test_voters_come_from_the_newest_snapshot_and_what_follows_it() -> None:
 
 @pytest.mark.parametrize(("end", "epochs"), [(3, [(1, 0)]), (0, []), (99, [(1, 0)])])
 def test_a_snapshot_ahead_of_the_log_replaces_it(end: int, epochs: list[tuple[int, int]]) -> None:
-    """Downloaded, and then the replica stopped before it dropped its log."""
+    """The replica downloaded the snapshot and stopped before it reset its log."""
     found = recovered(0, end, epochs, {ZERO: THREE, OffsetAndEpoch(50, 4): THREE})
     assert found.reset_to == 50
     assert found.outline.end == OffsetAndEpoch(50, 4)

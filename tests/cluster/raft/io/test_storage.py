@@ -1,4 +1,4 @@
-"""A replica's files, whatever stops it in the middle."""
+"""Raft storage survives a crash at any point of resetting the log to a snapshot."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ OWN = OffsetAndEpoch(3, 1)
 THEIRS = OffsetAndEpoch(48, 2)
 SMALL = RaftOptions(segment_bytes=200)
 ENDS = 100
-"""More calls than anything here makes."""
+"""More disk calls than any operation in this module makes."""
 
 
 def fetched_bytes() -> bytes:
-    """The leader's snapshot."""
+    """Return the bytes of the leader's snapshot."""
     disk = MemoryDisk()
     disk.make_directories(DIRECTORY)
     checkpoint.write(disk, DIRECTORY, THEIRS, checkpoint.Contents(voters_of(1, 2), 1, 5, [b"a", b"b"]), now_ms=1)
@@ -49,7 +49,7 @@ def opened(disk: FaultyDisk) -> tuple[RaftStorage, LogOutline]:
 
 
 def behind(disk: FaultyDisk) -> RaftStorage:
-    """A replica with a log of a few segments, and a snapshot of its own, that has fetched one from the leader."""
+    """Return storage with several segments, a local snapshot, and a newer snapshot fetched from the leader."""
     storage, _ = opened(disk)
     for offset in range(6):
         batch = BatchInfo(offset, offset, 1)
@@ -72,14 +72,14 @@ def test_a_log_that_is_to_begin_at_a_fetched_snapshot_does_so_wherever_it_is_sto
             storage.reset(THEIRS)
         except PowerCut:
             is_complete = False
-        for further in (calls % 7, ENDS):  # and stopped again while it does the rest
+        for further in (calls % 7, ENDS):  # crash again during recovery
             disk.crash() if crashes else disk.kill()
             disk.cut_power_after(further)
             try:
                 storage, outline = opened(disk)
             except PowerCut:
                 continue
-        if calls < 2 and outline.latest_snapshot == OWN:  # it had not begun, or not durably
+        if calls < 2 and outline.latest_snapshot == OWN:  # the reset was not durable yet
             assert outline.end_offset >= OWN.offset
             continue
         assert (outline.start_offset, outline.end_offset) == (THEIRS.offset, THEIRS.offset), calls

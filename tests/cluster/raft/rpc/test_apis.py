@@ -1,4 +1,4 @@
-"""The edge: Kafka's nested messages and the core's flat ones, both ways, in every version."""
+"""Conversion between Kafka's Raft RPC messages and the state machine's messages, in every version."""
 
 from __future__ import annotations
 
@@ -171,7 +171,7 @@ def test_damaged_records_are_not_taken() -> None:
     damaged[-1] ^= 1
     response = RESPONSES[3]._replace(records=bytes(damaged))
     read: Any = apis.read_response(over_the_wire(apis.write_response(message, response, 18), 18), "CONTROLLER")
-    assert (read.error, len(read.batches)) == (ErrorCode.NONE, 1)  # what comes before the damage counts
+    assert (read.error, len(read.batches)) == (ErrorCode.NONE, 1)  # the intact batch is kept
     response = response._replace(records=bytes(damaged[len(RECORDS) :]))
     read = apis.read_response(over_the_wire(apis.write_response(message, response, 18), 18), "CONTROLLER")
     assert read.error == ErrorCode.CORRUPT_MESSAGE

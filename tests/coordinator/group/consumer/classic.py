@@ -1,7 +1,6 @@
-"""Consumers of the classic protocol, as they behave: they join, lead where they have to, sync, and send heartbeats.
+"""Fake consumers that use the classic protocol with eager rebalancing.
 
-`step()` does the next thing that such a client would do. They rebalance eagerly: who is told to join again gives up
-everything first.
+`step()` performs the client's next action: JoinGroup, SyncGroup or Heartbeat.
 """
 
 from __future__ import annotations
@@ -42,7 +41,7 @@ class Classic:
         self._is_in = False
 
     def step(self) -> None:
-        """What comes next: take an answer, or ask."""
+        """Handle a pending response or send the next request."""
         if self._joining is not None:
             self._take_join(self._joining)
         elif self._syncing is not None:
@@ -75,7 +74,7 @@ class Classic:
         return answered
 
     def _again(self, error: ErrorCode) -> None:
-        """Give up everything, and join anew."""
+        """Revoke all partitions and prepare to rejoin."""
         if error in (ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.ILLEGAL_GENERATION, ErrorCode.FENCED_INSTANCE_ID):
             self.member_id, self.generation = "", -1
         self.has, self._is_in = {}, False
@@ -116,7 +115,7 @@ class Classic:
             self.has = {part.topic: sorted(part.partitions) for part in assignment.assigned_partitions}
 
     def _assign(self, members: list) -> dict[str, bytes]:  # type: ignore[type-arg]
-        """Partition n of a topic goes to subscriber n modulo their number."""
+        """Assign each topic's partitions round-robin to its subscribers."""
         given: dict[str, Owned] = {member.member_id: {} for member in members}
         for name, topic in self.world.topics.topics.items():
             takers = sorted(m.member_id for m in members if name in protocol.subscription(m.metadata).topics)

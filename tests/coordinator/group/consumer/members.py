@@ -1,4 +1,4 @@
-"""Clients of the consumer protocol, as they behave: they remember what they were told and say what they have."""
+"""Fake consumers that use the consumer protocol (KIP-848) and track their epoch and assignment."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ Owned = dict[str, list[int]]
 
 
 def beat(world: World, **fields: Any) -> Answered:
-    """One ConsumerGroupHeartbeat."""
+    """Send one ConsumerGroupHeartbeat."""
     ticket = Answered()
     client = Client(
         fields.pop("client_id", "client"),
@@ -30,7 +30,7 @@ def beat(world: World, **fields: Any) -> Answered:
 
 
 class Member:
-    """A member: `join()`, `beat()` until nothing changes, `leave()`."""
+    """A consumer group member."""
 
     def __init__(
         self,
@@ -58,7 +58,7 @@ class Member:
         self.error = ErrorCode.NONE
 
     def join(self) -> Answered:
-        """Say everything, as at the beginning or after having been fenced."""
+        """Send a full heartbeat with epoch 0, as at startup or after fencing."""
         self.epoch, self.owned = 0, {}
         return self._send(
             rebalance_timeout_ms=self.rebalance_timeout_ms,
@@ -69,7 +69,7 @@ class Member:
         )
 
     def beat(self, *, says_what_it_has: bool = True, **fields: Any) -> Answered:
-        """Go on; by default with what it has, as after a change."""
+        """Send a heartbeat, by default with the owned partitions."""
         if says_what_it_has:
             fields["topic_partitions"] = [
                 ConsumerGroupHeartbeatRequest.TopicPartitions(topic_id=topic_id, partitions=partitions)
@@ -92,7 +92,7 @@ class Member:
         return answered
 
     def take(self, response: ConsumerGroupHeartbeatResponse) -> None:
-        """Do as the coordinator says."""
+        """Apply a heartbeat response."""
         self.error = ErrorCode(response.error_code)
         if self.error is ErrorCode.NONE:
             self.epoch = response.member_epoch
@@ -103,13 +103,13 @@ class Member:
 
     @property
     def has(self) -> Owned:
-        """What it owns, by topic name."""
+        """The owned partitions by topic name."""
         names = {topic.id: name for name, topic in self.world.topics.topics.items()}
         return {names[topic_id]: sorted(partitions) for topic_id, partitions in self.owned.items()}
 
 
 def settle(*members: Member, rounds: int = 10) -> None:
-    """Everybody sends heartbeats until nothing changes any more."""
+    """Send heartbeats from all members until the assignment is stable."""
     for _ in range(rounds):
         before = [(member.epoch, dict(member.owned)) for member in members]
         for member in members:

@@ -1,4 +1,4 @@
-"""Members of consumer groups: what each heartbeat tells them."""
+"""ConsumerGroupHeartbeat: membership, epochs and reconciliation."""
 
 from __future__ import annotations
 

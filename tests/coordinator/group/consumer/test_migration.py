@@ -1,4 +1,4 @@
-"""Groups that change between the protocols, with members of both."""
+"""Online migration of groups between the classic and consumer protocols."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def world() -> World:
 
 
 def go_on(world: World, *clients: Classic | Member, rounds: int = 12) -> None:
-    """Everybody does what it would do, for a while."""
+    """Let every client take its next step, `rounds` times."""
     for _ in range(rounds):
         for client in clients:
             if isinstance(client, Classic):
@@ -42,7 +42,7 @@ def kind(world: World) -> str:
 
 
 def check_whole(world: World, *clients: Classic | Member) -> None:
-    """Every partition of `orders` has one owner."""
+    """Check that every partition of `orders` has exactly one owner."""
     owned = [partition for client in clients for partition in client.has.get("orders", ())]
     assert sorted(owned) == [0, 1, 2, 3], [client.has for client in clients]
 
@@ -101,7 +101,7 @@ def test_a_static_member_that_comes_back_as_a_classic_one_takes_the_group_along(
 
 
 def test_a_coordinator_that_loads_a_group_just_become_classic_rebalances_it(world: World) -> None:
-    """The partitions of who has left are nobody's in its first record, and no classic member has led yet."""
+    """The downgrade record leaves the departed member's partitions unassigned."""
     old, new = Classic(world, "ada"), Member(world, "eve")
     go_on(world, old, new)
     assert len(old.has["orders"]) == 2
@@ -123,7 +123,7 @@ def test_an_empty_group_is_of_whoever_comes(world: World) -> None:
 
 
 def test_epochs_begin_again_when_an_empty_group_changes_its_protocol(world: World) -> None:
-    """As in Apache Kafka, where it is another group then: two members may own a partition in the same epoch."""
+    """As in Apache Kafka, it is a new group, so two members may own a partition in equal epochs."""
     first, second = Classic(world, "ada"), Classic(world, "bob")
     go_on(world, first)
     go_on(world, first, second)

@@ -1,7 +1,6 @@
-"""Records of consumer groups, and hashes of their topics, exactly as Apache Kafka 4.3.1 writes them.
+"""Consumer group records and topic hashes match Apache Kafka 4.3.1 byte for byte.
 
-What it writes was printed by Kafka's own classes (`java/ConsumerGroupRecords.java`). Where Java is present it is
-printed again.
+`java/ConsumerGroupRecords.java` prints the expected bytes with Kafka's classes. It runs again where Java is available.
 """
 
 from __future__ import annotations
