@@ -77,7 +77,7 @@ def latest(broker: Member, isolation: int) -> int:
     return offset
 
 
-def test_a_new_leader_holds_readers_where_the_old_one_did(world: World) -> None:
+def test_new_leader_keeps_the_last_stable_offset(world: World) -> None:
     write(world[1], 7)
     write(world[1], 8)
     end(world[1], 8, commit=False)

@@ -14,7 +14,7 @@ from tests.cluster_e2e.story import (
 )
 
 
-def test_leadership_goes_back_to_the_preferred_leader_on_request(cluster: Cluster) -> None:
+def test_preferred_election_restores_the_preferred_leader(cluster: Cluster) -> None:
     topic = put_leader_on(cluster, 2)
     wait_for_isr(cluster, topic)
     with SteadyProducer(cluster.bootstrap_servers, topic) as producer:

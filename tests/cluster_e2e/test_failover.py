@@ -66,7 +66,9 @@ MOST_IN_ONE = [
 
 
 @pytest.mark.parametrize("choose", VICTIMS)
-def test_kill_9_costs_a_moment_and_no_record(cluster: Cluster, choose: Callable[[Cluster], tuple[int, str]]) -> None:
+def test_kill_9_fails_over_quickly_without_losing_records(
+    cluster: Cluster, choose: Callable[[Cluster], tuple[int, str]]
+) -> None:
     victim, topic = choose(cluster)
     wait_for_isr(cluster, topic)
     with SteadyProducer(cluster.bootstrap_servers, topic) as producer:
@@ -83,7 +85,7 @@ def test_kill_9_costs_a_moment_and_no_record(cluster: Cluster, choose: Callable[
     assert_exact(cluster, topic, producer)
 
 
-def test_a_dead_leader_is_named_until_clients_have_moved_to_the_new_one(cluster: Cluster) -> None:
+def test_dead_leader_stays_in_metadata_until_after_the_leader_change(cluster: Cluster) -> None:
     victim, topic = a_leader(cluster)
     wait_for_isr(cluster, topic)
     survivor = next(n for n in cluster.brokers if n != victim)
@@ -108,7 +110,7 @@ def test_a_dead_leader_is_named_until_clients_have_moved_to_the_new_one(cluster:
 
 
 @pytest.mark.parametrize("choose", MOST_IN_ONE)
-def test_a_controlled_shutdown_is_hardly_noticed(
+def test_controlled_shutdown_is_quick_and_loses_no_records(
     cluster: Cluster, choose: Callable[[Cluster], tuple[int, str]]
 ) -> None:
     victim, topic = choose(cluster)
@@ -129,9 +131,7 @@ def test_a_controlled_shutdown_is_hardly_noticed(
 
 
 @pytest.mark.parametrize("choose", MOST_IN_ONE)
-def test_a_broker_that_stands_still_for_a_moment_loses_nothing(
-    cluster: Cluster, choose: Callable[[Cluster], tuple[int, str]]
-) -> None:
+def test_briefly_paused_broker_loses_no_records(cluster: Cluster, choose: Callable[[Cluster], tuple[int, str]]) -> None:
     victim, topic = choose(cluster)
     wait_for_isr(cluster, topic)
     with SteadyProducer(cluster.bootstrap_servers, topic) as producer:

@@ -32,7 +32,7 @@ def consume(config: dict[str, Any], topic: str, count: int) -> list[bytes | None
     return [record.value() for record in records]
 
 
-def test_replicas_meet_no_fault_of_clients(cluster: Cluster) -> None:
+def test_faults_do_not_affect_replication(cluster: Cluster) -> None:
     orders = cluster.kafka.topic("faulted")
     leader = cluster.kafka.leaders(orders)[0]
     config = {"bootstrap.servers": cluster.bootstrap_servers, "client.id": "waiter"}
@@ -51,7 +51,7 @@ def test_replicas_meet_no_fault_of_clients(cluster: Cluster) -> None:
     ]
 
 
-def test_a_broker_that_ends_takes_its_faults_along_and_its_log_begins_anew(cluster: Cluster) -> None:
+def test_restart_clears_a_brokers_faults_and_request_log(cluster: Cluster) -> None:
     orders = cluster.kafka.topic("restarted")
     cluster.requests()
     with cluster.fault("produce", delay=0.01) as slow:
@@ -66,7 +66,7 @@ def test_a_broker_that_ends_takes_its_faults_along_and_its_log_begins_anew(clust
 
 
 @pytest.mark.kafka(sasl="SCRAM-SHA-512", user="alice:secret", config=ACLS)
-def test_where_clients_log_in_and_access_is_controlled(request: pytest.FixtureRequest) -> None:
+def test_faults_work_with_sasl_and_acls(request: pytest.FixtureRequest) -> None:
     cluster: Cluster = request.getfixturevalue("_kafka_of_mark")
     config = cluster.clients.confluent
     orders = cluster.kafka.topic("guarded", partitions=2)

@@ -95,7 +95,7 @@ def coordinator(cluster: Cluster, group: str) -> int:
 
 @pytest.mark.parametrize("how", ["killed", "stopped"])
 @pytest.mark.parametrize("kind", [ConfluentMember, PythonMember])
-def test_a_group_goes_on_when_its_coordinator_is_gone(cluster: Cluster, kind: Any, how: str) -> None:
+def test_group_survives_coordinator_failover(cluster: Cluster, kind: Any, how: str) -> None:
     topic, group = cluster.kafka.topic(partitions=1), unique_name("group")
     wait_for_isr(cluster, topic)
     with SteadyProducer(cluster.bootstrap_servers, topic) as producer:

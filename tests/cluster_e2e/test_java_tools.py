@@ -90,7 +90,7 @@ def wait_until_everybody_knows(cluster: Cluster, topic: str, partitions: int) ->
             wait_until(lambda: known() == partitions, f"broker {broker.id} knows {topic}")
 
 
-def test_the_quorum(cluster: Cluster, tools: JavaTools) -> None:
+def test_metadata_quorum_describe(cluster: Cluster, tools: JavaTools) -> None:
     controller = active_controller(cluster)
     described = ("describe", "--status"), ("describe", "--replication")
     status, replication = (
@@ -107,7 +107,7 @@ def test_the_quorum(cluster: Cluster, tools: JavaTools) -> None:
     }
 
 
-def test_the_active_controller_goes_and_joins_again(
+def test_active_controller_is_removed_and_added_again(
     cluster: Cluster, tools: JavaTools, data: Path, tmp_path: Path
 ) -> None:
     command = ("MetadataQuorumCommand", "--bootstrap-server", cluster.bootstrap_servers)
@@ -164,7 +164,7 @@ def test_the_cluster_and_its_features(cluster: Cluster, tools: JavaTools) -> Non
     assert "FinalizedVersionLevel: 4.3-IV0" in row
 
 
-def test_a_move_is_planned_begun_and_cancelled(cluster: Cluster, tools: JavaTools, tmp_path: Path) -> None:
+def test_reassignment_is_generated_executed_and_cancelled(cluster: Cluster, tools: JavaTools, tmp_path: Path) -> None:
     topic, servers = "to-move", ("--bootstrap-server", cluster.bootstrap_servers)
     tools.run("TopicCommand", *servers, "--create", "--topic", topic, "--replica-assignment", "1")
     wait_until_everybody_knows(cluster, topic, 1)
@@ -182,7 +182,7 @@ def test_a_move_is_planned_begun_and_cancelled(cluster: Cluster, tools: JavaTool
     wait_until(lambda: cluster.kafka.replicas(topic) == [1], "it stays where it is")
 
 
-def test_a_broker_that_is_gone_is_forgotten(cluster: Cluster, tools: JavaTools) -> None:
+def test_dead_broker_can_be_unregistered(cluster: Cluster, tools: JavaTools) -> None:
     servers = ("--bootstrap-server", cluster.bootstrap_servers)
 
     def states() -> dict[str, str]:
@@ -197,7 +197,7 @@ def test_a_broker_that_is_gone_is_forgotten(cluster: Cluster, tools: JavaTools) 
     wait_until_all_in_sync(cluster)
 
 
-def test_what_other_tools_ask(cluster: Cluster, tools: JavaTools, tmp_path: Path) -> None:
+def test_api_versions_offsets_and_client_metrics_tools(cluster: Cluster, tools: JavaTools, tmp_path: Path) -> None:
     topic = cluster.kafka.topic()
     cluster.kafka.produce(topic, *map(str, range(10)))
     wait_until_everybody_knows(cluster, topic, 1)

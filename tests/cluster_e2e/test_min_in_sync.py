@@ -15,7 +15,7 @@ from tests.cluster_e2e.story import active_controller, leader, put_leader_on, wa
 from tests.raw import Raw
 
 
-def test_with_one_broker_missing_all_goes_on(cluster: Cluster) -> None:
+def test_acks_all_succeeds_with_one_broker_down(cluster: Cluster) -> None:
     topic = put_leader_on(cluster, 1)
     cluster.brokers[3].kill()
     cluster.kafka.produce(topic, b"two in sync")
@@ -24,7 +24,7 @@ def test_with_one_broker_missing_all_goes_on(cluster: Cluster) -> None:
     wait_for_isr(cluster, topic)
 
 
-def test_a_topic_wants_more_than_there_are(cluster: Cluster) -> None:
+def test_acks_all_is_rejected_below_the_topics_min_isr(cluster: Cluster) -> None:
     topic = put_leader_on(cluster, 1, config={"min.insync.replicas": "3"})
     cluster.kafka.produce(topic, b"three in sync")
     cluster.brokers[3].kill()
@@ -42,7 +42,7 @@ def test_a_topic_wants_more_than_there_are(cluster: Cluster) -> None:
     assert [r.value for r in cluster.kafka.consume(topic)] == [b"three in sync", b"one is enough"]
 
 
-def test_with_two_brokers_missing_nothing_is_acknowledged_and_nothing_is_lost(cluster: Cluster) -> None:
+def test_two_brokers_down_acknowledges_nothing_and_loses_nothing(cluster: Cluster) -> None:
     topic = put_leader_on(cluster, 1)
     cluster.kafka.produce(topic, b"before")
     cluster.brokers[2].kill()
@@ -63,7 +63,7 @@ def test_with_two_brokers_missing_nothing_is_acknowledged_and_nothing_is_lost(cl
     assert active_controller(cluster) in cluster.brokers
 
 
-def test_who_left_when_nothing_was_committed_any_more_leads_if_the_last_in_sync_is_gone(cluster: Cluster) -> None:
+def test_eligible_leader_replica_leads_after_the_last_isr_member_dies(cluster: Cluster) -> None:
     """See KIP-966."""
     admin = AdminClient({"bootstrap.servers": cluster.bootstrap_servers})
     admin.create_topics([NewTopic("of-two", 1, replica_assignment=[[1, 2]])])["of-two"].result(60)

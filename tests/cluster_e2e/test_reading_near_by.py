@@ -72,7 +72,7 @@ def fetching_from(cluster: Cluster, name: str, broker: int) -> Callable[[], bool
     return lambda: last_read_from(cluster, name) == broker
 
 
-def test_a_consumer_reads_in_its_rack_and_goes_on_without(cluster: Cluster) -> None:
+def test_consumer_fetches_from_its_rack_and_survives_that_brokers_death(cluster: Cluster) -> None:
     topic = put_leader_on(cluster, 1)
     wait_for_isr(cluster, topic)
     values = [str(number) for number in range(40)]
@@ -99,7 +99,7 @@ def test_a_consumer_reads_in_its_rack_and_goes_on_without(cluster: Cluster) -> N
 
 
 @pytest.mark.java
-def test_a_java_consumer(cluster: Cluster) -> None:
+def test_java_consumer_fetches_from_its_rack(cluster: Cluster) -> None:
     from tests.interop.java_tools import JavaTools
 
     topic = put_leader_on(cluster, 2)
@@ -119,7 +119,7 @@ def test_a_java_consumer(cluster: Cluster) -> None:
     assert last_read_from(cluster, "java") == 1
 
 
-def test_who_has_no_rack_reads_from_leaders(cluster: Cluster) -> None:
+def test_consumer_without_a_rack_fetches_from_the_leader(cluster: Cluster) -> None:
     from kafka import KafkaConsumer
 
     topic = put_leader_on(cluster, 2)

@@ -124,7 +124,7 @@ async def test_damage_is_recognised_in_a_log_from_an_earlier_release(bit: int) -
 
 
 @pytest.mark.parametrize("size", [20, 700, 3000])
-def test_a_power_cut_in_a_log_from_an_earlier_release_is_not_taken_for_damage(size: int) -> None:
+def test_power_loss_in_a_log_from_an_earlier_release_is_not_corruption(size: int) -> None:
     for seed in range(100):
         disk = FaultyDisk(seed)
         storage = RaftStorage(replace(Env.real(), disk=disk), DIRECTORY, RaftOptions())
@@ -168,7 +168,7 @@ async def test_repeated_damage_leaves_few_backups_and_keeps_the_newest_metadata(
 
 
 @pytest.mark.parametrize("seed", range(10))
-async def test_a_power_cut_is_not_taken_for_damage(seed: int) -> None:
+async def test_power_loss_is_not_reported_as_corruption(seed: int) -> None:
     disk = FaultyDisk(seed)
     node = await Machines(1, disk=lambda _: disk).start()
     await node.commit(b"committed")

@@ -32,7 +32,7 @@ TOPIC = "__cluster_metadata"
 # ---------------------------------------------------------------- one voter
 
 
-async def test_a_quorum_of_one_leads_when_start_returns() -> None:
+async def test_single_voter_is_leader_when_start_returns() -> None:
     machines = Machines(1)
     driver = await machines[1].start()
     assert machines[1].recorder.leaders == [LeaderAndEpoch(1, 1)]
@@ -43,7 +43,7 @@ async def test_a_quorum_of_one_leads_when_start_returns() -> None:
     await machines.stop()
 
 
-async def test_what_is_appended_comes_back_when_it_is_committed() -> None:
+async def test_committed_records_are_delivered_to_the_listener() -> None:
     machines = Machines(1)
     node = await machines.start()
     assert await node.commit(b"a", b"b") == 4
@@ -91,7 +91,7 @@ async def test_a_listener_may_append_from_its_callbacks() -> None:
     await machines.stop()
 
 
-async def test_appends_that_cannot_be() -> None:
+async def test_invalid_appends_are_rejected() -> None:
     machines = Machines(1)
     node = machines[1]
     with pytest.raises(NotLeaderError):
@@ -111,7 +111,7 @@ async def test_appends_that_cannot_be() -> None:
         node.driver.append([b"a"], 1)
 
 
-async def test_a_restart_brings_everything_back_in_a_new_epoch() -> None:
+async def test_restart_replays_the_log_and_starts_a_new_epoch() -> None:
     machines = Machines(1)
     node = await machines.start()
     await node.commit(b"a")
@@ -125,7 +125,7 @@ async def test_a_restart_brings_everything_back_in_a_new_epoch() -> None:
     await machines.stop()
 
 
-async def test_a_listener_that_comes_late_misses_nothing() -> None:
+async def test_late_listener_receives_the_snapshot_and_all_records() -> None:
     machines = Machines(1)
     node = await machines.start()
     await node.commit(b"a")
@@ -138,7 +138,7 @@ async def test_a_listener_that_comes_late_misses_nothing() -> None:
     await machines.stop()
 
 
-async def test_a_stop_waits_for_a_start_that_was_given_up(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_stop_waits_for_a_cancelled_start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("tests.cluster.raft.drivers.DIRECTORY", f"{tmp_path}/__cluster_metadata-0")
     machines = Machines(1, disk=lambda node_id: RealDisk())
     await machines.start()
@@ -185,7 +185,7 @@ async def test_three_voters_elect_and_replicate() -> None:
     await machines.stop()
 
 
-async def test_a_leader_that_stops_is_succeeded_at_once() -> None:
+async def test_graceful_shutdown_elects_a_new_leader_without_a_timeout() -> None:
     machines = Machines(3, options=QUICK._replace(election_timeout_ms=5_000, fetch_timeout_ms=10_000))
     leader = await machines.start()
     await leader.commit(b"a")
@@ -197,7 +197,7 @@ async def test_a_leader_that_stops_is_succeeded_at_once() -> None:
     await machines.stop()
 
 
-async def test_a_leader_that_dies_is_succeeded_long_before_any_timeout() -> None:
+async def test_killed_leader_is_replaced_before_the_fetch_timeout() -> None:
     machines = Machines(3, options=RaftOptions())
     leader = await machines.start()
     await leader.commit(b"a")
@@ -213,7 +213,7 @@ async def test_a_leader_that_dies_is_succeeded_long_before_any_timeout() -> None
     await machines.stop()
 
 
-async def test_a_leader_cut_off_commits_nothing_and_gives_way() -> None:
+async def test_partitioned_leader_commits_nothing_and_steps_down() -> None:
     machines = Machines(3)
     leader = await machines.start()
     await leader.commit(b"a")
@@ -228,7 +228,7 @@ async def test_a_leader_cut_off_commits_nothing_and_gives_way() -> None:
     await machines.stop()
 
 
-async def test_who_missed_too_much_fetches_the_snapshot() -> None:
+async def test_voter_behind_the_log_start_fetches_the_snapshot() -> None:
     options = QUICK._replace(retention_bytes=0, fetch_max_bytes=10_000)
     machines = Machines(3, observers=1, options=options)
     leader = await machines.start()
@@ -248,7 +248,7 @@ async def test_who_missed_too_much_fetches_the_snapshot() -> None:
     await machines.stop()
 
 
-async def test_an_observer_follows_from_nothing() -> None:
+async def test_observer_replicates_from_an_empty_log() -> None:
     machines = Machines(3, observers=1)
     leader = await machines.start()
     await leader.commit(b"a")
@@ -262,7 +262,7 @@ async def test_an_observer_follows_from_nothing() -> None:
     await machines.stop()
 
 
-async def test_a_clock_that_jumps_is_a_stall_and_no_silence_of_others() -> None:
+async def test_clock_jump_causes_no_election() -> None:
     clock = JumpingClock()
     machines = Machines(3, clock=clock)
     leader = await machines.start()
@@ -278,7 +278,7 @@ async def test_a_clock_that_jumps_is_a_stall_and_no_silence_of_others() -> None:
     await machines.stop()
 
 
-async def test_the_last_one_standing_knows_that_it_is() -> None:
+async def test_last_running_voter_detects_the_lost_majority() -> None:
     machines = Machines(3)
     await machines.start()
     assert not machines[1].driver.majority_is_gone
@@ -335,7 +335,7 @@ async def test_the_quorum_is_described_by_its_leader() -> None:
     await machines.stop()
 
 
-async def test_a_voter_joins_and_the_first_one_goes() -> None:
+async def test_voter_is_added_and_the_original_voter_is_removed() -> None:
     machines = Machines(1, observers=1)
     first, second = machines.nodes.values()
     await machines.start()
@@ -374,7 +374,7 @@ async def test_requests_before_the_start_wait_for_it() -> None:
     await driver.stop()
 
 
-async def test_requests_after_the_end_are_refused() -> None:
+async def test_requests_after_stop_are_rejected() -> None:
     machines = Machines(1)
     await machines.start()
     await machines[1].stop()
@@ -396,7 +396,7 @@ async def test_requests_after_the_end_are_refused() -> None:
 
 
 @pytest.mark.parametrize("seed", range(12))
-async def test_what_was_committed_survives_a_power_cut(seed: int) -> None:
+async def test_committed_records_survive_a_power_loss(seed: int) -> None:
     machines = Machines(1, disk=lambda node_id: FaultyDisk(seed))
     disk = machines[1].disk
     assert isinstance(disk, FaultyDisk)
@@ -417,7 +417,7 @@ async def test_what_was_committed_survives_a_power_cut(seed: int) -> None:
         disk.kill() if seed % 3 == 0 else disk.crash()
 
 
-async def test_a_failing_disk_ends_the_replicas_part() -> None:
+async def test_disk_failure_is_a_fatal_fault() -> None:
     machines = Machines(1, disk=lambda node_id: FaultyDisk(1))
     disk = machines[1].disk
     assert isinstance(disk, FaultyDisk)
@@ -432,7 +432,7 @@ async def test_a_failing_disk_ends_the_replicas_part() -> None:
     await node.driver.stop()
 
 
-async def test_a_quorum_state_that_does_not_read_stops_the_start() -> None:
+async def test_corrupt_quorum_state_fails_the_start() -> None:
     machines = Machines(1)
     await machines.start()
     await machines[1].stop()

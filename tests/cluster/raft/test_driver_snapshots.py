@@ -17,7 +17,7 @@ from tests.cluster.raft.drivers import DIRECTORY, QUICK, JumpingClock, Machine, 
 TOPIC = "__cluster_metadata"
 
 
-async def test_a_snapshot_is_where_the_next_start_begins() -> None:
+async def test_restart_loads_the_snapshot() -> None:
     machines = Machines(1)
     node = await machines.start()
     await node.commit(b"a", b"b")
@@ -30,7 +30,7 @@ async def test_a_snapshot_is_where_the_next_start_begins() -> None:
     await machines.stop()
 
 
-async def test_snapshots_that_cannot_be() -> None:
+async def test_invalid_or_redundant_snapshots_are_not_written() -> None:
     machines = Machines(1)
     node = await machines.start()
     await node.commit(b"a", b"b")
@@ -85,9 +85,7 @@ async def test_a_snapshot_is_due_by_size_or_by_time() -> None:
     await machines.stop()
 
 
-async def test_who_asks_for_a_snapshot_from_beyond_its_end_is_refused(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_fetch_snapshot_beyond_the_end_is_out_of_range(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """This includes positions so large that the operating system rejects the read."""
     monkeypatch.setattr("tests.cluster.raft.drivers.DIRECTORY", f"{tmp_path}/__cluster_metadata-0")
     machines = Machines(1, disk=lambda node_id: RealDisk())
@@ -134,7 +132,7 @@ async def test_retention_cleans_the_log_behind_the_snapshots() -> None:
     await machines.stop()
 
 
-async def test_old_snapshots_go_by_age() -> None:
+async def test_old_snapshots_are_deleted_by_age() -> None:
     clock = JumpingClock()
     machines = Machines(1, clock=clock, options=QUICK._replace(retention_ms=100_000))
     node = await machines.start()
@@ -149,7 +147,7 @@ async def test_old_snapshots_go_by_age() -> None:
     await machines.stop()
 
 
-async def test_an_old_snapshot_that_does_not_read_keeps_nothing_else() -> None:
+async def test_corrupt_old_snapshot_does_not_block_retention() -> None:
     machines = Machines(1)
     node = await machines.start()
     log = node.driver._storage.log

@@ -17,14 +17,14 @@ from blumfeld.protocol.errors import ErrorCode
 from tests.cluster.raft.quorum import Quorum, endpoint_of, key_of
 
 
-def test_a_leader_whose_process_is_gone_is_replaced_within_a_moment(quorum: Quorum) -> None:
+def test_killed_leader_is_replaced_quickly(quorum: Quorum) -> None:
     leader, *_ = quorum.of(3).with_leader(1)
     quorum.kill(leader)
     quorum.settle(quorum.options.unreachable_timeout_ms + 50)
     assert quorum.alive[0].is_a(Leader) or quorum.alive[1].is_a(Leader)
 
 
-def test_a_leader_that_only_falls_silent_is_given_its_time(quorum: Quorum) -> None:
+def test_silent_leader_is_followed_until_the_fetch_timeout(quorum: Quorum) -> None:
     leader, follower, other = quorum.of(3).with_leader(1)
     for _ in range(150):
         quorum.now += 10
@@ -36,7 +36,7 @@ def test_a_leader_that_only_falls_silent_is_given_its_time(quorum: Quorum) -> No
     assert other.is_a(Follower)
 
 
-def test_evidence_shortens_only_a_followers_fetch_timer(quorum: Quorum) -> None:
+def test_unreachable_peer_shortens_only_the_fetch_timeout_for_the_leader(quorum: Quorum) -> None:
     leader, follower, other = quorum.of(3).with_leader(1)
     before = leader.as_a(Leader).check_quorum_deadline
     leader.step(PeerUnreachable(follower.id, "refused"))
@@ -49,7 +49,7 @@ def test_evidence_shortens_only_a_followers_fetch_timer(quorum: Quorum) -> None:
     assert follower.as_a(Follower).fetch_deadline <= quorum.now + 250
 
 
-def test_repeated_evidence_does_not_put_the_moment_off(quorum: Quorum) -> None:
+def test_repeated_unreachable_events_do_not_extend_the_deadline(quorum: Quorum) -> None:
     leader, follower, _ = quorum.of(3).with_leader(1)
     follower.step(PeerUnreachable(leader.id))
     deadline = follower.as_a(Follower).fetch_deadline
@@ -69,7 +69,7 @@ def test_a_leader_that_comes_back_in_time_keeps_leading(quorum: Quorum) -> None:
     assert leader.core.epoch == 1
 
 
-def test_time_in_which_our_loop_stood_still_counts_against_nobody(quorum: Quorum) -> None:
+def test_event_loop_stall_does_not_count_towards_timeouts(quorum: Quorum) -> None:
     leader, follower, _ = quorum.of(3).with_leader(1)
     quorum.now += 5_000
     follower.step(Stalled(5_000))
@@ -91,7 +91,7 @@ def test_without_a_majority_of_fetches_the_leader_resigns(quorum: Quorum) -> Non
     leader.assert_sent(EndQuorumEpochRequest, epoch=1, leader_id=1, preferred=(follower.key, other.key))
 
 
-def test_one_follower_of_two_is_majority_enough(quorum: Quorum) -> None:
+def test_one_of_two_followers_keeps_the_leader_in_office(quorum: Quorum) -> None:
     leader, follower, other = quorum.of(3).with_leader(1)
     quorum.kill(other)
     quorum.settle(2 * quorum.options.check_quorum_timeout_ms)
@@ -99,7 +99,7 @@ def test_one_follower_of_two_is_majority_enough(quorum: Quorum) -> None:
     assert follower.is_a(Follower)
 
 
-def test_observers_are_no_majority(quorum: Quorum) -> None:
+def test_observers_do_not_count_for_check_quorum(quorum: Quorum) -> None:
     leader, follower, other, _ = quorum.of(3, observers=1).with_leader(1)
     quorum.kill(follower)
     quorum.kill(other)
@@ -107,7 +107,7 @@ def test_observers_are_no_majority(quorum: Quorum) -> None:
     assert leader.is_a(Resigned)
 
 
-def test_the_best_successor_stands_at_once(quorum: Quorum) -> None:
+def test_most_up_to_date_successor_starts_an_election_immediately(quorum: Quorum) -> None:
     leader, follower, other = quorum.of(3).with_leader(1)
     leader.append("a")
     quorum.deliver_between(leader, other)  # other is ahead
@@ -124,27 +124,27 @@ def test_the_best_successor_stands_at_once(quorum: Quorum) -> None:
     assert leader.did(ShutdownComplete)
 
 
-def test_successors_wait_for_better_ones(quorum: Quorum) -> None:
+def test_successor_backoff_depends_on_its_rank(quorum: Quorum) -> None:
     _, follower, _ = quorum.of(3).with_leader(1)
     preferred = (key_of(9), key_of(8), key_of(2), key_of(7))
     follower.receive(EndQuorumEpochRequest(1, 1, (), preferred))
     assert follower.as_a(Follower).fetch_deadline == quorum.now + 250  # 1000 ms >> 3, << 1
 
 
-def test_who_is_no_preferred_successor_waits_longest(quorum: Quorum) -> None:
+def test_voter_that_is_not_a_preferred_successor_waits_longest(quorum: Quorum) -> None:
     _, follower, _ = quorum.of(3).with_leader(1)
     follower.receive(EndQuorumEpochRequest(1, 1, (), (key_of(9),)))
     assert follower.as_a(Follower).fetch_deadline == quorum.now + 1_000
 
 
-def test_the_end_of_an_old_epoch_is_no_news(quorum: Quorum) -> None:
+def test_end_quorum_epoch_with_an_old_epoch_is_fenced(quorum: Quorum) -> None:
     leader, follower, _ = quorum.of(3).with_leader(1)
     follower.receive(VoteRequest(4, key_of(3), 99, 1, False))
     response = follower.receive(EndQuorumEpochRequest(1, leader.id))
     assert response == EndQuorumEpochResponse(ErrorCode.FENCED_LEADER_EPOCH, 4, None)
 
 
-def test_who_resigned_stands_again_in_a_later_epoch(quorum: Quorum) -> None:
+def test_resigned_leader_becomes_prospective_in_the_next_epoch(quorum: Quorum) -> None:
     leader, *_ = quorum.of(3).with_leader(1)
     quorum.parcels.clear()
     leader.step(Resign(1))
@@ -154,13 +154,13 @@ def test_who_resigned_stands_again_in_a_later_epoch(quorum: Quorum) -> None:
     assert leader.as_a(Prospective).epoch == 2
 
 
-def test_an_old_wish_to_resign_is_void(quorum: Quorum) -> None:
+def test_resign_for_an_old_epoch_is_ignored(quorum: Quorum) -> None:
     leader, *_ = quorum.of(3).with_leader(1)
     leader.step(Resign(0))
     assert leader.is_a(Leader)
 
 
-def test_who_resigned_tells_until_all_have_heard(quorum: Quorum) -> None:
+def test_resigned_leader_retries_end_quorum_epoch_until_acknowledged(quorum: Quorum) -> None:
     leader, follower, other = quorum.of(3).with_leader(1)
     leader.forget().step(Shutdown())
     assert leader.did(ShutdownComplete) == []
@@ -177,7 +177,7 @@ def test_who_resigned_tells_until_all_have_heard(quorum: Quorum) -> None:
     assert leader.did(ShutdownComplete)
 
 
-def test_a_whole_cluster_stops_without_waiting_for_each_other(quorum: Quorum) -> None:
+def test_leader_shutdown_does_not_wait_for_dead_voters(quorum: Quorum) -> None:
     leader, follower, other = quorum.of(3).with_leader(1)
     quorum.kill(follower)
     quorum.kill(other)
@@ -187,13 +187,13 @@ def test_a_whole_cluster_stops_without_waiting_for_each_other(quorum: Quorum) ->
 
 
 @pytest.mark.parametrize("voters", [1, 3])
-def test_others_stop_at_once(quorum: Quorum, voters: int) -> None:
+def test_follower_or_single_voter_shuts_down_immediately(quorum: Quorum, voters: int) -> None:
     node = quorum.of(voters).with_leader(1)[voters] if voters > 1 else next(iter(quorum.of(1)))
     node.step(Shutdown())
     assert node.did(ShutdownComplete) == [ShutdownComplete()]
 
 
-def test_who_stops_is_asked_for_nothing_more(quorum: Quorum) -> None:
+def test_node_in_shutdown_rejects_fetches(quorum: Quorum) -> None:
     leader, follower, _ = quorum.of(3).with_leader(1)
     leader.step(Shutdown())
     leader.core.role = Leader(1, 1, key_of(1), 0, (), 9e9, 9e9)
@@ -201,7 +201,7 @@ def test_who_stops_is_asked_for_nothing_more(quorum: Quorum) -> None:
     assert response.error == ErrorCode.BROKER_NOT_AVAILABLE
 
 
-def test_a_restarted_cluster_elects_before_the_timeouts_of_old(quorum: Quorum) -> None:
+def test_restarted_cluster_elects_a_leader_before_the_election_timeout(quorum: Quorum) -> None:
     nodes = list(quorum.of(3).with_leader(1))
     for node in nodes:
         quorum.kill(node)
@@ -221,7 +221,7 @@ def test_an_observer_finds_the_new_leader(quorum: Quorum) -> None:
     assert observer.committed == ["b"]
 
 
-def test_an_observer_that_knows_no_voters_asks_the_bootstrap_servers(quorum: Quorum) -> None:
+def test_observer_without_voters_fetches_from_the_bootstrap_servers(quorum: Quorum) -> None:
     *_, observer = quorum.of(3, observers=1)
     observer.assert_sent(FetchRequest, epoch=0, offset=0, last_epoch=0)
     assert len(observer.core.log.voters) == 0

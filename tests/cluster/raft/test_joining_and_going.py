@@ -48,7 +48,7 @@ def known_to(*nodes: Node) -> list[list[int]]:
     return [sorted(node.core.log.voters.ids) for node in nodes]
 
 
-def test_an_observer_becomes_a_voter_whose_vote_is_needed(quorum: Quorum) -> None:
+def test_added_observer_becomes_a_voter(quorum: Quorum) -> None:
     leader, second, third, joining = with_observers(quorum, 3, 1)
     assert leader.receive(add(4)) is None
     for _ in range(2):  # ApiVersions, then the new voter set
@@ -65,7 +65,7 @@ def test_an_observer_becomes_a_voter_whose_vote_is_needed(quorum: Quorum) -> Non
     assert quorum.leader in (second, third, joining)
 
 
-def test_a_voter_goes_and_is_not_asked_any_more(quorum: Quorum) -> None:
+def test_removed_voter_becomes_an_observer(quorum: Quorum) -> None:
     leader, second, third = quorum.of(3).with_leader(1)
     leader.receive(remove(3))
     quorum.settle(600)
@@ -97,7 +97,7 @@ def test_a_voter_goes_and_is_not_asked_any_more(quorum: Quorum) -> None:
         (RemoveVoterRequest(ReplicaKey(3)), ErrorCode.INVALID_REQUEST, "meta.properties"),
     ],
 )
-def test_what_a_leader_refuses(
+def test_invalid_voter_changes_are_rejected(
     quorum: Quorum, request_: AddVoterRequest | RemoveVoterRequest, error: ErrorCode, text: str
 ) -> None:
     leader, *_, gone, old = with_observers(quorum, 3, 3)
@@ -112,7 +112,7 @@ def test_what_a_leader_refuses(
     assert leader.receive(remove(2)) is None, "it is free for the next"
 
 
-def test_one_change_at_a_time_and_by_the_leader_alone(quorum: Quorum) -> None:
+def test_only_the_leader_changes_voters_and_one_at_a_time(quorum: Quorum) -> None:
     leader, second, *_ = with_observers(quorum, 3, 2)
     assert second.receive(add(4)).error == ErrorCode.NOT_LEADER_OR_FOLLOWER
     assert second.receive(remove(3)).error == ErrorCode.NOT_LEADER_OR_FOLLOWER
@@ -135,7 +135,7 @@ def test_one_change_at_a_time_and_by_the_leader_alone(quorum: Quorum) -> None:
     assert known_to(*quorum) == [[1, 2, 4]] * 5
 
 
-def test_a_new_leader_first_commits_something_of_its_own(quorum: Quorum) -> None:
+def test_new_leader_must_commit_in_its_epoch_before_changing_voters(quorum: Quorum) -> None:
     leader, second, third = quorum.of(3).with_leader(1)
     quorum.kill(leader)
     quorum.deliver()
@@ -148,7 +148,7 @@ def test_a_new_leader_first_commits_something_of_its_own(quorum: Quorum) -> None
     assert "just been elected" in new.receive(remove(1)).message
 
 
-def test_who_waits_is_told_when_the_leader_is_none_any_more_and_the_change_may_be_undone(quorum: Quorum) -> None:
+def test_pending_voter_change_fails_and_is_reverted_when_the_leader_steps_down(quorum: Quorum) -> None:
     leader, second, third, joining = with_observers(quorum, 3, 1)
     leader.receive(add(4, ack_when_committed=True))
     quorum.deliver(leader, to=joining)
@@ -168,7 +168,7 @@ def test_who_waits_is_told_when_the_leader_is_none_any_more_and_the_change_may_b
     assert known_to(*quorum) == [[1, 2, 3]] * 4
 
 
-def test_a_leader_that_goes_leads_until_that_is_committed(quorum: Quorum) -> None:
+def test_removed_leader_leads_until_its_removal_commits(quorum: Quorum) -> None:
     leader, second, third = quorum.of(3).with_leader(1)
     leader.receive(remove(1))
     assert known_to(leader) == [[2, 3]]
@@ -187,7 +187,7 @@ def test_a_leader_that_goes_leads_until_that_is_committed(quorum: Quorum) -> Non
     assert leader.committed == ["a"]
 
 
-def test_a_leader_that_went_asks_who_leads_next_and_keeps_nobody_from_it(quorum: Quorum) -> None:
+def test_removed_leader_discovers_its_successor_without_delaying_the_election(quorum: Quorum) -> None:
     leader, *_ = quorum.of(3).with_leader(1)
     leader.receive(remove(1))
     while with_leader := [parcel for parcel in quorum.parcels if 1 in (parcel.source, parcel.target)]:
@@ -202,7 +202,7 @@ def test_a_leader_that_went_asks_who_leads_next_and_keeps_nobody_from_it(quorum:
     assert leader.as_a(Follower).leader_id == quorum.leader.id
 
 
-def test_a_leader_that_went_is_told_who_leads_next(quorum: Quorum) -> None:
+def test_new_leader_sends_begin_quorum_epoch_to_the_removed_leader(quorum: Quorum) -> None:
     """It does so once, because an Apache Kafka node would otherwise contact only its bootstrap servers."""
     leader, second = quorum.of(2).with_leader(1)
     leader.receive(remove(1))
@@ -213,7 +213,7 @@ def test_a_leader_that_went_is_told_who_leads_next(quorum: Quorum) -> None:
     assert [message.voter for message in told] == [ReplicaKey(1)]
 
 
-def test_one_grows_to_two_and_shrinks_to_one(quorum: Quorum) -> None:
+def test_quorum_grows_from_one_voter_to_two_and_back(quorum: Quorum) -> None:
     only, joining = with_observers(quorum, 1, 1)
     quorum.settle(20_000)  # a single voter needs no fetches
     assert "last voter" in only.receive(remove(1)).message
@@ -230,7 +230,7 @@ def test_one_grows_to_two_and_shrinks_to_one(quorum: Quorum) -> None:
 
 
 @pytest.mark.parametrize("how", ["auto_join", "replaces_itself"])
-def test_a_lost_disk_is_replaced_by_itself(quorum: Quorum, how: str) -> None:
+def test_voter_with_a_new_disk_replaces_its_old_entry(quorum: Quorum, how: str) -> None:
     leader, _, third = quorum.of(3, **{how: True}).with_leader(1)
     third.key = ReplicaKey(3, OTHER)
     third.persisted, third.snapshots = None, {}
@@ -246,7 +246,7 @@ def test_a_lost_disk_is_replaced_by_itself(quorum: Quorum, how: str) -> None:
     assert leader.core.log.voters_offset < leader.core.high_watermark
 
 
-def test_who_is_to_join_by_itself_does_and_others_do_not(quorum: Quorum) -> None:
+def test_auto_join_adds_controllers_but_not_brokers(quorum: Quorum) -> None:
     leader, joining, broker = with_observers(quorum, 1, 2, auto_join=True)
     broker.endpoints = ()  # a broker has no controller endpoints
     broker.restart()
@@ -259,7 +259,7 @@ def test_who_is_to_join_by_itself_does_and_others_do_not(quorum: Quorum) -> None
     assert known_to(joining) == [[1, 2]]
 
 
-def test_an_observer_that_others_know_as_a_voter_helps_to_elect(quorum: Quorum) -> None:
+def test_new_voter_votes_before_it_has_seen_its_own_addition(quorum: Quorum) -> None:
     """Three of four votes are needed, and the leader fails before the new voter has fetched the voter set."""
     leader, second, third, joining = with_observers(quorum, 3, 1)
     leader.receive(add(4))
@@ -277,7 +277,7 @@ def test_an_observer_that_others_know_as_a_voter_helps_to_elect(quorum: Quorum) 
     assert second.is_a(Leader) or third.is_a(Leader) or joining.is_a(Leader)
 
 
-def test_who_stands_when_its_log_is_replaced_begins_anew(quorum: Quorum) -> None:
+def test_candidate_restarts_its_election_after_installing_a_snapshot(quorum: Quorum) -> None:
     """The snapshot may contain a different voter set from the one that it collected votes for."""
     node, second, _ = quorum.of(3)
     node.time_out()
@@ -293,7 +293,7 @@ def test_who_stands_when_its_log_is_replaced_begins_anew(quorum: Quorum) -> None
     assert node.assert_sent(VoteRequest, pre_vote=True).last_offset == 9
 
 
-def test_what_may_be_a_voter_by_now_is_fetched_on_only_from_the_disk(quorum: Quorum) -> None:
+def test_observer_that_may_become_a_voter_flushes_before_fetching(quorum: Quorum) -> None:
     leader, *_, joining = with_observers(quorum, 3, 1)
     joining.holds_flushes = True
     leader.append("a")
@@ -303,7 +303,7 @@ def test_what_may_be_a_voter_by_now_is_fetched_on_only_from_the_disk(quorum: Quo
     joining.assert_sent(FetchRequest, offset=4)
 
 
-def test_a_static_quorum_becomes_one_that_can_change(quorum: Quorum) -> None:
+def test_static_quorum_upgrades_to_a_dynamic_quorum(quorum: Quorum) -> None:
     static = VoterSet(Voter(ReplicaKey(node_id), (endpoint_of(node_id),)) for node_id in (1, 2, 3))
     quorum.static_voters = static
     leader, _, third, _ = quorum.of(3, observers=1).with_leader(1)

@@ -20,7 +20,7 @@ def test_a_follower_that_heard_its_leader_recently_rejects_a_pre_vote(quorum: Qu
     follower.assert_sent(VoteResponse, granted=False, leader_id=leader.id)
 
 
-def test_a_follower_that_has_not_heard_its_leader_grants_one(quorum: Quorum) -> None:
+def test_follower_without_leader_contact_grants_a_pre_vote(quorum: Quorum) -> None:
     _, follower, other = quorum.of(3).with_leader(1)
     follower.restart()
     assert follower.is_a(Follower)
@@ -43,7 +43,7 @@ def test_a_short_log_gets_no_pre_vote(quorum: Quorum) -> None:
     assert not follower.receive(pre_vote(1, 3, 2, 1)).granted
 
 
-def test_a_voter_cut_off_disturbs_nobody_when_it_comes_back(quorum: Quorum) -> None:
+def test_partitioned_voter_causes_no_election_when_it_returns(quorum: Quorum) -> None:
     leader, follower, lonely = quorum.of(3).with_leader(1)
     quorum.lose(leader, to=lonely)
     for _ in range(5):
@@ -57,7 +57,7 @@ def test_a_voter_cut_off_disturbs_nobody_when_it_comes_back(quorum: Quorum) -> N
     assert follower.is_a(Follower)
 
 
-def test_who_loses_a_pre_vote_follows_its_leader_again(quorum: Quorum) -> None:
+def test_voter_that_loses_a_pre_vote_follows_its_leader_again(quorum: Quorum) -> None:
     leader, follower, late = quorum.of(3).with_leader(1)
     quorum.now += 1_500
     leader.tick()
@@ -70,7 +70,7 @@ def test_who_loses_a_pre_vote_follows_its_leader_again(quorum: Quorum) -> None:
     late.assert_sent(FetchRequest, epoch=1)
 
 
-def test_who_loses_a_pre_vote_and_knows_no_leader_waits(quorum: Quorum) -> None:
+def test_voter_that_loses_a_pre_vote_without_a_leader_is_no_candidate(quorum: Quorum) -> None:
     one, two, three = quorum.of(3)
     quorum.parcels.clear()
     for node in (two, three):
@@ -93,7 +93,7 @@ def test_a_prospective_grants_pre_votes_and_votes(quorum: Quorum) -> None:
     assert one.as_a(Unattached).voted == key_of(2)
 
 
-def test_a_candidate_and_one_that_resigned_grant_pre_votes_but_no_votes(quorum: Quorum) -> None:
+def test_candidate_grants_pre_votes_but_not_votes(quorum: Quorum) -> None:
     one, two, _ = quorum.of(3)
     quorum.parcels.clear()
     one.time_out()
@@ -119,7 +119,7 @@ def test_a_prospective_that_hears_its_leader_follows_it(quorum: Quorum) -> None:
     assert follower.as_a(Follower).leader_id == leader.id
 
 
-def test_evidence_against_the_leader_opens_the_way_for_pre_votes(quorum: Quorum) -> None:
+def test_follower_grants_pre_votes_once_its_leader_is_unreachable(quorum: Quorum) -> None:
     leader, follower, other = quorum.of(3).with_leader(1)
     assert not follower.receive(pre_vote(1, other.id, 3, 1)).granted
     follower.step(PeerUnreachable(leader.id, "refused"))

@@ -21,17 +21,17 @@ STATES = st.builds(
 
 
 @given(STATES)
-def test_what_is_written_is_read(state: ElectionState) -> None:
+def test_state_round_trips(state: ElectionState) -> None:
     assert decode(encode(state, kraft_version=1, voter_ids=[])) == state
 
 
 @given(STATES)
-def test_version_0_knows_no_directories(state: ElectionState) -> None:
+def test_version_0_has_no_directory_ids(state: ElectionState) -> None:
     read = decode(encode(state, kraft_version=0, voter_ids=[1, 2]))
     assert read == state._replace(voted=state.voted and ReplicaKey(state.voted.id))
 
 
-def test_the_form_is_kafkas() -> None:
+def test_format_matches_apache_kafka() -> None:
     state = ElectionState(7, 2, ReplicaKey(3, bytes(16)))
     assert encode(state, kraft_version=1, voter_ids=[]) == (
         b'{"leaderId":2,"leaderEpoch":7,"votedId":3,"votedDirectoryId":"AAAAAAAAAAAAAAAAAAAAAA","data_version":1}'
@@ -60,6 +60,6 @@ def test_the_form_is_kafkas() -> None:
         b'{"data_version":0,"leaderId":"one","leaderEpoch":1,"votedId":1}',
     ],
 )
-def test_what_does_not_read_stops_the_replica(contents: bytes) -> None:
+def test_corrupt_file_is_rejected(contents: bytes) -> None:
     with pytest.raises(CorruptQuorumStateError):
         decode(contents)

@@ -40,7 +40,7 @@ def cleaned(quorum: Quorum) -> tuple[Node, Node, Node, OffsetAndEpoch]:
     return leader, follower, late, id_
 
 
-def test_a_snapshot_lets_the_log_begin_later(quorum: Quorum) -> None:
+def test_snapshot_advances_the_log_start_offset(quorum: Quorum) -> None:
     leader, _, _, id_ = cleaned(quorum)
     assert id_ == OffsetAndEpoch(5, 1)
     assert leader.did(AdvanceLogStart) == [AdvanceLogStart(5, (OffsetAndEpoch(0, 0),))]
@@ -48,7 +48,7 @@ def test_a_snapshot_lets_the_log_begin_later(quorum: Quorum) -> None:
     assert leader.values == ["c"]
 
 
-def test_who_is_behind_the_logs_start_is_sent_to_the_snapshot(quorum: Quorum) -> None:
+def test_fetch_below_the_log_start_returns_the_snapshot_id(quorum: Quorum) -> None:
     leader, _, late, id_ = cleaned(quorum)
     response = leader.receive(FetchRequest(1, late.key, 3, 1, 0, 100))
     assert response == FetchResponse(
@@ -56,7 +56,7 @@ def test_who_is_behind_the_logs_start_is_sent_to_the_snapshot(quorum: Quorum) ->
     )
 
 
-def test_a_snapshot_is_fetched_in_pieces_and_then_the_log(quorum: Quorum) -> None:
+def test_follower_fetches_the_snapshot_in_chunks_and_then_the_log(quorum: Quorum) -> None:
     leader, _, late, id_ = cleaned(quorum)
     late.forget()
     quorum.revive(late)
@@ -70,7 +70,7 @@ def test_a_snapshot_is_fetched_in_pieces_and_then_the_log(quorum: Quorum) -> Non
     assert late.core.log.voters == leader.core.log.voters
 
 
-def test_a_replica_without_anything_gets_the_snapshot_first(quorum: Quorum) -> None:
+def test_empty_replica_gets_the_snapshot_first(quorum: Quorum) -> None:
     leader, _, _ = quorum.of(3).with_leader(1)
     leader.append("a")
     quorum.deliver()
@@ -78,14 +78,14 @@ def test_a_replica_without_anything_gets_the_snapshot_first(quorum: Quorum) -> N
     assert leader.receive(FetchRequest(1, key_of(9), 0, 0, 0, 100)).snapshot == id_
 
 
-def test_checkpoint_0_0_is_never_sent(quorum: Quorum) -> None:
+def test_bootstrap_checkpoint_is_never_sent(quorum: Quorum) -> None:
     leader, *_ = quorum.of(3).with_leader(1)
     assert leader.receive(FetchRequest(1, key_of(9), 0, 0, 0, 100)).batches
     request = FetchSnapshotRequest(1, key_of(9), OffsetAndEpoch(0, 0), 0, 100)
     assert leader.receive(request).error == ErrorCode.SNAPSHOT_NOT_FOUND
 
 
-def test_refusals_of_snapshot_fetches(quorum: Quorum) -> None:
+def test_invalid_fetch_snapshot_requests_are_rejected(quorum: Quorum) -> None:
     leader, follower, late, id_ = cleaned(quorum)
     request = FetchSnapshotRequest(1, late.key, id_, 0, 100)
     assert leader.receive(request).error == ErrorCode.NONE
@@ -111,7 +111,7 @@ def downloading(quorum: Quorum) -> tuple[Node, Node, int]:
     return leader, late, parcel.correlation_id
 
 
-def test_a_snapshot_that_is_gone_meanwhile_is_asked_for_anew(quorum: Quorum) -> None:
+def test_snapshot_not_found_restarts_the_fetch(quorum: Quorum) -> None:
     _, late, correlation_id = downloading(quorum)
     late.forget().step(Answered(correlation_id, FetchSnapshotResponse(ErrorCode.SNAPSHOT_NOT_FOUND, 1, 1)))
     assert late.as_a(Follower).download is None
@@ -119,7 +119,7 @@ def test_a_snapshot_that_is_gone_meanwhile_is_asked_for_anew(quorum: Quorum) -> 
     late.assert_sent(FetchRequest, offset=3)
 
 
-def test_a_part_that_was_not_asked_for_ends_the_download(quorum: Quorum) -> None:
+def test_unexpected_chunk_aborts_the_download(quorum: Quorum) -> None:
     _, late, correlation_id = downloading(quorum)
     mad = FetchSnapshotResponse(ErrorCode.NONE, 1, 1, (), OffsetAndEpoch(5, 1), size=10, position=0, data=b"x")
     late.forget().step(Answered(correlation_id, mad))
@@ -134,7 +134,7 @@ def test_a_new_leader_ends_the_download(quorum: Quorum) -> None:
     assert late.did(AbandonSnapshot) == [AbandonSnapshot(OffsetAndEpoch(5, 1))]
 
 
-def test_a_download_that_does_not_read_as_a_snapshot_is_tried_again(quorum: Quorum) -> None:
+def test_corrupt_download_is_retried(quorum: Quorum) -> None:
     leader, late, _ = downloading(quorum)
     late.core.installing = OffsetAndEpoch(5, 1)
     late.as_a(Follower).download = None
@@ -156,13 +156,13 @@ def test_nothing_is_fetched_while_a_snapshot_is_being_installed(quorum: Quorum) 
     late.assert_not_sent(FetchSnapshotRequest)
 
 
-def test_a_snapshot_that_the_log_has_outgrown_is_not_installed(quorum: Quorum) -> None:
+def test_snapshot_behind_the_log_end_is_not_installed(quorum: Quorum) -> None:
     _, follower, _ = quorum.of(3).with_leader(1)
     follower.forget().step(SnapshotInstalled(OffsetAndEpoch(2, 1), None, 1))
     assert follower.did(ResetLog) == []
 
 
-def test_a_leader_that_names_a_snapshot_below_what_is_committed_is_not_obeyed(quorum: Quorum) -> None:
+def test_snapshot_below_the_high_watermark_is_not_downloaded(quorum: Quorum) -> None:
     leader, follower, _ = quorum.of(3).with_leader(1)
     follower.restart()
     follower.core.high_watermark = 3

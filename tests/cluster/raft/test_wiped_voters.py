@@ -100,7 +100,7 @@ async def test_a_survivor_backs_up_its_log_before_it_joins_a_second_history(elec
     await machines.stop()
 
 
-async def test_one_wiped_voter_with_a_quorum_of_its_own_does_not_make_the_others_discard_their_logs() -> None:
+async def test_wiped_voter_with_its_own_quorum_does_not_make_others_discard_logs() -> None:
     machines = Machines(3, options=OPTIONS)
     await machines.start()
     await commit_everywhere(machines, b"old")
@@ -130,7 +130,7 @@ async def test_two_histories_that_meet_in_an_election_are_not_mixed() -> None:
 
 
 @pytest.mark.parametrize("last_epoch", [0, 7, 449_999, 600_000, 999_999, 1_000_003])
-def test_a_rebuild_is_told_apart_from_elections(last_epoch: int) -> None:
+def test_rebuild_epoch_is_distinguished_from_election_epochs(last_epoch: int) -> None:
     epoch = rebuild_epoch(last_epoch)
     assert is_rebuilt_since(last_epoch, epoch)
     assert is_rebuilt_since(last_epoch + 100, epoch + 100)

@@ -50,7 +50,7 @@ async def settled(changes: IsrChanges) -> None:
             await asyncio.sleep(0.001)
 
 
-async def test_proposals_of_one_moment_travel_together() -> None:
+async def test_simultaneous_isr_changes_share_one_request() -> None:
     world, channel, changes = _world_with_changes()
     world.create_topic([1, 2], partitions=5)
     for index in range(5):
@@ -64,7 +64,7 @@ async def test_proposals_of_one_moment_travel_together() -> None:
     assert all(world[1].partition(index).isr.committed == {1, 2} for index in range(5))
 
 
-async def test_very_many_proposals_travel_in_parts(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_many_isr_changes_are_split_across_requests(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(budgets, "ALTER_PARTITION_CHANGES", 2)
     world, channel, changes = _world_with_changes()
     world.create_topic([1, 2], partitions=5)
@@ -77,7 +77,7 @@ async def test_very_many_proposals_travel_in_parts(monkeypatch: pytest.MonkeyPat
     assert all(world[1].partition(index).isr.committed == {1, 2} for index in range(5))
 
 
-async def test_what_is_proposed_meanwhile_goes_with_the_next_request() -> None:
+async def test_change_during_an_in_flight_request_goes_in_the_next_one() -> None:
     world, channel, changes = _world_with_changes()
     world.create_topic([1, 2], partitions=2)
     world.elect(1, [1], 0)
@@ -93,7 +93,7 @@ async def test_what_is_proposed_meanwhile_goes_with_the_next_request() -> None:
     assert [len(request.topics[0].partitions) for request in channel.requests] == [1, 1]
 
 
-async def test_without_a_controller_it_tries_on() -> None:
+async def test_request_is_retried_while_the_controller_is_unavailable() -> None:
     world, channel, changes = _world_with_changes()
     world.create_topic([1, 2])
     world.elect(1, [1])
@@ -108,7 +108,7 @@ async def test_without_a_controller_it_tries_on() -> None:
     assert world[1].partition().isr.committed == {1, 2}
 
 
-async def test_a_defect_does_not_end_isr_changes(caplog: pytest.LogCaptureFixture) -> None:
+async def test_unexpected_exception_does_not_stop_isr_changes(caplog: pytest.LogCaptureFixture) -> None:
     world, channel, changes = _world_with_changes()
     world.create_topic([1, 2])
     world.elect(1, [1])
@@ -120,7 +120,7 @@ async def test_a_defect_does_not_end_isr_changes(caplog: pytest.LogCaptureFixtur
     assert "unheard of" in caplog.text
 
 
-async def test_what_is_refused_for_now_is_not_sent_again_at_once() -> None:
+async def test_retriable_error_is_retried_with_backoff() -> None:
     world, channel, changes = _world_with_changes()
     topic_id = world.create_topic([1, 2])
     world.elect(1, [1])
@@ -136,7 +136,7 @@ async def test_what_is_refused_for_now_is_not_sent_again_at_once() -> None:
     await changes.stop()
 
 
-async def test_a_proposal_that_metadata_settled_is_not_sent() -> None:
+async def test_change_superseded_by_metadata_is_not_sent() -> None:
     world, channel, changes = _world_with_changes()
     world.create_topic([1, 2])
     world.elect(1, [1])
@@ -146,7 +146,7 @@ async def test_a_proposal_that_metadata_settled_is_not_sent() -> None:
     assert channel.requests == []
 
 
-async def test_an_answer_that_leaves_a_partition_out_is_no_answer() -> None:
+async def test_partition_missing_from_the_response_is_retried() -> None:
     world, channel, changes = _world_with_changes()
     world.create_topic([1, 2])
     world.elect(1, [1])

@@ -14,7 +14,7 @@ from blumfeld.config.sources import Config, Layer
 from blumfeld.env.environment import Env
 
 
-async def test_an_isr_turn_that_fails_is_not_the_last(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_isr_check_runs_again_after_a_failure(monkeypatch: pytest.MonkeyPatch) -> None:
     turns = 0
 
     def fail() -> Iterator[None]:

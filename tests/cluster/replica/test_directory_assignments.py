@@ -59,7 +59,7 @@ async def settled(noted: DirectoryAssignments) -> None:
             await asyncio.sleep(0.001)
 
 
-async def test_what_is_noted_in_one_moment_travels_together() -> None:
+async def test_simultaneous_assignments_share_one_request() -> None:
     controller, noted = assignments()
     for index in range(3):
         noted.note(TOPIC, index, A if index else B)
@@ -68,7 +68,7 @@ async def test_what_is_noted_in_one_moment_travels_together() -> None:
     assert len(controller.requests) == 1
 
 
-async def test_a_move_while_the_request_travels_is_told_too() -> None:
+async def test_assignment_changed_during_a_request_is_sent_again() -> None:
     controller, noted = assignments()
     noted.note(TOPIC, 0, A)
     await asyncio.sleep(0)
@@ -77,7 +77,7 @@ async def test_a_move_while_the_request_travels_is_told_too() -> None:
     assert controller.known == {(TOPIC, 0): B}
 
 
-async def test_it_is_told_again_until_the_controller_has_heard() -> None:
+async def test_assignment_is_retried_until_it_succeeds() -> None:
     controller, noted = assignments()
     controller.failures = [ControllerUnavailable("away"), ErrorCode.STALE_BROKER_EPOCH]
     noted.note(TOPIC, 0, A)
@@ -86,7 +86,7 @@ async def test_it_is_told_again_until_the_controller_has_heard() -> None:
     assert len(controller.requests) == 3
 
 
-async def test_stopping_ends_it() -> None:
+async def test_stop_leaves_no_task() -> None:
     _, noted = assignments()
     noted.note(TOPIC, 0, A)
     await noted.stop()
@@ -94,7 +94,7 @@ async def test_stopping_ends_it() -> None:
     assert asyncio.all_tasks() == {asyncio.current_task()}
 
 
-def test_a_replica_in_another_directory_than_metadata_says_is_noted() -> None:
+def test_replica_in_another_directory_than_in_metadata_is_reported() -> None:
     world = World(1)
     world[1].logs.directory_of = lambda log: A  # type: ignore[method-assign]
     topic_id = world.create_topic([1])

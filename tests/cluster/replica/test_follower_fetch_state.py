@@ -34,7 +34,7 @@ def test_a_follower_copies_byte_for_byte(world: World) -> None:
     assert world[2].partition().high_watermark == 40
 
 
-def test_an_idle_session_names_no_partitions(world: World) -> None:
+def test_idle_session_sends_no_partitions(world: World) -> None:
     world.create_topic([1, 2], partitions=50)
     world.replicate()
     request = world[2].ask(world[1])
@@ -49,7 +49,7 @@ def test_an_idle_session_names_no_partitions(world: World) -> None:
     assert [p.partition_index for t in moved.responses for p in t.partitions] == [7]
 
 
-def test_while_nothing_moves_the_leader_may_keep_silent_for_longer(world: World) -> None:
+def test_max_wait_grows_while_partitions_are_idle(world: World) -> None:
     replication = Replication(2, FetchOptions(max_wait_ms=500, idle_wait_ms=1800))
     world.create_topic([1, 2], partitions=2)
     world.replicate()
@@ -75,7 +75,7 @@ def test_while_nothing_moves_the_leader_may_keep_silent_for_longer(world: World)
     assert waits(2) == [500, 1000]
 
 
-def test_a_follower_hears_at_once_of_partitions_that_it_begins_to_fetch(world: World) -> None:
+def test_fetch_with_a_newly_added_partition_returns_immediately(world: World) -> None:
     world.create_topic([1, 2], partitions=2)
     world.replicate()
     replication = world[2].replication(1)
@@ -91,7 +91,7 @@ def test_a_follower_hears_at_once_of_partitions_that_it_begins_to_fetch(world: W
     assert [p.partition_index for t in answer.responses for p in t.partitions] == [1]
 
 
-def test_a_session_is_gone_on_with_only_when_it_is_known(world: World) -> None:
+def test_fetches_overlap_only_once_the_session_is_established(world: World) -> None:
     world.create_topic([1, 2], partitions=2)
     world.replicate()
     replication = world[2].replication(1)
@@ -104,7 +104,7 @@ def test_a_session_is_gone_on_with_only_when_it_is_known(world: World) -> None:
     assert replication.may_overtake
 
 
-def test_a_session_that_the_leader_forgot_begins_anew(world: World) -> None:
+def test_evicted_session_is_recreated(world: World) -> None:
     world.create_topic([1, 2])
     world.replicate()
     for session in list(world[1].broker.fetch_sessions._sessions):
@@ -117,9 +117,7 @@ def test_a_session_that_the_leader_forgot_begins_anew(world: World) -> None:
     assert world[2].values() == ["a"]
 
 
-def test_very_many_partitions_are_added_to_a_session_little_by_little(
-    world: World, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_many_partitions_are_added_to_a_session_in_batches(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(budgets, "FOLLOWER_NEW_PARTITIONS", 3)
     world.create_topic([1, 2], partitions=8)
     asked = []
@@ -135,7 +133,7 @@ def test_very_many_partitions_are_added_to_a_session_little_by_little(
     assert [world[2].values(index) for index in range(8)] == [["a"]] * 8
 
 
-def test_without_a_session_each_request_is_whole(world: World) -> None:
+def test_sessionless_fetch_lists_every_partition(world: World) -> None:
     world[1].broker.fetch_sessions.slots = 0
     world.create_topic([1, 2], partitions=3)
     world.replicate()
@@ -147,7 +145,7 @@ def test_without_a_session_each_request_is_whole(world: World) -> None:
     assert world[2].values(2) == ["a"]
 
 
-def test_a_lost_answer_is_made_good(world: World) -> None:
+def test_lost_response_is_fetched_again(world: World) -> None:
     world.create_topic([1, 2])
     world.replicate()
     world[1].produce("a")
@@ -159,7 +157,7 @@ def test_a_lost_answer_is_made_good(world: World) -> None:
     assert world[2].values() == ["a"]
 
 
-def test_a_repeated_or_late_answer_does_nothing(world: World) -> None:
+def test_duplicate_response_is_ignored(world: World) -> None:
     world.create_topic([1, 2])
     world.replicate()
     world[1].produce("a")
@@ -172,7 +170,7 @@ def test_a_repeated_or_late_answer_does_nothing(world: World) -> None:
     assert world[2].values() == ["a"]
 
 
-def test_an_overtaken_request_is_answered_with_an_error_that_changes_nothing(world: World) -> None:
+def test_session_error_for_a_superseded_request_is_ignored(world: World) -> None:
     world.create_topic([1, 2])
     world.replicate()
     first = world[2].ask(world[1])
@@ -192,9 +190,7 @@ def test_an_overtaken_request_is_answered_with_an_error_that_changes_nothing(wor
     assert world[2].values() == ["a"]
 
 
-def test_an_answer_that_was_overtaken_is_not_taken_for_one_to_a_later_position(
-    world: World, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_late_response_is_not_applied_to_a_newer_fetch_offset(world: World, caplog: pytest.LogCaptureFixture) -> None:
     world.create_topic([1, 2])
     world.replicate()
     follower = world[2].replication(1)
@@ -217,7 +213,7 @@ def test_an_answer_that_was_overtaken_is_not_taken_for_one_to_a_later_position(
     assert world[2].values() == ["a", "b", "c"]
 
 
-def test_an_answer_from_before_a_truncation_is_not_appended(world: World) -> None:
+def test_response_from_before_a_leader_change_is_not_appended(world: World) -> None:
     world.create_topic([1, 2, 3])
     world.replicate()
     world[1].produce("a")
@@ -230,7 +226,7 @@ def test_an_answer_from_before_a_truncation_is_not_appended(world: World) -> Non
     assert world[2].partition().log_end_offset == 0
 
 
-def test_a_flush_from_before_an_epoch_promises_nothing_of_what_came_after(world: World) -> None:
+def test_flush_from_an_earlier_epoch_does_not_acknowledge_later_records(world: World) -> None:
     flushes: list[int] = []
     world.create_topic([1, 2])
     replication, partition = world[2].replication(1), world[2].partition()
@@ -254,7 +250,7 @@ def told(world: World, flushed: int) -> list[int]:
     return [partition.fetch_offset for topic in topics for partition in topic.partitions]
 
 
-def test_partitions_follow_their_leader_to_another_broker(world: World) -> None:
+def test_follower_switches_to_the_new_leader(world: World) -> None:
     world.create_topic([1, 2, 3])
     world[1].produce("a")
     world.replicate()
@@ -268,7 +264,7 @@ def test_partitions_follow_their_leader_to_another_broker(world: World) -> None:
 # Errors.
 
 
-def test_a_partition_in_trouble_is_delayed_alone_and_longer_each_time(world: World) -> None:
+def test_failing_partition_backs_off_exponentially(world: World) -> None:
     world.deaf.add(1)
     world.create_topic([1, 2], partitions=2)  # the leader does not get this metadata
     answer = world[2].fetch(world[1])
@@ -312,7 +308,7 @@ def test_a_fenced_partition_waits_for_metadata(world: World) -> None:
 # --- diverging logs -----------------------------------------------------------------------------------------------
 
 
-def test_what_the_new_leader_never_had_is_cut(world: World) -> None:
+def test_follower_truncates_records_that_the_new_leader_lacks(world: World) -> None:
     world.create_topic([1, 2, 3])
     world[1].produce("a")
     world.replicate()
@@ -345,7 +341,7 @@ def test_divergence_over_several_epochs_converges(world: World) -> None:
     assert bytes_of(world, 1) == bytes_of(world, 2) == bytes_of(world, 3)
 
 
-def test_an_epoch_without_records_is_forgotten_by_who_led_it(world: World) -> None:
+def test_former_leader_drops_its_epoch_without_records(world: World) -> None:
     world.create_topic([1, 2, 3])
     world[1].produce("a")
     world.replicate()
@@ -359,7 +355,7 @@ def test_an_epoch_without_records_is_forgotten_by_who_led_it(world: World) -> No
     assert world[3].partition().log.end_offset_for_epoch(1) == (0, 1)
 
 
-def test_a_follower_behind_the_leaders_start_begins_there(world: World) -> None:
+def test_follower_behind_the_leaders_log_start_restarts_there(world: World) -> None:
     world.create_topic([1, 2])
     world.elect(1, [1])
     for _ in range(5):
@@ -390,7 +386,7 @@ def test_the_leaders_start_may_lie_within_a_batch(world: World) -> None:
     assert bytes_of(world, 1) == bytes_of(world, 2)
 
 
-def test_an_empty_followers_start_may_lie_within_a_batch_of_a_leader_that_starts_earlier(world: World) -> None:
+def test_empty_followers_log_start_may_lie_within_a_batch_of_the_leader(world: World) -> None:
     """The previous leader had deleted records up to that offset, but the current leader has not."""
     world.create_topic([1, 2])
     world.elect(1, [1])
@@ -403,7 +399,7 @@ def test_an_empty_followers_start_may_lie_within_a_batch_of_a_leader_that_starts
     assert world[2].values() == ["c", "d"]
 
 
-def test_a_follower_beyond_the_leaders_end_is_cut_to_it(world: World) -> None:
+def test_follower_truncates_to_the_leaders_end_offset(world: World) -> None:
     """This happens after the unclean election of an empty replica."""
     world.create_topic([1, 2])
     world[1].produce("a")
@@ -416,7 +412,7 @@ def test_a_follower_beyond_the_leaders_end_is_cut_to_it(world: World) -> None:
     assert partition.log_end_offset == 1
 
 
-def test_a_log_is_not_wiped_when_the_leaders_range_holds_its_end(world: World) -> None:
+def test_log_is_kept_when_its_end_is_within_the_leaders_range(world: World) -> None:
     """The follower's records are then not the cause of OFFSET_OUT_OF_RANGE."""
     world.create_topic([1, 2])
     world[1].produce("a")
@@ -429,7 +425,7 @@ def test_a_log_is_not_wiped_when_the_leaders_range_holds_its_end(world: World) -
     assert replication.next_ready() is not None, "it asks again, but not at once"
 
 
-def test_where_a_lost_partition_is_cannot_be_told_to_one_that_moved_on(world: World) -> None:
+def test_offset_lookup_from_an_earlier_leader_epoch_is_ignored(world: World) -> None:
     world.create_topic([1, 2, 3])
     world[1].produce("a")
     world.replicate()
@@ -442,7 +438,7 @@ def test_where_a_lost_partition_is_cannot_be_told_to_one_that_moved_on(world: Wo
     assert world[2].values() == ["a"]
 
 
-def test_followers_take_over_the_leaders_start(world: World) -> None:
+def test_follower_adopts_the_leaders_log_start_offset(world: World) -> None:
     world.create_topic([1, 2])
     world[1].produce("a")
     world[1].produce("b")
@@ -453,7 +449,7 @@ def test_followers_take_over_the_leaders_start(world: World) -> None:
     assert world[2].partition().log_start_offset == 1
 
 
-def test_garbage_from_a_leader_delays_the_partition(world: World) -> None:
+def test_corrupt_batch_from_the_leader_causes_a_backoff(world: World) -> None:
     world.create_topic([1, 2])
     world.replicate()
     world[1].produce("a")
@@ -474,7 +470,7 @@ def test_garbage_from_a_leader_delays_the_partition(world: World) -> None:
     assert world[2].values() == ["a"]
 
 
-def test_a_refusal_of_the_whole_fetch_delays_everything(world: World) -> None:
+def test_top_level_error_backs_off_all_partitions(world: World) -> None:
     world.create_topic([1, 2], partitions=3)
     world[2].ask(world[1])
     number = world[2].replication(1).request_number
@@ -486,7 +482,7 @@ def test_a_refusal_of_the_whole_fetch_delays_everything(world: World) -> None:
 # Broker restarts.
 
 
-def test_a_restarted_follower_goes_on_where_it_stood(world: World) -> None:
+def test_restarted_follower_resumes_at_its_log_end(world: World) -> None:
     world.create_topic([1, 2])
     world[1].produce("a")
     world.replicate()
@@ -498,7 +494,7 @@ def test_a_restarted_follower_goes_on_where_it_stood(world: World) -> None:
     assert world[1].partition().high_watermark == 2
 
 
-def test_a_restarted_leader_cuts_what_its_successor_never_had(world: World) -> None:
+def test_restarted_leader_truncates_its_unreplicated_records(world: World) -> None:
     world.create_topic([1, 2])
     world[1].produce("a")
     world.replicate()
@@ -516,7 +512,7 @@ def test_a_restarted_leader_cuts_what_its_successor_never_had(world: World) -> N
 # Deleted topics and removed replicas.
 
 
-def test_a_deleted_topic_is_fetched_no_more_and_its_log_is_gone(world: World) -> None:
+def test_deleted_topic_stops_fetching_and_its_log_is_removed(world: World) -> None:
     world.create_topic([1, 2])
     world[1].produce("a")
     world.replicate()
@@ -544,7 +540,7 @@ def test_a_topic_recreated_under_its_name_is_another_topic(world: World) -> None
     assert world[2].values() == ["new"]
 
 
-def test_what_lies_in_a_directory_that_failed_is_fetched_no_more(world: World) -> None:
+def test_replicas_in_a_failed_directory_stop_fetching(world: World) -> None:
     world.create_topic([1, 2])
     world.create_topic([1, 2], name="other")
     world.replicate()
@@ -555,7 +551,7 @@ def test_what_lies_in_a_directory_that_failed_is_fetched_no_more(world: World) -
     assert [partition.topic for partition in world[2].follows.leaders] == ["other"]
 
 
-def test_a_topic_recreated_because_its_log_was_damaged_is_there_again(world: World) -> None:
+def test_recreating_a_topic_replaces_its_corrupt_log(world: World) -> None:
     world[1].logs.damaged.add(("t", 0))
     world.create_topic([1])
     assert world[1].replicas.why_missing("t", 0) is ErrorCode.KAFKA_STORAGE_ERROR
@@ -590,7 +586,7 @@ def test_a_replica_that_is_assigned_away_is_deleted(world: World) -> None:
     assert world[1].partition().followers == {}
 
 
-def test_a_replica_that_went_and_came_back_between_two_fetches_is_fetched(world: World) -> None:
+def test_replica_removed_and_re_added_between_fetches_is_fetched(world: World) -> None:
     world.create_topic([1, 2])
     world.create_topic([1, 2], name="other")  # keeps the session alive
     world.replicate()
@@ -602,7 +598,7 @@ def test_a_replica_that_went_and_came_back_between_two_fetches_is_fetched(world:
     assert world[2].values() == ["a"]
 
 
-def test_a_replica_that_went_again_between_two_fetches_is_forgotten(world: World) -> None:
+def test_replica_removed_twice_between_fetches_leaves_the_session(world: World) -> None:
     """Otherwise the leader would respond to every fetch immediately with NOT_LEADER_OR_FOLLOWER."""
     world.create_topic([1, 2])
     world.create_topic([1, 2], name="other")
@@ -614,7 +610,7 @@ def test_a_replica_that_went_again_between_two_fetches_is_forgotten(world: World
     assert [topic.partitions for topic in request.forgotten_topics_data] == [[0]]
 
 
-def test_a_replica_that_went_after_a_repeated_answer_is_forgotten(world: World) -> None:
+def test_replica_removed_after_a_duplicate_response_leaves_the_session(world: World) -> None:
     world.create_topic([1, 2])
     world.create_topic([1, 2], name="other")
     world.replicate()
@@ -638,7 +634,7 @@ def test_strays_are_deleted(world: World) -> None:
 
 
 @pytest.mark.parametrize("elections", [0, 3], ids=["future-epoch", "past-epoch"])
-def test_a_follower_reports_a_corrupt_leader_epoch_and_recovers_under_the_next_leader(
+def test_corrupt_leader_epoch_is_logged_and_fixed_by_the_next_leader(
     world: World, caplog: pytest.LogCaptureFixture, elections: int
 ) -> None:
     world.create_topic([1, 2, 3])

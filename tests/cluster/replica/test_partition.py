@@ -20,7 +20,7 @@ def world() -> World:
 # --- roles --------------------------------------------------------------------------------------------------------
 
 
-def test_metadata_makes_leaders_and_followers(world: World) -> None:
+def test_metadata_sets_leader_and_follower_roles(world: World) -> None:
     world.create_topic([1, 2])
     assert world[1].partition().role is Role.LEADER
     assert world[2].partition().role is Role.FOLLOWER
@@ -29,7 +29,7 @@ def test_metadata_makes_leaders_and_followers(world: World) -> None:
     assert world[3].replicas.why_missing("t", 1) is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
 
-def test_a_lone_leader_commits_at_once(world: World) -> None:
+def test_single_replica_commits_immediately(world: World) -> None:
     world.create_topic([1])
     result = world[1].produce("a", "b", acks=-1)
     assert (result.error, result.base_offset, result.last_offset) == (ErrorCode.NONE, 0, 1)
@@ -42,7 +42,7 @@ def test_only_the_leader_appends(world: World) -> None:
     assert world[2].produce("a").error is ErrorCode.NOT_LEADER_OR_FOLLOWER
 
 
-def test_an_append_may_name_the_leader_epoch_it_is_for(world: World) -> None:
+def test_append_checks_the_expected_leader_epoch(world: World) -> None:
     world.create_topic([1])
     world.elect(1, [1])
     assert world[1].produce("a", leader_epoch=0).error is ErrorCode.FENCED_LEADER_EPOCH
@@ -50,7 +50,7 @@ def test_an_append_may_name_the_leader_epoch_it_is_for(world: World) -> None:
     assert world[1].produce("a", leader_epoch=1).error is ErrorCode.NONE
 
 
-def test_a_new_leader_notes_its_epoch_before_it_appends(world: World) -> None:
+def test_new_leader_records_its_epoch_before_any_append(world: World) -> None:
     world.create_topic([1])
     world[1].produce("a")
     world.elect(1, [1])
@@ -71,7 +71,7 @@ def test_metadata_of_an_older_partition_epoch_is_ignored(world: World) -> None:
 # --- commit -------------------------------------------------------------------------------------------------------
 
 
-def test_the_high_watermark_is_what_every_in_sync_replica_has(world: World) -> None:
+def test_high_watermark_is_the_lowest_log_end_in_the_isr(world: World) -> None:
     world.create_topic([1, 2, 3])
     world[1].produce("a", acks=-1)
     leader = world[1].partition()
@@ -84,7 +84,7 @@ def test_the_high_watermark_is_what_every_in_sync_replica_has(world: World) -> N
     assert leader.commit_state(1) is ErrorCode.NONE
 
 
-def test_a_leader_that_missed_an_interregnum_knows_nothing_of_its_followers_any_more(world: World) -> None:
+def test_leader_resets_follower_state_after_missing_a_leader_epoch(world: World) -> None:
     """The followers may have truncated their logs under another leader in between."""
     world.create_topic([1, 2, 3])
     world[1].produce("a")
@@ -103,7 +103,7 @@ def test_a_leader_that_missed_an_interregnum_knows_nothing_of_its_followers_any_
     assert world[1].partition().high_watermark == 2
 
 
-def test_a_leader_elected_again_keeps_what_it_knows_of_its_followers(world: World) -> None:
+def test_reelected_leader_keeps_its_follower_state(world: World) -> None:
     world.create_topic([1, 2])
     world[1].produce("a")
     world.replicate()
@@ -111,7 +111,7 @@ def test_a_leader_elected_again_keeps_what_it_knows_of_its_followers(world: Worl
     assert world[1].partition().followers[2].log_end_offset == 1
 
 
-def test_a_replica_that_went_and_came_back_unnoticed_by_its_leader_begins_from_nothing(world: World) -> None:
+def test_follower_state_is_reset_after_a_missed_removal_and_re_add(world: World) -> None:
     world.create_topic([1, 2, 3])
     world.create_topic([1, 2, 3], name="other")  # keeps the follower fetching
     world[1].produce("a")
@@ -128,7 +128,7 @@ def test_a_replica_that_went_and_came_back_unnoticed_by_its_leader_begins_from_n
     assert world[2].values() == ["a"]
 
 
-def test_a_follower_learns_the_high_watermark_with_the_fetch_that_moves_it_others_with_their_next(world: World) -> None:
+def test_follower_learns_the_high_watermark_from_its_fetch_responses(world: World) -> None:
     world.create_topic([1, 2, 3])
     world[1].produce("a")
     for follower in (world[2], world[3]):
@@ -138,7 +138,7 @@ def test_a_follower_learns_the_high_watermark_with_the_fetch_that_moves_it_other
     assert world[2].partition().high_watermark == 1
 
 
-def test_acks_all_is_refused_before_the_append_when_too_few_are_in_sync(world: World) -> None:
+def test_acks_all_is_rejected_before_the_append_below_min_isr(world: World) -> None:
     world.create_topic([1, 2, 3], min_isr=2)
     world.elect(1, [1])
     assert world[1].produce("a", acks=-1).error is ErrorCode.NOT_ENOUGH_REPLICAS
@@ -146,7 +146,7 @@ def test_acks_all_is_refused_before_the_append_when_too_few_are_in_sync(world: W
     assert world[1].produce("a", acks=1).error is ErrorCode.NONE
 
 
-def test_the_high_watermark_stands_while_too_few_are_in_sync(world: World) -> None:
+def test_high_watermark_does_not_advance_below_min_isr(world: World) -> None:
     world.create_topic([1, 2, 3], min_isr=2)
     world.elect(1, [1])
     world[1].produce("a", acks=1)
@@ -156,13 +156,13 @@ def test_the_high_watermark_stands_while_too_few_are_in_sync(world: World) -> No
     assert world[1].partition().high_watermark == 1
 
 
-def test_min_insync_replicas_never_asks_for_more_replicas_than_there_are(world: World) -> None:
+def test_min_isr_is_capped_at_the_replication_factor(world: World) -> None:
     world.create_topic([1, 2], min_isr=3)
     world.replicate()
     assert world[1].produce("a", acks=-1).error is ErrorCode.NONE
 
 
-def test_an_isr_that_shrank_after_the_append_is_told(world: World) -> None:
+def test_isr_shrink_after_the_append_gives_not_enough_replicas_after_append(world: World) -> None:
     world.create_topic([1, 2], min_isr=2)
     world[1].produce("a", acks=-1)
     world[2].fetch(world[1], times=2)
@@ -178,7 +178,7 @@ def test_a_leader_that_is_deposed_cannot_commit(world: World) -> None:
     assert world[1].partition().commit_state(1) is ErrorCode.NOT_LEADER_OR_FOLLOWER
 
 
-def test_lowering_min_insync_replicas_lets_the_high_watermark_go_on(world: World) -> None:
+def test_lowering_min_isr_advances_the_high_watermark(world: World) -> None:
     world.create_topic([1, 2], min_isr=2)
     world.elect(1, [1])
     world[1].produce("a")
@@ -188,7 +188,7 @@ def test_lowering_min_insync_replicas_lets_the_high_watermark_go_on(world: World
     assert partition.high_watermark == 1
 
 
-def test_the_clusters_default_of_min_insync_replicas_may_change(world: World) -> None:
+def test_cluster_default_of_min_isr_applies_dynamically(world: World) -> None:
     world.create_topic([1, 2])
     world.replicate()
     world.commit(ConfigRecord(resource_type=4, resource_name="", name="min.insync.replicas", value="2"))
@@ -199,7 +199,7 @@ def test_the_clusters_default_of_min_insync_replicas_may_change(world: World) ->
     assert world[1].produce("a", acks=-1).error is ErrorCode.NONE
 
 
-def test_a_stored_config_that_may_not_be_is_warned_of(world: World, caplog: pytest.LogCaptureFixture) -> None:
+def test_invalid_stored_config_logs_a_warning(world: World, caplog: pytest.LogCaptureFixture) -> None:
     world.create_topic([1])
     world.commit(ConfigRecord(resource_type=4, resource_name="", name="log.retention.ms", value="0"))
     assert "log.retention.ms: '0' (dynamic config of the cluster) is not allowed" in caplog.text
@@ -208,7 +208,7 @@ def test_a_stored_config_that_may_not_be_is_warned_of(world: World, caplog: pyte
 # ISR changes.
 
 
-def test_a_follower_that_caught_up_is_proposed_at_once_and_counts_at_once(world: World) -> None:
+def test_caught_up_follower_is_proposed_and_joins_the_maximal_isr(world: World) -> None:
     world.create_topic([1, 2])
     world.elect(1, [1])
     world[1].produce("a")
@@ -239,7 +239,7 @@ def test_a_follower_must_have_reached_the_start_of_this_leader_epoch(world: Worl
     assert [member for member, _ in world[2].proposals[0].isr] == [1, 2, 3]
 
 
-def test_a_fenced_follower_is_not_proposed_until_metadata_says_it_is_fit(world: World) -> None:
+def test_fenced_follower_is_not_proposed_until_it_is_unfenced(world: World) -> None:
     world.create_topic([1, 2])
     world.elect(1, [1])
     world.fence(2)
@@ -249,7 +249,7 @@ def test_a_fenced_follower_is_not_proposed_until_metadata_says_it_is_fit(world: 
     assert len(world[1].proposals) == 1, "without another fetch: an idle partition is not named in them"
 
 
-def test_a_follower_whose_directory_failed_is_not_proposed_though_it_has_everything(world: World) -> None:
+def test_caught_up_follower_in_a_failed_directory_is_not_proposed(world: World) -> None:
     world.create_topic([1, 2, 3])
     world.create_topic([1, 2, 3], name="other")  # keeps the follower fetching
     world[1].produce("a")
@@ -261,7 +261,7 @@ def test_a_follower_whose_directory_failed_is_not_proposed_though_it_has_everyth
     assert [member for member, _ in world[1].proposals[0].isr] == [1, 2, 3]
 
 
-def test_an_earlier_incarnation_of_a_follower_is_not_heard(world: World) -> None:
+def test_fetch_with_a_stale_broker_epoch_is_rejected(world: World) -> None:
     world.create_topic([1, 2])
     world.elect(1, [1])
     old_epoch = world[2].membership.broker_epoch
@@ -273,7 +273,7 @@ def test_an_earlier_incarnation_of_a_follower_is_not_heard(world: World) -> None
     assert world[1].proposals == []
 
 
-def test_a_late_fetch_of_an_earlier_incarnation_does_not_hide_its_successor(world: World) -> None:
+def test_late_fetch_does_not_lower_the_followers_broker_epoch(world: World) -> None:
     world.create_topic([1, 2])
     world.elect(1, [1])
     old_epoch = world[2].membership.broker_epoch
@@ -288,7 +288,7 @@ def test_a_late_fetch_of_an_earlier_incarnation_does_not_hide_its_successor(worl
     assert world[1].partition().followers[2].broker_epoch == world[2].membership.broker_epoch
 
 
-def test_a_replica_that_is_not_known_yet_shall_ask_again(world: World) -> None:
+def test_unknown_replica_gets_unknown_leader_epoch(world: World) -> None:
     world.create_topic([1, 2])
     world.deaf.add(1)
     world.change(replicas=[1, 2, 3], adding_replicas=[3], directories=[bytes(16)] * 3)
@@ -312,7 +312,7 @@ def test_a_follower_that_lags_is_dropped_after_the_lag_time(world: World) -> Non
     assert world[1].partition().high_watermark == 1
 
 
-def test_a_leader_whose_directory_failed_drops_nobody(world: World) -> None:
+def test_leader_in_a_failed_directory_does_not_shrink_the_isr(world: World) -> None:
     world.create_topic([1, 2])
     world.replicate()
     world[1].produce("a")
@@ -323,7 +323,7 @@ def test_a_leader_whose_directory_failed_drops_nobody(world: World) -> None:
     assert world[1].proposals == []
 
 
-def test_a_follower_that_has_everything_is_in_sync_however_long_it_is_idle(world: World) -> None:
+def test_idle_caught_up_follower_stays_in_the_isr(world: World) -> None:
     world.create_topic([1, 2])
     world.replicate()
     world.clock.advance(100)
@@ -331,7 +331,7 @@ def test_a_follower_that_has_everything_is_in_sync_however_long_it_is_idle(world
     assert world[1].proposals == []
 
 
-def test_fetches_that_do_not_name_an_idle_partition_are_signs_of_life_for_it(world: World) -> None:
+def test_incremental_fetch_refreshes_the_caught_up_time_of_idle_partitions(world: World) -> None:
     world.create_topic([1, 2])
     world.replicate()
     world.clock.advance(100)
@@ -345,7 +345,7 @@ def test_fetches_that_do_not_name_an_idle_partition_are_signs_of_life_for_it(wor
     assert len(world[1].proposals) == 1
 
 
-def test_a_follower_that_died_while_idle_is_dropped_when_there_is_something_to_fetch(world: World) -> None:
+def test_follower_that_died_while_idle_leaves_the_isr_after_an_append(world: World) -> None:
     world.create_topic([1, 2])
     world.replicate()
     world.clock.advance(100)
@@ -354,7 +354,7 @@ def test_a_follower_that_died_while_idle_is_dropped_when_there_is_something_to_f
     assert len(world[1].proposals) == 1
 
 
-def test_a_slow_follower_is_in_sync_while_it_reaches_what_was_the_end_at_its_last_fetch(world: World) -> None:
+def test_follower_that_reaches_the_previous_log_end_stays_in_the_isr(world: World) -> None:
     world.create_topic([1, 2])
     for _ in range(6):
         world[1].produce("a")
@@ -379,7 +379,7 @@ def test_the_high_watermark_waits_for_a_caught_up_replica_that_may_join(world: W
     assert world[1].partition().high_watermark == 1
 
 
-def test_one_isr_change_at_a_time_and_the_next_follows_by_itself(world: World) -> None:
+def test_isr_changes_are_sent_one_at_a_time(world: World) -> None:
     world.create_topic([1, 2, 3])
     world.elect(1, [1])
     world[2].fetch(world[1], times=2)
@@ -402,7 +402,7 @@ def _propose(world: World) -> None:
 
 
 @pytest.mark.parametrize("error", [ErrorCode.INELIGIBLE_REPLICA, ErrorCode.OPERATION_NOT_ATTEMPTED])
-def test_a_refusal_that_changed_nothing_restores_the_isr(world: World, error: ErrorCode) -> None:
+def test_definite_rejection_restores_the_isr(world: World, error: ErrorCode) -> None:
     _propose(world)
     assert world[1].isr_queue.next_request() is not None
     world[1].isr_queue.failed(error)
@@ -429,7 +429,7 @@ def _refuse(world: World, request: AlterPartitionRequest | None = None) -> None:
         world[1].replicas.settle(partition)
 
 
-def test_where_one_replica_is_refused_the_others_join_though_nothing_is_written(world: World) -> None:
+def test_other_replicas_are_proposed_after_one_is_ineligible(world: World) -> None:
     """Below min.insync.replicas nothing can be written, so no later fetch would list the partition."""
     world.create_topic([1, 2, 3], min_isr=2)
     world.elect(1, [1])
@@ -447,7 +447,7 @@ def test_where_one_replica_is_refused_the_others_join_though_nothing_is_written(
     assert world[1].partition().isr.maximal == {1, 2}
 
 
-def test_who_is_fit_again_before_the_refusal_arrives_is_asked_for_again(world: World) -> None:
+def test_replica_unfenced_before_the_rejection_arrives_is_proposed_again(world: World) -> None:
     """Responses and metadata arrive independently, and no later fetch would list the partition."""
     _propose(world)
     request = world[1].isr_queue.next_request()
@@ -460,9 +460,7 @@ def test_who_is_fit_again_before_the_refusal_arrives_is_asked_for_again(world: W
 
 
 @pytest.mark.parametrize("is_refused", [True, False])
-def test_what_all_in_sync_have_is_committed_once_the_one_that_was_to_join_has_gone(
-    world: World, is_refused: bool
-) -> None:
+def test_high_watermark_advances_when_a_joining_replica_is_fenced(world: World, is_refused: bool) -> None:
     world.create_topic([1, 2, 3])
     world.elect(1, [1, 2])
     world[2].fetch(world[1], times=2)
@@ -493,7 +491,7 @@ def test_what_all_in_sync_have_is_committed_once_the_one_that_was_to_join_has_go
         ErrorCode.NEW_LEADER_ELECTED,
     ],
 )
-def test_an_answer_that_leaves_doubt_keeps_the_maximal_isr_until_metadata_comes(world: World, error: ErrorCode) -> None:
+def test_ambiguous_error_keeps_the_maximal_isr_until_metadata_arrives(world: World, error: ErrorCode) -> None:
     _propose(world)
     assert world[1].isr_queue.next_request() is not None
     world[1].isr_queue.failed(error)
@@ -504,7 +502,7 @@ def test_an_answer_that_leaves_doubt_keeps_the_maximal_isr_until_metadata_comes(
 
 
 @pytest.mark.parametrize("error", [ErrorCode.NOT_CONTROLLER, ErrorCode.REQUEST_TIMED_OUT, ErrorCode.STALE_BROKER_EPOCH])
-def test_any_other_failure_is_tried_again(world: World, error: ErrorCode) -> None:
+def test_other_errors_are_retried(world: World, error: ErrorCode) -> None:
     _propose(world)
     assert world[1].isr_queue.next_request() is not None
     world[1].isr_queue.failed(error)
@@ -512,7 +510,7 @@ def test_any_other_failure_is_tried_again(world: World, error: ErrorCode) -> Non
     assert world[1].isr_queue.next_request() is not None
 
 
-def test_metadata_may_come_before_the_answer(world: World) -> None:
+def test_metadata_may_arrive_before_the_response(world: World) -> None:
     _propose(world)
     request = world[1].isr_queue.next_request()
     assert request is not None
@@ -522,7 +520,7 @@ def test_metadata_may_come_before_the_answer(world: World) -> None:
     assert world[1].isr_queue.answered(answer, 0.0) == []
 
 
-def test_metadata_that_repeats_the_answer_does_not_touch_the_next_proposal(world: World) -> None:
+def test_metadata_for_an_earlier_change_keeps_the_pending_proposal(world: World) -> None:
     """The controller may still commit it, so dropping it could move the high watermark past an ISR member."""
     world.create_topic([1, 2, 3])
     world.elect(1, [1])
@@ -536,7 +534,7 @@ def test_metadata_that_repeats_the_answer_does_not_touch_the_next_proposal(world
     assert partition.isr.maximal == {1, 2, 3}
 
 
-def test_a_smaller_isr_counts_when_metadata_says_so_with_the_min_insync_replicas_of_its_time(world: World) -> None:
+def test_isr_shrink_applies_only_with_the_metadata_and_its_min_isr(world: World) -> None:
     """With an older min.insync.replicas than the controller's, the leader would acknowledge too early."""
     world.create_topic([1, 2])
     world.replicate()
@@ -553,7 +551,7 @@ def test_a_smaller_isr_counts_when_metadata_says_so_with_the_min_insync_replicas
     assert (partition.isr.committed, partition.high_watermark) == ({1}, 0)
 
 
-def test_an_answer_to_a_proposal_of_another_time_is_not_heeded(world: World) -> None:
+def test_response_to_a_stale_proposal_is_ignored(world: World) -> None:
     _propose(world)
     request = world[1].isr_queue.next_request()
     assert request is not None
@@ -570,7 +568,7 @@ def test_an_answer_to_a_proposal_of_another_time_is_not_heeded(world: World) -> 
 # --- readers ------------------------------------------------------------------------------------------------------
 
 
-def test_a_reader_with_another_leader_epoch_is_told(world: World) -> None:
+def test_reads_check_the_current_leader_epoch(world: World) -> None:
     world.create_topic([1, 2])
     world.elect(1, [1, 2])
     partition = world[1].partition()

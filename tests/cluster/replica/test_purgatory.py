@@ -35,7 +35,7 @@ def purgatory(clock: ManualClock) -> Purgatory:
     return Purgatory(clock)
 
 
-async def test_an_attempt_that_succeeds_answers(purgatory: Purgatory) -> None:
+async def test_successful_check_completes_the_operation(purgatory: Purgatory) -> None:
     tries = Tries()
     future = purgatory.wait(["a", "b"], 1000, tries)
     purgatory.check("c")
@@ -50,7 +50,7 @@ async def test_an_attempt_that_succeeds_answers(purgatory: Purgatory) -> None:
     assert len(purgatory) == 0
 
 
-async def test_the_deadline_answers_with_what_there_is(purgatory: Purgatory, clock: ManualClock) -> None:
+async def test_timeout_completes_the_operation(purgatory: Purgatory, clock: ManualClock) -> None:
     future = purgatory.wait(["a"], 100, Tries())
     clock.advance(ms=99)
     purgatory.expire()
@@ -60,7 +60,7 @@ async def test_the_deadline_answers_with_what_there_is(purgatory: Purgatory, clo
     assert await future == "expired"
 
 
-async def test_deadlines_are_kept_in_their_own_order(purgatory: Purgatory, clock: ManualClock) -> None:
+async def test_operations_expire_in_deadline_order(purgatory: Purgatory, clock: ManualClock) -> None:
     late = purgatory.wait(["a"], 500, Tries())
     early = purgatory.wait(["a"], 100, Tries())
     clock.advance(ms=200)
@@ -69,7 +69,7 @@ async def test_deadlines_are_kept_in_their_own_order(purgatory: Purgatory, clock
     assert not late.done()
 
 
-async def test_by_the_real_clock_too() -> None:
+async def test_operation_expires_with_the_system_clock() -> None:
     purgatory = Purgatory(SystemClock())
     late = purgatory.wait(["a"], 10_000, Tries())
     assert await asyncio.wait_for(purgatory.wait(["a"], 20, Tries()), 2) == "expired"
@@ -78,7 +78,7 @@ async def test_by_the_real_clock_too() -> None:
     assert late.cancelled()
 
 
-async def test_an_attempt_that_raises_fails_its_own_request_alone(purgatory: Purgatory, clock: ManualClock) -> None:
+async def test_callback_exception_fails_only_its_own_operation(purgatory: Purgatory, clock: ManualClock) -> None:
     def fail(key: Hashable) -> str | None:
         raise LookupError(str(key))
 
@@ -96,7 +96,7 @@ async def test_an_attempt_that_raises_fails_its_own_request_alone(purgatory: Pur
     assert len(purgatory) == 0
 
 
-async def test_a_cancelled_waiter_is_forgotten(purgatory: Purgatory, clock: ManualClock) -> None:
+async def test_cancelled_operation_is_removed(purgatory: Purgatory, clock: ManualClock) -> None:
     tries = Tries()
     future = purgatory.wait(["a"], 100, tries)
     future.cancel()
@@ -108,7 +108,7 @@ async def test_a_cancelled_waiter_is_forgotten(purgatory: Purgatory, clock: Manu
     assert tries.keys == []
 
 
-async def test_a_waiter_cancelled_and_checked_in_the_same_turn(purgatory: Purgatory) -> None:
+async def test_check_right_after_cancellation_is_harmless(purgatory: Purgatory) -> None:
     future = purgatory.wait(["a"], 100, Tries(succeed_with="yes"))
     future.cancel()
     purgatory.check("a")
@@ -117,7 +117,7 @@ async def test_a_waiter_cancelled_and_checked_in_the_same_turn(purgatory: Purgat
     assert len(purgatory) == 0
 
 
-async def test_an_attempt_may_wake_others(purgatory: Purgatory) -> None:
+async def test_callback_may_check_another_key(purgatory: Purgatory) -> None:
     second = purgatory.wait(["b"], 100, Tries(succeed_with="second"))
 
     def wake(key: Hashable) -> str | None:
@@ -129,7 +129,7 @@ async def test_an_attempt_may_wake_others(purgatory: Purgatory) -> None:
     assert (await first, await second) == ("first", "second")
 
 
-async def test_an_attempt_may_answer_its_neighbours_by_the_same_key(purgatory: Purgatory) -> None:
+async def test_callback_may_check_its_own_key(purgatory: Purgatory) -> None:
     answered: list[asyncio.Future[str]] = []
 
     def once(key: Hashable) -> str | None:
@@ -146,7 +146,7 @@ async def test_an_attempt_may_answer_its_neighbours_by_the_same_key(purgatory: P
     assert len(purgatory) == 0
 
 
-async def test_answered_waiters_do_not_pile_up_until_their_deadlines(purgatory: Purgatory) -> None:
+async def test_completed_operations_are_purged_before_their_deadlines(purgatory: Purgatory) -> None:
     lasting = purgatory.wait(["other"], 30_000, Tries())
     for _ in range(10_000):
         purgatory.wait(["a"], 30_000, Tries(succeed_with="yes"))
@@ -156,7 +156,7 @@ async def test_answered_waiters_do_not_pile_up_until_their_deadlines(purgatory: 
     lasting.cancel()
 
 
-async def test_one_timer_for_all_and_none_for_nobody(purgatory: Purgatory, clock: ManualClock) -> None:
+async def test_one_timer_serves_all_operations_and_stops_when_empty(purgatory: Purgatory, clock: ManualClock) -> None:
     assert purgatory._timer is None
     purgatory.wait(["a"], 500, Tries())
     timers: list[asyncio.TimerHandle | None] = []
@@ -171,7 +171,7 @@ async def test_one_timer_for_all_and_none_for_nobody(purgatory: Purgatory, clock
     assert timers[3] is None
 
 
-async def test_those_that_are_meant_are_answered_before_their_time(purgatory: Purgatory) -> None:
+async def test_matching_operations_can_be_expired_early(purgatory: Purgatory) -> None:
     meant, others = Tries(), Tries()
     hurried, waiting = purgatory.wait(["a"], 1000, meant), purgatory.wait(["a"], 1000, others)
     purgatory.hurry(lambda attempt: attempt is meant)

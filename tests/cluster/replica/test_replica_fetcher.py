@@ -129,7 +129,7 @@ async def test_a_partition_added_during_a_long_poll_does_not_wait_for_its_end(wo
         assert len(world[1].broker.fetch_sessions) == 1
 
 
-async def test_what_comes_while_both_connections_are_busy_is_told_when_one_is_free(world: Replicating) -> None:
+async def test_partition_added_while_both_connections_are_busy_is_fetched_next(world: Replicating) -> None:
     """An Apache Kafka leader responds to a superseded fetch only after its max wait."""
     held: list[asyncio.Future[Any]] = []
     serve = world.peer.answers[ApiKey.FETCH]
@@ -153,7 +153,7 @@ async def test_what_comes_while_both_connections_are_busy_is_told_when_one_is_fr
         assert [topic.topic_id for topic in world.peer.requests[-1].topics] == [topic_id]
 
 
-async def test_an_answer_about_many_partitions_leaves_others_their_turn(
+async def test_response_with_many_partitions_yields_to_the_event_loop(
     world: Replicating, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(budgets, "DEFAULT_SLICE_S", 0.0)
@@ -194,7 +194,7 @@ async def test_nothing_is_fetched_before_the_broker_is_registered(world: Replica
         await until(lambda: world[2].values() == ["a"])
 
 
-async def test_nothing_is_fetched_after_the_end_whatever_metadata_says(world: Replicating) -> None:
+async def test_stopped_fetchers_ignore_new_metadata(world: Replicating) -> None:
     async with fetching(world) as fetchers:
         world.create_topic([1, 2])
         world[1].produce("a")
@@ -207,7 +207,7 @@ async def test_nothing_is_fetched_after_the_end_whatever_metadata_says(world: Re
         assert not fetchers._fetchers
 
 
-async def test_a_broken_connection_is_made_again(world: Replicating) -> None:
+async def test_fetcher_reconnects_after_a_broken_connection(world: Replicating) -> None:
     async with fetching(world):
         world.create_topic([1, 2])
         world[1].produce("a")
@@ -217,7 +217,7 @@ async def test_a_broken_connection_is_made_again(world: Replicating) -> None:
         await until(lambda: world[2].values() == ["a", "b"])
 
 
-async def test_a_follower_that_was_away_does_not_wait_for_its_old_connections(world: Replicating) -> None:
+async def test_unfenced_follower_replaces_its_stale_connections(world: Replicating) -> None:
     async with fetching(world):
         world.listens(2, 1)
         world.create_topic([1, 2])
@@ -237,7 +237,7 @@ async def test_a_follower_that_was_away_does_not_wait_for_its_old_connections(wo
         await until(lambda: world[2].values() == ["a", "b", "c"])
 
 
-async def test_a_leader_that_is_away_is_tried_again_until_it_is_back() -> None:
+async def test_unreachable_leader_is_retried() -> None:
     world = Replicating()
     async with listening(leader_peer(world[1])) as peer:
         port = peer.port
@@ -250,7 +250,7 @@ async def test_a_leader_that_is_away_is_tried_again_until_it_is_back() -> None:
             await until(lambda: world[2].values() == ["a"])
 
 
-async def test_a_leader_that_moved_is_found_by_its_registration(world: Replicating) -> None:
+async def test_fetcher_uses_the_leaders_new_address(world: Replicating) -> None:
     async with fetching(world, **{"replica.fetch.wait.max.ms": "30000"}):
         world.create_topic([1, 2])
         world[1].produce("a")
@@ -262,7 +262,7 @@ async def test_a_leader_that_moved_is_found_by_its_registration(world: Replicati
             assert elsewhere.transports
 
 
-async def test_a_leader_that_nothing_is_fetched_from_is_left(world: Replicating) -> None:
+async def test_fetcher_without_partitions_is_stopped(world: Replicating) -> None:
     async with fetching(world) as fetchers:
         world.create_topic([1, 2])
         await until(lambda: len(world[1].broker.fetch_sessions) == 1)
@@ -271,7 +271,7 @@ async def test_a_leader_that_nothing_is_fetched_from_is_left(world: Replicating)
         assert asyncio.all_tasks() == {asyncio.current_task()}
 
 
-async def test_a_follower_behind_the_leaders_start_looks_up_where_to_begin(world: Replicating) -> None:
+async def test_follower_behind_the_log_start_resets_with_list_offsets(world: Replicating) -> None:
     world.create_topic([1, 2])
     world.elect(1, [1])
     for _ in range(5):
@@ -283,7 +283,7 @@ async def test_a_follower_behind_the_leaders_start_looks_up_where_to_begin(world
         assert world[2].partition().log_start_offset == 3
 
 
-async def test_a_flush_policy_holds_on_followers_too(world: Replicating) -> None:
+async def test_flush_policy_applies_on_followers(world: Replicating) -> None:
     async with fetching(world):
         world.create_topic([1, 2])
         log = world[2].partition().log

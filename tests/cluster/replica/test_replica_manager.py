@@ -12,7 +12,7 @@ from blumfeld.storage.log.unified_log import Log
 from tests.cluster.world import TOPIC, World, batch
 
 
-def test_once_a_deletion_has_begun_nothing_is_found_by_the_name_which_may_be_a_new_topics() -> None:
+def test_topic_is_not_found_by_name_once_its_deletion_has_begun() -> None:
     world = World(1)
     old, other = world.create_topic([1], partitions=3), world.create_topic([1], name="other")
     world.deaf.add(1)
@@ -32,7 +32,7 @@ def test_once_a_deletion_has_begun_nothing_is_found_by_the_name_which_may_be_a_n
     assert member.partition().topic_id == new
 
 
-def test_a_log_of_which_nobody_knows_the_topic_stays_only_where_somebody_counts_on_it() -> None:
+def test_log_without_a_topic_id_is_kept_only_on_an_isr_member() -> None:
     world = World(3)
     world.deaf |= {2, 3}
     world.create_topic([1, 2, 3])
@@ -51,7 +51,7 @@ def test_a_log_of_which_nobody_knows_the_topic_stays_only_where_somebody_counts_
     assert world[2].values() == ["new"]
 
 
-def test_a_log_of_which_nobody_knows_the_topic_stays_where_metadata_name_no_directory() -> None:
+def test_log_without_a_topic_id_is_kept_if_metadata_has_no_directory() -> None:
     world = World(2)
     world.deaf.add(2)
     world.create_topic([2, 1])
@@ -62,7 +62,7 @@ def test_a_log_of_which_nobody_knows_the_topic_stays_where_metadata_name_no_dire
     assert world[2].values() == ["the only one"]
 
 
-def test_a_log_whose_leader_changes_has_the_page_to_write_to_brought_into_memory(
+def test_leader_change_prefetches_the_last_page_of_the_log(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     world = World(2)
@@ -78,7 +78,7 @@ def test_a_log_whose_leader_changes_has_the_page_to_write_to_brought_into_memory
     assert asked == [(f"/data/{TOPIC}-0/{0:020}.log", end - 1)] * 2
 
 
-def test_who_is_in_sync_is_news_to_the_leader_alone_and_only_once() -> None:
+def test_isr_change_wakes_waiters_only_on_the_leader_and_only_once() -> None:
     world = World(3)
     world.create_topic([1, 2, 3])
     world.replicate()
@@ -97,7 +97,7 @@ def test_who_is_in_sync_is_news_to_the_leader_alone_and_only_once() -> None:
     assert leader.isr.committed == {1, 2, 3}
 
 
-def test_whoever_leads_after_a_death_has_heard_that_fewer_are_in_sync() -> None:
+def test_new_leader_counts_the_isr_shrink_of_a_failover() -> None:
     world = World(3)
     world.create_topic([1, 2, 3], partitions=2)
     world.change(1, isr=[1, 2])

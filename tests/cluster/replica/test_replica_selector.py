@@ -27,7 +27,7 @@ def chosen(world: World, rack: str, offset: int = 5, *, listener: str = "PLAINTE
     return nearest_in_rack(world[at].partition(), offset, rack, listener)
 
 
-def test_a_replica_in_the_clients_rack(world: World) -> None:
+def test_replica_in_the_clients_rack_is_selected(world: World) -> None:
     assert chosen(world, "west") == 4
     assert chosen(world, "south") == 3, "of two that are equal the higher id, as by Apache Kafka"
     assert [chosen(world, rack) for rack in ("north", "", "elsewhere")] == [THE_LEADER] * 3
@@ -35,7 +35,7 @@ def test_a_replica_in_the_clients_rack(world: World) -> None:
     assert chosen(world, "west", at=2) == THE_LEADER, "followers send nobody on"
 
 
-def test_only_who_can_serve_that_offset(world: World) -> None:
+def test_only_in_sync_replicas_that_have_the_offset_are_selected(world: World) -> None:
     world[1].produce("new")
     world[2].fetch(world[1], times=2)
     assert chosen(world, "south", 11) == 2, "the other has not fetched it"

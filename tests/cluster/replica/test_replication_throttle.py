@@ -37,7 +37,7 @@ def produce(world: World, count: int) -> None:
         world[1].produce("x" * 2000)
 
 
-def test_what_is_behind_waits_when_enough_was_replicated(world: World) -> None:
+def test_out_of_sync_replica_is_throttled(world: World) -> None:
     produce(world, 3)
     ends = []
     for _ in range(12):
@@ -49,7 +49,7 @@ def test_what_is_behind_waits_when_enough_was_replicated(world: World) -> None:
     assert ends[-1] == 3
 
 
-def test_what_is_in_sync_is_never_held_up(world: World) -> None:
+def test_in_sync_replica_is_never_throttled(world: World) -> None:
     world.replicate()
     world.change(isr=[1, 2])
     for end in range(1, 6):

@@ -39,9 +39,7 @@ def cleaned() -> LogOutline:
         (3, 0, DIVERGING, (0, 0)),
     ],
 )
-def test_where_another_log_parts_from_this_one(
-    offset: int, epoch: int, position: Position, where: tuple[int, int]
-) -> None:
+def test_locate_finds_the_diverging_epoch(offset: int, epoch: int, position: Position, where: tuple[int, int]) -> None:
     assert outline().locate(offset, epoch) == (position, where)
 
 
@@ -58,7 +56,7 @@ def test_where_another_log_parts_from_this_one(
         (30, 4, VALID, (30, 4)),
     ],
 )
-def test_what_lies_before_the_log_is_in_the_snapshot(
+def test_position_before_the_log_start_needs_the_snapshot(
     offset: int, epoch: int, position: Position, where: tuple[int, int]
 ) -> None:
     assert cleaned().locate(offset, epoch) == (position, where)
@@ -68,7 +66,7 @@ def test_what_lies_before_the_log_is_in_the_snapshot(
     ("diverging", "point"),
     [((20, 3), 20), ((15, 3), 15), ((25, 3), 20), ((12, 2), 10), ((99, 9), 30), ((4, 0), 4), ((99, 0), 30)],
 )
-def test_where_to_cut(diverging: tuple[int, int], point: int) -> None:
+def test_truncation_point(diverging: tuple[int, int], point: int) -> None:
     assert outline().truncation_point(OffsetAndEpoch(*diverging)) == point
 
 
@@ -82,7 +80,7 @@ def test_appends_extend_the_log_and_its_epochs() -> None:
     assert log.durable_offset == 0
 
 
-def test_a_truncation_takes_epochs_and_durability_with_it() -> None:
+def test_truncation_removes_epochs_and_lowers_the_durable_offset() -> None:
     log = outline()
     log.truncate(20)
     assert (log.end, log.durable_offset, log.epochs) == (OffsetAndEpoch(20, 3), 20, [(1, 0), (3, 10)])
@@ -92,7 +90,7 @@ def test_a_truncation_takes_epochs_and_durability_with_it() -> None:
     assert log.end_offset == 15
 
 
-def test_a_flush_that_began_before_a_truncation_proves_nothing() -> None:
+def test_flush_started_before_a_truncation_is_ignored() -> None:
     log = LogOutline()
     log.append(BatchInfo(0, 9, 1))
     generation = log.generation
@@ -105,7 +103,7 @@ def test_a_flush_that_began_before_a_truncation_proves_nothing() -> None:
     assert not log.flushed(log.generation, 6)
 
 
-def test_cleaning_keeps_the_epoch_that_goes_on() -> None:
+def test_advancing_the_start_keeps_a_partly_deleted_epoch() -> None:
     log = outline()
     log.add_snapshot(OffsetAndEpoch(5, 1))
     log.add_snapshot(OffsetAndEpoch(15, 3))
@@ -114,7 +112,7 @@ def test_cleaning_keeps_the_epoch_that_goes_on() -> None:
     assert log.snapshots == [OffsetAndEpoch(15, 3)]
 
 
-def test_a_log_cleaned_to_its_end_remembers_its_epoch_by_the_snapshot() -> None:
+def test_emptied_log_takes_its_epoch_from_the_snapshot() -> None:
     log = outline()
     log.add_snapshot(OffsetAndEpoch(30, 4))
     log.advance_start(OffsetAndEpoch(30, 4))
@@ -124,7 +122,7 @@ def test_a_log_cleaned_to_its_end_remembers_its_epoch_by_the_snapshot() -> None:
     assert log.epochs == [(4, 30)]
 
 
-def test_a_reset_forgets_all_but_the_snapshot() -> None:
+def test_reset_keeps_only_the_snapshot() -> None:
     log = outline()
     log.reset(OffsetAndEpoch(50, 6), voters_of(1, 2), 1)
     assert (log.start_offset, log.end, log.durable_offset) == (50, OffsetAndEpoch(50, 6), 50)
@@ -132,7 +130,7 @@ def test_a_reset_forgets_all_but_the_snapshot() -> None:
     assert log.voters_offset == 49
 
 
-def test_voters_are_in_force_when_appended_and_leave_with_a_truncation() -> None:
+def test_voter_set_applies_on_append_and_reverts_on_truncation() -> None:
     log = LogOutline(voters=voters_of(1), kraft_version=1)
     assert log.voters_offset == NOT_IN_THE_LOG
     log.append(BatchInfo(0, 2, 1, voters=voters_of(1, 2), kraft_version=1))
@@ -147,7 +145,7 @@ def test_voters_are_in_force_when_appended_and_leave_with_a_truncation() -> None
     assert log.voters == voters_of(1)
 
 
-def test_cleaning_keeps_the_voters_in_force_at_the_start() -> None:
+def test_advancing_the_start_keeps_the_voter_set_at_that_offset() -> None:
     log = LogOutline(voters=voters_of(1), kraft_version=1)
     log.append(BatchInfo(0, 0, 1, voters=voters_of(1, 2)))
     log.append(BatchInfo(1, 9, 1))

@@ -17,7 +17,7 @@ def fetch(replica: ReplicaKey, epoch: int, offset: int, last_epoch: int, **field
     return FetchRequest(epoch, replica, offset, last_epoch, fields.pop("max_wait_ms", 500), 1 << 20, **fields)
 
 
-def test_what_is_appended_reaches_everybody(quorum: Quorum) -> None:
+def test_appended_records_commit_on_every_voter(quorum: Quorum) -> None:
     leader, follower, other = quorum.of(3).with_leader(1)
     leader.append("a", "b")
     leader.append("c")
@@ -27,7 +27,7 @@ def test_what_is_appended_reaches_everybody(quorum: Quorum) -> None:
         assert node.committed == ["a", "b", "c"]
 
 
-def test_a_quorum_of_one_commits_with_one_flush(quorum: Quorum) -> None:
+def test_single_voter_commits_after_a_flush(quorum: Quorum) -> None:
     (only,) = quorum.of(1)
     only.holds_flushes = True
     only.append("a")
@@ -51,7 +51,7 @@ def test_appends_while_the_disk_is_busy_share_the_next_flush(quorum: Quorum) -> 
     assert only.flushing is None
 
 
-def test_a_majority_of_disks_commits(quorum: Quorum) -> None:
+def test_record_commits_when_a_majority_has_flushed(quorum: Quorum) -> None:
     leader, follower, other = quorum.of(3).with_leader(1)
     leader.append("a")
     quorum.lose(to=other)
@@ -71,7 +71,7 @@ def test_the_leader_counts_its_own_log_only_when_it_is_on_disk(quorum: Quorum) -
     assert other.committed == []
 
 
-def test_followers_commit_even_before_the_leaders_own_disk(quorum: Quorum) -> None:
+def test_followers_can_commit_a_record_before_the_leader_flushes(quorum: Quorum) -> None:
     leader, *_ = quorum.of(3).with_leader(1)
     leader.holds_flushes = True
     leader.append("a")
@@ -80,7 +80,7 @@ def test_followers_commit_even_before_the_leaders_own_disk(quorum: Quorum) -> No
     assert leader.flushing is not None
 
 
-def test_a_follower_fetches_on_only_what_is_on_its_disk(quorum: Quorum) -> None:
+def test_follower_flushes_before_its_next_fetch(quorum: Quorum) -> None:
     leader, follower, _ = quorum.of(3).with_leader(1)
     follower.holds_flushes = True
     leader.append("a")
@@ -92,7 +92,7 @@ def test_a_follower_fetches_on_only_what_is_on_its_disk(quorum: Quorum) -> None:
     follower.assert_sent(FetchRequest, offset=4)
 
 
-def test_a_voter_that_seeks_the_leader_acknowledges_no_more_than_its_disk_has(quorum: Quorum) -> None:
+def test_unattached_voter_flushes_before_it_fetches(quorum: Quorum) -> None:
     leader, _, _ = quorum.of(3).with_leader(1)
     leader.holds_flushes = True
     leader.append("a")
@@ -104,7 +104,7 @@ def test_a_voter_that_seeks_the_leader_acknowledges_no_more_than_its_disk_has(qu
     leader.assert_sent(FetchRequest, epoch=2, offset=4)
 
 
-def test_an_observer_needs_no_disk_and_does_not_count(quorum: Quorum) -> None:
+def test_observer_does_not_flush_or_count_towards_the_majority(quorum: Quorum) -> None:
     leader, follower, other, observer = quorum.of(3, observers=1).with_leader(1)
     observer.endpoints = ()  # an observer with endpoints could become a voter
     observer.restart()
@@ -137,14 +137,14 @@ def test_nothing_is_committed_before_a_record_of_the_leaders_own_epoch(quorum: Q
     assert follower.as_a(Leader).high_watermark == start + 1
 
 
-def test_a_leader_tells_no_high_watermark_before_its_own(quorum: Quorum) -> None:
+def test_leader_reports_no_high_watermark_until_it_commits_in_its_epoch(quorum: Quorum) -> None:
     leader, follower, _ = quorum.of(3).with_leader(1)
     leader.as_a(Leader).high_watermark = None
     assert leader.receive(fetch(key_of(9), 1, 3, 1, max_wait_ms=0)).high_watermark == -1
     assert follower.id == 2
 
 
-def test_logs_that_part_are_cut_where_they_part(quorum: Quorum) -> None:
+def test_diverging_log_is_truncated_at_the_divergence(quorum: Quorum) -> None:
     leader, follower, other = quorum.of(3).with_leader(1)
     leader.append("a")
     quorum.deliver()
@@ -161,7 +161,7 @@ def test_logs_that_part_are_cut_where_they_part(quorum: Quorum) -> None:
     assert leader.committed == ["a", "b"]
 
 
-def test_a_follower_is_never_cut_below_its_high_watermark(quorum: Quorum) -> None:
+def test_follower_never_truncates_below_its_high_watermark(quorum: Quorum) -> None:
     leader, follower, _ = quorum.of(3).with_leader(1)
     leader.append("a")
     quorum.deliver()
@@ -179,7 +179,7 @@ def test_a_follower_is_never_cut_below_its_high_watermark(quorum: Quorum) -> Non
 @pytest.mark.parametrize(
     "batch", [BatchInfo(9, 9, 1), BatchInfo(3, 3, 2), BatchInfo(3, 3, 0), BatchInfo(3, 2, 1), BatchInfo(2, 2, 1)]
 )
-def test_batches_that_do_not_follow_are_not_taken(quorum: Quorum, batch: BatchInfo) -> None:
+def test_non_contiguous_batches_are_not_appended(quorum: Quorum, batch: BatchInfo) -> None:
     leader, follower, _ = quorum.of(3).with_leader(1)
     follower.restart()
     (parcel,) = [p for p in quorum.parcels if p.source == follower.id]
@@ -203,41 +203,41 @@ def test_batches_that_do_not_follow_are_not_taken(quorum: Quorum, batch: BatchIn
         (fetch(key_of(1), 1, 3, 1), ErrorCode.INVALID_REQUEST),
     ],
 )
-def test_fetches_that_are_refused(quorum: Quorum, request_: FetchRequest, error: ErrorCode) -> None:
+def test_invalid_fetches_are_rejected(quorum: Quorum, request_: FetchRequest, error: ErrorCode) -> None:
     leader, *_ = quorum.of(3).with_leader(1)
     response = leader.receive(request_)
     assert (response.error, response.epoch, response.leader_id) == (error, 1, 1)
     assert response.endpoints == leader.core.endpoints
 
 
-def test_a_follower_names_the_leader_to_who_asks_it(quorum: Quorum) -> None:
+def test_follower_redirects_a_fetch_to_the_leader(quorum: Quorum) -> None:
     leader, follower, _ = quorum.of(3).with_leader(1)
     response = follower.receive(fetch(key_of(9), 1, 0, 0))
     assert (response.error, response.leader_id) == (ErrorCode.NOT_LEADER_OR_FOLLOWER, 1)
     assert response.endpoints == leader.core.endpoints
 
 
-def test_a_fetch_waits_for_something_new(quorum: Quorum) -> None:
+def test_fetch_waits_for_new_records(quorum: Quorum) -> None:
     leader, follower, _ = quorum.of(3).with_leader(1)
     assert leader.receive(fetch(follower.key, 1, 3, 1, high_watermark=3)) is None
     leader.append("a")
     leader.assert_sent(FetchResponse, batches=(BatchInfo(3, 3, 1),))
 
 
-def test_a_fetch_waits_no_longer_than_it_wants_to(quorum: Quorum) -> None:
+def test_fetch_returns_after_max_wait(quorum: Quorum) -> None:
     leader, follower, _ = quorum.of(3).with_leader(1)
     assert leader.receive(fetch(follower.key, 1, 3, 1, max_wait_ms=100)) is None
     quorum.advance(100)
     leader.assert_sent(FetchResponse, error=ErrorCode.NONE, batches=())
 
 
-def test_a_fetch_is_answered_early_for_a_new_high_watermark(quorum: Quorum) -> None:
+def test_fetch_returns_early_for_a_new_high_watermark(quorum: Quorum) -> None:
     leader, follower, _ = quorum.of(3).with_leader(1)
     assert leader.receive(fetch(follower.key, 1, 3, 1, high_watermark=2)).high_watermark == 3
     assert leader.receive(fetch(follower.key, 1, 3, 1)) is None  # older versions send no high watermark
 
 
-def test_a_replica_that_asks_again_gets_its_earlier_answer_first(quorum: Quorum) -> None:
+def test_new_fetch_completes_the_replicas_previous_fetch(quorum: Quorum) -> None:
     leader, follower, _ = quorum.of(3).with_leader(1)
     quorum.parcels.clear()
     assert len(leader.as_a(Leader).parked) == 2
@@ -247,7 +247,7 @@ def test_a_replica_that_asks_again_gets_its_earlier_answer_first(quorum: Quorum)
     assert (parcel.source, parcel.target) == (leader.id, follower.id)
 
 
-def test_waiting_fetches_are_let_go_when_the_leader_is_none_any_more(quorum: Quorum) -> None:
+def test_waiting_fetches_fail_when_the_leader_steps_down(quorum: Quorum) -> None:
     leader, follower, _ = quorum.of(3).with_leader(1)
     leader.receive(fetch(follower.key, 1, 3, 1))
     leader.forget().core.become_unattached(5)
@@ -255,7 +255,7 @@ def test_waiting_fetches_are_let_go_when_the_leader_is_none_any_more(quorum: Quo
     leader.assert_sent(FetchResponse, error=ErrorCode.NOT_LEADER_OR_FOLLOWER, epoch=5, leader_id=None)
 
 
-def test_a_stranger_with_a_voters_id_does_not_count(quorum: Quorum) -> None:
+def test_voter_id_with_another_directory_id_does_not_count(quorum: Quorum) -> None:
     leader, *_ = quorum.of(3).with_leader(1)
     leader.append("a")
     quorum.parcels.clear()
@@ -264,13 +264,13 @@ def test_a_stranger_with_a_voters_id_does_not_count(quorum: Quorum) -> None:
     assert leader.committed == []
 
 
-def test_a_consumer_like_fetch_is_nobodys_progress(quorum: Quorum) -> None:
+def test_fetch_without_a_replica_id_is_not_tracked(quorum: Quorum) -> None:
     leader, *_ = quorum.of(3).with_leader(1)
     leader.receive(fetch(ReplicaKey(-1), 1, 3, 1, max_wait_ms=0))
     assert leader.as_a(Leader).observers == {}
 
 
-def test_a_thousand_observers_are_remembered_and_no_more(quorum: Quorum) -> None:
+def test_leader_tracks_at_most_1000_observers(quorum: Quorum) -> None:
     leader, *_ = quorum.of(3).with_leader(1)
     for number in range(1_100):
         leader.receive(fetch(ReplicaKey(1_000 + number), 1, 3, 1, max_wait_ms=0))
@@ -281,7 +281,7 @@ def test_a_thousand_observers_are_remembered_and_no_more(quorum: Quorum) -> None
     assert list(leader.as_a(Leader).observers) == [ReplicaKey(7)]
 
 
-def test_the_high_watermark_never_falls(quorum: Quorum) -> None:
+def test_high_watermark_never_decreases(quorum: Quorum) -> None:
     leader, follower, other = quorum.of(3).with_leader(1)
     leader.append("a")
     quorum.deliver()
@@ -296,7 +296,7 @@ def _progress(leader: Node, node: Node) -> float:
     return leader.as_a(Leader).voters[node.id].last_caught_up
 
 
-def test_the_leader_knows_when_a_replica_was_caught_up(quorum: Quorum) -> None:
+def test_leader_tracks_the_last_caught_up_time(quorum: Quorum) -> None:
     leader, follower, _ = quorum.of(3).with_leader(1)
     quorum.now += 100
     leader.append("a")
@@ -310,7 +310,7 @@ def test_the_leader_knows_when_a_replica_was_caught_up(quorum: Quorum) -> None:
     assert _progress(leader, follower) == quorum.now
 
 
-def test_a_follower_takes_no_high_watermark_beyond_its_log(quorum: Quorum) -> None:
+def test_follower_caps_the_high_watermark_at_its_log_end(quorum: Quorum) -> None:
     leader, follower, _ = quorum.of(3).with_leader(1)
     follower.restart()
     (parcel,) = [p for p in quorum.parcels if p.source == follower.id]

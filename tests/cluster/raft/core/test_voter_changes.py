@@ -14,7 +14,7 @@ from tests.cluster.raft.quorum import LISTENER, Quorum, endpoint_of, key_of
 MOVED = (endpoint_of(2)._replace(port=1), Endpoint("SECURE", "host-2", 2))
 
 
-def test_a_follower_that_moved_is_found_by_everybody(quorum: Quorum) -> None:
+def test_changed_follower_endpoints_reach_every_node(quorum: Quorum) -> None:
     leader, follower, other = quorum.of(3).with_leader(1)
     epoch = leader.core.epoch
     follower.endpoints = MOVED
@@ -47,7 +47,7 @@ def test_a_follower_that_moved_is_found_by_everybody(quorum: Quorum) -> None:
         ({"min_version": 0, "max_version": 0}, ErrorCode.INVALID_REQUEST),
     ],
 )
-def test_what_a_leader_is_told(quorum: Quorum, changes: dict[str, Any], error: ErrorCode) -> None:
+def test_leader_validates_update_voter_requests(quorum: Quorum, changes: dict[str, Any], error: ErrorCode) -> None:
     leader, _, _ = quorum.of(3).with_leader(1)
     voter = Voter(key_of(2), MOVED)._replace(**changes)
     end = leader.core.log.end_offset
@@ -56,7 +56,7 @@ def test_what_a_leader_is_told(quorum: Quorum, changes: dict[str, Any], error: E
     assert leader.core.log.end_offset == end + (error == ErrorCode.NONE)
 
 
-def test_one_change_after_the_other_and_by_the_leader_alone(quorum: Quorum) -> None:
+def test_only_the_leader_updates_voters_and_one_at_a_time(quorum: Quorum) -> None:
     leader, follower, _ = quorum.of(3).with_leader(1)
     epoch = leader.core.epoch
     moved = UpdateVoterRequest(epoch, Voter(key_of(2), MOVED))

@@ -13,14 +13,14 @@ from tests.cluster.raft.quorum import endpoint_of, key_of, voters_of
 REQUEST = BeginQuorumEpochRequest(1, 1)
 
 
-def test_a_voter_is_its_id_and_its_directory() -> None:
+def test_voter_is_identified_by_node_id_and_directory_id() -> None:
     voters = voters_of(1, 2, 3)
     assert key_of(2) in voters
     assert ReplicaKey(2, b"another directory"[:16]) not in voters
     assert key_of(4) not in voters
 
 
-def test_a_static_voter_is_its_id() -> None:
+def test_static_voter_is_identified_by_node_id() -> None:
     voters = VoterSet([Voter(ReplicaKey(1), (endpoint_of(1),))])
     assert ReplicaKey(1, b"whatever it may be"[:16]) in voters
     assert voters.is_only(ReplicaKey(1, b"whatever it may be"[:16]))
@@ -31,7 +31,7 @@ def test_majorities(size: int, majority: int) -> None:
     assert voters_of(*range(size)).majority == majority
 
 
-def test_a_set_is_replaced_not_changed() -> None:
+def test_voter_set_is_immutable() -> None:
     voters = voters_of(1, 2)
     more = voters.with_voter(Voter(key_of(3), (endpoint_of(3),)))
     assert sorted(voters.ids) == [1, 2]
@@ -43,7 +43,7 @@ def test_a_set_is_replaced_not_changed() -> None:
     assert voters != more
 
 
-def test_an_election_is_won_by_a_majority_and_lost_when_none_is_left() -> None:
+def test_election_is_won_by_a_majority() -> None:
     ballots = Ballots(voters_of(1, 2, 3, 4, 5), {1})
     ballots.count(2, granted=False)
     ballots.count(3, granted=False)
@@ -62,7 +62,7 @@ def _lost(ballots: Ballots) -> bool:
     return ballots.is_lost
 
 
-def test_who_is_gone_counts_against_it_once_somebody_has_said_no() -> None:
+def test_unreachable_voters_count_as_rejections_after_the_first_rejection() -> None:
     ballots = Ballots(voters_of(1, 2, 3), {1})
     ballots.unreachable.update({2, 3})
     assert not _won(ballots)
@@ -87,7 +87,7 @@ def test_one_request_at_a_time_to_each_peer() -> None:
     assert peers.is_ready(1, 0)
 
 
-def test_failures_lengthen_the_pause_up_to_a_limit() -> None:
+def test_backoff_grows_with_failures_up_to_a_limit() -> None:
     peers = Peers(20)
     pauses = []
     for _ in range(7):
@@ -101,7 +101,7 @@ def test_failures_lengthen_the_pause_up_to_a_limit() -> None:
     assert peers.next_deadline(2_000) == 2_020
 
 
-def test_what_takes_too_long_is_given_up() -> None:
+def test_in_flight_request_expires() -> None:
     peers = Peers(20)
     sent = peers.sent(1, REQUEST, 100)
     peers.shift(50)

@@ -37,7 +37,7 @@ def write(disk: MemoryDisk, id_: OffsetAndEpoch, records: list[bytes], kraft_ver
     return f"{DIRECTORY}/{checkpoint.file_name(id_)}"
 
 
-def test_a_name_says_end_offset_and_epoch() -> None:
+def test_file_name_encodes_end_offset_and_epoch() -> None:
     name = checkpoint.file_name(ID)
     assert name == "00000000000000000100-0000000007.checkpoint"
     assert checkpoint.parse_name(name) == (ID, True)
@@ -46,7 +46,7 @@ def test_a_name_says_end_offset_and_epoch() -> None:
     assert checkpoint.parse_name("00000000000000000100.log") is None
 
 
-def test_what_is_written_is_read(disk: MemoryDisk) -> None:
+def test_snapshot_round_trip(disk: MemoryDisk) -> None:
     records = [b"record %d" % number for number in range(2_500)]
     snapshot = checkpoint.Checkpoint(disk, write(disk, ID, records), ID)
     assert snapshot.id == ID
@@ -57,12 +57,12 @@ def test_what_is_written_is_read(disk: MemoryDisk) -> None:
     assert [record for batch in read for record in batch] == records
 
 
-def test_large_records_make_batches_of_their_own(disk: MemoryDisk) -> None:
+def test_large_records_get_their_own_batches(disk: MemoryDisk) -> None:
     snapshot = checkpoint.Checkpoint(disk, write(disk, ID, [bytes(1 << 20)] * 3), ID)
     assert [len(batch) for batch in snapshot.batches()] == [1, 1, 1]
 
 
-def test_all_batches_are_of_the_snapshots_epoch_from_offset_0_on(disk: MemoryDisk) -> None:
+def test_batches_start_at_offset_0_and_have_the_snapshot_epoch(disk: MemoryDisk) -> None:
     data = disk.read_file(write(disk, ID, [b"a", b"b"]))
     batches = []
     position = 0
@@ -78,7 +78,7 @@ def test_all_batches_are_of_the_snapshots_epoch_from_offset_0_on(disk: MemoryDis
     assert all(batch.is_valid_crc() for batch in batches)
 
 
-def test_before_kraft_version_1_a_snapshot_says_nothing_of_voters(disk: MemoryDisk) -> None:
+def test_snapshot_has_no_voters_before_kraft_version_1(disk: MemoryDisk) -> None:
     snapshot = checkpoint.Checkpoint(disk, write(disk, ID, [b"a"], kraft_version=0), ID)
     assert snapshot.found == FoundSnapshot(None, 0)
 
@@ -89,7 +89,7 @@ def test_the_bootstrap_checkpoint_holds_the_voters(disk: MemoryDisk) -> None:
     assert found == {OffsetAndEpoch(0, 0): FoundSnapshot(voters_of(1, 2, 3), 1)}
 
 
-def test_partial_and_deleted_files_are_swept(disk: MemoryDisk) -> None:
+def test_partial_and_deleted_files_are_removed(disk: MemoryDisk) -> None:
     path = write(disk, ID, [b"a"])
     for name in (f"{path}.part", f"{path}.deleted"):
         disk.write_file_atomically(name, b"")
@@ -101,7 +101,7 @@ def test_partial_and_deleted_files_are_swept(disk: MemoryDisk) -> None:
 
 
 @pytest.mark.parametrize("operation", ["open", "append", "sync", "rename"])
-def test_a_snapshot_that_cannot_be_written_leaves_nothing_behind(operation: str) -> None:
+def test_failed_write_leaves_no_files(operation: str) -> None:
     disk = FaultyDisk(1)
     disk.make_directories(DIRECTORY)
     disk.inject(errno.ENOSPC, operation, checkpoint.PARTIAL)
@@ -113,7 +113,7 @@ def test_a_snapshot_that_cannot_be_written_leaves_nothing_behind(operation: str)
 
 
 @pytest.mark.parametrize("cut", [1, 60, 80, 150])
-def test_a_cut_file_does_not_pass_for_a_snapshot(disk: MemoryDisk, cut: int) -> None:
+def test_truncated_snapshot_is_rejected(disk: MemoryDisk, cut: int) -> None:
     path = write(disk, ID, [b"a"])
     file = disk.open(path)
     file.truncate(file.size - cut)
@@ -121,7 +121,7 @@ def test_a_cut_file_does_not_pass_for_a_snapshot(disk: MemoryDisk, cut: int) -> 
         checkpoint.Checkpoint(disk, path, ID).verify()
 
 
-def test_a_damaged_file_does_not_pass_for_a_snapshot(disk: MemoryDisk) -> None:
+def test_corrupt_snapshot_is_rejected(disk: MemoryDisk) -> None:
     path = write(disk, ID, [b"a" * 100])
     file = disk.open(path)
     file.write_at(file.size - 120, b"x")
@@ -129,7 +129,7 @@ def test_a_damaged_file_does_not_pass_for_a_snapshot(disk: MemoryDisk) -> None:
         checkpoint.Checkpoint(disk, path, ID).verify()
 
 
-def test_something_else_is_no_snapshot(disk: MemoryDisk) -> None:
+def test_file_without_a_snapshot_header_is_rejected(disk: MemoryDisk) -> None:
     path = f"{DIRECTORY}/{checkpoint.file_name(ID)}"
     for contents in (b"", data_batch(BatchInfo(0, 0, 1), [b"a"], timestamp_ms=1), b"garbage" * 20):
         disk.write_file_atomically(path, contents)
@@ -140,7 +140,7 @@ def test_something_else_is_no_snapshot(disk: MemoryDisk) -> None:
 # ---------------------------------------------------------------- batches
 
 
-def test_a_data_batch_keeps_its_place_and_its_records() -> None:
+def test_data_batch_round_trip() -> None:
     data = data_batch(BatchInfo(40, 41, 3), [b"x", b"y"], timestamp_ms=99)
     (batch,) = committed_batches(data)
     assert (batch.base_offset, batch.last_offset, batch.epoch, batch.timestamp_ms) == (40, 41, 3, 99)
@@ -167,14 +167,14 @@ def test_an_epochs_first_batch_carries_the_voters() -> None:
     assert [voter.voter_id for voter in change.granting_voters] == [1]
 
 
-def test_a_batch_cut_by_the_end_of_a_fetch_is_left_out() -> None:
+def test_partial_batch_at_the_end_of_a_fetch_is_ignored() -> None:
     first = data_batch(BatchInfo(0, 0, 1), [b"a"], timestamp_ms=1)
     second = data_batch(BatchInfo(1, 1, 1), [b"b"], timestamp_ms=1)
     for cut in (1, 30, len(second) - 1):
         assert [info.base_offset for info in inspect((first + second)[:-cut])] == [0]
 
 
-def test_a_batch_with_a_wrong_checksum_is_none() -> None:
+def test_batch_with_a_wrong_crc_is_rejected() -> None:
     data = bytearray(data_batch(BatchInfo(0, 0, 1), [b"abc"], timestamp_ms=1))
     data[-2] ^= 1
     with pytest.raises(CorruptBatch):

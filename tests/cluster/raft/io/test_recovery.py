@@ -35,24 +35,24 @@ def test_an_empty_directory() -> None:
     assert len(found.outline.voters) == 0
 
 
-def test_a_formatted_directory_has_its_voters_from_0_0() -> None:
+def test_formatted_directory_takes_voters_from_the_bootstrap_checkpoint() -> None:
     found = recovered(0, 0, [], {ZERO: THREE})
     assert found.outline.voters == voters_of(1, 2, 3)
     assert (found.outline.kraft_version, found.outline.voters_offset) == (1, NOT_IN_THE_LOG)
 
 
-def test_static_voters_serve_where_there_are_no_others() -> None:
+def test_static_voters_are_the_fallback() -> None:
     found = recovered(0, 0, [], {}, static_voters=voters_of(7))
     assert (found.outline.voters, found.outline.kraft_version) == (voters_of(7), 0)
 
 
-def test_the_log_has_the_last_word_on_voters() -> None:
+def test_voters_in_the_log_override_the_snapshot() -> None:
     batch = BatchInfo(4, 6, 2, voters=voters_of(1, 2), kraft_version=1)
     found = recovered(0, 9, [(1, 0), (2, 4)], {ZERO: THREE}, control_batches=[batch])
     assert (found.outline.voters, found.outline.voters_offset) == (voters_of(1, 2), 4)
 
 
-def test_voters_come_from_the_newest_snapshot_and_what_follows_it() -> None:
+def test_voters_come_from_the_newest_snapshot_and_later_records() -> None:
     snapshots = {ZERO: THREE, OffsetAndEpoch(5, 1): FoundSnapshot(voters_of(1), 1)}
     later = BatchInfo(7, 7, 1, voters=voters_of(1, 2))
     assert recovered(0, 9, [(1, 0)], snapshots).outline.voters == voters_of(1)
@@ -70,14 +70,14 @@ def test_a_snapshot_ahead_of_the_log_replaces_it(end: int, epochs: list[tuple[in
     assert found.obsolete == (ZERO,)
 
 
-def test_a_log_that_begins_below_its_snapshot_begins_at_it_again() -> None:
+def test_log_start_advances_to_the_oldest_snapshot() -> None:
     found = recovered(20, 99, [(1, 20), (2, 40)], {OffsetAndEpoch(30, 1): THREE, OffsetAndEpoch(60, 2): THREE})
     assert found.advance_to == 30
     assert found.outline.start_offset == 30
     assert found.outline.epochs == [(1, 30), (2, 40)]
 
 
-def test_snapshots_below_the_start_are_leftovers() -> None:
+def test_snapshots_below_the_log_start_are_obsolete() -> None:
     snapshots = {ZERO: THREE, OffsetAndEpoch(10, 1): NOTHING, OffsetAndEpoch(30, 1): THREE}
     found = recovered(30, 99, [(1, 30)], snapshots)
     assert found.obsolete == (ZERO, OffsetAndEpoch(10, 1))
@@ -85,6 +85,6 @@ def test_snapshots_below_the_start_are_leftovers() -> None:
 
 
 @pytest.mark.parametrize("snapshots", [{}, {ZERO: THREE}, {OffsetAndEpoch(10, 1): THREE}])
-def test_a_log_without_its_beginning_is_no_log(snapshots: dict[OffsetAndEpoch, FoundSnapshot]) -> None:
+def test_gap_between_snapshot_and_log_is_an_error(snapshots: dict[OffsetAndEpoch, FoundSnapshot]) -> None:
     with pytest.raises(InconsistentLogError):
         recovered(20, 99, [(1, 20)], snapshots)

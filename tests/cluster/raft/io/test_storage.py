@@ -62,7 +62,7 @@ def behind(disk: FaultyDisk) -> RaftStorage:
 
 
 @pytest.mark.parametrize("crashes", [False, True], ids=["kill", "power cut"])
-def test_a_log_that_is_to_begin_at_a_fetched_snapshot_does_so_wherever_it_is_stopped(crashes: bool) -> None:
+def test_reset_to_a_fetched_snapshot_survives_a_crash_at_any_point(crashes: bool) -> None:
     for calls in count():
         disk = FaultyDisk(calls)
         storage = behind(disk)

@@ -45,7 +45,7 @@ def over_the_wire(message: Any, version: int) -> Any:
 
 
 @pytest.mark.parametrize("request_", REQUESTS, ids=lambda request: type(request).__name__)
-def test_requests_arrive_as_they_were_meant(request_: Any) -> None:
+def test_requests_round_trip(request_: Any) -> None:
     message = apis.write_request(request_, CLUSTER)
     arrived = over_the_wire(message, type(message).VERSIONS.high)
     assert arrived.cluster_id == CLUSTER
@@ -55,7 +55,7 @@ def test_requests_arrive_as_they_were_meant(request_: Any) -> None:
 @pytest.mark.parametrize(
     ("request_", "response"), list(zip(REQUESTS, RESPONSES, strict=True)), ids=lambda value: type(value).__name__
 )
-def test_responses_arrive_as_they_were_meant(request_: Any, response: Any) -> None:
+def test_responses_round_trip(request_: Any, response: Any) -> None:
     message = apis.write_request(request_, CLUSTER)
     version = type(message).VERSIONS.high
     answer = over_the_wire(apis.write_response(message, response, version), version)
@@ -65,7 +65,7 @@ def test_responses_arrive_as_they_were_meant(request_: Any, response: Any) -> No
 @pytest.mark.parametrize(
     ("request_", "response"), list(zip(REQUESTS, RESPONSES, strict=True)), ids=lambda value: type(value).__name__
 )
-def test_every_version_can_be_answered(request_: Any, response: Any) -> None:
+def test_responses_encode_in_every_version(request_: Any, response: Any) -> None:
     message = apis.write_request(request_, CLUSTER)
     low = 12 if isinstance(message, FetchRequest) else type(message).VERSIONS.low
     for version in range(low, type(message).VERSIONS.high + 1):
@@ -75,7 +75,7 @@ def test_every_version_can_be_answered(request_: Any, response: Any) -> None:
 
 
 @pytest.mark.parametrize("request_", REQUESTS, ids=lambda request: type(request).__name__)
-def test_another_cluster_is_refused(request_: Any) -> None:
+def test_wrong_cluster_id_is_rejected(request_: Any) -> None:
     message = apis.write_request(request_, "another")
     assert apis.read_request(message, CLUSTER) == ErrorCode.INCONSISTENT_CLUSTER_ID
     message.cluster_id = None  # type: ignore[attr-defined]
@@ -87,7 +87,7 @@ def test_another_cluster_is_refused(request_: Any) -> None:
 
 
 @pytest.mark.parametrize("request_", REQUESTS[:-1], ids=lambda request: type(request).__name__)
-def test_another_partition_is_refused(request_: Any) -> None:
+def test_wrong_topic_or_partition_is_rejected(request_: Any) -> None:
     for spoil in (_other_topic, _other_partition, _two_partitions, _no_topic):
         message: Any = apis.write_request(request_, CLUSTER)
         spoil(message)
@@ -117,24 +117,24 @@ def _no_topic(message: Any) -> None:
     message.topics = []
 
 
-def test_an_old_vote_request_names_no_directories() -> None:
+def test_vote_version_0_has_no_directory_ids() -> None:
     message = apis.write_request(REQUESTS[0]._replace(pre_vote=False), CLUSTER)
     arrived = over_the_wire(message, 0)
     assert apis.read_request(arrived, CLUSTER) == core.VoteRequest(3, ReplicaKey(1), 10, 2, False, None)
 
 
-def test_a_pre_vote_cannot_be_said_in_an_old_version() -> None:
+def test_pre_vote_cannot_be_encoded_in_version_1() -> None:
     with pytest.raises(UnsupportedFieldError):
         apis.write_request(REQUESTS[0], CLUSTER).encode(1)
 
 
-def test_old_successors_are_ids() -> None:
+def test_end_quorum_epoch_version_0_lists_successors_by_id() -> None:
     arrived = over_the_wire(apis.write_request(REQUESTS[2], CLUSTER), 0)
     read = apis.read_request(arrived, CLUSTER)
     assert read == core.EndQuorumEpochRequest(3, 1, (), (ReplicaKey(2), ReplicaKey(3)))
 
 
-def test_an_older_fetch_says_less() -> None:
+def test_older_fetch_versions_omit_high_watermark_and_directory_id() -> None:
     arrived = over_the_wire(apis.write_request(REQUESTS[3], CLUSTER), 17)
     read = apis.read_request(arrived, CLUSTER)
     assert read == REQUESTS[3]._replace(high_watermark=core.NO_HIGH_WATERMARK_SUPPORT)
@@ -144,7 +144,7 @@ def test_an_older_fetch_says_less() -> None:
     assert read.replica == ReplicaKey(1)
 
 
-def test_diverging_epochs_and_snapshots_cross_the_wire() -> None:
+def test_diverging_epoch_and_snapshot_id_round_trip() -> None:
     message = apis.write_request(REQUESTS[3], CLUSTER)
     for response in (
         core.FetchResponse(ErrorCode.NONE, 3, 1, ENDPOINTS, diverging=OffsetAndEpoch(7, 2)),
@@ -155,7 +155,7 @@ def test_diverging_epochs_and_snapshots_cross_the_wire() -> None:
         assert apis.read_response(answer, "CONTROLLER") == response
 
 
-def test_a_reader_of_an_old_version_is_answered_as_for_any_log() -> None:
+def test_fetch_before_version_12_gets_an_ordinary_response() -> None:
     message = apis.write_request(REQUESTS[3], CLUSTER)
     diverging = core.FetchResponse(ErrorCode.NONE, 3, 1, ENDPOINTS, diverging=OffsetAndEpoch(7, 2))
     for version in range(FetchRequest.VERSIONS.low, 12):
@@ -165,7 +165,7 @@ def test_a_reader_of_an_old_version_is_answered_as_for_any_log() -> None:
             assert (partition.high_watermark, bytes(partition.records)) == (response.high_watermark, response.records)
 
 
-def test_damaged_records_are_not_taken() -> None:
+def test_corrupt_batches_are_dropped() -> None:
     message = apis.write_request(REQUESTS[3], CLUSTER)
     damaged = bytearray(RECORDS + RECORDS)
     damaged[-1] ^= 1

@@ -21,7 +21,7 @@ def world() -> World:
     return World(settings=AT_ONCE)
 
 
-def test_the_first_member_has_everything_with_its_first_heartbeat(world: World) -> None:
+def test_first_member_gets_all_partitions_in_its_first_heartbeat(world: World) -> None:
     ada = Member(world, "ada", "orders", "users")
     response = ada.join().ok()
     assert (response.member_id, response.member_epoch, response.heartbeat_interval_ms) == ("ada", 2, 5_000)
@@ -29,7 +29,7 @@ def test_the_first_member_has_everything_with_its_first_heartbeat(world: World) 
     assert world.machine.consumer.describe("g").group_state == "Stable"
 
 
-def test_a_second_member_gets_its_half_when_the_first_has_given_it_up(world: World) -> None:
+def test_second_member_gets_partitions_after_the_first_revokes_them(world: World) -> None:
     ada, bob = Member(world, "ada"), Member(world, "bob")
     ada.join()
     bob.join()
@@ -45,7 +45,7 @@ def test_a_second_member_gets_its_half_when_the_first_has_given_it_up(world: Wor
     assert world.machine.consumer.describe("g").group_state == "Stable"
 
 
-def test_a_new_group_with_thousands_of_partitions_is_assigned_while_its_member_waits() -> None:
+def test_large_assignment_is_computed_in_the_background() -> None:
     world = World(settings=AT_ONCE, topics=Topics(orders=5_000))
     ada = Member(world, "ada")
     ada.join().ok()
@@ -56,7 +56,7 @@ def test_a_new_group_with_thousands_of_partitions_is_assigned_while_its_member_w
     assert len(ada.has["orders"]) == 5_000
 
 
-def test_targets_that_cannot_be_written_are_tried_again_now_and_then() -> None:
+def test_failed_target_assignment_write_is_retried() -> None:
     world = World(settings=AT_ONCE, topics=Topics(orders=5_000))
     ada = Member(world, "ada")
     ada.join()
@@ -68,7 +68,7 @@ def test_targets_that_cannot_be_written_are_tried_again_now_and_then() -> None:
     assert len(ada.has["orders"]) == 5_000
 
 
-def test_a_group_made_anew_has_nothing_of_the_assignment_that_was_being_made() -> None:
+def test_recreated_group_discards_the_assignment_in_progress() -> None:
     world = World(settings=AT_ONCE, topics=Topics(orders=5_000))
     ada, bob = Member(world, "ada"), Member(world, "bob")
     ada.join()
@@ -82,9 +82,7 @@ def test_a_group_made_anew_has_nothing_of_the_assignment_that_was_being_made() -
     assert len(bob.has["orders"]) == 5_000
 
 
-def test_a_static_member_may_come_back_while_a_large_group_is_assigned(
-    world: World, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_static_member_can_rejoin_during_a_background_assignment(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     ada, bob, eve, tom = [Member(world, name, instance_id=name) for name in ("ada", "bob", "eve", "tom")]
     ada.join()
     bob.join()
@@ -105,7 +103,7 @@ def test_a_static_member_may_come_back_while_a_large_group_is_assigned(
     assert sorted(p for member in (ada, again, eve, tom) for p in member.has["orders"]) == [0, 1, 2, 3]
 
 
-def test_a_settled_member_is_told_nothing_new(world: World) -> None:
+def test_stable_member_gets_no_assignment_and_writes_no_records(world: World) -> None:
     ada = Member(world, "ada")
     ada.join()
     written = len(world.log)
@@ -113,7 +111,7 @@ def test_a_settled_member_is_told_nothing_new(world: World) -> None:
     assert (response.member_epoch, response.assignment, len(world.log)) == (2, None, written)
 
 
-def test_who_leaves_makes_room(world: World) -> None:
+def test_partitions_of_a_leaving_member_are_reassigned(world: World) -> None:
     ada, bob = Member(world, "ada"), Member(world, "bob")
     ada.join()
     bob.join()
@@ -127,7 +125,7 @@ def test_who_leaves_makes_room(world: World) -> None:
     assert "g" not in world.machine.modern
 
 
-def test_a_silent_member_is_out_after_its_session(world: World) -> None:
+def test_member_is_removed_after_its_session_timeout(world: World) -> None:
     ada, bob = Member(world, "ada"), Member(world, "bob")
     ada.join()
     bob.join()
@@ -139,7 +137,7 @@ def test_a_silent_member_is_out_after_its_session(world: World) -> None:
     assert bob.beat().error is ErrorCode.UNKNOWN_MEMBER_ID
 
 
-def test_who_does_not_give_up_partitions_in_time_is_out(world: World) -> None:
+def test_member_is_removed_if_it_does_not_revoke_in_time(world: World) -> None:
     ada, bob = Member(world, "ada", rebalance_timeout_ms=10_000), Member(world, "bob")
     ada.join()
     bob.join()
@@ -152,7 +150,7 @@ def test_who_does_not_give_up_partitions_in_time_is_out(world: World) -> None:
     assert bob.has == {"orders": [0, 1, 2, 3]}
 
 
-def test_epochs_that_cannot_be_are_fenced(world: World) -> None:
+def test_invalid_epoch_member_or_group_is_rejected(world: World) -> None:
     ada = Member(world, "ada")
     ada.join()
     beat(world, member_id="ada", member_epoch=7).assert_error(ErrorCode.FENCED_MEMBER_EPOCH)
@@ -160,7 +158,7 @@ def test_epochs_that_cannot_be_are_fenced(world: World) -> None:
     beat(world, group_id="h", member_id="bob", member_epoch=2).assert_error(ErrorCode.GROUP_ID_NOT_FOUND)
 
 
-def test_an_answer_that_was_lost_is_given_again(world: World) -> None:
+def test_previous_epoch_is_accepted_after_a_lost_response(world: World) -> None:
     ada, bob = Member(world, "ada"), Member(world, "bob")
     ada.join()
     bob.join()
@@ -173,7 +171,7 @@ def test_an_answer_that_was_lost_is_given_again(world: World) -> None:
     assert ada.epoch == epoch + 1
 
 
-def test_topics_that_grow_or_come_are_noticed(world: World) -> None:
+def test_topic_changes_trigger_a_new_assignment(world: World) -> None:
     ada = Member(world, "ada", "orders", "later")
     ada.join()
     world.topics.put("orders", 6)
@@ -188,7 +186,7 @@ def test_topics_that_grow_or_come_are_noticed(world: World) -> None:
     assert ada.has == {"orders": [0, 1, 2, 3, 4, 5]}
 
 
-def test_assignments_keep_their_distance() -> None:
+def test_assignment_interval_delays_the_next_assignment() -> None:
     world = World()
     ada, bob = Member(world, "ada"), Member(world, "bob")
     ada.join()
@@ -200,7 +198,7 @@ def test_assignments_keep_their_distance() -> None:
     assert (ada.has, bob.has) == ({"orders": [0, 1]}, {"orders": [2, 3]})
 
 
-def test_static_members_keep_their_place(world: World) -> None:
+def test_static_member_keeps_its_assignment(world: World) -> None:
     ada, bob = Member(world, "ada-1", instance_id="ada"), Member(world, "bob")
     ada.join()
     bob.join()
@@ -215,7 +213,7 @@ def test_static_members_keep_their_place(world: World) -> None:
     settle(again, bob)
 
 
-def test_regular_expressions_find_topics_also_new_ones(world: World) -> None:
+def test_regex_subscription_matches_existing_and_new_topics(world: World) -> None:
     ada = Member(world, "ada", regex="ord.*")
     ada.join().ok()
     world.advance(0)
@@ -229,7 +227,7 @@ def test_regular_expressions_find_topics_also_new_ones(world: World) -> None:
     Member(world, "bob", regex="(").join().assert_error(ErrorCode.INVALID_REGULAR_EXPRESSION)
 
 
-def test_regular_expressions_find_no_topics_that_the_member_may_not_know_of(world: World) -> None:
+def test_regex_subscription_skips_unauthorized_topics(world: World) -> None:
     hidden = {"orders"}
     ada = Member(world, "ada", regex=".*", sees_topic=lambda topic: topic not in hidden)
     ada.join().ok()
@@ -245,7 +243,7 @@ def test_regular_expressions_find_no_topics_that_the_member_may_not_know_of(worl
     assert {"orders", "users", "more"} <= ada.has.keys()
 
 
-def test_a_group_of_offsets_alone_becomes_a_consumer_group(world: World) -> None:
+def test_simple_group_with_offsets_becomes_a_consumer_group(world: World) -> None:
     assert world.commit_error({("orders", 0): 5}) is ErrorCode.NONE
     ada = Member(world, "ada")
     ada.join().ok()
@@ -253,7 +251,7 @@ def test_a_group_of_offsets_alone_becomes_a_consumer_group(world: World) -> None
     assert [(g.group_id, g.group_type) for g in world.machine.list((), ())] == [("g", "consumer")]
 
 
-def test_offsets_are_committed_in_epochs(world: World) -> None:
+def test_offset_commit_validates_the_member_epoch(world: World) -> None:
     ada, bob = Member(world, "ada"), Member(world, "bob")
     ada.join()
     orders = world.topics.topics["orders"].id
@@ -272,7 +270,7 @@ def test_offsets_are_committed_in_epochs(world: World) -> None:
     assert commit(2, partition=3) is ErrorCode.STALE_MEMBER_EPOCH, "it is bob's"
 
 
-def test_what_is_loaded_is_what_was(world: World) -> None:
+def test_reloaded_state_equals_the_live_state(world: World) -> None:
     ada, bob = Member(world, "ada", "orders", "users"), Member(world, "bob", regex="u.*", instance_id="b")
     ada.join()
     bob.join()
@@ -287,7 +285,7 @@ def test_what_is_loaded_is_what_was(world: World) -> None:
 
 
 @pytest.mark.parametrize("is_loaded_anew", [False, True])
-def test_a_static_member_that_is_away_need_not_say_what_it_has_given_up(world: World, *, is_loaded_anew: bool) -> None:
+def test_departed_static_member_has_no_rebalance_timeout(world: World, *, is_loaded_anew: bool) -> None:
     ada = Member(world, "ada", instance_id="ada", rebalance_timeout_ms=10_000)
     bob = Member(world, "bob")
     ada.join()

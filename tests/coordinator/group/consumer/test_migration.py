@@ -71,7 +71,7 @@ def test_a_classic_group_becomes_a_consumer_group_and_classic_again(world: World
     assert world.offsets() == {("orders", 0): 7}
 
 
-def test_all_members_change_one_after_the_other(world: World) -> None:
+def test_rolling_upgrade_and_downgrade(world: World) -> None:
     clients: list[Classic | Member] = [Classic(world, name) for name in ("ada", "bob", "cyd")]
     go_on(world, *clients)
     for index, name in enumerate(("ada", "bob", "cyd")):
@@ -88,7 +88,7 @@ def test_all_members_change_one_after_the_other(world: World) -> None:
     assert kind(world) == "classic"
 
 
-def test_a_static_member_that_comes_back_as_a_classic_one_takes_the_group_along(world: World) -> None:
+def test_static_member_rejoining_as_classic_downgrades_the_group(world: World) -> None:
     new, old = Member(world, "ada-1", instance_id="ada"), Classic(world, "bob", instance_id="bob")
     go_on(world, new, old)
     assert kind(world) == "consumer"
@@ -100,7 +100,7 @@ def test_a_static_member_that_comes_back_as_a_classic_one_takes_the_group_along(
     check_whole(world, again, old)
 
 
-def test_a_coordinator_that_loads_a_group_just_become_classic_rebalances_it(world: World) -> None:
+def test_downgraded_group_rebalances_after_coordinator_failover(world: World) -> None:
     """The downgrade record leaves the departed member's partitions unassigned."""
     old, new = Classic(world, "ada"), Member(world, "eve")
     go_on(world, old, new)
@@ -112,7 +112,7 @@ def test_a_coordinator_that_loads_a_group_just_become_classic_rebalances_it(worl
     check_whole(old.world, old)
 
 
-def test_an_empty_group_is_of_whoever_comes(world: World) -> None:
+def test_empty_group_takes_the_protocol_of_the_next_member(world: World) -> None:
     new = Member(world, "ada")
     new.join()
     new.leave()
@@ -141,7 +141,7 @@ def test_epochs_begin_again_when_an_empty_group_changes_its_protocol(world: Worl
     check_whole(world, first)
 
 
-def test_the_policy_can_forbid_it() -> None:
+def test_migration_policy_can_forbid_conversion() -> None:
     world = World(settings=AT_ONCE, consumer_migration_policy="disabled")
     old, new = Classic(world, "ada"), Member(world, "eve")
     go_on(world, old)
@@ -156,12 +156,12 @@ def test_the_policy_can_forbid_it() -> None:
     check_whole(world, old)
 
 
-def test_groups_of_other_clients_stay_classic(world: World) -> None:
+def test_group_with_another_protocol_type_is_not_converted(world: World) -> None:
     world.join("g", protocol_type="connect", protocols=(("default", b"x"),), version=0)
     Member(world, "eve").join().assert_error(ErrorCode.GROUP_ID_NOT_FOUND)
 
 
-def test_a_classic_member_that_does_not_join_again_in_time_is_out(world: World) -> None:
+def test_classic_member_is_removed_if_it_does_not_rejoin_in_time(world: World) -> None:
     new, old = Member(world, "ada"), Classic(world, "bob", rebalance_timeout_ms=3_000)
     go_on(world, new, old)
     Member(world, "eve").join()
@@ -171,7 +171,7 @@ def test_a_classic_member_that_does_not_join_again_in_time_is_out(world: World) 
     world.heartbeat(old.member_id, old.generation).assert_error(ErrorCode.UNKNOWN_MEMBER_ID)
 
 
-def test_who_waits_in_a_classic_group_is_answered_though_a_new_member_is_refused(world: World) -> None:
+def test_pending_join_completes_only_when_the_upgrade_succeeds(world: World) -> None:
     first = world.join(version=3)
     world.advance(0)
     assert not first.is_parked
@@ -184,7 +184,7 @@ def test_who_waits_in_a_classic_group_is_answered_though_a_new_member_is_refused
     assert kind(world) == "consumer"
 
 
-def test_a_partition_that_the_leader_gave_to_two_is_the_first_ones(world: World) -> None:
+def test_upgrade_resolves_partitions_assigned_to_two_members(world: World) -> None:
     old = [Classic(world, "ada"), Classic(world, "bob")]
     for client in old:
         client._assign = lambda members: {  # type: ignore[method-assign]
