@@ -50,7 +50,7 @@ async def leader_of(cluster: ClusterClient, topic: str) -> int:
 
 
 def assert_as_told(records: list[Consumed], outcomes: list[Outcome]) -> None:
-    """Assert that acknowledged records are at their reported offsets, and that the log is ordered without duplicates."""
+    """Assert that acknowledged records are at their reported offsets, in order and without duplicates."""
     values = [int(record.value or b"") for record in records]
     assert values == sorted(set(values))
     places = {(record.partition, record.offset): int(record.value or b"") for record in records}

@@ -106,4 +106,4 @@ def test_a_marker_that_was_lost_with_its_leader_is_written_again(world: World) -
     assert aborted(world[2]) == [(7, 0)]
     world.elect(1, [1, 2, 3])
     world.replicate()
-    assert aborted(world[1]) == [(7, 0)], "the old leader has cut its own marker off"
+    assert aborted(world[1]) == [(7, 0)], "the old leader must have truncated its own marker"

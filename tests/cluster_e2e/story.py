@@ -23,7 +23,7 @@ def wait_until(condition: Callable[[], bool], what: str, timeout_s: float = BACK
     """Poll until `condition` holds."""
     deadline = time.monotonic() + timeout_s
     while not condition():
-        assert time.monotonic() < deadline, f"after {timeout_s:g} s it is still not so that {what}"
+        assert time.monotonic() < deadline, f"Timed out after {timeout_s:g} s waiting until {what}"
         time.sleep(0.01)
 
 
@@ -32,7 +32,7 @@ async def _quorum(cluster: Cluster) -> DescribeQuorumResponse:
     request = DescribeQuorumRequest(
         topics=[topic(topic_name=METADATA_TOPIC, partitions=[topic.Partition(partition_index=0)])]
     )
-    last: Exception = LookupError("no broker runs")
+    last: Exception = LookupError("no broker is running")
     for broker in cluster.brokers.values():
         if not broker.is_running:
             continue
@@ -125,7 +125,7 @@ def put_leader_on(cluster: Cluster, node: int, config: Mapping[str, str] | None 
         topic = cluster.kafka.topic(partitions=1, config=config)
         if leader(cluster, topic) == node:
             return topic
-    raise AssertionError(f"broker {node} never came to lead")
+    raise AssertionError(f"broker {node} was never chosen as leader")
 
 
 def numbers(cluster: Cluster, topic: str, partition: int = 0) -> list[int]:
@@ -137,7 +137,7 @@ def assert_exact(cluster: Cluster, topic: str, producer: SteadyProducer) -> None
     """Assert that every record of a finished idempotent producer is stored once and in order."""
     assert not producer.failed, producer.failed[:3]
     found = numbers(cluster, topic)
-    assert found == sorted(set(found)), "doubled or out of order"
+    assert found == sorted(set(found)), "records are duplicated or out of order"
     lost = set(producer.acknowledged).difference(found)
     assert not lost, f"{len(lost)} acknowledged records are lost: {sorted(lost)[:10]}"
     assert found == list(range(len(found)))

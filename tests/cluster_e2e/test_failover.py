@@ -76,7 +76,7 @@ def test_kill_9_fails_over_quickly_without_losing_records(
         killed = time.monotonic()
         cluster.brokers[victim].kill()
         wait_until(lambda: leader(cluster, topic) != victim, "another broker leads")
-        wait_until(lambda: victim not in cluster.kafka.isr(topic), "the dead one is out of the ISR")
+        wait_until(lambda: victim not in cluster.kafka.isr(topic), "the killed broker has left the ISR")
         producer.wait_for_acks(50)
         assert producer.longest_gap(killed) < PATIENCE_S
         cluster.brokers[victim].restart()
@@ -102,8 +102,8 @@ def test_dead_leader_stays_in_metadata_until_after_the_leader_change(cluster: Cl
 
         assert names_victim()
         cluster.brokers[victim].kill()
-        wait_until(lambda: not names_victim(), "the dead broker is no longer named")
-    assert (False, True) in told, "there was a new leader, and the dead one was still named"
+        wait_until(lambda: not names_victim(), "Metadata no longer lists the killed broker")
+    assert (False, True) in told, "Metadata must list the dead broker for a while after the leader change"
     assert (True, False) not in told
     cluster.brokers[victim].restart()
     wait_for_isr(cluster, topic)

@@ -101,16 +101,16 @@ def test_group_survives_coordinator_failover(cluster: Cluster, kind: Any, how: s
     with SteadyProducer(cluster.bootstrap_servers, topic) as producer:
         member = kind(cluster.bootstrap_servers, group, topic)
         wait_until(lambda: len(member.seen) > 20, "the member reads")
-        wait_until(lambda: cluster.kafka.committed(group).get((topic, 0), 0) > 0, "it commits")
+        wait_until(lambda: cluster.kafka.committed(group).get((topic, 0), 0) > 0, "the member has committed")
         before = cluster.kafka.committed(group)[topic, 0]
         first = coordinator(cluster, group)
         if how == "killed":
             cluster.brokers[first].kill()
         else:
             assert cluster.brokers[first].stop() == 0
-        wait_until(lambda: coordinator(cluster, group) != first, "another broker coordinates")
+        wait_until(lambda: coordinator(cluster, group) != first, "another broker is the coordinator")
         assert cluster.kafka.committed(group)[topic, 0] >= before
-        wait_until(lambda: cluster.kafka.committed(group)[topic, 0] > before + 50, "commits go on")
+        wait_until(lambda: cluster.kafka.committed(group)[topic, 0] > before + 50, "commits have resumed")
         cluster.brokers[first].restart()
         wait_for_isr(cluster, topic)
     wait_until(lambda: len(set(member.seen)) == len(producer.acknowledged), "the member has read everything")

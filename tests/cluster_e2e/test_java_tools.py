@@ -122,7 +122,7 @@ def test_active_controller_is_removed_and_added_again(
     gone = tools.run(*command, "remove-controller", *which)
     assert gone == f"Removed  KRaft controller {node.id} with directory id {directory_id}\n"
     wait_until(lambda: active_controller(cluster) != node.id, "another controller is active")
-    wait_until(lambda: roles().get(node.id) == "Observer", "the one that went observes")
+    wait_until(lambda: roles().get(node.id) == "Observer", "the removed controller is an observer")
     topic = cluster.kafka.topic()
     assert topic in cluster.kafka.topics()
     properties = tmp_path / "server.properties"
@@ -133,7 +133,7 @@ def test_active_controller_is_removed_and_added_again(
     )
     added = tools.run(*command, "--command-config", str(properties), "add-controller")
     assert added.startswith(f"Added controller {node.id} with directory id {directory_id} and endpoints: CONTROLLER://")
-    wait_until(lambda: sorted(roles().values()) == ["Follower", "Follower", "Leader"], "all three vote")
+    wait_until(lambda: sorted(roles().values()) == ["Follower", "Follower", "Leader"], "all three nodes are voters")
 
 
 def test_elections(cluster: Cluster, tools: JavaTools) -> None:
@@ -179,7 +179,7 @@ def test_reassignment_is_generated_executed_and_cancelled(cluster: Cluster, tool
     assert f"{topic}-0: replicas: 3,1. adding: 3. removing: 1." in tools.run(REASSIGN, *servers, "--list")
     assert f"Successfully cancelled partition reassignment for: {topic}-0" in tools.run(*reassign, "--cancel")
     assert "No partition reassignments found." in tools.run(REASSIGN, *servers, "--list")
-    wait_until(lambda: cluster.kafka.replicas(topic) == [1], "it stays where it is")
+    wait_until(lambda: cluster.kafka.replicas(topic) == [1], "the original assignment is restored")
 
 
 def test_dead_broker_can_be_unregistered(cluster: Cluster, tools: JavaTools) -> None:
@@ -190,9 +190,9 @@ def test_dead_broker_can_be_unregistered(cluster: Cluster, tools: JavaTools) -> 
         return {row.split()[0]: row.split()[4] for row in listed.splitlines()[1:]}
 
     cluster.brokers[3].kill()
-    wait_until(lambda: states() == {"1": "unfenced", "2": "unfenced", "3": "fenced"}, "3 is fenced")
+    wait_until(lambda: states() == {"1": "unfenced", "2": "unfenced", "3": "fenced"}, "broker 3 is fenced")
     assert tools.run("ClusterTool", "unregister", *servers, "--id", "3") == "Broker 3 is no longer registered.\n"
-    wait_until(lambda: states().keys() == {"1", "2"}, "3 is forgotten")
+    wait_until(lambda: states().keys() == {"1", "2"}, "broker 3 is unregistered")
     cluster.brokers[3].restart()
     wait_until_all_in_sync(cluster)
 
@@ -230,7 +230,10 @@ def test_the_metadata_log_and_its_snapshots(cluster: Cluster, tools: JavaTools, 
     for broker in cluster.brokers.values():
         home = data / str(broker.id) / "__cluster_metadata-0"
         wait_until(partial(_tells_of_all, home, dump), f"every kind of record is in the log of broker {broker.id}")
-        wait_until(partial(_has_snapshot_of, "many-0", home, dump), f"broker {broker.id} has a snapshot of it all")
+        wait_until(
+            partial(_has_snapshot_of, "many-0", home, dump),
+            f"broker {broker.id} has a snapshot that contains the new topics",
+        )
         for path in _snapshots(home):
             dumped = dump(path)
             assert "SnapshotHeader" in dumped

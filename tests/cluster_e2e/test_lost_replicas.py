@@ -52,7 +52,7 @@ def test_replicas_that_lost_records_are_copied_again(tmp_path: Path, is_killed: 
             shutil.rmtree(segment(tmp_path, node_id, node_id - 1).parent)
             flip_a_bit(segment(tmp_path, node_id, node_id + 2))
         cluster.start()
-        kafka.wait_until(lambda: all(len(kafka.isr("t", index)) == 3 for index in range(6)), "all are in sync")
+        kafka.wait_until(lambda: all(len(kafka.isr("t", index)) == 3 for index in range(6)), "all replicas are in sync")
         for partition in range(6):
             assert [record.value for record in kafka.consume("t", partition=partition)] == VALUES
             assert len({segment(tmp_path, node_id, partition).read_bytes() for node_id in cluster.brokers}) == 1
@@ -113,5 +113,5 @@ def test_a_follower_that_is_stuck_on_a_corrupt_batch_names_the_file_and_the_fix(
         leader.stop()
         damaged.parent.rename(tmp_path / "moved")
         leader.restart()
-        kafka.wait_until(lambda: len(kafka.isr("t")) == 3, "all are in sync")
+        kafka.wait_until(lambda: len(kafka.isr("t")) == 3, "all replicas are in sync")
         assert [record.value for record in kafka.consume("t")] == VALUES

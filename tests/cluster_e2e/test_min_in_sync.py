@@ -38,7 +38,7 @@ def test_acks_all_is_rejected_below_the_topics_min_isr(cluster: Cluster) -> None
     assert [r.value for r in cluster.kafka.consume(topic)] == [b"three in sync"]
     cluster.brokers[3].restart()
     wait_for_isr(cluster, topic)
-    wait_until(lambda: len(cluster.kafka.consume(topic)) == 2, "with three in sync the rest is committed")
+    wait_until(lambda: len(cluster.kafka.consume(topic)) == 2, "the acks=1 record is committed")
     assert [r.value for r in cluster.kafka.consume(topic)] == [b"three in sync", b"one is enough"]
 
 

@@ -80,20 +80,20 @@ def test_consumer_fetches_from_its_rack_and_survives_that_brokers_death(cluster:
     try:
         cluster.kafka.produce(topic, *values[:10])
         assert read(reader, 10) == values[:10]
-        wait_until(fetching_from(cluster, "near", 3), "it reads from the broker in its rack")
+        wait_until(fetching_from(cluster, "near", 3), "the consumer fetches from the broker in its rack")
         cluster.kafka.produce(topic, *values[10:20])
         assert read(reader, 10) == values[10:20]
         assert last_read_from(cluster, "near") == 3
         cluster.brokers[3].kill()
         cluster.kafka.produce(topic, *values[20:30])
-        assert read(reader, 10) == values[20:30], "its broker is lost"
+        assert read(reader, 10) == values[20:30], "the consumer must fall back to another broker"
         cluster.brokers[3].restart()
         wait_for_isr(cluster, topic)
         with cluster.move_leader(topic, to=2):
             wait_until(lambda: leader(cluster, topic) == 2, "the leader has moved")
             cluster.kafka.produce(topic, *values[30:])
             assert read(reader, 10) == values[30:]
-            wait_until(fetching_from(cluster, "near", 3), "it is back in its rack")
+            wait_until(fetching_from(cluster, "near", 3), "the consumer fetches from its rack again")
     finally:
         reader.close()
 

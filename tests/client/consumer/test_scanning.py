@@ -38,7 +38,7 @@ def in_a_world(story: Callable[[ClusterClient], Awaitable[None]], seed: int = 1)
 
 
 async def fill(client: ClusterClient, partitions: int, random: Random) -> list[int]:
-    """Create a topic of batches with mixed sizes and codecs. Each record's value is its timestamp; return the values."""
+    """Create a topic with mixed batch sizes and codecs, and return its values, which equal the timestamps."""
     await client.create_topic("t", partitions)
     producer, transactions = Producer(client), TransactionalProducer(client, "x")
     times: list[int] = []

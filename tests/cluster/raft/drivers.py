@@ -52,7 +52,7 @@ class Recorder:
 
     def on_commit(self, batches: Sequence[CommittedBatch]) -> None:
         for batch in batches:
-            assert batch.base_offset == self.next_offset, "a hole, or a repetition"
+            assert batch.base_offset == self.next_offset, "committed batches have a gap or a duplicate"
             self.next_offset = batch.last_offset + 1
             self.batches.append(batch)
             self.records.extend(batch.records)
@@ -215,9 +215,9 @@ class _Links:
             return ApiVersionsResponse(error_code=0, api_keys=[], supported_features=[known])
         if machines.cut_off & {self._id, target}:
             await asyncio.sleep(timeout_ms / 1000)
-            raise TimedOut(f"{host} is silent")
+            raise TimedOut(f"{host} did not respond")
         if driver is None:
-            raise Refused(f"nobody listens at {host}:{port}")
+            raise Refused(f"connection to {host}:{port} refused")
         answer = asyncio.ensure_future(driver.handle(type(request).decode(data, version), version))
         connections = machines.connections.setdefault(target, set())
         connections.add(answer)
@@ -232,7 +232,7 @@ class _Links:
         finally:
             connections.discard(answer)
         if machines.cut_off & {self._id, target}:
-            raise TimedOut(f"{host} is silent")
+            raise TimedOut(f"{host} did not respond")
         return type(response).decode(response.encode(version), version)
 
 
@@ -241,5 +241,5 @@ async def wait_for(condition: Callable[[], bool], *, timeout_s: float = 10) -> N
     loop = asyncio.get_running_loop()
     deadline = loop.time() + timeout_s
     while not condition():
-        assert loop.time() < deadline, "waited in vain"
+        assert loop.time() < deadline, "timed out waiting for the condition"
         await asyncio.sleep(0.002)

@@ -198,7 +198,7 @@ class Node:
 
     def flush(self) -> None:
         """Complete the pending flush."""
-        assert self.flushing is not None, f"node {self.id} waits for no flush"
+        assert self.flushing is not None, f"node {self.id} has no pending flush"
         flush, self.flushing = self.flushing, None
         self.step(Flushed(flush.generation, flush.up_to))
 
@@ -398,7 +398,7 @@ class Quorum:
             if not self.parcels:
                 return
             self._hand_over(self.parcels.pop(0))
-        raise AssertionError(f"the nodes have no end of things to say: {self.parcels}")
+        raise AssertionError(f"message delivery did not terminate: {self.parcels}")
 
     def deliver_between(self, *nodes: Node, rounds: int = 200) -> None:
         """Deliver messages among these nodes until none are left, and drop all other messages."""
@@ -408,7 +408,7 @@ class Quorum:
             if not self.parcels:
                 return
             self._hand_over(self.parcels.pop(0))
-        raise AssertionError(f"the nodes have no end of things to say: {self.parcels}")
+        raise AssertionError(f"message delivery did not terminate: {self.parcels}")
 
     def lose(self, source: Node | None = None, to: Node | None = None) -> None:
         """Drop the queued messages that match `source` and `to`."""

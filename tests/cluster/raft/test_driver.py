@@ -159,7 +159,7 @@ async def test_stop_waits_for_a_cancelled_start(tmp_path: Path, monkeypatch: pyt
     await asyncio.wait({starting})
     stopping = asyncio.ensure_future(driver.stop())
     await asyncio.sleep(0.05)
-    assert not stopping.done(), "somebody is at the files"
+    assert not stopping.done(), "the start thread still uses the files"
     may_open.set()
     await stopping
     monkeypatch.undo()

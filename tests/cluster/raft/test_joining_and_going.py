@@ -54,8 +54,8 @@ def test_added_observer_becomes_a_voter(quorum: Quorum) -> None:
     for _ in range(2):  # ApiVersions, then the new voter set
         quorum.deliver(leader, to=joining)
         quorum.deliver(joining, to=leader)
-    assert known_to(leader, joining) == [[1, 2, 3, 4]] * 2, "it counts as soon as it is written"
-    assert leader.answer is None, "two of four have it"
+    assert known_to(leader, joining) == [[1, 2, 3, 4]] * 2, "a voter set applies as soon as it is appended"
+    assert leader.answer is None, "two of four voters are not a majority"
     quorum.settle(600)
     assert leader.answer == ChangeVotersResponse(ErrorCode.NONE)
     assert known_to(*quorum) == [[1, 2, 3, 4]] * 4
@@ -75,9 +75,9 @@ def test_removed_voter_becomes_an_observer(quorum: Quorum) -> None:
     quorum.kill(second)
     offset = leader.append("a")
     quorum.settle(600)
-    assert leader.core.high_watermark <= offset, "two of two are needed now"
+    assert leader.core.high_watermark <= offset, "both remaining voters are needed to commit"
     quorum.settle(10_000)
-    assert third.is_a(Follower, Unattached), "it asks for no election"
+    assert third.is_a(Follower, Unattached), "a removed voter must not start an election"
 
 
 @pytest.mark.parametrize(
@@ -109,7 +109,7 @@ def test_invalid_voter_changes_are_rejected(
     assert leader.answer.error == error
     assert text in leader.answer.message
     assert leader.core.log.end_offset == end
-    assert leader.receive(remove(2)) is None, "it is free for the next"
+    assert leader.receive(remove(2)) is None, "the leader must accept the next change"
 
 
 def test_only_the_leader_changes_voters_and_one_at_a_time(quorum: Quorum) -> None:
@@ -119,7 +119,9 @@ def test_only_the_leader_changes_voters_and_one_at_a_time(quorum: Quorum) -> Non
     leader.receive(add(4, ack_when_committed=False))
     moved = UpdateVoterRequest(leader.core.epoch, Voter(key_of(2), (endpoint_of(2)._replace(port=1),)))
     for request in (add(5), remove(3), moved):
-        assert leader.receive(request).error == ErrorCode.REQUEST_TIMED_OUT, "the new voter's versions are awaited"
+        assert leader.receive(request).error == ErrorCode.REQUEST_TIMED_OUT, (
+            "the first change is waiting for ApiVersions"
+        )
     leader.answer = None
     quorum.deliver(leader, to=quorum[4])
     quorum.deliver(quorum[4], to=leader)
@@ -128,7 +130,7 @@ def test_only_the_leader_changes_voters_and_one_at_a_time(quorum: Quorum) -> Non
     quorum.parcels.clear()
     quorum.now += quorum.options.request_timeout_ms
     for request in (add(5), remove(3), moved):
-        assert leader.receive(request).error == ErrorCode.REQUEST_TIMED_OUT, "nor may another one be begun later"
+        assert leader.receive(request).error == ErrorCode.REQUEST_TIMED_OUT, "the first change is still uncommitted"
     quorum.settle(600)
     leader.receive(remove(3))
     quorum.settle(600)
@@ -173,7 +175,7 @@ def test_removed_leader_leads_until_its_removal_commits(quorum: Quorum) -> None:
     leader.receive(remove(1))
     assert known_to(leader) == [[2, 3]]
     quorum.deliver_between(leader, second)
-    assert leader.is_a(Leader), "one of two has it"
+    assert leader.is_a(Leader), "one of two voters is not a majority"
     quorum.parcels.clear()
     quorum.now += quorum.options.request_timeout_ms  # the RemoveRaftVoter request times out
     quorum.settle(600)
@@ -226,7 +228,7 @@ def test_quorum_grows_from_one_voter_to_two_and_back(quorum: Quorum) -> None:
     assert (only.core.epoch, known_to(only, joining)) == (epoch, [[1, 2]] * 2)
     quorum.kill(joining)
     only.receive(remove(2))
-    assert only.answer == ChangeVotersResponse(ErrorCode.NONE), "one of one has it"
+    assert only.answer == ChangeVotersResponse(ErrorCode.NONE), "the remaining voter is a majority"
 
 
 @pytest.mark.parametrize("how", ["auto_join", "replaces_itself"])
@@ -321,4 +323,4 @@ def test_static_quorum_upgrades_to_a_dynamic_quorum(quorum: Quorum) -> None:
     quorum.settle(600)
     assert known_to(*quorum) == [[1, 2, 4]] * 4
     third.restart()
-    assert known_to(third) == [[1, 2, 4]], "whatever its configuration says"
+    assert known_to(third) == [[1, 2, 4]], "the log overrides the static voters"

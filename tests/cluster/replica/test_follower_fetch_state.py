@@ -70,7 +70,7 @@ def test_max_wait_grows_while_partitions_are_idle(world: World) -> None:
 
     assert waits(6) == [0, 500, 1000, 1800, 1800, 1800]
     world[1].produce("x")
-    assert waits(5) == [1800, 500, 500, 1000, 1800], "it comes, is taken over and committed, is the last one"
+    assert waits(5) == [1800, 500, 500, 1000, 1800], "the wait resets on new records and then grows again"
     replication.follow(world[2].partition(1))
     assert waits(2) == [500, 1000]
 
@@ -206,7 +206,7 @@ def test_late_response_is_not_applied_to_a_newer_fetch_offset(world: World, capl
     third, third_number = world[2].ask(world[1]), follower.request_number  # carries the new log end offset
     assert third is not None
     world[2].take(world[1], first_number, slow)
-    assert follower.next_ready() is None, "delayed, as if the leader had sent nonsense"
+    assert follower.next_ready() is None, "a late response must not cause a backoff"
     assert caplog.records == []
     world[1].produce("c")
     world[2].take(world[1], third_number, world[1].serve(third))
@@ -273,7 +273,7 @@ def test_failing_partition_backs_off_exponentially(world: World) -> None:
     replication = world[2].replication(1)
     waits = []
     for _ in range(8):
-        assert world[2].ask(world[1]) is None, "nothing to ask now"
+        assert world[2].ask(world[1]) is None, "all partitions are backing off"
         ready = replication.next_ready()
         assert ready is not None
         waits.append(ready - world.clock.monotonic())
@@ -422,7 +422,7 @@ def test_log_is_kept_when_its_end_is_within_the_leaders_range(world: World) -> N
     replication._lost[partition] = partition.leader_epoch
     assert not replication.located(partition, 0, 1, world.clock.monotonic())
     assert world[2].values() == ["a"]
-    assert replication.next_ready() is not None, "it asks again, but not at once"
+    assert replication.next_ready() is not None, "the fetch is retried after a backoff"
 
 
 def test_offset_lookup_from_an_earlier_leader_epoch_is_ignored(world: World) -> None:

@@ -94,11 +94,11 @@ def test_leader_resets_follower_state_after_missing_a_leader_epoch(world: World)
     world.deaf.add(1)
     world.elect(3, [1, 2, 3])
     world[2].fetch(world[3], times=2)
-    assert world[2].values() == ["a"], "cut by the new leader"
+    assert world[2].values() == ["a"], "truncated under the new leader"
     world.elect(1, [1, 2])
     world.publish(1)
     assert world[1].partition().leader_epoch == 2
-    assert world[1].partition().high_watermark == 1, "not what 2 had two epochs ago"
+    assert world[1].partition().high_watermark == 1, "follower state from two epochs ago must not count"
     world[2].fetch(world[1], times=3)
     assert world[1].partition().high_watermark == 2
 
@@ -122,7 +122,7 @@ def test_follower_state_is_reset_after_a_missed_removal_and_re_add(world: World)
     assert world[2].partition().log_end_offset == 0
     world.deaf = set()
     world.publish(1)
-    assert world[1].proposals == [], "what it had is gone"
+    assert world[1].proposals == [], "the follower's log is empty now"
     world.replicate()
     assert [member for member, _ in world[1].proposals[0].isr] == [1, 2, 3]
     assert world[2].values() == ["a"]
@@ -219,7 +219,7 @@ def test_caught_up_follower_is_proposed_and_joins_the_maximal_isr(world: World) 
     assert [member for member, _ in proposal.isr] == [1, 2]
     assert dict(proposal.isr)[2] == world[2].membership.broker_epoch
     world[1].produce("b")
-    assert leader.high_watermark == 1, "the replica that is about to join counts already"
+    assert leader.high_watermark == 1, "the pending ISR member must already hold back the high watermark"
     world.decide_isr(world[1])
     assert leader.isr.committed == {1, 2}
     assert leader.isr.proposal is None
@@ -246,7 +246,7 @@ def test_fenced_follower_is_not_proposed_until_it_is_unfenced(world: World) -> N
     world[2].fetch(world[1], times=2)
     assert world[1].proposals == []
     world.fence(2, fenced=False)
-    assert len(world[1].proposals) == 1, "without another fetch: an idle partition is not named in them"
+    assert len(world[1].proposals) == 1, "no further fetch is needed, because fetches omit idle partitions"
 
 
 def test_caught_up_follower_in_a_failed_directory_is_not_proposed(world: World) -> None:
@@ -307,7 +307,7 @@ def test_a_follower_that_lags_is_dropped_after_the_lag_time(world: World) -> Non
     world.clock.advance(2)
     world[1].replicas.shrink_isrs()
     assert [member for member, _ in world[1].proposals[0].isr] == [1]
-    assert world[1].partition().high_watermark == 0, "a replica that leaves counts until that is committed"
+    assert world[1].partition().high_watermark == 0, "a removed replica counts until the ISR change commits"
     world.decide_isr(world[1])
     assert world[1].partition().high_watermark == 1
 
@@ -439,7 +439,7 @@ def test_other_replicas_are_proposed_after_one_is_ineligible(world: World) -> No
     _refuse(world)
     assert world[1].partition().isr.maximal == {1, 3}
     _refuse(world)
-    assert world[1].isr_queue.next_request() is None, "who was refused is not asked for again and again"
+    assert world[1].isr_queue.next_request() is None, "an ineligible replica must not be proposed in a loop"
     world.fence(3)
     assert world[1].isr_queue.next_request() is None
     world.fence(2)
@@ -456,7 +456,7 @@ def test_replica_unfenced_before_the_rejection_arrives_is_proposed_again(world: 
     _refuse(world, request)
     assert world[1].partition().isr.maximal == {1, 2}
     _refuse(world)
-    assert world[1].isr_queue.next_request() is None, "that news was used up"
+    assert world[1].isr_queue.next_request() is None, "one unfencing allows only one retry"
 
 
 @pytest.mark.parametrize("is_refused", [True, False])
@@ -545,7 +545,7 @@ def test_isr_shrink_applies_only_with_the_metadata_and_its_min_isr(world: World)
     world.commit(ConfigRecord(resource_type=4, resource_name="", name="min.insync.replicas", value="2"))
     world.decide_isr(world[1])
     partition = world[1].partition()
-    assert partition.high_watermark == 0, "though one replica is enough by what the leader knows"
+    assert partition.high_watermark == 0, "the leader's stale min.insync.replicas must not apply"
     world.deaf.clear()
     world.publish(1)
     assert (partition.isr.committed, partition.high_watermark) == ({1}, 0)

@@ -46,7 +46,7 @@ async def test_successful_check_completes_the_operation(purgatory: Purgatory) ->
     assert await future == "yes"
     assert tries.keys == ["a", "b"]
     purgatory.check("a")
-    assert tries.keys == ["a", "b"], "it is under no key any more"
+    assert tries.keys == ["a", "b"], "a completed operation must not be watched"
     assert len(purgatory) == 0
 
 

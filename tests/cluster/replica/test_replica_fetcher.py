@@ -291,7 +291,7 @@ async def test_flush_policy_applies_on_followers(world: Replicating) -> None:
         for number in range(3):
             world[1].produce(str(number), acks=-1)
             await until(lambda: world[1].partition().high_watermark == world[1].partition().log_end_offset)
-            assert log.recovery_point == log.log_end_offset, "what the leader counts is on the device"
+            assert log.recovery_point == log.log_end_offset, "acknowledged records must be flushed"
 
 
 async def test_stopping_leaves_no_task_behind(world: Replicating) -> None:

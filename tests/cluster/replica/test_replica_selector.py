@@ -29,16 +29,16 @@ def chosen(world: World, rack: str, offset: int = 5, *, listener: str = "PLAINTE
 
 def test_replica_in_the_clients_rack_is_selected(world: World) -> None:
     assert chosen(world, "west") == 4
-    assert chosen(world, "south") == 3, "of two that are equal the higher id, as by Apache Kafka"
+    assert chosen(world, "south") == 3, "the higher ID wins a tie, as in Apache Kafka"
     assert [chosen(world, rack) for rack in ("north", "", "elsewhere")] == [THE_LEADER] * 3
-    assert chosen(world, "west", listener="INTERNAL") == THE_LEADER, "it does not listen there"
-    assert chosen(world, "west", at=2) == THE_LEADER, "followers send nobody on"
+    assert chosen(world, "west", listener="INTERNAL") == THE_LEADER, "the replica has no such listener"
+    assert chosen(world, "west", at=2) == THE_LEADER, "followers do not redirect"
 
 
 def test_only_in_sync_replicas_that_have_the_offset_are_selected(world: World) -> None:
     world[1].produce("new")
     world[2].fetch(world[1], times=2)
-    assert chosen(world, "south", 11) == 2, "the other has not fetched it"
+    assert chosen(world, "south", 11) == 2, "broker 3 has not fetched this offset"
     assert chosen(world, "west", 11) == THE_LEADER
     assert chosen(world, "west", 10) == 4
     world.elect(1, [1, 2])

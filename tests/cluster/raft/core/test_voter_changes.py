@@ -24,7 +24,7 @@ def test_changed_follower_endpoints_reach_every_node(quorum: Quorum) -> None:
     for node in quorum:
         assert node.core.log.voters.get(2) == Voter(key_of(2), MOVED)
         assert node.core.log.voters_offset < node.core.high_watermark
-        assert node.core.epoch == epoch, "nobody was disturbed"
+        assert node.core.epoch == epoch, "the update must not cause an election"
     follower.forget()
     quorum.settle(2 * quorum.options.fetch_timeout_ms)
     follower.assert_not_sent(UpdateVoterRequest)

@@ -35,7 +35,7 @@ def test_second_member_gets_partitions_after_the_first_revokes_them(world: World
     bob.join()
     assert (bob.epoch, bob.has) == (3, {})
     ada.beat(says_what_it_has=False)
-    assert (ada.epoch, ada.has) == (2, {"orders": [0, 1]}), "it stays in its epoch until it has given up the rest"
+    assert (ada.epoch, ada.has) == (2, {"orders": [0, 1]}), "the epoch must not change before revocation"
     bob.beat(says_what_it_has=False)
     assert bob.has == {}
     ada.beat()
@@ -266,8 +266,8 @@ def test_offset_commit_validates_the_member_epoch(world: World) -> None:
     assert commit(2, member_id="eve") is ErrorCode.UNKNOWN_MEMBER_ID
     bob.join()
     settle(ada, bob)
-    assert commit(2) is ErrorCode.NONE, "it has had the partition since epoch 2"
-    assert commit(2, partition=3) is ErrorCode.STALE_MEMBER_EPOCH, "it is bob's"
+    assert commit(2) is ErrorCode.NONE, "ada has owned the partition since epoch 2"
+    assert commit(2, partition=3) is ErrorCode.STALE_MEMBER_EPOCH, "bob owns the partition"
 
 
 def test_reloaded_state_equals_the_live_state(world: World) -> None:

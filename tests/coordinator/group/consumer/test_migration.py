@@ -152,7 +152,7 @@ def test_migration_policy_can_forbid_conversion() -> None:
     go_on(world, old, new)
     new.leave()
     go_on(world, old)
-    assert kind(world) == "consumer", "with a classic member alone"
+    assert kind(world) == "consumer", "the policy forbids a downgrade"
     check_whole(world, old)
 
 
