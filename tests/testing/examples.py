@@ -1,19 +1,86 @@
-"""The Python examples of a page, run exactly as printed while `blumfeld up` does what the page says.
+"""Run the examples of a documentation page exactly as printed.
 
-`python -m tests.testing.examples PAGE` needs port 9092 for itself: `tests/own_network.py`.
+`python -m tests.testing.examples PAGE` runs the Python examples against `blumfeld up`. It needs port 9092, so tests
+start it through `tests/own_network.py`. `run_shell_examples` runs the shell examples.
 """
 
 from __future__ import annotations
 
+import os
 import re
+import shlex
+import signal
 import subprocess
 import sys
 import tempfile
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from pathlib import Path
+from typing import NamedTuple
 
 from blumfeld.launch.process import BrokerProcess
 
 PATIENCE_S = 120.0
+SHELL_TIMEOUT_S = 600
+
+
+class Step(NamedTuple):
+    """A shell command, and its exact output if the page shows one."""
+
+    command: str
+    output: str
+
+
+def shell_steps(text: str) -> Iterator[Step]:
+    """Yield the commands of the `console` blocks, and a command that writes each block that starts with `# FILE`.
+
+    A command continues after a trailing backslash and on lines that start with `>`. Other blocks are skipped.
+    """
+    for kind, block in re.findall(r"^```(\w*)\n(.*?)^```$", text, re.MULTILINE | re.DOTALL):
+        if file := re.match(r"# (\S+\.\w+)\n", block):
+            yield Step(f"cat >{file[1]} <<'END'\n{block}END\n", "")
+        elif kind == "console":
+            for command, output in re.findall(r"^\$ ((?:.*\\\n)*.*\n(?:>.*\n)*)((?:[^$].*\n)*)", block, re.MULTILINE):
+                yield Step(re.sub(r"^> ?", "", command, flags=re.MULTILINE), output)
+
+
+def run_shell_examples(steps: Sequence[Step], directory: Path, bash: Sequence[str] = ("bash",)) -> None:
+    """Run the steps in one bash process, and assert that each succeeds and prints the output that the page shows.
+
+    Files named `*.log` in `directory` are taken to be broker logs and must have no traceback.
+    """
+    # `set -e` ignores a failure inside `a && b`, so each step's status is checked as well.
+    script = "set -exo pipefail\n" + "".join(
+        f"{{ {step.command}}} >{number}.out\n[ $? = 0 ]\n" for number, step in enumerate(steps)
+    )
+    environment = {name: value for name, value in os.environ.items() if not name.startswith(("KAFKA_", "CLUSTER_ID"))}
+    environment["PATH"] = os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"]])
+    trace = directory / "trace"
+    with trace.open("wb") as errors:
+        shell = subprocess.Popen(
+            [*bash, "-c", f"cd {shlex.quote(str(directory))}\n{script}"],
+            cwd=Path(__file__).parents[2],
+            env=environment,
+            stdin=subprocess.DEVNULL,
+            stderr=errors,
+            start_new_session=True,
+        )
+    try:
+        with suppress(subprocess.TimeoutExpired):
+            shell.wait(SHELL_TIMEOUT_S)
+    finally:
+        with suppress(ProcessLookupError):
+            os.killpg(shell.pid, signal.SIGKILL)
+        shell.wait()
+    logs = "".join(f"\n--- {path.name}\n{path.read_text()}" for path in sorted(directory.glob("*.log")))
+    commands = "".join(
+        line for line in trace.read_text().splitlines(keepends=True) if not re.match(r"\++ ('\['|kill -0|sleep)", line)
+    )
+    assert shell.returncode == 0, f"{logs[-6000:]}\n--- commands\n{commands[-3000:]}"
+    assert "Traceback" not in logs, logs
+    for number, step in enumerate(steps):
+        output = (directory / f"{number}.out").read_text()
+        assert not step.output or output == step.output, f"{step.command}printed:\n{output}"
 
 
 def examples(page: Path) -> list[str]:
