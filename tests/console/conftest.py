@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+import socket
+from collections.abc import AsyncIterator, Iterator
 from typing import TYPE_CHECKING
 
 import pytest
@@ -64,3 +65,11 @@ async def browser(
     yield found
     await found.close()
     assert found.complaints == []
+
+
+@pytest.fixture
+def refusing_address() -> Iterator[str]:
+    """A loopback address that refuses connections, because its socket is bound but does not listen."""
+    with socket.socket() as reserved:
+        reserved.bind(("127.0.0.1", 0))
+        yield f"127.0.0.1:{reserved.getsockname()[1]}"

@@ -65,8 +65,10 @@ async def test_without_control_ports_pages_say_why_they_cannot_know(surfer: Surf
         assert page.command[:3] == ["blumfeld", "up", "--console"]
 
 
-async def test_who_writes_to_a_topic_and_why_it_was_refused(kafka_broker: Cluster, kafka: Kafka) -> None:
-    ports = {1: str(kafka_broker.control().url), 2: "http://127.0.0.1:1"}
+async def test_who_writes_to_a_topic_and_why_it_was_refused(
+    kafka_broker: Cluster, kafka: Kafka, refusing_address: str
+) -> None:
+    ports = {1: str(kafka_broker.control().url), 2: f"http://{refusing_address}"}
     topic, name = kafka.topic(), unique_name("waiter")
     producer = Producer({"bootstrap.servers": kafka.bootstrap_servers, "client.id": name})
     async with Surfer(kafka.bootstrap_servers, controls=Controls(lambda: ports)) as surfer:

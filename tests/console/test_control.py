@@ -14,8 +14,8 @@ from blumfeld.console.control import Controls
 from blumfeld.testing import Cluster
 
 
-async def test_control_ports_are_asked_and_say_what_is_wrong(kafka_broker: Cluster) -> None:
-    ports = {1: str(kafka_broker.control().url), 2: "http://127.0.0.1:1"}
+async def test_control_ports_are_asked_and_say_what_is_wrong(kafka_broker: Cluster, refusing_address: str) -> None:
+    ports = {1: str(kafka_broker.control().url), 2: f"http://{refusing_address}"}
     controls = Controls(lambda: ports)
     assert (controls.nodes, bool(controls), bool(Controls())) == ([1, 2], True, False)
     assert (await controls.ask(1, "node"))["id"] == 1

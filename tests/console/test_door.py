@@ -85,10 +85,12 @@ async def test_passwords_are_tried_one_after_the_other(monkeypatch: pytest.Monke
     assert await door.admits("sécret")
 
 
-async def test_who_says_nothing_keeps_nobody_out_for_long(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_who_says_nothing_keeps_nobody_out_for_long(
+    monkeypatch: pytest.MonkeyPatch, refusing_address: str
+) -> None:
     monkeypatch.setattr(serving, "MOST_CONNECTIONS", 3)
     monkeypatch.setattr(serving, "SILENCE_S", 0.1)
-    async with site_of("127.0.0.1:1", password="secret") as url, asyncio.timeout(60), AsyncClient() as browser:
+    async with site_of(refusing_address, password="secret") as url, asyncio.timeout(60), AsyncClient() as browser:
         place = urlsplit(url)
         silent = [await asyncio.open_connection(place.hostname, place.port) for _ in range(3)]
         silent[0][1].write(b"GET /login HTTP/1.1\r\nHost: ")

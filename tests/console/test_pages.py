@@ -198,17 +198,17 @@ async def test_a_password_is_asked_for_before_anything_is_shown(
         assert (await surfer.send(login, "Log in", password="secret")).url == "/topics"
 
 
-async def test_no_host_opens_the_door(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_no_host_opens_the_door(monkeypatch: pytest.MonkeyPatch, refusing_address: str) -> None:
     """Starlettes that we allow, as 0.46, put any Host before the path, and take apart what comes of it."""
     url = property(lambda request: URL(f"http://{request.headers['host']}{request.scope['path']}"))
     monkeypatch.setattr(Request, "url", url)
-    async with Surfer("127.0.0.1:1", password="secret") as surfer:
+    async with Surfer(refusing_address, password="secret") as surfer:
         for host in ("kafka.test", "x/static/?", "x/login?"):
             assert "Log in" in (await surfer.get("/new-topic", host=host)).main
 
 
-async def test_a_cluster_that_goes_away_is_shown_as_it_was() -> None:
-    async with Surfer("127.0.0.1:1") as surfer:
+async def test_a_cluster_that_goes_away_is_shown_as_it_was(refusing_address: str) -> None:
+    async with Surfer(refusing_address) as surfer:
         page = await surfer.get("/topics")
         assert (page.status, "No broker is responding" in page.main) == (503, True)
     with Cluster() as cluster:
