@@ -93,8 +93,8 @@ async def test_acls_are_shown_before_they_are_made_and_before_they_go(guarded: C
         assert len(rules(all_of_bob)) == 2
         assert "Removed 2 ACLs." in (await surfer.send(all_of_bob, "Remove")).main
         for fields, complaint in (
-            ({"who": " "}, "Who?"),
-            ({"who": "bob", "what": "topic.read"}, "Which topic?"),
+            ({"who": " "}, "Enter a principal"),
+            ({"who": "bob", "what": "topic.read"}, "Enter the topic name"),
             ({"who": "bob", "what": "consume", "name": "x"}, "Enter the group name"),
             (
                 {"who": "bob", "what": "consume", "name": "x", "group": "g", "permission": "deny"},

@@ -139,7 +139,7 @@ async def test_a_group_is_moved_as_it_was_shown_and_ended(surfer: Surfer, kafka:
     assert not page.soup.select("main b")
     row = next(row for row in page.rows("partitions") if row["topic"] == topic)
     assert (row["committed offset"], row["end offset"], row["lag"], row["time lag"]) == ("2", "5", "3", "1 h")
-    link = page.soup.select_one(f"td[data-title=next] a[href*='{topic}']")["href"]
+    link = page.soup.select_one(f"td[data-title='committed offset'] a[href*='{topic}']")["href"]
     form = await surfer.get(link)  # it has the present offset already
     shown = await surfer.send(form, "Preview", value="4")
     assert [(row["current offset"], row["new offset"], row["new lag"]) for row in shown.rows("main")] == [
@@ -155,7 +155,7 @@ async def test_a_group_is_moved_as_it_was_shown_and_ended(surfer: Surfer, kafka:
 
     for fields, complaint in (
         ({"to": "offset", "value": "x"}, "expected an integer"),
-        ({"to": "datetime", "value": "soon"}, "is not written as 2026-01-31T18:00"),
+        ({"to": "datetime", "value": "soon"}, "is not a valid timestamp"),
         ({"to": "earliest", "places": f"{topic}:9"}, "has no partition 9"),
         ({"to": "shift", "value": "1", "places": f"{topic}:1"}, "nothing to shift"),
     ):
@@ -202,7 +202,7 @@ async def test_who_only_reads_sees_groups_and_moves_none(kafka_broker: Cluster, 
         ("datetime", "1970-01-01T00:00:01", AtTime(1000)),
         ("duration", "1s", AtTime(9000)),
         ("offset", "-1", "expected an integer"),
-        ("duration", "", "is not written as"),
+        ("duration", "", "is not a valid duration"),
         ("", "", "unknown reset strategy"),
     ],
 )
@@ -246,7 +246,7 @@ def test_a_member_is_removed_by_the_command_line(kafka: Kafka) -> None:
     with reading(kafka.bootstrap_servers, group, topic, **{"group.instance.id": "ada"}):
         kafka.wait_for_assignment(group)
         refused = blumfeld("groups", group, "--remove-member", "bob", bootstrap=kafka.bootstrap_servers)
-        assert f"bob is not in group {group}: ada" in refused.stderr
+        assert f"bob is not a member of group {group}. Members: ada" in refused.stderr
     assert kafka.members(group)  # a static member may come back
     done = blumfeld("groups", group, "--remove-member", "ada", bootstrap=kafka.bootstrap_servers)
     assert done.stdout == "removed ada\n", done.stderr

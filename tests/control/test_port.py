@@ -44,12 +44,12 @@ LOCAL = "Host: localhost:1|"
         ("GET / HTTP/1.1||", 403, "do not come from a browser"),
         (f"GET /requests?api=produse HTTP/1.1|{LOCAL}|", 400, "did you mean PRODUCE"),
         (f"POST /faults/add?delay=1&times=0 HTTP/1.1|{LOCAL}|", 400, "at least 1"),
-        (f"POST /faults/add?delay=soon HTTP/1.1|{LOCAL}|", 400, "of type number, not 'soon'"),
+        (f"POST /faults/add?delay=soon HTTP/1.1|{LOCAL}|", 400, "of type number, got 'soon'"),
         (f"PUT /verbs HTTP/1.1|{LOCAL}|", 405, "POST /verbs"),
-        (f"POST /verb HTTP/1.1|{LOCAL}|", 404, "no verb 'verb': verbs?"),
+        (f"POST /verb HTTP/1.1|{LOCAL}|", 404, "unknown endpoint 'verb'; try verbs"),
         (f"POST /verbs HTTP/1.1|{LOCAL}Content-Length: 8||{{'a': 1}}", 400, "not valid JSON"),
         (f"POST /verbs HTTP/1.1|{LOCAL}Content-Length: 2||[]", 400, "a JSON object"),
-        (f'POST /verbs HTTP/1.1|{LOCAL}Content-Length: 8||{{"a": 1}}', 400, "verbs takes no 'a'"),
+        (f'POST /verbs HTTP/1.1|{LOCAL}Content-Length: 8||{{"a": 1}}', 400, "unknown argument 'a'"),
         (f"POST /verbs HTTP/1.1|{LOCAL}Content-Length: -1||", 413, "at most"),
         (f"POST /verbs HTTP/1.1|{LOCAL}Content-Length: 99999999||", 413, "at most"),
         (f"POST /verbs HTTP/1.1|{LOCAL}Transfer-Encoding: chunked||", 411, "Content-Length"),
@@ -67,7 +67,7 @@ def test_every_verb_is_described(kafka_broker: Cluster) -> None:
     assert url is not None
     with urlopen(url) as answer:
         paths = json.load(answer)["paths"]
-    assert paths["/verbs"]["get"]["summary"] == "This description: what can be asked here (OpenAPI)."
+    assert paths["/verbs"]["get"]["summary"] == "Return this OpenAPI description of the control port."
     assert [each["name"] for each in paths["/requests"]["get"]["parameters"]] == ["client_id", "api", "topic", "last"]
     assert f"tests control it at  {url}" in kafka_broker.logs
     assert all(operation["summary"] for path in paths.values() for operation in path.values())

@@ -39,7 +39,7 @@ def test_headers_may_repeat_a_name() -> None:
 
 @pytest.mark.parametrize("given", ["a=b", b"ab", 5, ["ab"], [("a", "b", "c")], {"a": 5}, {5: "a"}])
 def test_other_headers_are_refused(given: object) -> None:
-    with pytest.raises(TypeError, match=r"allowed|pair"):
+    with pytest.raises(TypeError, match="expected"):
         arguments.headers(given)
 
 
@@ -68,7 +68,7 @@ def test_configs_are_properties() -> None:
 
 @pytest.mark.parametrize("given", [{"a": None}, {"a": b"x"}, {"a": {"b": 1}}, {"a": timedelta(1)}, {1: "a"}, "a=b", 5])
 def test_other_configs_are_refused(given: object) -> None:
-    with pytest.raises(TypeError, match="allowed"):
+    with pytest.raises(TypeError, match="expected"):
         arguments.configs(given)  # type: ignore[arg-type]
 
 
@@ -79,7 +79,7 @@ def test_times() -> None:
     assert arguments.seconds("timeout", 0.5) == 0.5
     with pytest.raises(TypeError, match="Unix milliseconds"):
         arguments.timestamp(1577836800.5)
-    with pytest.raises(TypeError, match="timeout: seconds or a timedelta"):
+    with pytest.raises(TypeError, match="timeout: expected seconds or a timedelta"):
         arguments.seconds("timeout", "5")
 
 

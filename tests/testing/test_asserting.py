@@ -31,11 +31,11 @@ def test_produced(kafka: Kafka) -> None:
     [
         (
             {"value": "soup"},
-            [r"has no record with value b'soup'; it has \(all 2\)", "0:0  key b'table 4'  value b'tea'"],
+            [r"has no record with value b'soup'; the topic contains \(all 2\)", "0:0  key b'table 4'  value b'tea'"],
         ),
         ({"value": "tea", "key": "table 5"}, ["no record with value b'tea' and key b'table 5'"]),
-        ({"value": "tea", "times": 1}, ["has 2 records with value b'tea', not 1"]),
-        ({"value": "tea", "times": 3}, ["has 2 records with value b'tea', not 3"]),
+        ({"value": "tea", "times": 1}, [r"has 2 records with value b'tea' \(expected 1\)"]),
+        ({"value": "tea", "times": 3}, [r"has 2 records with value b'tea' \(expected 3\)"]),
     ],
     ids=str,
 )
@@ -50,7 +50,7 @@ def test_what_was_produced_instead(kafka: Kafka, expected: dict[str, Any], words
 def test_committed(kafka: Kafka, kafka_group: str) -> None:
     orders = kafka.topic()
     kafka.produce(orders, "tea", "cake")
-    with pytest.raises(AssertionError, match=r"has committed nothing of .*-0, not 2 .its end.; .* nothing at all"):
+    with pytest.raises(AssertionError, match=r"offset 2 .the end offset. of .*-0, but found no commit; .*: none"):
         kafka.assert_committed(kafka_group, orders, timeout=0)
     consumer = KafkaConsumer(
         bootstrap_servers=kafka.bootstrap_servers, group_id=kafka_group, auto_offset_reset="earliest"

@@ -59,7 +59,7 @@ def test_a_misspelt_topic_is_refused_with_those_like_it(kafka: Kafka, monkeypatc
 
 
 def test_what_brokers_have_is_named_where_somebody_looks_for_it_here(kafka: Kafka) -> None:
-    with pytest.raises(AttributeError, match=r"no attribute 'clock': its brokers have it, kafka\.cluster\.clock"):
+    with pytest.raises(AttributeError, match=r"no attribute 'clock'; use kafka\.cluster\.clock"):
         kafka.clock  # noqa: B018
     with pytest.raises(AttributeError, match=r"no attribute 'clocks'$"):
         kafka.clocks  # noqa: B018
@@ -68,7 +68,7 @@ def test_what_brokers_have_is_named_where_somebody_looks_for_it_here(kafka: Kafk
 def test_waiting_in_vain_says_what_was_seen(kafka: Kafka) -> None:
     topic = kafka.topic()
     kafka.produce(topic, "value")
-    with pytest.raises(TimeoutError, match=r"still not so that group g has committed .*; it has committed nothing"):
+    with pytest.raises(TimeoutError, match=r"waiting until group g has committed .*; it has committed nothing"):
         kafka.wait_until_consumed("g", topic, timeout=0.1)
     with pytest.raises(TimeoutError, match=r"group g has 1 assigned member\(s\); there is no such group"):
         kafka.wait_for_assignment("g", timeout=0.1)

@@ -277,7 +277,7 @@ def test_threads_forks_and_loops_of_ones_own(tmp_path: Path) -> None:
             said = forks.Queue()
             worker = forks.Process(target=work, args=(kafka, kafka_topic, said))
             worker.start()
-            assert "belongs to the process that made it" in said.get(timeout=60)
+            assert "cannot be used after a fork" in said.get(timeout=60)
             assert said.get(timeout=60) == []
             worker.join()
             assert worker.exitcode == 0
@@ -327,10 +327,10 @@ def test_a_failure_shows_what_the_cluster_had(tmp_path: Path) -> None:
     said = run(tmp_path, code=1, test_suite=text)
     assert said.count("Kafka state at failure") == 3
     for words in (
-        "orders: ends {0: 20}",
+        "orders: end offsets {0: 20}",
         "0:19  key b'table 4'  value b'19'",
         "group kitchen: Stable, 1 member(s), lag 19",
-        "cook → 1: OFFSET_COMMIT {'orders': [0]}: fine",
+        "cook → 1: OFFSET_COMMIT {'orders': [0]}: ok",
         "broker 1 is not running; its last log lines:",
     ):
         assert words in said

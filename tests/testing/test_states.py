@@ -97,7 +97,7 @@ def test_each_case_begins_with_the_same(brokers: int) -> None:
             assert kafka.committed("kitchen") == {(orders, 1): 99}
         producer.close()
         consumer.close()
-        with pytest.raises(ControlRefused, match="no snapshot 'empty'"):
+        with pytest.raises(ControlRefused, match="snapshot 'empty' does not exist"):
             cluster.restore("empty")
         by_http.post(cluster, "snapshots/forget", name="full")
         assert by_http.post(cluster, "snapshots") == []

@@ -130,7 +130,7 @@ def test_leaders_move_under_a_consumer(three: Cluster) -> None:
     three.kafka.produce(orders, "a cake")
     assert next(consumer).value == b"a cake"
     consumer.close()
-    with pytest.raises(RequestFailed, match="3 is no replica of it; in sync are 1, 2"):
+    with pytest.raises(RequestFailed, match="3 is not a replica; the in-sync replicas are 1, 2"):
         three.move_leader(orders, 0, to=3)
 
 
@@ -240,7 +240,7 @@ def test_nobody_waits_for_a_broker_that_is_paused(three: Cluster) -> None:
     with three.clock.freeze():
         three.clock.advance(hours=1)
         assert three.active_controller not in (paused.id, None)
-        with pytest.raises(ControlRefused, match=f"broker {paused.id} is paused: resume"):
+        with pytest.raises(ControlRefused, match=f"broker {paused.id} is paused and cannot respond"):
             three.faults()
         fault.undo()
     paused.resume()
@@ -252,9 +252,9 @@ def test_nobody_waits_for_a_broker_that_is_paused(three: Cluster) -> None:
     ("verb", "arguments", "words"),
     [
         ("isr/hold", {"topic": "none", "isr": [1]}, "no replica of none-0"),
-        ("links/cut", {"to": 1}, "node 1 has no link to 1: the others are 2, 3"),
+        ("links/cut", {"to": 1}, "node 1 has no link to node 1: the other nodes are 2, 3"),
         ("links/cut", {"lost": "packets"}, "lost must be 'requests' or 'answers'"),
-        ("links/delay", {}, "needs seconds"),
+        ("links/delay", {}, "requires seconds"),
         ("links/delay", {"seconds": 0}, "greater than 0"),
     ],
 )

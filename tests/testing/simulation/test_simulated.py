@@ -126,7 +126,7 @@ def test_trouble_ends_when_it_is_calm() -> None:
         assert sum(how in world.universe.story(400) for how in ("is killed", "loses power", "pauses")) >= 2
         with pytest.raises(ValueError, match="for_s"):
             world.trouble(every_s=10)
-        with pytest.raises(ValueError, match="not burn"):
+        with pytest.raises(ValueError, match="got burn"):
             world.trouble(how=["burn"])
 
     test()
@@ -148,7 +148,7 @@ def test_what_is_not_simulated_is_refused_in_words() -> None:
 
 
 def test_only_a_coroutine_with_a_world_can_be_simulated() -> None:
-    with pytest.raises(TypeError, match="argument `world`"):
+    with pytest.raises(TypeError, match="`world` parameter"):
         simulated()(lambda world: None)  # type: ignore[arg-type, return-value]
 
 
