@@ -1,6 +1,6 @@
-"""One node of Apache Kafka, controller and broker in one process, for tests that need the real thing beside us.
+"""Runs a combined broker and controller node of Apache Kafka for interoperability tests.
 
-It formats a directory of its own, or takes the place of the broker that left its data directory (`in_place_of`).
+The node formats its own directory, or starts on the data directory of a stopped Blumfeld broker (`in_place_of`).
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ START_TIMEOUT_S = 300
 STOP_TIMEOUT_S = 60
 STARTED = "Kafka Server started"
 SHORT_SESSION = {"broker.session.timeout.ms": "3000", "broker.heartbeat.interval.ms": "500"}
-"""So that a broker need not wait long for the session of its predecessor to end, and keeps its own."""
+"""A short broker session, so that the previous broker's registration expires quickly."""
 
 LOGGING = """\
 status = error
@@ -34,7 +34,7 @@ rootLogger.appenderRef.console.ref = console
 
 
 class KafkaServer:
-    """`with KafkaServer(settings, log, jars): …`: a node on formatted directories, started, and stopped in the end."""
+    """A context manager that runs an Apache Kafka node on formatted directories."""
 
     def __init__(self, settings: Path, log: Path, jars: list[str]) -> None:
         self._settings = settings
@@ -65,12 +65,12 @@ class KafkaServer:
             self.kill()
 
     def terminate(self) -> None:
-        """Have it stop, and don't wait for it."""
+        """Send SIGTERM without waiting for the process to exit."""
         assert self._process is not None
         self._process.terminate()
 
     def kill(self) -> None:
-        """`kill -9`."""
+        """Send SIGKILL and wait for the process to exit."""
         assert self._process is not None
         self._process.kill()
         self._process.wait()
@@ -84,10 +84,11 @@ class KafkaServer:
 
 
 class ApacheKafka:
-    """`with ApacheKafka(directory, jars) as kafka: kafka.port …`; loopback, free ports, plain text.
+    """A context manager that configures, formats and runs an Apache Kafka node on free loopback ports.
 
-    `format_options`: of StorageTool; None: the directory is formatted.
-    `standalone`: False for a node that joins an existing quorum.
+    Args:
+        format_options: Extra StorageTool options, or None if the directory is already formatted.
+        standalone: False for a node that joins an existing quorum.
     """
 
     def __init__(
@@ -130,9 +131,9 @@ class ApacheKafka:
     def in_place_of(
         cls, directory: Path, jars: list[str], data: Path, *, properties: Mapping[str, str] | None = None
     ) -> ApacheKafka:
-        """Apache Kafka on what the only broker of `blumfeld up --data DATA` left there, under its id and ports.
+        """Return a node that reuses the data, node ID and ports of a single-broker `blumfeld up --data DATA`.
 
-        The controller's port is the one in the voter set: that is how Kafka finds the quorum, which is itself.
+        The controller port must be the one in the voter set, because Apache Kafka uses it to reach its own quorum.
         """
         [node] = Plan.load(str(data / PLAN_FILE)).nodes
         given = {"node.id": str(node.id), "log.dirs": str(node.directory), **SHORT_SESSION}
@@ -150,7 +151,7 @@ class ApacheKafka:
 
     @property
     def settings(self) -> Path:
-        """Its server.properties."""
+        """The path of the node's server.properties."""
         return self._directory / "server.properties"
 
     @property
@@ -177,13 +178,13 @@ class ApacheKafka:
         self._server.__exit__()
 
     def kill(self) -> None:
-        """`kill -9`."""
+        """Send SIGKILL and wait for the process to exit."""
         assert self._server is not None
         self._server.kill()
 
 
 def free_ports(count: int) -> list[int]:
-    """Ports that nobody uses now, and that no outgoing connection gets before they are bound, a JVM's start later."""
+    """Return free ports outside the ephemeral range, so that they stay free while a JVM starts."""
     ports: set[int] = set()
     while len(ports) < count:
         ports.add(free_port("127.0.0.1", ports))

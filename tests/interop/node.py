@@ -1,4 +1,4 @@
-"""Node and KafkaJS, for the tests that ask it. npm fetches it on first use into ~/.cache/blumfeld-node."""
+"""Runs KafkaJS programs with Node.js. npm installs KafkaJS into ~/.cache/blumfeld-node on first use."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ FETCH_TIMEOUT_S = 120
 
 
 def require_kafkajs() -> Path:
-    """Where it is installed; skips the test where Node or npm is missing, or npm can't fetch it."""
+    """Return the node_modules directory, or skip the test if KafkaJS cannot be installed."""
     for program in ("node", "npm"):
         if shutil.which(program) is None:
             pytest.skip(f"needs Node: no `{program}` on the path")
@@ -35,7 +35,7 @@ def require_kafkajs() -> Path:
 
 
 def run_node(program: str, words: Any) -> Any:
-    """What a program says in JSON to `words` on its standard input."""
+    """Run a program with JSON on its standard input and return its parsed JSON output."""
     environment = {**os.environ, "NODE_PATH": str(require_kafkajs()), "KAFKAJS_NO_PARTITIONER_WARNING": "1"}
     done = subprocess.run(
         ["node", str(PROGRAMS / program)],

@@ -1,4 +1,4 @@
-"""Partitions put where a test wants them, as an administrator does it: by requests that both products know."""
+"""Reassigns partitions using admin requests that both Apache Kafka and Blumfeld support."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ PATIENCE_S = 60.0
 
 
 def place(address: str, topic: str, replicas: list[int]) -> None:
-    """Have these replicas for every partition of a topic, and the first of them lead."""
+    """Assign these replicas to every partition of the topic and make the first replica the leader."""
     with Raw(address, PATIENCE_S) as raw:
 
         def leaders() -> dict[int, int]:

@@ -1,7 +1,7 @@
-"""A TCP proxy that keeps the frames that go through it, whole and in order, per connection.
+"""A TCP proxy that records complete frames in order, per connection.
 
-It runs in a thread of its own, so that clients of any kind can be used beside it. What is kept is bounded: large
-frames pass without being kept, and a connection keeps its first ones only.
+The proxy runs in its own thread, so it works with synchronous and asynchronous clients. Recording is bounded: large
+frames, and frames beyond a per-connection limit, are forwarded but not recorded.
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ from blumfeld.protocol.frame import FrameReader
 
 FRAME_LIMIT = 100 << 20
 KEPT_BYTES = 16 << 10
-"""Of one frame: larger ones are not kept."""
+"""The size of the largest frame that is recorded."""
 KEPT_FRAMES = 10_000
-"""Of one connection and direction."""
+"""The maximum number of frames recorded per connection and direction."""
 
 
 @dataclass
@@ -29,10 +29,7 @@ class Connection:
 
 
 class RecordingProxy:
-    """`with RecordingProxy() as proxy: proxy.forward_to(host, port)`; clients connect to `proxy.port`.
-
-    `port`: 0 for any free one.
-    """
+    """A context manager that runs the proxy on `port`, or on a free port if that is 0."""
 
     def __init__(self, port: int = 0) -> None:
         self.port = port
@@ -44,7 +41,7 @@ class RecordingProxy:
         self._stopping = asyncio.Event()
 
     def forward_to(self, host: str, port: int) -> None:
-        """Where new connections go. Until it is said, they are closed at once."""
+        """Set the target for new connections. Until a target is set, connections are closed immediately."""
         self._target = (host, port)
 
     def __enter__(self) -> RecordingProxy:
@@ -95,7 +92,7 @@ class RecordingProxy:
                 back.cancel()
                 await asyncio.gather(there, back, return_exceptions=True)
         except OSError:
-            pass  # the server is gone: the client sees its connection closed
+            pass  # the server is unreachable, so close the client's connection
         finally:
             to_client.close()
             if to_server is not None:

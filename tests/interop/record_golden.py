@@ -1,10 +1,10 @@
-"""Records golden frames: what real clients and Apache Kafka say to each other, one exchange of each API and version.
+"""Records golden frames: one exchange between a real client and Apache Kafka per API and version.
 
-    python -m tests.interop.record_golden [CLIENT…]
+Usage: `python -m tests.interop.record_golden [CLIENT...]`. Requires Java.
 
-Needs Java. Each client is led through its calls, against a fresh broker behind a recording proxy, and its file in
-tests/protocol/golden is written anew. Steps that fail are told; their frames count all the same. When all clients are
-asked, so is the file of what the brokers left in their internal logs.
+Each client runs its calls against a fresh broker behind a recording proxy, and its file in tests/protocol/golden is
+rewritten. Failed steps are reported, and their frames are still recorded. Without arguments, the records in the
+brokers' internal logs are also saved.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ CLIENTS: dict[str, tuple[type[Client], Callable[[str], Iterator[Step]]]] = {
 }
 
 CLIENT_IDS = {"kafka-python": "kafka-python", "confluent-kafka": "rdkafka", "aiokafka": "aiokafka"}
-"""How their client ids begin. The broker comes through the proxy too: it writes transaction markers to itself."""
+"""The client ID prefix of each client. The broker also uses the proxy, to send transaction markers to itself."""
 
 KAFKA = "apache-kafka"
 
@@ -50,7 +50,7 @@ BROKER = {
 }
 
 WANTED_BYTES = 1_200
-"""Of a request and its response: the largest pair below is kept, for it says most; else the smallest."""
+"""Size limit for an exchange. The largest one within the limit is kept as the most informative, else the smallest."""
 
 
 def main(names: list[str]) -> None:
@@ -75,26 +75,26 @@ def main(names: list[str]) -> None:
 
 
 def keep(name: str, client: str, release: str, recorded: list[Exchange]) -> None:
-    """Write the best exchanges into the client's file."""
+    """Write the selected exchanges to the client's golden file."""
     chosen = choose(recorded)
     write(name, client, f"Apache Kafka {release}", chosen)
     print(f"{name}: {len(chosen)} exchanges, {len({exchange.key for exchange in chosen})} APIs")
 
 
 def lead(name: str, servers: str) -> None:
-    """One client through all of its steps."""
+    """Run all steps of one client."""
     kind, more_steps = CLIENTS[name]
     client = kind(servers)
     for steps in (common_steps(client), more_steps(servers), last_steps(client)):
         for title, act in steps:
             try:
                 act()
-            except Exception as error:  # a call refused is recorded like any other
+            except Exception as error:  # the frames of a rejected call are recorded too
                 print(f"  {name}, {title}: {type(error).__name__}: {error}")
 
 
 def choose(recorded: list[Exchange]) -> list[Exchange]:
-    """One exchange for each API and version."""
+    """Select one exchange for each API and version."""
     found: dict[tuple[ApiKey, int], list[Exchange]] = {}
     for exchange in recorded:
         found.setdefault((exchange.key, exchange.version), []).append(exchange)
@@ -102,7 +102,7 @@ def choose(recorded: list[Exchange]) -> list[Exchange]:
 
 
 def exchanges(connection: Connection) -> Iterator[Exchange]:
-    """Requests with their responses (a Produce with acks=0 has none)."""
+    """Yield each request with its response, skipping requests without one, such as Produce with acks=0."""
     responses = {response[:4]: response for response in connection.responses}
     for request in connection.requests:
         header, _ = decode_request_header(request)

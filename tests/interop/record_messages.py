@@ -1,10 +1,8 @@
-"""Records what Apache Kafka's classes make of messages that no oracle in Python knows.
+"""Records how Apache Kafka's classes encode the messages that no Python reference library supports.
 
-    python -m tests.interop.record_messages
-
-Needs Java. $KAFKA_LIBS names the jars, so that another release can be asked; the file is named after it. Samples
-that another file holds already are left to it. Look at the difference before keeping it: what is recorded is the
-truth from then on.
+Usage: `python -m tests.interop.record_messages`. Requires Java. Set $KAFKA_LIBS to use the jars of another release; the
+output file is named after the release. Messages already recorded for another release are skipped. Review the diff
+before committing it, because tests treat the recording as correct.
 """
 
 from __future__ import annotations
@@ -33,7 +31,7 @@ def main() -> None:
 
 
 def record(kafka: Kafka, subject: Versioned, release: str) -> list[Recording]:
-    """Distinct samples as Kafka writes them; none where these jars do not know the message."""
+    """Return distinct samples as Apache Kafka encodes them, or none if this release lacks the message."""
     asked = {message.encode(subject.version): None for message in samples(subject)}
     answers = [kafka.ask(subject, data) for data in asked]
     return [Recording(subject, answer.data, answer.fields, release) for answer in answers if answer is not None]

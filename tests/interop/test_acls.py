@@ -1,4 +1,4 @@
-"""Access control with others' clients: refused with the right error, let in once there is an ACL."""
+"""Tests that third-party clients get the right authorization error, and succeed once an ACL exists."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ ALICE = {
 
 @pytest.fixture(scope="module")
 def guarded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Guarded]:
-    """Who comes by the plain listener is its administrator."""
+    """A secured broker on which clients of the plaintext listener are super users."""
     authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
     guarded = Guarded(
         tmp_path_factory.mktemp("guarded"), authorizer_class_name=authorizer, super_users="User:ANONYMOUS"
@@ -49,7 +49,7 @@ def guarded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Guarded]:
 
 @pytest.fixture
 def shell(guarded: Guarded) -> Shell:
-    """Commands of the administrator."""
+    """The command line, run as a super user."""
     return Shell(guarded.cluster)
 
 

@@ -1,4 +1,4 @@
-"""Administration through every foreign client: topics, configs, the cluster, groups."""
+"""Tests topic, config, cluster and group administration with each third-party client."""
 
 from __future__ import annotations
 

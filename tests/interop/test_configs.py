@@ -1,4 +1,4 @@
-"""Configurations, as Java and Apache Kafka read them: both accept, or both refuse."""
+"""Tests that Blumfeld accepts and rejects the same configurations as Apache Kafka."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ OTHERWISE = {
         name: "there are no classes to look for" for name, option in BROKER_OPTIONS.items() if option.type is Type.CLASS
     },
 }
-"""Properties of which we accept or refuse other values than Apache Kafka, and why."""
+"""Properties whose valid values differ from Apache Kafka's, with the reason."""
 
 
 @pytest.fixture(scope="module")
@@ -55,7 +55,7 @@ def java() -> Iterator[JavaConfigs]:
 
 
 def refusal(properties: Mapping[str, str]) -> str | None:
-    """Why a broker would not start with these."""
+    """Return the error that would stop a broker from starting with these properties, or None."""
     try:
         config = Config([Layer("test", properties)])
         parse_listeners(config)

@@ -1,4 +1,4 @@
-"""Members of the new protocol where more than one broker or a transaction is concerned."""
+"""Tests the consumer group protocol (KIP-848) with coordinator failover and transactions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Java's clients under faults over the wire: fetch sessions by topic ids, both kinds of groups, transactions."""
+"""Tests Java clients under injected faults: fetch sessions, both group protocols and transactions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Apache Kafka's FeatureCommand (kafka-features.sh) raises and lowers the features of a cluster of ours."""
+"""Tests upgrading and downgrading features with Apache Kafka's FeatureCommand (kafka-features.sh)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Consumer groups through every foreign client: members, rebalances, commits, restarts."""
+"""Tests group membership, rebalances, commits and restarts with each third-party client."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def wait_for(condition: Callable[[], bool], what: str, timeout_s: float = PATIEN
 
 
 def owned_once(members: Sequence[Member], topic: str) -> bool:
-    """Every partition belongs to exactly one member."""
+    """Return whether every partition is assigned to exactly one member."""
     owned = [tp for member in members for tp in member.assignment()]
     return sorted(owned) == [(topic, p) for p in range(PARTITIONS)]
 
@@ -54,7 +54,7 @@ def test_each_partition_is_owned_by_exactly_one_member(
 ) -> None:
     members = [client.join(group, topic) for _ in range(size)]
     try:
-        # Not before all have joined: who owns a partition for a moment would read what the next owner reads again.
+        # Produce only after all members have joined, or a temporary owner would cause duplicate reads.
         durable_broker.kafka.wait_for_assignment(group, members=size, timeout=PATIENCE_S)
         assert client.group_members(group) == size
         idle = max(0, size - PARTITIONS)
@@ -128,7 +128,7 @@ def test_a_static_member_comes_back_to_what_it_had(client: Client, topic: str, g
     )
     had = second.assignment()
     second.close()
-    assert client.group_members(group) == 2  # its place is kept until its session ends
+    assert client.group_members(group) == 2  # a static member stays in the group until its session expires
     again = client.join(group, topic, instance="two")
     wait_for(lambda: again.assignment() == had, "it has the same partitions")
     wait_for(lambda: owned_once([first, again], topic), "the other has kept its own")

@@ -1,4 +1,4 @@
-"""Tests that need Java: skipped where there is none, failed where it is required."""
+"""Tests how the test suite handles missing Java and downloads Apache Kafka's jars."""
 
 from __future__ import annotations
 
@@ -54,14 +54,14 @@ JARS = ["a.jar", "connect-mirror-1.0.jar", "kafka_2.13-1.0.jar", "z.jar"]
 
 @pytest.fixture
 def libs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """Where jars are looked for: nothing is there yet."""
+    """An empty location for the jars, with no Maven on the path."""
     monkeypatch.setenv("KAFKA_LIBS", str(tmp_path / "libs"))
     monkeypatch.setenv("PATH", str(tmp_path / "bin"))
     return tmp_path / "libs"
 
 
 def with_maven(tmp_path: Path, code: int) -> Path:
-    """A Maven that fetches some jars one by one and ends with `code`; the file that counts its calls."""
+    """Install a fake Maven that writes jars one by one and exits with `code`. Return its call log."""
     program, calls = tmp_path / "bin" / "mvn", tmp_path / "calls"
     program.parent.mkdir()
     program.write_text(MAVEN.format(python=sys.executable, calls=calls, code=code))

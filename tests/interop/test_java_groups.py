@@ -1,4 +1,4 @@
-"""Java's consumer in groups of both protocols, and Apache Kafka's commands for groups on all they can."""
+"""Tests Java consumers with both group protocols, and Apache Kafka's consumer group commands."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ PATIENCE_S = 60.0
 
 
 class JavaMembers:
-    """Members of one group; see the program."""
+    """The Java members of one group, hosted by `java/GroupMembers.java`."""
 
     def __init__(self, servers: str, group: str) -> None:
         self._program = JavaProgram("GroupMembers.java")
@@ -48,7 +48,7 @@ class JavaMembers:
 
 
 def shared(topic: str, partitions: int) -> Callable[[dict[str, list[str]]], bool]:
-    """Every partition has one owner, and everybody has some."""
+    """Return a predicate that holds when every partition has one owner and every member has partitions."""
 
     def is_shared(owned: dict[str, list[str]]) -> bool:
         everything = sorted(p for own in owned.values() for p in own)

@@ -1,4 +1,4 @@
-"""Apache Kafka's own Java tools against our broker, and on our files."""
+"""Tests Apache Kafka's Java tools against a Blumfeld broker and its files."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ DUMP = "org.apache.kafka.tools.DumpLogSegments"
 
 
 def tool(main: str, *arguments: str, stdin: str = "") -> str:
-    """Run a Java tool; its standard output. Fails where the tool fails."""
+    """Run a Java tool and return its standard output. Fail if the tool fails."""
     if not stdin:
         return JavaTools().run(main, *arguments)
     done = subprocess.run(

@@ -1,4 +1,4 @@
-"""Apache Kafka's tools move replicas between brokers and their log directories (KIP-113)."""
+"""Tests moving replicas between brokers and log directories with Apache Kafka's tools (KIP-113)."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ REASSIGN = "org.apache.kafka.tools.reassign.ReassignPartitionsCommand"
 
 
 def properties(home: Path, ports: Ports, node: int, controller: int) -> dict[str, str]:
-    """A broker with two log directories; the first one is the controller, too."""
+    """Return the properties of a broker with two log directories. Node 1 is also the controller."""
     listeners = f"PLAINTEXT://{HOST}:{ports[node]}"
     return {
         "node.id": str(node),
@@ -66,7 +66,7 @@ def test_a_partition_gets_a_replica_and_other_directories(tmp_path: Path) -> Non
 
 
 def places(tools: JavaTools, servers: tuple[str, ...]) -> list[str]:
-    """The log directories that the partition is in."""
+    """Return the log directories that contain the partition."""
     said = tools.run("LogDirsCommand", *servers, "--describe", "--topic-list", "t")
     brokers = json.loads(said.splitlines()[-1])["brokers"]
     return [directory["logDir"] for broker in brokers for directory in broker["logDirs"] if directory["partitions"]]

@@ -1,6 +1,6 @@
-"""Passwords and certificates that change while clients work, and commands that log in: ours and Java's.
+"""Tests password and certificate rotation under load, and authentication of Blumfeld and Java commands.
 
-`test_ways_in.py` has others' clients.
+`test_client_authentication.py` covers each mechanism with third-party clients.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ from tests.interop.java_tools import JavaTools, ToolFailed
 
 
 class Broker(Guarded):
-    """And whoever changes passwords there."""
+    """A secured broker with an admin client for changing SCRAM credentials."""
 
     @property
     def address(self) -> str:
@@ -64,7 +64,7 @@ def guarded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Broker]:
 
 
 def refusal(settings: dict[str, Any]) -> str:
-    """What librdkafka says of a login that fails."""
+    """Return librdkafka's error message for a failed authentication."""
     errors: list[KafkaError] = []
     client = AdminClient({**settings, "error_cb": errors.append})
     with pytest.raises(KafkaException):
@@ -87,7 +87,7 @@ def test_passwords_change_while_clients_work(guarded: Broker) -> None:
     assert producer.flush(PATIENCE_S) == 0
     guarded.set_password("bob", "new", kind)
     producer.produce(topic, b"2")
-    assert producer.flush(PATIENCE_S) == 0  # who is in stays in
+    assert producer.flush(PATIENCE_S) == 0  # authenticated connections stay open
     assert "invalid credentials with SASL mechanism SCRAM-SHA-256" in refusal(there)
     client = AdminClient({**there, "sasl.password": "new"})
     assert topic in client.list_topics(timeout=PATIENCE_S).topics
@@ -107,7 +107,7 @@ def certificate(guarded: Broker) -> str:
 
 
 def test_new_certificates_and_passwords_under_load_lose_nothing(guarded: Broker) -> None:
-    """One producer and one consumer stay all the while; others come after each change, with the new password."""
+    """One producer and one consumer stay connected; after each rotation, a new producer uses the new password."""
     topic, kind, shown = guarded.cluster.kafka.topic(), ScramMechanism.SCRAM_SHA_512, {certificate(guarded)}
 
     def there(password: str) -> dict[str, Any]:

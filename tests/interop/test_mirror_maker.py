@@ -1,6 +1,6 @@
-"""Apache Kafka's MirrorMaker 2 copies topics and groups between a cluster of ours and one of Apache Kafka, both ways.
+"""Tests that MirrorMaker 2 copies topics and group offsets between Blumfeld and Apache Kafka.
 
-As docs/guides/migration.md says it is done, with its very properties; one process of MirrorMaker has both directions.
+One MirrorMaker process handles both directions, using the properties printed in the migration guide.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ emit.checkpoints.interval.seconds = 1
 sync.group.offsets.interval.seconds = 1
 plugin.discovery = service_load
 """
-"""Copies and positions come as soon as they can; and MirrorMaker starts in half the time."""
+"""Settings that minimize replication delays and halve MirrorMaker's start-up time."""
 OF_EACH = """
 {name}.bootstrap.servers = {servers}
 {name}.plugin.discovery = service_load
@@ -42,10 +42,10 @@ OF_EACH = """
 """
 GROUP = "kitchen"
 READ = 20
-"""How far it has read partition 1; of partition 0 it has read everything."""
+"""The group's committed offset in partition 1. The group has consumed all of partition 0."""
 CONFIG = {"retention.ms": "123456789", "max.message.bytes": "2000000"}
 Clusters = dict[str, Kafka]
-"""By the names that they have in the guide."""
+"""Clients by the cluster aliases used in the guide."""
 Told = tuple[Any, ...]
 
 
@@ -62,7 +62,7 @@ def clusters(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Clusters]:
 
 @contextmanager
 def mirror_maker(home: Path, clusters: Clusters) -> Iterator[None]:
-    """It runs until the end of the block, by the properties that the guide prints."""
+    """Run MirrorMaker with the guide's properties for the duration of the block."""
     (printed,) = re.findall(r"^```properties\n(clusters = .*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
     for name, kafka in clusters.items():
         printed += OF_EACH.format(name=name, servers=kafka.bootstrap_servers)
@@ -86,13 +86,13 @@ def mirror_maker(home: Path, clusters: Clusters) -> Iterator[None]:
 
 
 def told(kafka: Kafka, topic: str, partition: int = 0, offset: int | None = None) -> list[Told]:
-    """What readers of committed records get; not where it lies, for the copies have other markers between them."""
+    """Return the committed records without offsets, which differ in the mirror because of transaction markers."""
     found = kafka.consume(topic, partition=partition, offset=offset, read_committed=True)
     return [(record.key, record.value, record.timestamp, tuple(record.headers)) for record in found]
 
 
 def fill(kafka: Kafka, topic: str) -> None:
-    """Two partitions, with all that a record can have, one transaction that counts and one that doesn't."""
+    """Fill two partitions with keys, headers and tombstones, plus committed and aborted transactions."""
     now_ms = round(time.time() * 1000)
     kafka.topic(topic, partitions=2, config=CONFIG)
     kafka.produce_messages(
@@ -114,7 +114,7 @@ def fill(kafka: Kafka, topic: str) -> None:
 
 @dataclass(frozen=True)
 class Way:
-    """One topic is copied to one of the other cluster."""
+    """A source topic and its mirror in the other cluster."""
 
     source: Kafka
     target: Kafka
@@ -130,17 +130,17 @@ class Way:
         self.target.wait_until(lambda: self.copied(partition) == expected, what)
 
     def left(self, partition: int) -> list[Told]:
-        """What the group has yet to read over there; all, while it stands nowhere."""
+        """Return the mirrored records after the group's translated offset, or all if it has no offset yet."""
         return told(self.target, self.copy, partition, self.target.committed(GROUP).get((self.copy, partition), 0))
 
     def wait_until_left(self, values: list[bytes]) -> None:
-        """It has read everything of partition 0 on this side."""
+        """Wait until the group's unread records in partition 0 of the mirror equal `values`."""
         what = f"{GROUP} has only {values} to read of {self.copy}"
         self.target.wait_until(lambda: [value for _, value, *_ in self.left(0)] == values, what)
 
 
 def configs(kafka: Kafka, topic: str) -> dict[str, str | None]:
-    """Those that the topic has of its own."""
+    """Return the topic's config overrides."""
     from blumfeld.client.admin.configs import Configs, Owner
     from blumfeld.client.cluster import ClusterClient
     from blumfeld.env.environment import Env
@@ -171,7 +171,7 @@ def test_topics_and_groups_are_copied_both_ways(clusters: Clusters, tmp_path: Pa
             assert configs(way.target, way.copy).items() >= CONFIG.items()
         for way in beats:
             way.target.wait_until(way.copied, f"{way.copy} has records")
-        # It has found every topic, so its tasks do not start again, and what it copies now counts for positions.
+        # MirrorMaker has found every topic, so its tasks no longer restart and new records yield offset syncs.
         for way in ways:
             way.source.produce(way.topic, "later", partition=0)
             way.wait_until_left([b"later"])

@@ -1,4 +1,4 @@
-"""Apache Kafka's processes and ours in one cluster: our broker under Kafka's controller, Kafka's broker under ours."""
+"""Tests clusters that mix Apache Kafka and Blumfeld brokers and controllers."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class Ports:
         return self.taken[node]
 
     def properties(self, home: Path, node: int) -> dict[str, str]:
-        """Of a node that finds its quorum at the controller's port."""
+        """Return the properties of a node that bootstraps its quorum from the controller's port."""
         is_controller = node == CONTROLLER
         return {
             "node.id": str(node),
@@ -62,7 +62,7 @@ class Ports:
 
 @contextmanager
 def ours(home: Path, node: int, properties: Mapping[str, str]) -> Iterator[BrokerProcess]:
-    """One node of ours, ready."""
+    """Format and run a Blumfeld node, yielding once it is ready."""
     settings = [part for name, value in properties.items() for part in ("--set", f"{name}={value}")]
     subprocess.run(
         [sys.executable, "-m", "blumfeld", "format", "--cluster-id", CLUSTER_ID, *settings],
@@ -86,7 +86,7 @@ def ours(home: Path, node: int, properties: Mapping[str, str]) -> Iterator[Broke
 
 @contextmanager
 def kafka_broker(home: Path, properties: Mapping[str, str]) -> Iterator[subprocess.Popen[bytes]]:
-    """A broker of Apache Kafka's, started."""
+    """Format and start an Apache Kafka broker."""
     file = home / "server.properties"
     protocols = {"listener.security.protocol.map": f"{NAME}:PLAINTEXT,PLAINTEXT:PLAINTEXT"}
     file.write_text("".join(f"{name}={value}\n" for name, value in {**protocols, **properties}.items()))
@@ -200,7 +200,7 @@ def test_transactions_cross_both_kinds_of_brokers_and_move_to_ours_while_open(tm
 
 
 def secured(home: Path) -> dict[str, str]:
-    """Everybody logs in, over TLS; who is no super user may do nothing."""
+    """Return properties that require SASL_SSL on all listeners and authorize only super users."""
     listener = {
         "sasl.enabled.mechanisms": "PLAIN",
         "plain.sasl.jaas.config": plain_users("node", "secret", node="secret", admin="a", guest="g"),
@@ -228,7 +228,7 @@ def as_user(home: Path, user: str, port: int) -> dict[str, str]:
 
 
 def refusal(client: Mapping[str, str]) -> KafkaError:
-    """What becomes of a request that the broker passes on, by who must not ask."""
+    """Return the error that an unauthorized client gets for a forwarded CreateTopics request."""
     admin = AdminClient(dict(client))
     with pytest.raises(KafkaException) as refused:
         admin.create_topics([NewTopic("refused", 1, 1)])["refused"].result(READY_S)
@@ -265,13 +265,13 @@ def write(producer: Producer, topic: str, value: str) -> None:
 
 
 def nodes(kafka: Kafka) -> set[int]:
-    """The brokers that clients are told of."""
+    """Return the broker IDs in the Metadata response."""
     return {broker.node_id for broker in kafka._run(kafka._cluster.metadata()).brokers}
 
 
 @pytest.mark.full
 def test_our_controller_has_another_listener_in_a_quorum_with_kafkas(tmp_path: Path) -> None:
-    """UpdateRaftVoter, where Kafka's leads; where ours does, the voter set is written when its epoch begins."""
+    """An Apache Kafka leader gets UpdateRaftVoter; a Blumfeld leader writes the voter set when its epoch starts."""
     moving, staying = "AAAAAAAAQAC5AAAAAAAAAg", "AAAAAAAAQAC5AAAAAAAAAQ"
     ports = Ports(CONTROLLER, OURS)
     voters = f"{CONTROLLER}@{HOST}:{ports[CONTROLLER]}:{staying},{OURS}@{HOST}:{ports[OURS]}:{moving}"
@@ -299,5 +299,5 @@ def test_our_controller_has_another_listener_in_a_quorum_with_kafkas(tmp_path: P
 
 
 def are_known(listeners: set[str], ports: Ports) -> bool:
-    """Whether the one of these controllers that leads knows ours by these listeners."""
+    """Return whether the quorum leader lists these listeners for the Blumfeld voter."""
     return any(voters_known_at(ports[node]).get(OURS) == listeners for node in (CONTROLLER, OURS))

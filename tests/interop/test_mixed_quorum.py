@@ -1,4 +1,4 @@
-"""Controllers of Apache Kafka and ours take over from each other, one after the other (KIP-853)."""
+"""Tests that Apache Kafka and Blumfeld controllers can replace each other in a quorum (KIP-853)."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ QUORUM = "org.apache.kafka.tools.MetadataQuorumCommand"
 
 
 class Quorum:
-    """Node 1 is Apache Kafka's, node 5 ours."""
+    """A quorum in which node 1 runs Apache Kafka and node 5 runs Blumfeld."""
 
     def __init__(self, home: Path) -> None:
         self.home = home
@@ -58,7 +58,7 @@ class Quorum:
         assert "Traceback" not in process.tail(1000)
 
     def voters(self) -> set[int]:
-        """As whoever leads knows them."""
+        """Return the voter IDs that the leader reports."""
         return set().union(*(voters_known_at(self.ports[node]) for node in (CONTROLLER, OURS)))
 
     def add(self, node: int) -> None:
@@ -80,7 +80,7 @@ class Quorum:
 
 
 def refusals(port: int) -> list[int]:
-    """Of changes that cannot be, as the only voter answers."""
+    """Return the error codes with which a sole voter rejects invalid voter changes."""
     ((node, directory_id),) = voters(port).items()
     other = b"another directory"[:16]
     listeners = [AddRaftVoterRequest.Listener(name=NAME, host=HOST, port=port)]
@@ -110,7 +110,7 @@ def test_controllers_of_both_kinds_take_over_from_each_other(tmp_path: Path) -> 
             wait_until(lambda: quorum.voters() == {CONTROLLER}, "Apache Kafka's leads alone", READY_S)
             refused = refusals(quorum.ports[CONTROLLER])
             quorum.add(OURS)
-            quorum.remove(CONTROLLER)  # which led, so ours does now
+            quorum.remove(CONTROLLER)  # removing the leader makes the Blumfeld controller the leader
             assert refusals(quorum.ports[OURS]) == refused == [126, 126, 127, 127, 127]
             quorum.add(CONTROLLER)
             quorum.remove(OURS)

@@ -1,5 +1,6 @@
-"""Share groups in a cluster of Apache Kafka's brokers and ours: whoever leads a partition, keeps its states or has the
-group's members, the others are understood, and go on when any of it moves.
+"""Tests share groups in a cluster of Apache Kafka and Blumfeld brokers.
+
+The partition leader, the share coordinator and the group coordinator can each run on either product and can move.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ PLACES = [
     (THEIRS, OURS, THEIRS),
     (OURS, OURS, THEIRS),
 ]
-"""Who leads the partition, keeps its state, and coordinates the group."""
+"""Combinations of partition leader, share coordinator and group coordinator."""
 
 
 @pytest.fixture

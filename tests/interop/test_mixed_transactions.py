@@ -1,7 +1,7 @@
-"""Transactions whose coordinator moves between a broker of Apache Kafka and one of ours while it has work to do.
+"""Tests moving the transaction coordinator between Apache Kafka and Blumfeld during transactions.
 
-An administrator moves the partitions of `__transaction_state`, so that both brokers stay. What one of them has begun,
-decided or not yet told to everybody, the other goes on with.
+The partitions of `__transaction_state` are reassigned, so both brokers stay up. The new coordinator must continue
+ongoing transactions and complete prepared ones.
 """
 
 from __future__ import annotations
@@ -35,15 +35,16 @@ from tests.raw import Raw
 pytestmark = pytest.mark.java
 
 AWAY = 7
-"""Another broker of ours. It has data that nobody else has, and does not always answer."""
+"""A second Blumfeld broker, which holds unreplicated partitions and is paused by the tests."""
 LONG_MS = 600_000
 PATIENT = {"broker.session.timeout.ms": "600000"}
-"""Who does not answer leads on: Apache Kafka 4.3 takes a partition without a leader for one that is deleted, and calls
-a transaction complete whose marker it never wrote there."""
+"""A long session keeps a paused broker the leader. Apache Kafka 4.3 treats a leaderless partition as deleted, and would
+complete the transaction without writing its marker there.
+"""
 
 
 class Mixed:
-    """A controller and a broker of ours, a broker of Apache Kafka, and one that may fall silent."""
+    """A cluster with a Blumfeld controller, an Apache Kafka broker and two Blumfeld brokers, one of them pausable."""
 
     def __init__(self, kafka: Kafka, servers: str, away: BrokerProcess) -> None:
         self.kafka = kafka
@@ -51,11 +52,11 @@ class Mixed:
         self.away = away
 
     def coordinate_on(self, broker: int) -> None:
-        """Have every transactional id coordinated there."""
+        """Make `broker` the coordinator of every transactional ID."""
         place(self.servers.split(",")[0], "__transaction_state", [broker, THEIRS if broker == OURS else OURS])
 
     def topic(self, name: str, *replicas: int) -> str:
-        """A topic of one partition that is there."""
+        """Create a single-partition topic on these replicas and wait for its leader."""
         assignment = CreateTopicsRequest.Topic.Assignment(partition_index=0, broker_ids=list(replicas))
         topic = CreateTopicsRequest.Topic(
             name=name, num_partitions=-1, replication_factor=-1, assignments=[assignment], configs=[]
@@ -66,7 +67,7 @@ class Mixed:
         return name
 
     def state_of(self, transactional_id: str) -> str:
-        """As its coordinator says it."""
+        """Return the transaction state that the coordinator reports."""
         found = self.kafka._run(TransactionsOf(self.kafka._cluster).find(transactional_id))
         return "unknown" if found is None else found.state
 
@@ -88,13 +89,13 @@ def mixed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Mixed]:
 
 @pytest.fixture(params=[(OURS, THEIRS), (THEIRS, OURS)], ids=["ours-to-theirs", "theirs-to-ours"])
 def way(request: pytest.FixtureRequest) -> tuple[int, int]:
-    """Who coordinates first, and who then."""
+    """The first and the second coordinator."""
     found: tuple[int, int] = request.param
     return found
 
 
 CLIENTS = (ConfluentTransactions, pytest.param(Java, marks=pytest.mark.full))
-"""Of both generations: only Java's is one for which leaders add partitions (KIP-890)."""
+"""One client per transaction protocol version. Only with the Java client do leaders add partitions (KIP-890)."""
 
 
 @pytest.mark.parametrize("client", CLIENTS, ids=lambda client: client.name)
@@ -140,7 +141,7 @@ def test_what_was_decided_by_one_is_finished_by_the_other(
         app.send(away, value)
     mixed.away.signal(signal.SIGSTOP)
     committed.commit()
-    aborted.abort()  # both are decided, and cannot be complete: one of their partitions does not answer
+    aborted.abort()  # both transactions stay prepared, because one partition's leader is paused
     for broker in way:
         mixed.coordinate_on(broker)
         assert mixed.state_of(f"{name}-committed") == "PrepareCommit"

@@ -1,7 +1,7 @@
-"""A data directory moves between us and Apache Kafka, either way: every record, offset and group is there.
+"""Tests that records, offsets and groups survive moving a data directory to or from Apache Kafka.
 
-Apache Kafka takes the place of our only broker with our `__cluster_metadata-0`, its voters and its snapshots; and our
-broker that of an Apache Kafka 4.3 with all features on, under the same server.properties.
+Apache Kafka replaces a single Blumfeld broker and uses its metadata log, voter set and snapshots. Blumfeld replaces an
+Apache Kafka 4.3 node with all features enabled and uses the same server.properties.
 """
 
 from __future__ import annotations
@@ -50,20 +50,20 @@ COMPACT = {"cleanup.policy": "compact", "segment.bytes": "1048576", "min.cleanab
 THEIRS = {"log.index.interval.bytes": "512"}
 QUICK_CLEANER = {"log.cleaner.backoff.ms": "50", "log.cleaner.threads": "1"}
 NO_INDEX_YET = re.compile(r"partition=(empty|__consumer_offsets)-\d+, .*Could not find offset index file")
-"""An empty segment of ours has no indexes: Kafka makes them, with a line that looks worse than it is."""
+"""Blumfeld's empty segments have no index files. Apache Kafka creates them and logs a harmless error."""
 LEADS_NO_MORE = re.compile(r"Failed to load metadata from .* because the partition is not online")
-"""After a kill Kafka leads at first what it led, until its controller has heard of the kill and has elected again."""
+"""After a kill, Apache Kafka briefly leads its old partitions until its controller elects leaders again."""
 NOT_ACTIVE_YET = re.compile(r"Unexpected error handling request .*CONTROLLER_REGISTRATION|RegistrationResponseHandler:")
-"""Kafka's controller registers with itself, and tries again where that was before it could answer."""
+"""Apache Kafka's controller registers with itself, and retries if it was not active yet."""
 GROUP = "movers"
 Told = tuple[Any, ...]
 
 
-# What a cluster tells.
+# Reading the cluster's contents
 
 
 def told(kafka: Kafka, *, read_committed: bool = False) -> dict[str, list[Told]]:
-    """Every record of every topic."""
+    """Return every record of every topic."""
     return {
         topic: sorted(
             (r.partition, r.offset, r.timestamp, r.key, r.value, tuple(r.headers))
@@ -84,11 +84,11 @@ def everything(kafka: Kafka) -> dict[str, Any]:
     }
 
 
-# A life at our broker.
+# Populating a Blumfeld broker
 
 
 def live(cluster: Cluster) -> None:
-    """Topics, records of all codecs, a group, deleted records, a deleted topic, more partitions, a changed config."""
+    """Create topics, records in every codec and committed offsets, then delete some records and a topic."""
     kafka, client = cluster.kafka, Confluent(cluster.bootstrap_servers)
     kafka.topic("plain", partitions=3, config={"segment.bytes": "1048576"})
     for codec in client.codecs:
@@ -124,7 +124,7 @@ def trim(servers: str, topic: str, partition: int, offset: int) -> None:
 
 @contextmanager
 def logs_of(data: Path) -> Iterator[LogManager]:
-    """The logs of the broker that stopped, to write what no client may."""
+    """Open the logs of a stopped broker for direct writes."""
     plan = Plan.load(str(data / PLAN_FILE))
     config = load(profile=plan.profile, planned=plan.properties(1))
     manager = LogManager(config, RealDisk(), SystemClock(), SystemEntropy())
@@ -151,7 +151,7 @@ def append(log: Log, data: bytes | bytearray, origin: Any = "client", verificati
 
 
 def transact(log: Log) -> None:
-    """Six producers' transactions interleave, commit and abort; the last one stays open."""
+    """Interleave committed and aborted transactions of six producers, and leave the last one open."""
     now, rng = SystemClock().time_ms(), random.Random(5)
     sequences = dict.fromkeys(range(1, 7), 0)
     begun: set[int] = set()
@@ -177,7 +177,7 @@ def transact(log: Log) -> None:
 
 
 def overwrite(log: Log) -> None:
-    """The same keys again and again, with tombstones among them, over several segments."""
+    """Write the same keys repeatedly over several segments, including tombstones."""
     now, rng = SystemClock().time_ms(), random.Random(6)
     for turn in range(60):
         records = []
@@ -190,7 +190,7 @@ def overwrite(log: Log) -> None:
 
 
 def compact(log: Log) -> int:
-    """A round over all of it; the first offset that was not cleaned."""
+    """Compact the whole log once and return the first offset that was not cleaned."""
     now_ms = SystemClock().time_ms()
     due = assess(log, 0, now_ms)
     assert due is not None
@@ -213,7 +213,7 @@ def records_in(log: Log) -> list[Told]:
     return found
 
 
-# Ours, then Kafka's, then ours.
+# From Blumfeld to Apache Kafka and back
 
 
 @pytest.mark.parametrize("end", [pytest.param("stopped", marks=pytest.mark.full), "killed"])
@@ -265,13 +265,13 @@ def test_apache_kafka_serves_every_record_from_our_data_directory_and_we_go_on_a
 
 
 def wait_until_cleaned(kafka: Kafka, directory: Path, line: str) -> None:
-    """Until a broker has written that into its cleaner-offset-checkpoint."""
+    """Wait until the broker's cleaner-offset-checkpoint contains `line`."""
     checkpoint = directory / "cleaner-offset-checkpoint"
     kafka.wait_until(lambda: checkpoint.exists() and line in checkpoint.read_text(), f"it says {line!r}", 120)
 
 
 def clean_a_copy(data: Path, copy: Path, expected: dict[str, Any]) -> int:
-    """Compact a copy of one log, and expect Kafka's cleaner to leave the same of it; up to where it is cleaned."""
+    """Compact a copy of one log and store the result in `expected`. Return the first uncleaned offset."""
     shutil.copytree(data / "1" / "for-both-cleaners-0", copy / "for-both-cleaners-0")
     config = load(settings=[f"log.dirs={copy}", "log.segment.bytes=1048576", "log.cleanup.policy=compact"])
     manager = LogManager(config, RealDisk(), SystemClock(), SystemEntropy())
@@ -285,11 +285,11 @@ def clean_a_copy(data: Path, copy: Path, expected: dict[str, Any]) -> int:
     return upper
 
 
-# Kafka's, then ours, then Kafka's.
+# From Apache Kafka to Blumfeld and back
 
 
 def our_broker(theirs: ApacheKafka, directory: Path) -> BrokerProcess:
-    """Our broker under the server.properties of an Apache Kafka."""
+    """Return a Blumfeld broker process that uses an Apache Kafka node's server.properties."""
     return BrokerProcess(
         ["up", "--config", str(theirs.settings)],
         ready_file=str(directory / "ready"),
@@ -313,7 +313,7 @@ def test_our_broker_serves_every_record_from_apache_kafkas_data_directory_and_ka
         client.create_topic("transactions", 1)
         transact_as_a_client(theirs.bootstrap_servers, "transactions")
         commit(theirs.bootstrap_servers, {0: 7, 1: 9})
-        if end == "stopped":  # Kafka puts a log's start on the disk once a minute: a kill would undo this
+        if end == "stopped":  # Apache Kafka checkpoints log start offsets once a minute, so a kill would undo this
             trim(theirs.bootstrap_servers, "plain", 2, 20)
         expected = everything(kafka)
         if end == "killed":
@@ -345,7 +345,7 @@ def test_our_broker_serves_every_record_from_apache_kafkas_data_directory_and_ka
 
 
 def transact_as_a_client(servers: str, topic: str) -> None:
-    """Two producers, transaction after transaction, every third aborted."""
+    """Run transactions with two producers, aborting every third one."""
     for name in ("one", "two"):
         producer = Producer({"bootstrap.servers": servers, "transactional.id": name})
         producer.init_transactions()

@@ -1,6 +1,6 @@
-"""Consumer groups with living members outlive a move between us and Apache Kafka, either way.
+"""Tests that active consumer groups survive swapping the broker between Blumfeld and Apache Kafka.
 
-Members stay connected throughout: whoever serves the port next knows them, and they keep what they have.
+The members keep running. The new broker listens on the same port, and the members keep their assignments.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ QUICK = {"group.consumer.min.heartbeat.interval.ms": "500", "group.consumer.hear
 
 
 class Life:
-    """Three members before and after the move."""
+    """Three group members that run before and after the broker swap."""
 
     def __init__(self, servers: str) -> None:
         self.client = ConfluentConsumerProtocol(servers)
@@ -49,7 +49,7 @@ class Life:
         return len(set(owned)) == len(owned) == 6 and all(len(m.assignment()) >= each for m in self.members)
 
     def go_on(self) -> None:
-        """At the new broker: nothing moves, records come once, and then somebody joins and somebody leaves."""
+        """Check on the new broker that assignments are unchanged, nothing is reread, and rebalances work."""
         self.client.produce(TOPIC, [Sent(b"%d" % n, partition=n % 6) for n in range(12, 24)])
         wait_for(lambda: self._count() == 24, "the next records came")
         time.sleep(2)

@@ -1,6 +1,6 @@
-"""Share groups with members and records in delivery outlive a move between us and Apache Kafka, either way.
+"""Tests that share groups with in-flight records survive swapping the broker to or from Apache Kafka.
 
-Members stay connected throughout: whoever serves the port next goes on where the one before was killed.
+The members keep running. The old broker is killed, and the new broker listens on the same port.
 """
 
 from __future__ import annotations
@@ -31,10 +31,10 @@ def java() -> Iterator[Java]:
 
 
 class Life:
-    """What a member does before and after the move."""
+    """A share group member that runs before and after the broker swap."""
 
     def __init__(self, java: Java, servers: str) -> None:
-        """Ends with a member that has records of which it has said nothing: the caller kills the broker."""
+        """Leave the member holding unacknowledged records. The caller then kills the broker."""
         self.servers = servers
         with Kafka(servers, timeout_s=PATIENCE_S) as kafka:
             kafka.topic(TOPIC)
@@ -49,9 +49,9 @@ class Life:
         assert [record.value for record in take(self.member, 5)] == ["4", "6", "7", "8", "9"]
 
     def go_on(self, java: Java) -> None:
-        """At the new broker: what was confirmed does not come again, all else does."""
+        """Check on the new broker that records with a committed acknowledgement are not redelivered."""
         self.member.acknowledge("ACCEPT", "4", "6", "7", "8", "9")
-        self.member.commit()  # in vain, or not: the broker that gave them is gone
+        self.member.commit()  # may fail, because the broker that delivered the records was killed
         self.member.close()
         with Kafka(self.servers, timeout_s=PATIENCE_S) as kafka:
             kafka.produce(TOPIC, b"new")

@@ -1,6 +1,6 @@
-"""A running Kafka Streams application whose tasks the broker assigns outlives a move between us and Apache Kafka.
+"""Tests that a running streams group survives swapping the broker between Blumfeld and Apache Kafka.
 
-Either way its threads keep their tasks, and count exactly once.
+The application's threads stay members of the group and count each word exactly once.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ QUICK = {
 
 
 class Life:
-    """What the application does before and after the move."""
+    """A Kafka Streams application that runs before and after the broker swap."""
 
     def __init__(self, servers: str, directory: Path) -> None:
         self.servers = servers
@@ -42,7 +42,7 @@ class Life:
         self.had: dict[str, bool] = {}
 
     def go_on(self) -> None:
-        """More lines are counted, and the members are those that were there."""
+        """Produce more lines, and check that they are counted and that the members are unchanged."""
         with Kafka(self.servers, timeout_s=PATIENCE_S) as kafka:
             for partition in (0, 1):
                 kafka.produce(self.app.source, *[b"one two"] * 10, partition=partition)

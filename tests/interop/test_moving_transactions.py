@@ -1,6 +1,6 @@
-"""Transactions that are open, just decided and finished outlive a move between us and Apache Kafka, either way.
+"""Tests that open, prepared and completed transactions survive swapping the broker to or from Apache Kafka.
 
-Producers stay connected throughout: whoever serves the port next coordinates what the one before began.
+The producers keep running. The new broker listens on the same port and takes over as coordinator.
 """
 
 from __future__ import annotations
@@ -26,10 +26,10 @@ LONG_MS = 600_000
 
 
 class Life:
-    """What two applications do before and after the move."""
+    """Two transactional producers that run before and after the broker swap."""
 
     def __init__(self, servers: str) -> None:
-        """Ends with a transaction that is open and one that was committed this moment: the caller kills the broker."""
+        """Leave one transaction open and another just committed. The caller then kills the broker."""
         self.servers = servers
         with Kafka(servers, timeout_s=PATIENCE_S) as kafka:
             kafka.topic(TOPIC)
@@ -49,7 +49,7 @@ class Life:
         app.send(TOPIC, value)
 
     def go_on(self) -> None:
-        """At the new broker, with the same producers and with a new instance."""
+        """Check on the new broker that the producers continue and that a new instance fences the old one."""
         assert self._seen() == [b"finished"] or self._seen() == [b"finished", b"decided"]
         self.open.send(TOPIC, b"still open")
         self.open.commit()

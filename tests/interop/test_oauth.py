@@ -1,4 +1,4 @@
-"""`blumfeld up --oauth` with others' clients, whom the files it writes let in; delegation tokens by Kafka's command."""
+"""Tests `blumfeld up --oauth` with third-party clients, and delegation tokens with Apache Kafka's command."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ SETTINGS = (
 
 
 class Guarded:
-    """A cluster with an issuer of its own."""
+    """A broker with the built-in OAuth token issuer."""
 
     def __init__(self, directory: Path, *arguments: str) -> None:
         settings = [word for setting in SETTINGS for word in ("--set", setting)]
@@ -49,7 +49,7 @@ class Guarded:
         self.url = self.properties["sasl.oauthbearer.token.endpoint.url"]
 
     def run(self, *arguments: str, token: str | None = None) -> subprocess.CompletedProcess[str]:
-        """One of our commands."""
+        """Run a `blumfeld` command against the broker."""
         environment = {**os.environ, "KAFKA_BOOTSTRAP_SERVERS": self.servers}
         if token is not None:
             environment["BLUMFELD_TOKEN"] = token

@@ -1,4 +1,4 @@
-"""The log names a client that is too old, and the fix."""
+"""Tests that the broker log identifies an outdated client and explains the fix."""
 
 from __future__ import annotations
 

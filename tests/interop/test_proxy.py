@@ -1,4 +1,4 @@
-"""The recording proxy passes bytes on as they are and keeps whole frames, per connection."""
+"""Tests that the recording proxy forwards bytes unchanged and records complete frames per connection."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def frame(body: bytes) -> bytes:
 
 @pytest.fixture
 def echo() -> Iterator[int]:
-    """A server that sends back what it gets; its port."""
+    """The port of an echo server."""
     with socket.create_server(("127.0.0.1", 0)) as server:
 
         def serve() -> None:
@@ -41,7 +41,7 @@ def _echo(connection: socket.socket) -> None:
 
 
 def say(port: int, *pieces: bytes) -> bytes:
-    """Send pieces and read as much back."""
+    """Send the pieces and read back the same number of bytes."""
     with socket.create_connection(("127.0.0.1", port), timeout=10) as connection:
         for piece in pieces:
             connection.sendall(piece)
@@ -52,7 +52,7 @@ def say(port: int, *pieces: bytes) -> bytes:
 
 
 def wait_until(condition: Callable[[], bool]) -> None:
-    """The proxy's threads keep a frame a moment after they passed it on."""
+    """Wait for `condition`, because the proxy records a frame only after forwarding it."""
     deadline = time.monotonic() + 10
     while not condition():
         assert time.monotonic() < deadline

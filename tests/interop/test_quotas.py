@@ -1,4 +1,4 @@
-"""Foreign clients held to quotas by a real broker, and Apache Kafka's tool that sets them."""
+"""Tests quota enforcement with third-party clients, and quota changes with kafka-configs.sh."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def alter(cluster: Cluster, entity: Mapping[str, str | None], quotas: Mapping[st
 
 @pytest.fixture
 def limit(broker: Cluster) -> Iterator[SetQuotas]:
-    """Gives an entity its quotas until the test is over."""
+    """A function that sets quotas for an entity and removes them after the test."""
     given: list[tuple[Mapping[str, str | None], list[str]]] = []
 
     def limit(entity: Mapping[str, str | None], **quotas: float) -> None:
@@ -83,7 +83,7 @@ def librdkafka(address: str, client_id: str, topic: str) -> float:
 
 
 def aiokafka(address: str, client_id: str, topic: str) -> float:
-    """It shows nobody what it is told, and leaves the waiting to the broker."""
+    """Return the longest throttle time, read from raw responses because aiokafka does not expose it."""
     told = [0]
 
     async def talk() -> None:
@@ -112,7 +112,7 @@ def kafkajs(address: str, client_id: str, topic: str) -> float:
 def test_producers_are_told_to_wait_and_their_neighbours_are_not(
     broker: Cluster, limit: SetQuotas, client: Callable[[str, str, str], float]
 ) -> None:
-    """200 kB within ten seconds are allowed: the third record of 80 kB is too much, and costs about two seconds."""
+    """The quota allows 200 kB per 10 s, so the third 80 kB record is throttled for about 2 s."""
     held, free, topic = unique_name("held"), unique_name("free"), broker.kafka.topic()
     limit({"user": "ANONYMOUS", "client-id": held}, producer_byte_rate=20_000)
     assert 1 < client(broker.bootstrap_servers, held, topic) < 6
@@ -163,7 +163,6 @@ def test_quotas_outlive_the_broker_and_end_when_they_are_removed(tmp_path: Path)
 
 @pytest.mark.java
 def test_kafka_configs_sets_describes_and_removes_quotas_and_java_keeps_to_them(broker: Cluster) -> None:
-    """Users, clients, addresses and their defaults."""
     with closing(JavaTools()) as java:
 
         def configs(*words: str) -> str:

@@ -1,7 +1,7 @@
-"""Our raft replica and Apache Kafka's, in one quorum; and Kafka's own tool on our log and snapshots.
+"""Tests the Raft replica in a quorum with Apache Kafka, and Apache Kafka's dump tool on its files.
 
-An observer of a real controller reads its log byte for byte; a voter beside a real controller votes, is voted for, and
-carries the high watermark, whichever of the two leads.
+As an observer, the replica copies an Apache Kafka controller's log byte for byte. As a voter, it takes part in
+elections and advances the high watermark, whichever node leads.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ CLUSTER_ID = "AAAAAAAAQAC5AAAAAAAAAA"
 HOST = "127.0.0.1"
 PATIENCE_S = 100
 HANDOVERS = 4
-"""How often a real controller is asked to hand over to us."""
+"""The maximum number of attempts to transfer leadership from the Apache Kafka controller."""
 METADATA = "__cluster_metadata-0"
 NAME = "CONTROLLER"
 RAFT_APIS = (
@@ -65,7 +65,7 @@ RAFT_APIS = (
 def kafka_controller(
     directory: Path, port: int, *format_options: str, **properties: str
 ) -> Iterator[subprocess.Popen[bytes]]:
-    """A real controller, node 1, formatted and started."""
+    """Format and start an Apache Kafka controller as node 1."""
     settings = {
         "process.roles": "controller",
         "node.id": "1",
@@ -90,7 +90,7 @@ def kafka_controller(
 
 
 async def answers(env: Env, port: int) -> None:
-    """Wait until somebody answers there."""
+    """Wait until the port accepts connections."""
     link = Link(env, HOST, port, connect_timeout_ms=500)
     for _ in range(600):
         try:
@@ -103,7 +103,7 @@ async def answers(env: Env, port: int) -> None:
 
 
 class Ours:
-    """Our replica, with a listener of its own."""
+    """A Blumfeld Raft replica with its own listener."""
 
     def __init__(self, env: Env, driver: RaftDriver, recorder: Recorder) -> None:
         self.env, self.driver, self.recorder = env, driver, recorder
@@ -182,7 +182,7 @@ async def _describe(env: Env, port: int) -> Any:
 
 
 async def test_a_quorum_of_two_with_a_real_controller(tmp_path: Path) -> None:
-    """Static voters (kraft.version 0): neither commits anything without the other, and each leads once."""
+    """With static voters (kraft.version 0), every commit needs both nodes. Each node leads once."""
     port, own_port = free_port(HOST), free_port(HOST)
     voters = f"1@{HOST}:{port},2@{HOST}:{own_port}"
     static = VoterSet(
@@ -190,8 +190,8 @@ async def test_a_quorum_of_two_with_a_real_controller(tmp_path: Path) -> None:
     )
     kafka = tmp_path / "kafka"
     options = {"static_voters": static, "listeners": [Endpoint(NAME, HOST, own_port)]}
-    # The real one is to lead first: it writes what it needs. And neither is to give the other up because it is slow.
-    # Ours waits a random fraction of this timeout, so it must be far longer than a JVM's start.
+    # Apache Kafka must lead first, to write its bootstrap records, and neither node may time out the other. Blumfeld
+    # waits a random fraction of the election timeout, so that must far exceed a JVM's start-up time.
     patient = RaftOptions(startup_election_timeout_ms=2**40, fetch_timeout_ms=30_000, request_timeout_ms=10_000)
     properties = {
         "controller_quorum_voters": voters,
@@ -229,7 +229,7 @@ async def _commits_go_on(ours: Ours) -> None:
 
 
 async def _resign(ours: Ours, controller: subprocess.Popen[bytes]) -> None:
-    """End the real one: it resigns in our favour, and votes for us, if we ask it within 5 s. A busy machine may not."""
+    """Stop the Apache Kafka controller. It resigns and grants a vote within 5 s, which a busy machine may miss."""
     controller.terminate()
     await wait_for(lambda: ours.driver.leader_id == 2 or controller.poll() is not None, timeout_s=PATIENCE_S)
     await asyncio.get_running_loop().run_in_executor(None, controller.wait)
@@ -256,7 +256,8 @@ async def test_kafkas_own_tool_reads_our_log_and_snapshots(tmp_path: Path) -> No
     dumped = tool(DUMP, "--cluster-metadata-decoder", "--files", files)
     assert dumped.count('"data":{"name":"a-topic","topicId":"BwcHBwcHBwcHBwcHBwcHBw"}') == 4
     assert dumped.count('LeaderChange: {"version":0,"leaderId":1') == 2
-    assert dumped.count('KRaftVersion {"version":0,"kRaftVersion":1}') == 4  # 0-0, the first epoch, two snapshots
+    # the bootstrap checkpoint, the first epoch and two snapshots
+    assert dumped.count('KRaftVersion {"version":0,"kRaftVersion":1}') == 4
     assert dumped.count('"endpoints":[{"name":"CONTROLLER","host":"127.0.0.1","port":19093}]') == 4
     assert dumped.count("SnapshotHeader") == dumped.count("SnapshotFooter") == 3
     assert "isvalid: false" not in dumped

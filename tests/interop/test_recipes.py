@@ -1,4 +1,4 @@
-"""The recipes of docs/guides/testing.md in other languages, run exactly as printed."""
+"""Runs the testing guide's recipes for other languages exactly as printed."""
 
 from __future__ import annotations
 
@@ -24,13 +24,13 @@ AND_THEN = f"{sys.executable} -m blumfeld consume orders --from-start && {sys.ex
 
 
 def printed(language: str, file: Path) -> None:
-    """The recipe, in a file of its own."""
+    """Write the guide's recipe for `language` to `file`."""
     (recipe,) = re.findall(rf"^```{language}\n(.*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
     file.write_text(recipe)
 
 
 def counts_once(command: str, **environment: str) -> None:
-    """Run it beside a broker: the fault has happened, and the order is there once."""
+    """Run a recipe against a broker and check that the fault fired and the order was written exactly once."""
     done = blumfeld("run", "--", "sh", "-c", f"{command} && {AND_THEN}", **environment)
     assert done.returncode == 0, done.stdout + done.stderr
     said = re.fullmatch(r"taken at offset 0\ntwo coffees\n(.*)", done.stdout, re.DOTALL)
@@ -39,7 +39,7 @@ def counts_once(command: str, **environment: str) -> None:
 
 
 def test_with_curl(tmp_path: Path) -> None:
-    """Each line as printed, on one broker: it has no link that could be cut."""
+    """Only the `links/cut` line fails, because a single broker has no link to cut."""
     if shutil.which("curl") is None:
         pytest.skip("needs curl")
     (block,) = re.findall(r"^```console\n(\$ curl .*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)

@@ -1,4 +1,4 @@
-"""Records through every foreign client: acks, keys, headers, codecs, sizes, order, positions."""
+"""Tests acks, keys, headers, codecs, sizes, ordering and offsets with each third-party client."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def test_the_broker_takes_exactly_max_message_bytes(client: Client, durable_brok
     limit = 40_000
     topic = durable_broker.kafka.topic(config={"max.message.bytes": str(limit)})
     smallest, largest = 1, limit
-    # A batch of one record: what the value may be long is found from outside, and must be exact.
+    # The limit applies to the whole batch, so subtract the overhead of a single-record batch.
     overhead = _batch_overhead(limit)
     fitting = limit - overhead
     client.produce(topic, [Sent(b"x" * fitting, partition=0)], max_request_bytes=2 * limit)
@@ -85,7 +85,7 @@ def test_the_broker_takes_exactly_max_message_bytes(client: Client, durable_brok
 
 
 def _batch_overhead(limit: int) -> int:
-    """Bytes of a batch with one record of null key that are not its value, near `limit`."""
+    """Return the overhead in bytes of a batch with one keyless record whose size is near `limit`."""
     from blumfeld.protocol.records import Record, build_batch
 
     length = limit - 100
@@ -121,7 +121,7 @@ def test_an_idempotent_producer_writes_each_record_once(client: Client, durable_
 
 
 def _producers(cluster: Cluster, topic: str) -> list[Any]:
-    """Idempotent producers that the broker knows of in partition 0."""
+    """Return the active producers of partition 0."""
     admin = KafkaAdminClient(bootstrap_servers=cluster.bootstrap_servers)
     try:
         [described] = admin.describe_producers([TopicPartition(topic, 0)]).values()
@@ -140,13 +140,13 @@ def test_a_topic_is_made_when_it_is_first_produced_to(client: Client, durable_br
 
 
 def test_a_backlog_comes_without_waiting_for_a_last_byte(client: Client, durable_broker: Cluster, topic: str) -> None:
-    """Whole batches are a little less than `fetch.min.bytes` where that is the partition's limit, too."""
+    """When `fetch.min.bytes` equals the partition limit, whole batches always add up to slightly less."""
     client.produce(topic, [Sent(b"x" * 10_000, partition=0)] * 800)
     waits_long = {"fetch.min.bytes": 1 << 20, "fetch.wait.max.ms": 50_000, "group.id": "backlog"}
     consumer = Consumer({"bootstrap.servers": durable_broker.bootstrap_servers, **waits_long})
     consumer.assign([ConfluentPartition(topic, 0, OFFSET_BEGINNING)])
     count, deadline = 0, time.monotonic() + PATIENCE_S
-    while count < 600:  # what is left is less than was asked for, and does wait
+    while count < 600:  # the remaining records are below `fetch.min.bytes`, so that fetch does wait
         count += len(consumer.consume(600 - count, timeout=1))
         assert time.monotonic() < deadline, f"only {count} records came"
     consumer.close()

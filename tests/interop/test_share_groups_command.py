@@ -1,6 +1,6 @@
-"""Apache Kafka's ShareGroupCommand and ConsoleShareConsumer on all they can.
+"""Tests Apache Kafka's ShareGroupCommand and ConsoleShareConsumer against Blumfeld.
 
-$SHARES_OF names another cluster that they shall be asked about, such as one of Apache Kafka.
+Set $SHARES_OF to the address of another cluster, such as Apache Kafka, to run the tests against it.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ def java() -> Iterator[Java]:
 
 
 class Command:
-    """Its tables as rows of words, without the first column where all rows have the same."""
+    """A ShareGroupCommand runner. Calling it returns the output table as rows of words, without the header."""
 
     def __init__(self, tools: JavaTools, servers: str) -> None:
         self._tools, self._servers = tools, servers
@@ -121,7 +121,7 @@ def test_the_console_consumer_releases_and_rejects(tools: JavaTools, kafka: Kafk
         group = unique_name("group")
         set_group_config(servers, group, share_auto_offset_reset="earliest")
         asked = ("--bootstrap-server", servers, "--topic", topic, "--group", group, "--timeout-ms", "5000")
-        said = tools.run(CONSUMER, *asked, option).split()  # with the time-out that ends it
+        said = tools.run(CONSUMER, *asked, option).split()  # the output also contains the final timeout message
         assert Counter(word for word in said if word.isdigit()) == dict.fromkeys("123", deliveries)
         assert tools.run(CONSUMER, *asked).split() == [], "all are archived"
 

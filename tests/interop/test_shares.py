@@ -1,6 +1,6 @@
-"""Share groups of foreign clients: each record is somebody's, and comes no more once that is confirmed, whoever dies.
+"""Tests share group delivery and acknowledgement with third-party clients, including failures.
 
-$SHARES_OF names another cluster that the stories shall be told to, such as one of Apache Kafka.
+Set $SHARES_OF to the address of another cluster, such as Apache Kafka, to run the tests against it.
 """
 
 from __future__ import annotations
@@ -22,14 +22,14 @@ from tests.interop.java_shares import Taken
 
 Client: TypeAlias = Confluent | Java
 SESSION_S = 40
-"""Less than a member's session, after which its records are others' in any case."""
+"""A timeout below the member session timeout, after which records would be released anyway."""
 EXPLICIT = {"share_acknowledgement_mode": "explicit"}
 CLIENTS = [pytest.param(kind, marks=[pytest.mark.java] if kind is Java else [], id=kind.name) for kind in SHARES]
 
 
 @pytest.fixture(scope="module")
 def kafka(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kafka]:
-    """One broker without a single setting."""
+    """A single broker with default settings."""
     if others := os.environ.get("SHARES_OF"):
         with Kafka(others, timeout_s=PATIENCE_S) as found:
             yield found
@@ -40,7 +40,7 @@ def kafka(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kafka]:
 
 @pytest.fixture(scope="module", params=CLIENTS)
 def client(request: pytest.FixtureRequest) -> Iterator[Client]:
-    """Makes members of share groups."""
+    """A factory for share group members."""
     found: Client = request.param()
     yield found
     found.close()
@@ -48,7 +48,7 @@ def client(request: pytest.FixtureRequest) -> Iterator[Client]:
 
 @pytest.fixture
 def group(kafka: Kafka) -> str:
-    """A group that begins with the oldest record."""
+    """A share group that starts at the earliest offset."""
     name = unique_name("group")
     set_group_config(kafka.bootstrap_servers, name, share_auto_offset_reset="earliest")
     return name
@@ -173,7 +173,7 @@ def test_a_group_begins_where_it_is_told(kafka: Kafka, client: Client) -> None:
 
 @pytest.mark.java
 def test_what_only_javas_can_ask_for(kafka: Kafka, group: str) -> None:
-    """A strict number of records (KIP-1206), and more time for one (KIP-1222)."""
+    """Only the Java client supports strict record limits (KIP-1206) and renewing a lock (KIP-1222)."""
     topic = kafka.topic(unique_name("topic"), partitions=1)
     kafka.produce(topic, *[b"%d" % n for n in range(10)])
     java = Java()
@@ -197,7 +197,7 @@ def test_what_only_javas_can_ask_for(kafka: Kafka, group: str) -> None:
 
 
 class Worker(threading.Thread):
-    """A member that goes on whatever happens; it remembers what was confirmed."""
+    """A thread that polls and accepts records, and tracks which acknowledgements were committed."""
 
     def __init__(self, member: Member, is_done: threading.Event) -> None:
         super().__init__(daemon=True)

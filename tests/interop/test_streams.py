@@ -1,6 +1,6 @@
-"""Kafka Streams with `exactly_once_v2`: counts are exact, however often the application and brokers die.
+"""Tests that Kafka Streams with `exactly_once_v2` counts exactly despite application and broker failures.
 
-With both protocols: the application's own assignor, and the broker's (KIP-1071).
+The tests cover both the classic protocol and the streams group protocol (KIP-1071).
 """
 
 from __future__ import annotations
@@ -36,11 +36,11 @@ SHORT_SESSION = {
     "group.streams.min.heartbeat.interval.ms": "1000",
     "group.streams.heartbeat.interval.ms": "1000",
 }
-"""Who is killed is missed soon, as the application itself asks for with the classic protocol."""
+"""A short session, so that a killed member expires as quickly as the application's classic setting allows."""
 
 
 class WordCount:
-    """The application, in a process of its own."""
+    """The word count application, run in a separate process."""
 
     def __init__(self, kafka: Kafka, name: str, directory: Path, protocol: str) -> None:
         self.name, self.source, self.target = name, f"{name}-lines", f"{name}-counts"
@@ -49,7 +49,7 @@ class WordCount:
 
     @contextmanager
     def running(self) -> Iterator[None]:
-        """Until the end of the block; then it is killed with -9."""
+        """Run the application for the duration of the block, then kill it with SIGKILL."""
         with self._log.open("ab") as log:
             command = [*java_command(require_java()), str(PROGRAM), *self._arguments]
             process = subprocess.Popen(command, stdout=log, stderr=log)
@@ -62,7 +62,7 @@ class WordCount:
 
 
 def count_while(kafka: Kafka, directory: Path, protocol: str, faults: list[Callable[[WordCount], None]]) -> None:
-    """Lines come while the application is killed again and again, each time after a fault."""
+    """Produce lines, kill the application after each fault, and check that the final counts are exact."""
     app, rng = WordCount(kafka, unique_name("words"), directory, protocol), random.Random(3)
     kafka.topic(app.source, partitions=2)
     kafka.topic(app.target, partitions=2)
@@ -98,7 +98,7 @@ def count_while(kafka: Kafka, directory: Path, protocol: str, faults: list[Calla
 
 
 def groups_of(kafka: Kafka, protocol: str) -> set[str]:
-    """The ids of all groups of that kind, of brokers that are there."""
+    """Return the IDs of all groups of this type on the reachable brokers."""
     request = ListGroupsRequest(states_filter=[], types_filter=[protocol])
     found = set()
     for server in kafka.bootstrap_servers.split(","):
@@ -119,7 +119,7 @@ def test_words_are_counted_once_though_brokers_die_too(tmp_path: Path, protocol:
         kafka = cluster.kafka
 
         def coordinator(app: WordCount) -> int:
-            """Of a transactional id of the application."""
+            """Return the ID of a broker that coordinates one of the application's transactional IDs."""
             request = ListTransactionsRequest(state_filters=[], producer_id_filters=[])
             for broker in cluster.brokers.values():
                 with Raw(f"{broker.host}:{broker.port}") as raw:
@@ -137,7 +137,7 @@ def test_words_are_counted_once_though_brokers_die_too(tmp_path: Path, protocol:
 
         def kill(app: WordCount) -> None:
             restarting.append(kill_for_a_while(cluster, victims.pop(0)(app), restarting[-1]))
-            time.sleep(2)  # that the application works on with the two others
+            time.sleep(2)  # let the application run against the two remaining brokers
 
         count_while(kafka, tmp_path, protocol, [kill] * kills)
         for thread in restarting[1:]:

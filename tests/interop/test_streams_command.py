@@ -1,6 +1,6 @@
-"""What is said of a Kafka Streams application whose tasks the broker assigns: Apache Kafka's commands, and ours.
+"""Tests the streams group commands of Apache Kafka and Blumfeld with a Kafka Streams application.
 
-$STREAMS_OF names another cluster that they shall be asked about, such as one of Apache Kafka.
+Set $STREAMS_OF to the address of another cluster, such as Apache Kafka, to run the tests against it.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ def test_an_application_and_its_group(tools: JavaTools, kafka: Kafka, tmp_path: 
         return tools.run(COMMAND, "--bootstrap-server", kafka.bootstrap_servers, *arguments)
 
     def described(*arguments: str) -> list[list[str]]:
-        """Rows of a table, without the group's name."""
+        """Return the rows of the describe output, without the group column."""
         lines = command("--describe", "--group", app.name, "--verbose", *arguments).splitlines()
         return sorted(line.split()[1:] for line in lines if line.startswith(app.name))
 
@@ -92,7 +92,6 @@ def test_an_application_and_its_group(tools: JavaTools, kafka: Kafka, tmp_path: 
 
 
 def test_an_application_is_reset(tools: JavaTools, kafka: Kafka) -> None:
-    """StreamsResetter, on what an application leaves: offsets and internal topics."""
     name, source = unique_name("application"), kafka.topic(unique_name("lines"))
     changelog = kafka.topic(f"{name}-counts-changelog")
     kafka.produce(source, b"one", b"two")

@@ -1,4 +1,4 @@
-"""Java's clients over TLS: both sides show a certificate, the broker one that Java's keytool made."""
+"""Tests Java clients over TLS, with client certificates and a broker key store created by keytool."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ COUNT = 2_000
 
 
 class Stores(NamedTuple):
-    """The server's key store is of Java's own kind; the other files are PEM."""
+    """The key and trust stores. The broker's key store is JKS, and the other files are PEM."""
 
     directory: Path
     server: Path
@@ -50,7 +50,7 @@ def stores(tmp_path_factory: pytest.TempPathFactory) -> Stores:
 
 @pytest.fixture(scope="module")
 def cluster(stores: Stores) -> Iterator[Cluster]:
-    """SSL asks clients for certificates, SASL_SSL for passwords."""
+    """A broker whose SSL listener requires client certificates and whose SASL_SSL listener requires passwords."""
     names = ("PLAINTEXT", "SSL", "SASL_SSL")
     ports = dict(zip(names, (free_port(HOST) for _ in names), strict=True))
     config = {

@@ -1,6 +1,6 @@
-"""Transactions of foreign clients: wholly there or not at all, on one broker and on three, whoever dies.
+"""Tests the atomicity of transactions with third-party clients, including broker failures.
 
-$TRANSACTIONS_OF names another cluster that the stories shall be told to, such as one of Apache Kafka.
+Set $TRANSACTIONS_OF to the address of another cluster, such as Apache Kafka, to run the tests against it.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from tests.raw import Raw
 
 @pytest.fixture(scope="module")
 def kafka(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kafka]:
-    """One broker without a single setting."""
+    """A single broker with default settings."""
     if others := os.environ.get("TRANSACTIONS_OF"):
         with Kafka(others, timeout_s=PATIENCE_S) as found:
             yield found
@@ -40,18 +40,18 @@ def kafka(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kafka]:
 
 
 LONG_S = 200
-"""How long a story may take on a busy machine; after that it says where it stands."""
+"""Timeout for the failover test on a busy machine."""
 Start = Callable[..., Transactions]
 
 
 CLIENTS = [pytest.param(kind, marks=[pytest.mark.java] if kind is Java else [], id=kind.name) for kind in TRANSACTIONS]
 FORGETFUL = KafkaPythonTransactions
-"""kafka-python 3.0 forgets a request whose coordinator refuses the connection, and waits for its answer for ever."""
+"""kafka-python 3.0 drops a request if the coordinator refuses the connection, then waits forever for the response."""
 
 
 @pytest.fixture(params=CLIENTS)
 def start(request: pytest.FixtureRequest) -> Iterator[Start]:
-    """Starts an instance of an application with one of the clients: `start(servers, transactional_id)`."""
+    """A function `start(servers, transactional_id)` that starts an application instance with the current client."""
     started: list[Transactions] = []
 
     def start(*arguments: object, **options: object) -> Transactions:
@@ -60,7 +60,7 @@ def start(request: pytest.FixtureRequest) -> Iterator[Start]:
 
     yield start
     for app in started:
-        with suppress(Exception):  # of one that was fenced off
+        with suppress(Exception):  # closing a fenced instance can fail
             app.close()
 
 
@@ -161,7 +161,7 @@ def test_a_transaction_whose_time_is_up_is_aborted(kafka: Kafka, start: Start) -
     assert seen() == [b"plain", b"in time"]
 
 
-# Three brokers, of which one after the other dies in the middle of a transaction.
+# Broker failures during transactions in a three-broker cluster
 
 
 @pytest.fixture(scope="module")
@@ -171,7 +171,7 @@ def three(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 
 def coordinator_of(kafka: Kafka, key: str, kind: int) -> int:
-    """The broker that coordinates a group (0) or a transactional id (1)."""
+    """Return the ID of the broker that coordinates a group (key type 0) or a transactional ID (key type 1)."""
     answers = []
 
     def found() -> bool:
@@ -184,7 +184,7 @@ def coordinator_of(kafka: Kafka, key: str, kind: int) -> int:
 
 
 def kill_for_a_while(cluster: Cluster, broker: int, before: threading.Thread | None = None) -> threading.Thread:
-    """`kill -9`, once the one that died `before` serves again; the thread that starts it again, a little later."""
+    """Wait for the restart `before`, kill the broker, and return a thread that restarts it after 2 s."""
     if before is not None:
         before.join()
     cluster.brokers[broker].kill()
@@ -215,7 +215,7 @@ def test_every_record_is_transformed_once_though_brokers_die_in_the_middle(three
                 app = start(kafka.bootstrap_servers, name)
                 app.join(group, source)
             taken = app.poll()
-            if not taken:  # it does not have its partition yet, or all is done: offsets come after the commit's answer
+            if not taken:  # no assignment yet, or all records are done and the last offsets are not visible yet
                 continue
             app.begin()
             app.send(target, *taken[:5])
@@ -225,7 +225,7 @@ def test_every_record_is_transformed_once_though_brokers_die_in_the_middle(three
             app.send(target, *taken[5:])
             app.send_positions()
             app.commit()
-        except Exception as error:  # applications start again, from what was committed
+        except Exception as error:  # an application would restart from its committed offsets
             setbacks.append(repr(error))
             if app is not None:
                 with suppress(Exception):

@@ -1,4 +1,4 @@
-"""Apache Kafka's TransactionsCommand: every verb, on transactions that are open, ended and hanging."""
+"""Tests every subcommand of Apache Kafka's TransactionsCommand on open, completed and hanging transactions."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.raw import Raw
 pytestmark = pytest.mark.java
 
 AS_BEFORE_KIP_890 = {"transaction.partition.verification.enable": "false"}
-"""So that a transaction that no coordinator knows can be written, as it hangs after an old bug."""
+"""Disables verification (KIP-890), so that a test can write a hanging transaction that no coordinator knows."""
 AN_HOUR_MS = 3_600_000
 
 
@@ -41,7 +41,7 @@ def tools() -> Iterator[JavaTools]:
 
 
 class Command:
-    """Its tables as dictionaries."""
+    """A TransactionsCommand runner. Calling it returns the output table as one dictionary per row."""
 
     def __init__(self, tools: JavaTools, servers: str) -> None:
         self._tools, self._servers = tools, servers
@@ -127,7 +127,7 @@ def test_a_hanging_transaction_is_found_and_aborted(command: Command, kafka: Kaf
 
 
 def hang(servers: str, topic: str) -> None:
-    """A record of an hour ago in a transaction that no coordinator has heard of."""
+    """Write an hour-old transactional record that no coordinator knows about."""
     records = [Record(0, time.time_ns() // 1_000_000 - AN_HOUR_MS, b"k", b"hangs")]
     batch = build_batch(records, transactional=True, producer_id=424242, producer_epoch=0, base_sequence=0)
     partition = ProduceRequest.Topic.Partition(index=0, records=batch)

@@ -1,7 +1,7 @@
-"""Others' clients at listeners that want to know who comes: each by all mechanisms that it has, plain and over TLS.
+"""Tests third-party clients with every SASL mechanism, with and without TLS.
 
-Each produces in a transaction and reads that in a group; with a password or token that is not right it is told so. A
-client's conversations go on at the same time.
+Each client produces in a transaction and consumes in a group. With a wrong password or token, it must get an
+authentication error. All cases of one client run concurrently.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ OAUTH = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLogin"
 
 
 class Way(NamedTuple):
-    """One way in. `mechanism`: "" where there is no login."""
+    """An authentication test case. `mechanism` is empty for a listener without SASL."""
 
     listener: str
     mechanism: str
@@ -54,7 +54,7 @@ REFUSALS = {
 
 
 class Scene:
-    """The broker, and what each way takes."""
+    """The secured broker, with the address and token for each case."""
 
     def __init__(self, guarded: Guarded) -> None:
         self.guarded = guarded
@@ -75,7 +75,7 @@ def scene(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
 
 
 def in_threads(talk: Callable[[Scene, Way, str], str]) -> Callable[[Scene, list[str]], list[str]]:
-    """All ways of a client that blocks."""
+    """Wrap a blocking client function so that it runs all cases in parallel threads."""
 
     def talks(scene: Scene, topics: list[str]) -> list[str]:
         with ThreadPoolExecutor(len(WAYS)) as pool:
@@ -99,7 +99,8 @@ def kafka_python(scene: Scene, way: Way, topic: str) -> str:
         settings |= {"sasl_mechanism": way.mechanism, "sasl_plain_username": USER, "sasl_plain_password": way.password}
         settings["sasl_oauth_token_provider"] = Tokens() if way.mechanism == "OAUTHBEARER" else None
     try:
-        patience = {} if way.is_right else {"bootstrap_timeout_ms": 2_000}  # it tries on, as if that could help
+        # kafka-python keeps retrying after an authentication failure
+        patience = {} if way.is_right else {"bootstrap_timeout_ms": 2_000}
         producer = KafkaProducer(transactional_id=topic, **patience, **settings)
         producer.init_transactions()
     except Exception as error:
@@ -214,7 +215,7 @@ def java(scene: Scene, topics: list[str]) -> list[str]:
 
 
 SAY_NOTHING = {(aiokafka, "OAUTHBEARER"), (kafkajs, "OAUTHBEARER")}
-"""They take any answer to a token for a yes, and only find the connection closed."""
+"""These clients treat any OAUTHBEARER response as success, and only see the connection close."""
 
 
 @pytest.mark.parametrize(
@@ -231,5 +232,5 @@ def test_every_way_in(
             assert answer == "hello", way
         elif (client, way.mechanism) in SAY_NOTHING:
             assert answer != "hello", way
-        else:  # those in Python say it in their logs
+        else:  # the Python clients report the error in their logs
             assert REFUSALS[way.mechanism] in answer + caplog.text, (way, answer)

@@ -1,6 +1,6 @@
-"""What stands for Apache Kafka's scripts in the guide's commands: hands them to the test, and prints its answer.
+"""Stands in for Apache Kafka's scripts by forwarding a command to the test process.
 
-`ask.py PORT WORD …`; the exit code is the answer's.
+Usage: `ask.py PORT ARGUMENT...`. The output and the exit code are those that the test process returns.
 """
 
 import json

@@ -1,9 +1,8 @@
-"""docs/guides/migration.md, followed step by step: its files are written, and its commands run by bash, as they stand there.
+"""Follows the migration guide step by step, writing its files and running its commands with bash.
 
-Only the ports and directories are others, and Apache Kafka's scripts are functions that ask this process: it has the
-tools in one virtual machine that is there already, and the nodes end with the test. So it is with `blumfeld up`, and
-with what stops a node: the page says to go on once it has ended. Where it says to look again after a second, that is
-sooner.
+Only ports and directories are changed. Apache Kafka's scripts, `blumfeld up` and `kill` are shell functions that call
+back into this process. That lets the tools share one JVM, ties the nodes' lifetime to the test, and makes a stop
+command wait until the node has exited. The guide's `sleep` calls are shortened.
 """
 
 from __future__ import annotations
@@ -32,7 +31,7 @@ PAGE = Path(__file__).parents[3] / "docs" / "guides" / "migration.md"
 READY_S = 300.0
 STEP_S = 900.0
 OLD, NEW = 1, 4
-"""The page's first nodes. They stand for the others, whose numbers are higher."""
+"""The IDs of the first old and first new node in the guide. Commands for them are repeated for higher IDs."""
 TOOLS = {
     "kafka-cluster.sh": "ClusterTool",
     "kafka-configs.sh": "kafka.admin.ConfigCommand",
@@ -43,20 +42,20 @@ TOOLS = {
 OWN = ("kafka-server-start.sh", "kafka-server-stop.sh", "kill")
 JOINS = {"Apache Kafka": "kafka-storage.sh", "Blumfeld": "blumfeld format"}
 STOPS = {"Apache Kafka": "kafka-server-stop.sh", "Blumfeld": "kill "}
-"""How to tell the blocks that are for one product."""
+"""Marker strings that identify the code blocks specific to one product."""
 BLUMFELD = 'blumfeld() { if [ "$1" = up ]; then ask "$@"; else command blumfeld "$@"; fi; }'
 SLEEP = "sleep() { command sleep 0.1; }"
 FIRST_CLUSTER_ID = "AAAAAAAAQAC5AAAAAAAAAA"
 
 
 class Guide:
-    """`with Guide(home, nodes, properties) as guide: guide.begin(); guide.migrate("Apache Kafka")`."""
+    """A context manager that executes the migration guide: call `begin`, then `migrate`."""
 
     def __init__(self, home: Path, nodes: int, properties: Mapping[str, str]) -> None:
-        """`nodes`: how many there are of either product; `properties`: theirs, beside what the page says."""
+        """Prepare `nodes` nodes per product, which get `properties` in addition to the guide's settings."""
         self.home = home
         self.brokers = [OLD + number for number in range(nodes)]
-        """Who has the replicas."""
+        """The IDs of the brokers that currently hold the replicas."""
         self._nodes = nodes
         self._product = "Blumfeld"
         self._properties = properties
@@ -78,21 +77,21 @@ class Guide:
 
     @property
     def directories(self) -> list[Path]:
-        """Of those brokers."""
+        """The log directories of the current brokers."""
         return [self.home / f"node-{broker}" for broker in self.brokers]
 
     def address(self, node: int) -> str:
-        """Where clients find it, also before it is there."""
+        """Return a node's client address, which is known before the node starts."""
         return self._here(f"127.0.0.1:9{node}92")
 
     def begin(self) -> None:
-        """The cluster of ours that the page takes for given, made by what it says of nodes that join."""
+        """Create the initial Blumfeld cluster, using the guide's instructions for joining nodes."""
         steps = [step for step in self._blocks("## 1.", "Blumfeld", OLD - NEW) if f"--add {OLD}@" not in step]
         steps[0] = steps[0].replace("--no-initial-controllers", "--standalone")
         self._run([f"export KAFKA_BOOTSTRAP_SERVERS={self.address(OLD)} CLUSTER_ID={FIRST_CLUSTER_ID}\n", *steps])
 
     def migrate(self, product: str) -> None:
-        """Do all that the page says, for nodes of that product to take over."""
+        """Run all steps of the guide to move the cluster to nodes of `product`."""
         later = self.brokers[0] - OLD
         steps = [*self._blocks("## Before", product, later), *self._blocks("## 1.", product, later)]
         steps += [*self._blocks("## 2.", product, later), *self._blocks("## 3.", self._product, later)]
@@ -101,7 +100,7 @@ class Guide:
         self._product = product
 
     def _blocks(self, heading: str, product: str, later: int) -> Iterator[str]:
-        """The commands of a section, for each node that they are for; files are written. All nodes are `later` ones."""
+        """Write a section's files and yield its commands for each node. Node IDs are shifted by `later`."""
         section = PAGE.read_text().partition(f"\n{heading}")[2].partition("\n## ")[0].replace("\\\n", "")
         others = [mark for marks in (JOINS, STOPS) for name, mark in marks.items() if name != product]
         blocks = re.findall(r"^```(\w+)\n(.*?)^```$", section, re.MULTILINE | re.DOTALL)
@@ -117,7 +116,7 @@ class Guide:
                     yield re.sub(r"^\$ ", "", text, flags=re.MULTILINE)
 
     def _here(self, printed: str) -> str:
-        """What is printed there, with the ports and directories of this run."""
+        """Replace the guide's ports and directories with those of this run."""
 
         def there(found: re.Match[str]) -> str:
             taken = {int(port) for port in self._ports.values()}
@@ -143,7 +142,7 @@ class Guide:
             )
         assert done.returncode == 0, log.read_text()[-3000:]
 
-    # --- what the functions ask for ---------------------------------------------------------------------------
+    # --- Callbacks from the shell functions ---
 
     def _serve(self) -> None:
         while True:
@@ -173,7 +172,7 @@ class Guide:
         return {"code": 1 if error else 0, "out": out, "err": error}
 
     def _up(self, _: str, config: str, __: str, ready: str) -> None:
-        """`blumfeld up --config FILE --ready-file FILE`: returns when it serves."""
+        """Run `blumfeld up --config FILE --ready-file FILE` and wait until the node is ready."""
         settings = self.home / config
         log = str(settings.with_suffix(".log"))
         node = BrokerProcess(["up", "--config", str(settings)], ready_file=str(self.home / ready), log_file=log)
@@ -189,18 +188,18 @@ class Guide:
         assert "Traceback" not in node.tail(100_000), node.tail(100_000)
 
     def _start(self, _: str, config: str) -> None:
-        """`kafka-server-start.sh -daemon FILE`: returns when it serves."""
+        """Emulate `kafka-server-start.sh -daemon FILE` and wait until the node is ready."""
         settings = self.home / config
         server = KafkaServer(settings, settings.with_suffix(".log"), require_java())
         self._stack.enter_context(server)
         self._servers[int(re.findall(r"^node.id=(.*)$", settings.read_text(), re.MULTILINE)[0])] = server
 
     def _stop(self, option: str) -> None:
-        """`kafka-server-stop.sh --node-id=ID`: returns when it has ended."""
+        """Emulate `kafka-server-stop.sh --node-id=ID` and wait until the node has exited."""
         self._servers[int(option.partition("=")[2])].__exit__()
 
     def _kill(self, pid: str) -> None:
-        """`kill PID`, of a node of ours: the same."""
+        """Emulate `kill PID` for a Blumfeld node and wait until it has exited."""
         for node in self._processes:
             if node.is_running and node.pid == int(pid):
                 node.stop()
@@ -213,12 +212,12 @@ PORT = rf"(?<=:9)[{OLD}{NEW}](?=9[23]\b)"
 
 
 def _is_for_a_node(block: str) -> bool:
-    """Whether it says what is done for each node."""
+    """Return whether the code block must be repeated for each node."""
     return re.search(NODE, block) is not None
 
 
 def _of_node(block: str, higher: int, nodes: int, later: int) -> str:
-    """What the page says of the first node on either side, said of another one; lists of new nodes have all."""
+    """Rewrite a block about the first old or new node for another node, and expand lists of new nodes."""
     new = [later + NEW + number for number in range(nodes)]
     lists = {"4,5,6": ",".join(map(str, new)), ",".join(map(CONTROLLER, (4, 5, 6))): ",".join(map(CONTROLLER, new))}
     for mark, printed in enumerate(lists):

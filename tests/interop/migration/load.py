@@ -1,10 +1,10 @@
-"""Clients at work while nodes come and go: those of the chaos run, with less to do, and groups of every kind.
+"""Runs a light version of the chaos workload, plus groups of every type, during a migration.
 
-Nobody dies here, so no transaction is left open for good: that holds up readers of committed records until its timeout
-is noticed, in any cluster. One is open all the time, in a topic of its own, and committed in the end.
+No client is killed, because an abandoned transaction would block `read_committed` consumers until it times out. One
+transaction stays open throughout, in its own topic, and is committed at the end.
 
-What they note is checked as there (`tests/crash/`): nothing is lost, doubled, out of order or seen before it counts; no
-partition has two owners, no committed offset goes back, no shared record comes again once it is done with.
+The history is checked as in `tests/crash/`: no record is lost, duplicated, reordered or read before it is committed; no
+partition has two owners; no committed offset decreases; and no acknowledged share record is redelivered.
 """
 
 from __future__ import annotations
@@ -36,22 +36,24 @@ PATIENCE_S = 300.0
 TURN_S = 0.5
 LOOK_S = 0.1
 BEHIND_S = 30.0
-"""A coordinator of Apache Kafka that has just begun answers with what is below its high watermark, which is behind
-until its followers have fetched: a group's last commit may not be among that."""
+"""How long stale committed offsets are tolerated. A new Apache Kafka coordinator serves only offsets below its high
+watermark, which lags until its followers have fetched.
+"""
 ONCE = {"max.in.flight": 1}
-"""What has librdkafka write each record once though leaders move (docs/reference/failover.md); with `haste=0`, even where the old
-leader is slow to refuse."""
+"""Makes librdkafka write each record exactly once when leaders move. Together with `haste=0`, this holds even if the
+old leader is slow to reject a request.
+"""
 SESSION = {"session.timeout.ms": 45_000}
-"""librdkafka's default: a coordinator that moves between busy brokers takes no partitions away."""
+"""librdkafka's default session timeout, long enough that a coordinator move does not revoke partitions."""
 
 
 class Clients:
-    """`with Clients(…) as clients:` all work; do something to the cluster, `finish`, and ask what is `wrong`."""
+    """A context manager that runs the clients. Change the cluster, call `finish`, then check `violations`."""
 
     def __init__(
         self, servers: str, home: Path, members: Sequence[tuple[str, str]], foreign: Sequence[str] = ()
     ) -> None:
-        """`members`: group of `tests/crash/churn.py`, and kind."""
+        """Create the clients. `members` holds pairs of group name and member kind, as in `tests/crash/churn.py`."""
         self.history = history = History()
         self._servers = servers
         self._kafka = Kafka(servers, timeout_s=PATIENCE_S)
@@ -95,12 +97,12 @@ class Clients:
             group.members.append(Member(group, kind, programs, servers, ""))
         self._fed = dict.fromkeys((group.topic for group in self._groups.values()), 0)
         self._began = math.inf
-        """When all members had partitions: groups' pauses count from then on."""
+        """The time at which all members had partitions. Group stalls are measured from then on."""
         self._ended = math.inf
-        """When the clients were told to end: transformers are killed then, in the middle of transactions."""
+        """The time at which the clients were told to stop. Transformers are killed then, in mid-transaction."""
         self._ending = threading.Event()
         self._waits: dict[str, list[tuple[float, float]]] = {}
-        """By group: from when to when nothing was done in a partition of its topic."""
+        """For each group, the intervals during which one of its partitions made no progress."""
         self._threads = [threading.Thread(target=self._feed, daemon=True)]
         self._threads += [
             threading.Thread(target=self._watch, args=[group], daemon=True) for group in self._groups.values()
@@ -135,7 +137,7 @@ class Clients:
         self._kafka.close()
 
     def _feed(self) -> None:
-        """Give the groups more to do in each partition, by a producer for each; again when all has arrived."""
+        """Keep producing one record per partition to each group's topic, once the previous ones are delivered."""
         settings = {"bootstrap.servers": self._servers, "enable.idempotence": True, **ONCE, **QUICK}
         producers = {group.topic: Producer(settings) for group in self._groups.values()}
         while not self._ending.wait(TURN_S):
@@ -149,7 +151,7 @@ class Clients:
             producer.flush()
 
     def _watch(self, group: Group) -> None:
-        """Look at what a group has committed, or accepted, and note when there was more."""
+        """Poll a group's committed offsets or accepted records, and record the intervals between advances."""
         known: dict[object, int] = {}
         since: dict[object, float] = {}
         with Kafka(self._servers, timeout_s=PATIENCE_S) as kafka:
@@ -169,7 +171,7 @@ class Clients:
         self._waits.setdefault(group.name, []).extend((at, ended) for at in since.values() if at > self._began)
 
     def finish(self, brokers: list[int]) -> None:
-        """Let all come to their end: these brokers have everything then."""
+        """Stop the clients and wait until these brokers have all records."""
         self._ended = time.monotonic()
         self._ending.set()
         for thread in self._threads:
@@ -188,13 +190,12 @@ class Clients:
                 member.ends()
 
     def _is_settled(self, group: Group) -> bool:
-        server = self._servers.split(",")[-1]  # who is there in the end
+        server = self._servers.split(",")[-1]  # a broker of the final cluster
         produced = self._fed[group.topic]
         return group.is_settled(self._kafka, produced) or group.is_done_with(server, produced)
 
     def pauses(self) -> str:
-        """For how long at most nothing was acknowledged, no transaction was committed, no record was read, and nothing
-        was committed in one of a group's partitions; and when."""
+        """Return a report of the longest stall of each producer, transformer, consumer and group."""
         history = self.history
         times = {one.name: [ack.time for ack in one.acks] for one in history.producers}
         times |= {one.name: [t.committing for t in one.transactions if t.committed] for one in history.transformers}
@@ -215,7 +216,7 @@ class Clients:
         return "\n".join(lines)
 
     def wrong(self, directories: list[Path]) -> list[str]:
-        """What was not as it must be; `directories`: of those brokers."""
+        """Return the violated guarantees. `directories` are the log directories of the final brokers."""
         return check(self.history, directories, ALL).violations + [
             what for group in self._groups.values() for what in group.wrong
         ]

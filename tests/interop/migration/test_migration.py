@@ -1,4 +1,4 @@
-"""A cluster of ours becomes one of Apache Kafka and ours again, as docs/guides/migration.md says, while clients work."""
+"""Migrates a cluster to Apache Kafka and back under load, following the migration guide."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ INTERNAL = ("offsets.topic", "transaction.state.log", "share.coordinator.state.t
 
 
 def settings(replicas: int) -> dict[str, str]:
-    """Few partitions of internal topics, and so many replicas of all."""
+    """Return broker settings with small internal topics and the given replication factor."""
     in_sync = str(min(replicas, 2))
     return {
         **{f"{topic}.num.partitions": "3" for topic in INTERNAL},
@@ -24,12 +24,12 @@ def settings(replicas: int) -> dict[str, str]:
         **{f"{name}min.isr": in_sync for name in ("transaction.state.log.", "share.coordinator.state.topic.")},
         "min.insync.replicas": in_sync,
         "default.replication.factor": str(replicas),
-        "broker.session.timeout.ms": "30000",  # nobody is killed, but the machine may be busy
+        "broker.session.timeout.ms": "30000",  # no broker is killed, and the machine may be busy
     }
 
 
 def there_and_back(home: Path, nodes: int, members: Sequence[tuple[str, str]], *foreign: str) -> None:
-    """With so many nodes of either kind; `members` of groups as in `tests/crash/churn.py`."""
+    """Migrate to Apache Kafka and back with `nodes` nodes. `members` is as in `tests/crash/churn.py`."""
     with Guide(home, nodes, settings(nodes)) as guide:
         guide.begin()
         servers = ",".join(guide.address(node) for node in (1, 4, 7))
