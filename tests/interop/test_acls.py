@@ -115,7 +115,7 @@ def aiokafka(address: str, topic: str, *, consume: bool) -> bytes | None:
 
 
 @pytest.mark.parametrize("client", [kafka_python, confluent, aiokafka], ids=lambda client: client.__name__)
-def test_a_client_may_do_what_there_are_acls_for(
+def test_client_can_produce_and_consume_only_after_acls_are_added(
     guarded: Guarded, shell: Shell, client: Callable[..., bytes | None]
 ) -> None:
     topic, address = guarded.cluster.kafka.topic(), guarded.addresses["SASL_PLAINTEXT"]
@@ -129,7 +129,7 @@ def test_a_client_may_do_what_there_are_acls_for(
     assert client(address, topic, consume=True) == b"hello"
 
 
-def test_who_may_read_no_longer_is_told_so_at_once(guarded: Guarded, shell: Shell) -> None:
+def test_removing_read_acl_fails_a_running_consumer(guarded: Guarded, shell: Shell) -> None:
     topic = guarded.cluster.kafka.topic()
     shell("acls", "add", "alice", "--consumer", "--topic", topic, "--group", topic)
     consumer = KafkaConsumer(
@@ -146,7 +146,7 @@ def test_who_may_read_no_longer_is_told_so_at_once(guarded: Guarded, shell: Shel
         consumer.close()
 
 
-def test_acls_are_made_listed_and_removed_by_an_admin_client(guarded: Guarded) -> None:
+def test_admin_client_creates_describes_and_deletes_acls(guarded: Guarded) -> None:
     admin = AdminClient({"bootstrap.servers": guarded.cluster.bootstrap_servers})
     binding = AclBinding(
         ResourceType.TOPIC,
@@ -173,7 +173,7 @@ def test_acls_are_made_listed_and_removed_by_an_admin_client(guarded: Guarded) -
     assert admin.describe_acls(wanted).result(PATIENCE_S) == []
 
 
-def test_the_command(guarded: Guarded, shell: Shell) -> None:
+def test_acls_command_adds_lists_and_removes_acls(guarded: Guarded, shell: Shell) -> None:
     shell("acls", "add", "dora", "--operation", "read", "--operation", "describe", "--group", "d", "--prefixed")
     shell("acls", "add", "--deny-principal", "User:dora", "--deny-host", "10.0.0.1", "--cluster")
     rows = shell.json("acls", "list", "dora")
@@ -191,7 +191,7 @@ def test_the_command(guarded: Guarded, shell: Shell) -> None:
     )
 
 
-def test_a_new_cluster_begins_with_acls(tmp_path: Path) -> None:
+def test_acl_option_sets_the_initial_acls(tmp_path: Path) -> None:
     process = BrokerProcess(
         ["up", "--oauth", "--port", "0", "--acl", "alice --producer --topic orders"],
         ready_file=str(tmp_path / "ready"),
@@ -216,7 +216,7 @@ def test_a_new_cluster_begins_with_acls(tmp_path: Path) -> None:
 
 
 @pytest.mark.java
-def test_kafkas_own_command(guarded: Guarded) -> None:
+def test_kafka_acl_command_adds_lists_and_removes_acls(guarded: Guarded) -> None:
     tools = JavaTools()
 
     def acls(*arguments: str) -> str:

@@ -10,7 +10,7 @@ from tests.interop.clients.face import Client
 from tests.interop.test_groups import wait_for
 
 
-def test_a_topic_is_created_described_listed_and_deleted(client: Client) -> None:
+def test_create_describe_list_and_delete_topic(client: Client) -> None:
     name = unique_name("admin")
     client.create_topic(name, 4, {"retention.ms": "12345", "cleanup.policy": "compact"})
     assert client.partition_count(name) == 4
@@ -23,24 +23,24 @@ def test_a_topic_is_created_described_listed_and_deleted(client: Client) -> None
     wait_for(lambda: name not in client.list_topics(), "the topic is gone")
 
 
-def test_creating_a_topic_twice_is_refused(client: Client) -> None:
+def test_creating_an_existing_topic_fails(client: Client) -> None:
     name = unique_name("twice")
     client.create_topic(name, 1)
     with pytest.raises(Exception, match=r"(?i)exist|36"):
         client.create_topic(name, 1)
 
 
-def test_a_brokers_configs_are_described(client: Client) -> None:
+def test_describe_broker_configs(client: Client) -> None:
     config = client.broker_config(1)
     assert config["message.max.bytes"] == "1048588"
     assert config["log.cleanup.policy"] == "delete"
 
 
-def test_the_cluster_is_described(client: Client) -> None:
+def test_describe_cluster(client: Client) -> None:
     assert client.broker_ids() == {1}
 
 
-def test_groups_are_listed_and_described(client: Client, durable_broker: Cluster) -> None:
+def test_list_and_describe_groups(client: Client, durable_broker: Cluster) -> None:
     topic, group = durable_broker.kafka.topic(), unique_name("seen")
     member = client.join(group, topic)
     wait_for(lambda: bool(member.assignment()), "the member has its assignment")

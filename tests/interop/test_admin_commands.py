@@ -25,7 +25,7 @@ from tests.interop.kafka import SHORT_SESSION, ApacheKafka, free_ports
 pytestmark = [pytest.mark.java, pytest.mark.full]
 
 
-def test_apache_kafka_is_grown_reconfigured_and_shrunk(tmp_path: Path) -> None:
+def test_admin_commands_reassign_reconfigure_and_repair_apache_kafka(tmp_path: Path) -> None:
     jars = require_java()
     port, unused = free_ports(2)
     common = {**SHORT_SESSION, "auto.leader.rebalance.enable": "false"}

@@ -26,12 +26,12 @@ from tests.raw import Closed, Raw, decoded, framed
 HELLO = ApiVersionsRequest(client_software_name="test", client_software_version="1")
 
 
-def test_the_option_allows_every_known_release():
+def test_option_accepts_exactly_the_known_releases():
     assert KAFKA_RELEASES == RELEASES
     assert "one of 3.0" in refused("--as-version", "2.8")
 
 
-def test_the_versions_equal_those_of_apache_kafka_3_9(tmp_path):
+def test_api_versions_match_apache_kafka_3_9(tmp_path):
     expected = json.loads(Path(__file__).with_name("api_versions_3.9.1.json").read_text())
     with running(tmp_path, "--as-version", "3.9.1") as broker, Raw(broker.kafka.bootstrap_servers) as raw:
         response = raw.ask(HELLO, 4)
@@ -56,7 +56,7 @@ def test_newer_features_are_rejected(kafka):
             raw.ask(MetadataRequest(topics=[]), 13)
 
 
-def test_a_cluster_as_3_0_replicates_and_serves_transactions():
+def test_cluster_as_version_3_0_replicates_and_serves_transactions():
     with Cluster(3, as_version="3.0", config={"min.insync.replicas": 3}, timeout_s=60) as cluster:
         topic, servers = cluster.kafka.topic("t", partitions=3), cluster.bootstrap_servers
         producer = Producer({"bootstrap.servers": servers, "transactional.id": "t"})

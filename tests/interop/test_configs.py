@@ -73,18 +73,18 @@ def texts(option: Option) -> list[str]:
     return TEXTS.get(option.type) or [*WORDS, *choices, *(choice.upper() for choice in choices), ",".join(choices)]
 
 
-def test_lines_of_properties_files(java: JavaConfigs) -> None:
+def test_properties_file_fixtures_match_java_parsing(java: JavaConfigs) -> None:
     assert {content: java.read(content) for content in LINES} == LINES
     assert "Malformed" in java.read(b"log.dirs=C:\\users")
 
 
-def test_properties_that_do_or_do_not_go_together(java: JavaConfigs) -> None:
+def test_property_combinations_are_validated_as_in_apache_kafka(java: JavaConfigs) -> None:
     assert [properties for properties, _ in REFUSED if java.refusal({**NODE, **properties}) is None] == []
     refused = {str(properties): java.refusal({**NODE, **properties}) for properties in ACCEPTED}
     assert {properties: reason for properties, reason in refused.items() if reason} == {}
 
 
-def test_values_of_every_broker_property(java: JavaConfigs) -> None:
+def test_broker_property_values_are_validated_as_in_apache_kafka(java: JavaConfigs) -> None:
     differences = {}
     for name, option in BROKER_OPTIONS.items():
         for text in texts(option):
@@ -96,7 +96,7 @@ def test_values_of_every_broker_property(java: JavaConfigs) -> None:
     assert {key: why for key, why in differences.items() if key[0] not in OTHERWISE} == {}
 
 
-def test_values_of_every_topic_property(java: JavaConfigs) -> None:
+def test_topic_property_values_are_validated_as_in_apache_kafka(java: JavaConfigs) -> None:
     rules, topic = ConfigRules(Config([Layer("test", NODE)]), 1), ConfigResource(ConfigResourceType.TOPIC, "orders")
     differences = {}
     for name, option in TOPIC_OPTIONS.items():

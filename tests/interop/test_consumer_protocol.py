@@ -12,7 +12,7 @@ from tests.interop.test_groups import PARTITIONS, owned_once, wait_for
 from tests.interop.test_transactions import coordinator_of
 
 
-def test_members_go_on_when_their_coordinator_dies() -> None:
+def test_members_keep_consuming_after_coordinator_is_killed() -> None:
     with Cluster(3, timeout_s=PATIENCE_S) as cluster:
         topic, group = cluster.kafka.topic(partitions=PARTITIONS), unique_name("group")
         client = ConfluentConsumerProtocol(cluster.bootstrap_servers)
@@ -34,7 +34,7 @@ def test_members_go_on_when_their_coordinator_dies() -> None:
             member.close()
 
 
-def test_offsets_are_committed_in_a_transaction_by_members_only(durable_broker: Cluster) -> None:
+def test_transactional_offsets_are_visible_only_after_commit(durable_broker: Cluster) -> None:
     topic, group = durable_broker.kafka.topic(), unique_name("group")
     servers = {"bootstrap.servers": durable_broker.bootstrap_servers}
     durable_broker.kafka.produce(topic, "a", "b", "c")

@@ -12,7 +12,7 @@ from tests.interop.test_java_groups import JavaMembers, shared
 pytestmark = pytest.mark.java
 
 
-def test_a_consumer_reads_on_where_one_partition_fails(kafka_broker: Cluster, kafka: Kafka) -> None:
+def test_consumer_keeps_reading_other_partitions_when_one_fails(kafka_broker: Cluster, kafka: Kafka) -> None:
     orders = kafka.topic(partitions=2)
     members = JavaMembers(kafka.bootstrap_servers, orders)
     kafka_broker.requests()
@@ -48,7 +48,9 @@ def test_a_consumer_reads_on_where_one_partition_fails(kafka_broker: Cluster, ka
 
 @pytest.mark.full
 @pytest.mark.parametrize("lost", ["request", "reply"])
-def test_a_transaction_counts_once_whatever_gets_lost(kafka_broker: Cluster, kafka: Kafka, lost: str) -> None:
+def test_transaction_commits_once_despite_lost_request_or_response(
+    kafka_broker: Cluster, kafka: Kafka, lost: str
+) -> None:
     orders = kafka.topic()
     java = JavaTransactions()
     faults = [kafka_broker.fault(api, close=lost, times=1) for api in ("InitProducerId", "Produce", "EndTxn")]

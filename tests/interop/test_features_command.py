@@ -25,7 +25,7 @@ def tools() -> Iterator[JavaTools]:
 
 
 @pytest.mark.parametrize("release", ["3.7-IV2", "3.9", "4.0-IV1", "4.0", "4.1", "4.2-IV0", "4.2", "4.3"])
-def test_a_new_cluster_of_a_release_has_the_features_that_kafka_says(tools: JavaTools, release: str) -> None:
+def test_initial_feature_levels_match_apache_kafka_version_mapping(tools: JavaTools, release: str) -> None:
     mapped = tools.run("FeatureCommand", "version-mapping", "--release-version", release).split("\n")
     levels = {name: int(level.split()[0]) for name, _, level in (line.partition("=") for line in mapped if line)}
     del levels[KRAFT_VERSION]
@@ -34,7 +34,7 @@ def test_a_new_cluster_of_a_release_has_the_features_that_kafka_says(tools: Java
     assert {name: level for name, level in levels.items() if level} == first_levels(metadata_version)
 
 
-def test_features_go_up_and_down_and_from_4_3_on_there_is_no_way_back(tools: JavaTools, tmp_path: Path) -> None:
+def test_features_upgrade_and_downgrade_but_4_3_cannot_be_downgraded(tools: JavaTools, tmp_path: Path) -> None:
     data = ["--data", str(tmp_path / "data")]
     subprocess.run([sys.executable, "-m", "blumfeld", "format", *data, "--release-version", "4.0"], check=True)
     with Cluster(data=tmp_path / "data", timeout_s=60) as cluster:

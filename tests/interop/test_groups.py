@@ -72,7 +72,7 @@ def test_each_partition_is_owned_by_exactly_one_member(
             member.close()
 
 
-def test_a_join_and_a_leave_move_partitions(client: Client, topic: str, group: str) -> None:
+def test_joining_and_leaving_rebalance_partitions(client: Client, topic: str, group: str) -> None:
     first = client.join(group, topic)
     wait_for(lambda: owned_once([first], topic), "the first member owns all")
     second = client.join(group, topic)
@@ -86,7 +86,7 @@ def test_a_join_and_a_leave_move_partitions(client: Client, topic: str, group: s
     wait_for(lambda: client.group_members(group) == 0, "the group is empty")
 
 
-def test_partitions_of_a_killed_member_go_to_the_others(
+def test_partitions_of_a_killed_member_are_reassigned(
     client: Client, durable_broker: Cluster, topic: str, group: str
 ) -> None:
     survivor = client.join(group, topic)
@@ -105,7 +105,7 @@ def test_partitions_of_a_killed_member_go_to_the_others(
 
 
 @pytest.mark.parametrize("reset", ["earliest", "latest"])
-def test_a_group_without_commits_begins_where_it_is_told(client: Client, topic: str, group: str, reset: str) -> None:
+def test_group_without_offsets_follows_auto_offset_reset(client: Client, topic: str, group: str, reset: str) -> None:
     client.produce(topic, [Sent(b"old", partition=0) for _ in range(3)])
     member = client.join(group, topic, reset=reset)
     wait_for(lambda: bool(member.assignment()), "the member has its assignment")
@@ -120,7 +120,7 @@ def test_a_group_without_commits_begins_where_it_is_told(client: Client, topic: 
     member.close()
 
 
-def test_a_static_member_comes_back_to_what_it_had(client: Client, topic: str, group: str) -> None:
+def test_static_member_regains_its_assignment_after_restart(client: Client, topic: str, group: str) -> None:
     first, second = (client.join(group, topic, instance=name) for name in ("one", "two"))
     wait_for(
         lambda: owned_once([first, second], topic) and bool(first.assignment() and second.assignment()),
@@ -137,7 +137,7 @@ def test_a_static_member_comes_back_to_what_it_had(client: Client, topic: str, g
 
 
 @pytest.mark.parametrize("kind", [kind for kind in GROUP_CLIENTS if kind.can_cooperate], ids=lambda kind: kind.name)
-def test_members_that_cooperate_share_and_take_over(
+def test_cooperative_rebalance_on_join_and_leave(
     kind: type[Client], durable_broker: Cluster, topic: str, group: str
 ) -> None:
     client = kind(durable_broker.bootstrap_servers)
@@ -156,7 +156,7 @@ def test_members_that_cooperate_share_and_take_over(
 
 
 @pytest.mark.parametrize("wait", [True, False], ids=["sync", "async"])
-def test_a_new_member_goes_on_from_the_commit(client: Client, topic: str, group: str, wait: bool) -> None:
+def test_new_member_resumes_from_committed_offset(client: Client, topic: str, group: str, wait: bool) -> None:
     client.produce(topic, [Sent(str(n).encode(), partition=0) for n in range(10)])
     first = client.join(group, topic)
     wait_for(lambda: len(first.received()) == 10, "ten records came")
@@ -171,7 +171,7 @@ def test_a_new_member_goes_on_from_the_commit(client: Client, topic: str, group:
 
 
 @pytest.mark.parametrize("kind", GROUP_CLIENTS, ids=lambda kind: kind.name)
-def test_commits_and_groups_survive_a_restart_of_the_broker(kind: type[Client], tmp_path: Path) -> None:
+def test_offsets_and_groups_survive_broker_restart(kind: type[Client], tmp_path: Path) -> None:
     with Cluster(data=tmp_path / "data", timeout_s=PATIENCE_S) as cluster:
         topic, group = cluster.kafka.topic(partitions=PARTITIONS), unique_name("group")
         client = kind(cluster.bootstrap_servers)

@@ -21,7 +21,7 @@ NEEDS_JAVA = "tests/coordinator/group/test_records.py::test_kafka_still_writes_t
     [((), 0, "SKIPPED"), (("--require-java",), 1, "FAILED")],
     ids=["may skip", "must not skip"],
 )
-def test_a_test_that_needs_java_where_there_is_none(
+def test_missing_java_skips_the_test_unless_java_is_required(
     options: tuple[str, ...], code: int, outcome: str, tmp_path: Path
 ) -> None:
     done = subprocess.run(
@@ -73,7 +73,7 @@ def fetch() -> list[str]:
     return [Path(jar).name for jar in jars.kafka_jars.__wrapped__()]
 
 
-def test_jars_are_fetched_once_and_nobody_sees_half_of_them(libs: Path, tmp_path: Path) -> None:
+def test_concurrent_callers_download_jars_once_and_see_all_of_them(libs: Path, tmp_path: Path) -> None:
     calls = with_maven(tmp_path, 0)
     with ThreadPoolExecutor(4) as pool:
         assert list(pool.map(lambda _: fetch(), range(4))) == [JARS] * 4
@@ -81,13 +81,13 @@ def test_jars_are_fetched_once_and_nobody_sees_half_of_them(libs: Path, tmp_path
     assert calls.read_text() == "called\n"
 
 
-def test_where_maven_fails_no_jars_are_left(libs: Path, tmp_path: Path) -> None:
+def test_failed_maven_download_leaves_no_jars(libs: Path, tmp_path: Path) -> None:
     with_maven(tmp_path, 1)
     with pytest.raises(jars.JarsMissing, match="Maven failed"):
         fetch()
     assert not list(libs.rglob("*.jar"))
 
 
-def test_without_maven_it_is_said_where_jars_were_looked_for(libs: Path) -> None:
+def test_error_without_maven_names_the_jar_directory(libs: Path) -> None:
     with pytest.raises(jars.JarsMissing, match=str(libs)):
         fetch()

@@ -64,7 +64,9 @@ def tools() -> Iterator[JavaTools]:
     tools.close()
 
 
-def test_members_join_share_leave_and_change_the_protocol(durable_broker: Cluster, tools: JavaTools) -> None:
+def test_group_migrates_online_between_classic_and_consumer_protocols(
+    durable_broker: Cluster, tools: JavaTools
+) -> None:
     topic, group = durable_broker.kafka.topic(partitions=6), unique_name("java-group")
     members = JavaMembers(durable_broker.bootstrap_servers, group)
     durable_broker.kafka.produce(topic, *[str(n) for n in range(100)])
@@ -93,7 +95,7 @@ def test_members_join_share_leave_and_change_the_protocol(durable_broker: Cluste
         members.close()
 
 
-def test_members_subscribe_by_a_pattern_and_notice_new_topics(durable_broker: Cluster) -> None:
+def test_regex_subscription_picks_up_new_topics(durable_broker: Cluster) -> None:
     prefix, group = unique_name("pattern"), unique_name("java-group")
     durable_broker.kafka.topic(f"{prefix}-a", partitions=2)
     members = JavaMembers(durable_broker.bootstrap_servers, group)
@@ -107,7 +109,7 @@ def test_members_subscribe_by_a_pattern_and_notice_new_topics(durable_broker: Cl
         members.close()
 
 
-def test_the_commands_for_groups(durable_broker: Cluster, tools: JavaTools) -> None:
+def test_consumer_group_command_lists_describes_resets_and_deletes(durable_broker: Cluster, tools: JavaTools) -> None:
     topic, group = durable_broker.kafka.topic(partitions=2), unique_name("java-group")
     other = durable_broker.kafka.topic()
     servers = ("--bootstrap-server", durable_broker.bootstrap_servers)

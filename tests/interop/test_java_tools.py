@@ -38,7 +38,7 @@ def tool(main: str, *arguments: str, stdin: str = "") -> str:
     return done.stdout
 
 
-def test_topics_are_created_listed_described_altered_and_deleted(durable_broker: Cluster) -> None:
+def test_topic_command_creates_lists_describes_alters_and_deletes(durable_broker: Cluster) -> None:
     servers, name = ("--bootstrap-server", durable_broker.bootstrap_servers), unique_name("java")
     tool(TOPIC_COMMAND, *servers, "--create", "--topic", name, "--partitions", "3", "--config", "retention.ms=1000")
     assert name in tool(TOPIC_COMMAND, *servers, "--list").splitlines()
@@ -52,7 +52,7 @@ def test_topics_are_created_listed_described_altered_and_deleted(durable_broker:
     assert name not in tool(TOPIC_COMMAND, *servers, "--list").splitlines()
 
 
-def test_log_levels_are_described_and_altered_while_the_broker_runs(durable_broker: Cluster) -> None:
+def test_config_command_describes_and_alters_log_levels(durable_broker: Cluster) -> None:
     broker = ("--bootstrap-server", durable_broker.bootstrap_servers, "--entity-type", "broker-loggers")
     broker += ("--entity-name", "1")
 
@@ -71,7 +71,7 @@ def test_log_levels_are_described_and_altered_while_the_broker_runs(durable_brok
     assert levels().items() >= before.items()
 
 
-def test_the_console_producer_and_consumer_with_a_group(durable_broker: Cluster) -> None:
+def test_console_producer_and_group_consumer_round_trip(durable_broker: Cluster) -> None:
     servers = ("--bootstrap-server", durable_broker.bootstrap_servers)
     topic, group = durable_broker.kafka.topic(), unique_name("java-group")
     lines = [f"line-{n}" for n in range(200)]
@@ -84,7 +84,7 @@ def test_the_console_producer_and_consumer_with_a_group(durable_broker: Cluster)
     assert row[:6] == [group, topic, "0", "200", "200", "0"]
 
 
-def test_dump_log_segments_reads_our_logs_indexes_and_metadata(tmp_path: Path) -> None:
+def test_dump_log_segments_reads_logs_indexes_and_metadata(tmp_path: Path) -> None:
     with Cluster(data=tmp_path, config={"log.index.interval.bytes": "100"}) as cluster:
         topic = cluster.kafka.topic(config={"segment.bytes": "1048576"})
         for n in range(60):

@@ -33,7 +33,7 @@ def properties(home: Path, ports: Ports, node: int, controller: int) -> dict[str
     }
 
 
-def test_a_partition_gets_a_replica_and_other_directories(tmp_path: Path) -> None:
+def test_reassignment_adds_a_replica_and_moves_log_directories(tmp_path: Path) -> None:
     ports = Ports(ONE, TWO, 3)
     nodes = [ours(tmp_path, node, properties(tmp_path, ports, node, ports[3])) for node in (ONE, TWO)]
     tools = JavaTools()

@@ -76,7 +76,7 @@ def refusal(settings: dict[str, Any]) -> str:
     return refused[0].str()
 
 
-def test_passwords_change_while_clients_work(guarded: Broker) -> None:
+def test_password_change_affects_only_new_connections(guarded: Broker) -> None:
     topic = guarded.cluster.kafka.topic()
     kind = ScramMechanism.SCRAM_SHA_256
     guarded.set_password("bob", "old", kind)
@@ -106,7 +106,7 @@ def certificate(guarded: Broker) -> str:
     return ssl.get_server_certificate((host, int(port)))
 
 
-def test_new_certificates_and_passwords_under_load_lose_nothing(guarded: Broker) -> None:
+def test_rotating_certificates_and_passwords_under_load_loses_no_records(guarded: Broker) -> None:
     """One producer and one consumer stay connected; after each rotation, a new producer uses the new password."""
     topic, kind, shown = guarded.cluster.kafka.topic(), ScramMechanism.SCRAM_SHA_512, {certificate(guarded)}
 
@@ -156,7 +156,7 @@ def properties(path: Path, mechanism: str, password: str) -> Path:
     return path
 
 
-def test_our_commands_log_in(guarded: Broker, tmp_path: Path) -> None:
+def test_blumfeld_commands_authenticate_with_command_config(guarded: Broker, tmp_path: Path) -> None:
     topic = guarded.cluster.kafka.topic()
 
     def topics(mechanism: str, password: str) -> subprocess.CompletedProcess[str]:
@@ -170,7 +170,7 @@ def test_our_commands_log_in(guarded: Broker, tmp_path: Path) -> None:
 
 
 @pytest.mark.java
-def test_javas_commands(guarded: Broker, tmp_path: Path) -> None:
+def test_java_tools_authenticate_and_manage_scram_credentials(guarded: Broker, tmp_path: Path) -> None:
     tools = JavaTools()
     configs = ("kafka.admin.ConfigCommand", "--bootstrap-server", guarded.address)
     configs += ("--command-config", str(properties(tmp_path / "alice.properties", "SCRAM-SHA-512", PASSWORD)))
@@ -215,7 +215,7 @@ def test_javas_commands(guarded: Broker, tmp_path: Path) -> None:
 
 
 @pytest.mark.java
-def test_users_that_a_cluster_begins_with_are_written_and_read_by_both(tmp_path: Path) -> None:
+def test_bootstrap_scram_records_are_compatible_with_apache_kafka(tmp_path: Path) -> None:
     config, data = tmp_path / "server.properties", tmp_path / "data"
     config.write_text(
         "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@127.0.0.1:9093\n"

@@ -155,7 +155,7 @@ def configs(kafka: Kafka, topic: str) -> dict[str, str | None]:
     return asyncio.run(ask())
 
 
-def test_topics_and_groups_are_copied_both_ways(clusters: Clusters, tmp_path: Path) -> None:
+def test_topics_and_group_offsets_are_mirrored_in_both_directions(clusters: Clusters, tmp_path: Path) -> None:
     ours, theirs = clusters.values()
     ways = [Way(ours, theirs, "orders", "blumfeld.orders"), Way(theirs, ours, "bills", "kafka.bills")]
     for way in ways:

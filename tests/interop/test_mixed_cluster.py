@@ -101,7 +101,7 @@ def kafka_broker(home: Path, properties: Mapping[str, str]) -> Iterator[subproce
         process.wait()
 
 
-def test_our_broker_joins_kafkas_controller_which_has_it_log_in(tmp_path: Path) -> None:
+def test_broker_authenticates_to_and_joins_apache_kafka_controller(tmp_path: Path) -> None:
     ports = Ports(CONTROLLER, OURS)
     bootstrap = {"controller_quorum_bootstrap_servers": f"{HOST}:{ports[CONTROLLER]}"}
     security = secured(tmp_path)
@@ -140,7 +140,7 @@ def test_our_broker_joins_kafkas_controller_which_has_it_log_in(tmp_path: Path) 
         assert kafka.committed("group") == {(topic, 0): 2}
 
 
-def test_kafkas_broker_joins_our_controller_and_replicates_with_our_broker(tmp_path: Path) -> None:
+def test_apache_kafka_broker_joins_and_replicates_in_blumfeld_cluster(tmp_path: Path) -> None:
     ports = Ports(CONTROLLER, OURS, THEIRS)
     with (
         ours(tmp_path, CONTROLLER, ports.properties(tmp_path, CONTROLLER)),
@@ -162,7 +162,7 @@ def test_kafkas_broker_joins_our_controller_and_replicates_with_our_broker(tmp_p
         assert sorted(record.value or b"" for record in kafka.consume(topic)) == [b"0", b"1", b"2", b"3"]
 
 
-def test_transactions_cross_both_kinds_of_brokers_and_move_to_ours_while_open(tmp_path: Path) -> None:
+def test_open_transactions_fail_over_from_apache_kafka_broker(tmp_path: Path) -> None:
     ports = Ports(CONTROLLER, OURS, THEIRS)
     with (
         ours(tmp_path, CONTROLLER, ports.properties(tmp_path, CONTROLLER)),
@@ -236,7 +236,7 @@ def refusal(client: Mapping[str, str]) -> KafkaError:
     return error
 
 
-def test_both_kinds_let_each_other_in_over_sasl_ssl(tmp_path: Path) -> None:
+def test_mixed_cluster_authenticates_nodes_over_sasl_ssl(tmp_path: Path) -> None:
     ports, security = Ports(CONTROLLER, OURS, THEIRS), secured(tmp_path)
     with (
         ours(tmp_path, CONTROLLER, {**ports.properties(tmp_path, CONTROLLER), **security}),
@@ -270,7 +270,7 @@ def nodes(kafka: Kafka) -> set[int]:
 
 
 @pytest.mark.full
-def test_our_controller_has_another_listener_in_a_quorum_with_kafkas(tmp_path: Path) -> None:
+def test_added_controller_listener_is_propagated_in_a_mixed_quorum(tmp_path: Path) -> None:
     """An Apache Kafka leader gets UpdateRaftVoter; a Blumfeld leader writes the voter set when its epoch starts."""
     moving, staying = "AAAAAAAAQAC5AAAAAAAAAg", "AAAAAAAAQAC5AAAAAAAAAQ"
     ports = Ports(CONTROLLER, OURS)

@@ -101,7 +101,7 @@ def refusals(port: int) -> list[int]:
     ]
 
 
-def test_controllers_of_both_kinds_take_over_from_each_other(tmp_path: Path) -> None:
+def test_apache_kafka_and_blumfeld_controllers_replace_each_other(tmp_path: Path) -> None:
     quorum = Quorum(tmp_path)
     formatted("--cluster-id", CLUSTER_ID, "--config", str(quorum.properties), "--no-initial-controllers")
     options = {"controller_quorum_bootstrap_servers": quorum.bootstrap}

@@ -50,7 +50,7 @@ def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
         yield found
 
 
-def test_every_part_may_be_anywhere(servers: str) -> None:
+def test_share_group_survives_moving_leader_and_coordinators(servers: str) -> None:
     java, address = Java(), servers.split(",")[0]
     with Kafka(servers, timeout_s=READY_S) as kafka:
         kafka.topic(TOPIC, partitions=1)

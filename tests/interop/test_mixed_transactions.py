@@ -99,7 +99,7 @@ CLIENTS = (ConfluentTransactions, pytest.param(Java, marks=pytest.mark.full))
 
 
 @pytest.mark.parametrize("client", CLIENTS, ids=lambda client: client.name)
-def test_open_transactions_go_on_at_the_next_coordinator(
+def test_ongoing_transactions_continue_on_the_new_coordinator(
     mixed: Mixed, way: tuple[int, int], client: type[Transactions]
 ) -> None:
     name = f"open-{client.name}-{way[0]}"
@@ -128,7 +128,7 @@ def test_open_transactions_go_on_at_the_next_coordinator(
 
 
 @pytest.mark.parametrize("client", CLIENTS, ids=lambda client: client.name)
-def test_what_was_decided_by_one_is_finished_by_the_other(
+def test_prepared_transactions_are_completed_by_the_new_coordinator(
     mixed: Mixed, way: tuple[int, int], client: type[Transactions]
 ) -> None:
     name = f"decided-{client.name}-{way[0]}"

@@ -217,9 +217,7 @@ def records_in(log: Log) -> list[Told]:
 
 
 @pytest.mark.parametrize("end", [pytest.param("stopped", marks=pytest.mark.full), "killed"])
-def test_apache_kafka_serves_every_record_from_our_data_directory_and_we_go_on_after_it(
-    tmp_path: Path, end: str
-) -> None:
+def test_blumfeld_data_directory_moves_to_apache_kafka_and_back(tmp_path: Path, end: str) -> None:
     data, jars = tmp_path / "data", require_java()
     with Cluster(data=data, config=OURS) as cluster:
         live(cluster)
@@ -298,9 +296,7 @@ def our_broker(theirs: ApacheKafka, directory: Path) -> BrokerProcess:
 
 
 @pytest.mark.parametrize("end", ["stopped", pytest.param("killed", marks=pytest.mark.full)])
-def test_our_broker_serves_every_record_from_apache_kafkas_data_directory_and_kafka_goes_on_after_it(
-    tmp_path: Path, end: str
-) -> None:
+def test_apache_kafka_data_directory_moves_to_blumfeld_and_back(tmp_path: Path, end: str) -> None:
     jars = require_java()
     theirs = ApacheKafka(tmp_path / "kafka", jars, properties=THEIRS)
     with theirs, Kafka(theirs.bootstrap_servers) as kafka:
@@ -360,7 +356,7 @@ def transact_as_a_client(servers: str, topic: str) -> None:
                 producer.commit_transaction()
 
 
-def test_a_directory_of_a_newer_metadata_version_is_refused_and_kafka_still_starts_on_it(tmp_path: Path) -> None:
+def test_newer_metadata_version_is_rejected_without_damaging_the_directory(tmp_path: Path) -> None:
     jars = require_java()
     newest = ("--release-version", "4.4-IV0")
     properties = {"unstable.feature.versions.enable": "true"}

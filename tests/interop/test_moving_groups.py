@@ -65,7 +65,7 @@ class Life:
             member.close()
 
 
-def test_apache_kafka_goes_on_with_our_groups(tmp_path: Path) -> None:
+def test_consumer_group_survives_swap_to_apache_kafka(tmp_path: Path) -> None:
     jars, data = require_java(), tmp_path / "data"
     with Cluster(data=data, timeout_s=PATIENCE_S) as cluster:
         life = Life(cluster.bootstrap_servers)
@@ -76,7 +76,7 @@ def test_apache_kafka_goes_on_with_our_groups(tmp_path: Path) -> None:
         assert not [line for line in errors if "coordinator" in line.lower()]
 
 
-def test_we_go_on_with_apache_kafkas_groups(tmp_path: Path) -> None:
+def test_consumer_group_survives_swap_from_apache_kafka(tmp_path: Path) -> None:
     theirs = ApacheKafka(tmp_path / "kafka", require_java(), format_options=AT_KAFKA_4_0, properties=QUICK)
     with theirs:
         life = Life(theirs.bootstrap_servers)

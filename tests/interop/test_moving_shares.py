@@ -65,7 +65,7 @@ class Life:
         member.close()
 
 
-def test_apache_kafka_goes_on_with_our_share_groups(java: Java, tmp_path: Path) -> None:
+def test_share_group_survives_swap_to_apache_kafka(java: Java, tmp_path: Path) -> None:
     jars, data = require_java(), tmp_path / "data"
     with Cluster(data=data, timeout_s=PATIENCE_S) as cluster:
         life = Life(java, cluster.bootstrap_servers)
@@ -74,7 +74,7 @@ def test_apache_kafka_goes_on_with_our_share_groups(java: Java, tmp_path: Path) 
         life.go_on(java)
 
 
-def test_we_go_on_with_apache_kafkas_share_groups(java: Java, tmp_path: Path) -> None:
+def test_share_group_survives_swap_from_apache_kafka(java: Java, tmp_path: Path) -> None:
     theirs = ApacheKafka(tmp_path / "kafka", require_java())
     with theirs:
         life = Life(java, theirs.bootstrap_servers)

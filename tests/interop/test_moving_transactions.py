@@ -65,7 +65,7 @@ class Life:
         return read_with_confluent(self.servers, TOPIC, committed=True)
 
 
-def test_apache_kafka_goes_on_with_our_transactions(tmp_path: Path) -> None:
+def test_transactions_survive_swap_to_apache_kafka(tmp_path: Path) -> None:
     jars, data = require_java(), tmp_path / "data"
     with Cluster(data=data, timeout_s=PATIENCE_S) as cluster:
         life = Life(cluster.bootstrap_servers)
@@ -78,7 +78,7 @@ def test_apache_kafka_goes_on_with_our_transactions(tmp_path: Path) -> None:
         life.go_on()
 
 
-def test_we_go_on_with_apache_kafkas_transactions(tmp_path: Path) -> None:
+def test_transactions_survive_swap_from_apache_kafka(tmp_path: Path) -> None:
     theirs = ApacheKafka(tmp_path / "kafka", require_java(), format_options=AT_KAFKA_4_0)
     with theirs:
         life = Life(theirs.bootstrap_servers)

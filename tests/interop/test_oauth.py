@@ -64,7 +64,7 @@ def guarded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Guarded]:
     found.process.stop()
 
 
-def test_clients_get_in_by_the_files_that_are_for_them(guarded: Guarded) -> None:
+def test_clients_authenticate_with_the_generated_config_files(guarded: Guarded) -> None:
     producer = Producer({"bootstrap.servers": guarded.servers, **guarded.properties})
     producer.produce("orders", b"of librdkafka")
     assert producer.flush(PATIENCE_S) == 0
@@ -77,7 +77,7 @@ def test_clients_get_in_by_the_files_that_are_for_them(guarded: Guarded) -> None
     reader.close()
 
 
-async def test_aiokafka_gets_in_by_a_token_that_was_printed(guarded: Guarded) -> None:
+async def test_aiokafka_authenticates_with_output_of_token_command(guarded: Guarded) -> None:
     printed = guarded.run("token", "bob", "--expires", "10m", "--scope", "a")
 
     class Printed(AbstractTokenProvider):
@@ -91,7 +91,7 @@ async def test_aiokafka_gets_in_by_a_token_that_was_printed(guarded: Guarded) ->
         assert (await producer.send_and_wait("payments", b"one")).offset == 0
 
 
-def test_who_is_refused_and_what_the_log_says(guarded: Guarded) -> None:
+def test_invalid_credentials_are_rejected_and_tokens_are_not_logged(guarded: Guarded) -> None:
     late = guarded.run("token", "carol", "--expires", "1ms").stdout.strip()
     other = guarded.run("topics", token=late[:-9] + "AAAAAAAAA")
     assert '{"status":"invalid_token"}' in other.stderr
@@ -107,7 +107,9 @@ def test_who_is_refused_and_what_the_log_says(guarded: Guarded) -> None:
 
 
 @pytest.mark.parametrize("headers", [{"Origin": "http://evil"}, {"Sec-Fetch-Site": "cross-site"}, {"Host": "evil:80"}])
-def test_web_pages_get_no_tokens(guarded: Guarded, headers: dict[str, str]) -> None:
+def test_token_endpoint_rejects_cross_site_requests_and_wrong_secrets(
+    guarded: Guarded, headers: dict[str, str]
+) -> None:
     secret = guarded.properties["sasl.oauthbearer.client.secret"]
     form = f"grant_type=client_credentials&client_id=x&client_secret={secret}".encode()
     with urlopen(Request(guarded.url, form)) as answer:
@@ -119,7 +121,9 @@ def test_web_pages_get_no_tokens(guarded: Guarded, headers: dict[str, str]) -> N
 
 
 @pytest.mark.java
-def test_delegation_tokens_by_kafkas_command(guarded: Guarded, tmp_path: Path, request: pytest.FixtureRequest) -> None:
+def test_delegation_token_command_creates_renews_and_expires_tokens(
+    guarded: Guarded, tmp_path: Path, request: pytest.FixtureRequest
+) -> None:
     tools = JavaTools(f"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={guarded.url}")
     request.addfinalizer(tools.close)
 

@@ -16,7 +16,7 @@ from tests.raw import Closed, Raw
 
 
 @pytest.mark.parametrize(("key", "version"), [(ApiKey.PRODUCE, 2), (ApiKey.FETCH, 3), (ApiKey.LIST_OFFSETS, 0)])
-def test_a_removed_api_version(kafka_broker, key, version):
+def test_removed_api_version_logs_client_and_fix(kafka_broker, key, version):
     frame = struct.pack(">hhih", key, version, 1, 7) + b"billing" + bytes(16)
     with Raw(kafka_broker.bootstrap_servers) as raw:
         raw.send(struct.pack(">i", len(frame)) + frame)
@@ -27,7 +27,7 @@ def test_a_removed_api_version(kafka_broker, key, version):
     assert "remove its pinned version (api_version in kafka-python, Version in sarama)" in kafka_broker.logs
 
 
-def test_kafka_python_pinned_to_0_10():
+def test_kafka_python_pinned_to_0_10_is_logged_as_too_old():
     with Cluster(timeout_s=60) as cluster:
         producer = KafkaProducer(
             bootstrap_servers=cluster.bootstrap_servers,
@@ -41,7 +41,7 @@ def test_kafka_python_pinned_to_0_10():
         producer.close(timeout=30)
 
 
-def test_scram_as_librdkafka_before_2_6_1():
+def test_scram_nonce_of_librdkafka_before_2_6_1_logs_upgrade_hint():
     with Cluster(user="alice:secret", sasl="SCRAM-SHA-256") as cluster, Raw(cluster.bootstrap_servers) as raw:
         raw.ask(ApiVersionsRequest(client_software_name="librdkafka", client_software_version="2.0.2"), 3)
         raw.ask(SaslHandshakeRequest(mechanism="SCRAM-SHA-256"), 1)

@@ -59,7 +59,7 @@ def wait_until(condition: Callable[[], bool]) -> None:
         time.sleep(0.005)
 
 
-def test_frames_are_kept_in_order_however_they_are_cut(echo: int) -> None:
+def test_fragmented_frames_are_recorded_in_order(echo: int) -> None:
     with RecordingProxy() as proxy:
         proxy.forward_to("127.0.0.1", echo)
         sent = frame(b"one") + frame(b"") + frame(b"three")
@@ -68,7 +68,7 @@ def test_frames_are_kept_in_order_however_they_are_cut(echo: int) -> None:
         wait_until(lambda: connection.requests == connection.responses == [b"one", b"", b"three"])
 
 
-def test_each_connection_has_its_own_frames(echo: int) -> None:
+def test_frames_are_recorded_per_connection(echo: int) -> None:
     with RecordingProxy() as proxy:
         proxy.forward_to("127.0.0.1", echo)
         say(proxy.port, frame(b"first"))
@@ -76,7 +76,7 @@ def test_each_connection_has_its_own_frames(echo: int) -> None:
         wait_until(lambda: [c.requests for c in proxy.connections] == [[b"first"], [b"second"]])
 
 
-def test_a_large_frame_passes_without_being_kept(echo: int) -> None:
+def test_large_frame_is_forwarded_but_not_recorded(echo: int) -> None:
     with RecordingProxy() as proxy:
         proxy.forward_to("127.0.0.1", echo)
         large = frame(bytes(KEPT_BYTES + 1))
@@ -84,7 +84,7 @@ def test_a_large_frame_passes_without_being_kept(echo: int) -> None:
         wait_until(lambda: proxy.connections[0].requests == [b"small"])
 
 
-def test_a_connection_is_closed_while_there_is_nowhere_to_go() -> None:
+def test_connection_is_closed_until_a_target_is_set() -> None:
     with (
         RecordingProxy() as proxy,
         socket.create_connection(("127.0.0.1", proxy.port), timeout=10) as connection,

@@ -109,7 +109,7 @@ def kafkajs(address: str, client_id: str, topic: str) -> float:
 
 
 @pytest.mark.parametrize("client", [kafka_python, librdkafka, aiokafka, kafkajs], ids=lambda client: client.__name__)
-def test_producers_are_told_to_wait_and_their_neighbours_are_not(
+def test_only_the_producer_over_its_quota_is_throttled(
     broker: Cluster, limit: SetQuotas, client: Callable[[str, str, str], float]
 ) -> None:
     """The quota allows 200 kB per 10 s, so the third 80 kB record is throttled for about 2 s."""
@@ -120,7 +120,7 @@ def test_producers_are_told_to_wait_and_their_neighbours_are_not(
     assert len(broker.kafka.consume(topic)) == 6
 
 
-def test_a_consumer_over_its_quota_gets_everything(broker: Cluster, limit: SetQuotas) -> None:
+def test_consumer_over_its_quota_still_receives_all_records(broker: Cluster, limit: SetQuotas) -> None:
     client_id, topic = unique_name("slow"), broker.kafka.topic()
     limit({"client-id": client_id}, consumer_byte_rate=20_000)
     broker.kafka.produce(topic, *[bytes(80_000)] * 3)
@@ -131,7 +131,7 @@ def test_a_consumer_over_its_quota_gets_everything(broker: Cluster, limit: SetQu
     consumer.close()
 
 
-def test_who_makes_too_many_partitions_is_refused_for_a_while(broker: Cluster, limit: SetQuotas) -> None:
+def test_controller_mutation_quota_rejects_topic_creation(broker: Cluster, limit: SetQuotas) -> None:
     limit({"client-id": "maker"}, controller_mutation_rate=1)
     admin = KafkaAdminClient(bootstrap_servers=broker.bootstrap_servers, client_id="maker", request_timeout_ms=5000)
     names = [unique_name("made") for _ in range(3)]
@@ -145,7 +145,7 @@ def test_who_makes_too_many_partitions_is_refused_for_a_while(broker: Cluster, l
     free.close()
 
 
-def test_quotas_outlive_the_broker_and_end_when_they_are_removed(tmp_path: Path) -> None:
+def test_quotas_survive_restart_and_stop_applying_when_removed(tmp_path: Path) -> None:
     with Cluster(data=tmp_path) as cluster:
 
         def throttle_ms() -> int:
@@ -162,7 +162,7 @@ def test_quotas_outlive_the_broker_and_end_when_they_are_removed(tmp_path: Path)
 
 
 @pytest.mark.java
-def test_kafka_configs_sets_describes_and_removes_quotas_and_java_keeps_to_them(broker: Cluster) -> None:
+def test_kafka_configs_manages_quotas_and_java_producer_is_throttled(broker: Cluster) -> None:
     with closing(JavaTools()) as java:
 
         def configs(*words: str) -> str:

@@ -152,7 +152,7 @@ def log_bytes(directory: Path) -> bytes:
     return (directory / METADATA / "00000000000000000000.log").read_bytes()
 
 
-async def test_an_observer_reads_a_real_controllers_log(tmp_path: Path) -> None:
+async def test_observer_replicates_apache_kafka_controller_log(tmp_path: Path) -> None:
     port = free_port(HOST)
     bootstrap = f"{HOST}:{port}"
     settings = {"controller_quorum_bootstrap_servers": bootstrap}
@@ -181,7 +181,7 @@ async def _describe(env: Env, port: int) -> Any:
     return response.topics[0].partitions[0]
 
 
-async def test_a_quorum_of_two_with_a_real_controller(tmp_path: Path) -> None:
+async def test_two_voter_quorum_with_apache_kafka_controller(tmp_path: Path) -> None:
     """With static voters (kraft.version 0), every commit needs both nodes. Each node leads once."""
     port, own_port = free_port(HOST), free_port(HOST)
     voters = f"1@{HOST}:{port},2@{HOST}:{own_port}"
@@ -235,7 +235,7 @@ async def _resign(ours: Ours, controller: subprocess.Popen[bytes]) -> None:
     await asyncio.get_running_loop().run_in_executor(None, controller.wait)
 
 
-async def test_kafkas_own_tool_reads_our_log_and_snapshots(tmp_path: Path) -> None:
+async def test_dump_log_segments_reads_raft_log_and_snapshots(tmp_path: Path) -> None:
     env = Env.real()
     directory = tmp_path / METADATA
     own = Endpoint(NAME, HOST, 19093)

@@ -38,7 +38,7 @@ def counts_once(command: str, **environment: str) -> None:
     assert [(fault["api"], fault["times"]) for fault in json.loads(said[1])] == [("PRODUCE", 1)]
 
 
-def test_with_curl(tmp_path: Path) -> None:
+def test_curl_recipe(tmp_path: Path) -> None:
     """Only the `links/cut` line fails, because a single broker has no link to cut."""
     if shutil.which("curl") is None:
         pytest.skip("needs curl")
@@ -57,21 +57,21 @@ def test_with_curl(tmp_path: Path) -> None:
         consumer.close()
 
 
-def test_in_javascript(tmp_path: Path) -> None:
+def test_javascript_recipe(tmp_path: Path) -> None:
     modules = require_kafkajs()
     printed("javascript", tmp_path / "order.js")
     counts_once(f"node {tmp_path}/order.js", NODE_PATH=str(modules), KAFKAJS_NO_PARTITIONER_WARNING="1")
 
 
 @pytest.mark.java
-def test_in_java(tmp_path: Path) -> None:
+def test_java_recipe(tmp_path: Path) -> None:
     jars = require_java()
     printed("java", tmp_path / "Order.java")
     counts_once(f"java {tmp_path}/Order.java", CLASSPATH=class_path(jars))
 
 
 @pytest.mark.full
-def test_in_go(tmp_path: Path) -> None:
+def test_go_recipe(tmp_path: Path) -> None:
     if shutil.which("go") is None:
         pytest.skip("needs Go: no `go` on the path")
     for name in ("go.mod", "go.sum"):

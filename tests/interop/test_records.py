@@ -32,7 +32,7 @@ def test_every_acks_setting_delivers_in_order(client: Client, durable_broker: Cl
     assert [record.offset for record in got] == list(range(50))
 
 
-def test_records_with_one_key_share_a_partition_and_keep_their_order(client: Client, topic: str) -> None:
+def test_records_with_the_same_key_stay_ordered_in_one_partition(client: Client, topic: str) -> None:
     records = [Sent(str(n).encode(), key=f"key-{n % 7}".encode()) for n in range(140)]
     placed = client.produce(topic, records)
     by_key: dict[bytes | None, set[int]] = {}
@@ -44,33 +44,33 @@ def test_records_with_one_key_share_a_partition_and_keep_their_order(client: Cli
         assert [g.value for g in got if g.key == key] == [r.value for r in records if r.key == key]
 
 
-def test_records_without_a_key_and_without_a_value(client: Client, topic: str) -> None:
+def test_null_and_empty_keys_and_values_round_trip(client: Client, topic: str) -> None:
     client.produce(topic, [Sent(b"plain"), Sent(None, key=b"tombstone"), Sent(b"", key=b"")])
     got = {record.key: record.value for record in client.consume(topic, [0, 1, 2], 3)}
     assert got == {None: b"plain", b"tombstone": None, b"": b""}
 
 
-def test_headers_come_back_in_order(client: Client, topic: str) -> None:
+def test_headers_round_trip_in_order(client: Client, topic: str) -> None:
     headers = (("trace", b"x"), ("again", b"1"), ("again", b"2"), ("empty", b""), ("ünïcode", "ß".encode()))
     client.produce(topic, [Sent(b"v", headers=headers, partition=0)])
     assert client.consume(topic, [0], 1)[0].headers == headers
 
 
 @pytest.mark.parametrize("codec", CODECS)
-def test_every_codec_comes_back_unchanged(client: Client, topic: str, codec: str) -> None:
+def test_every_codec_round_trips(client: Client, topic: str, codec: str) -> None:
     values = [bytes([n % 251]) * (n * 37) for n in range(60)]
     client.produce(topic, [Sent(value, partition=2) for value in values], codec=codec)
     assert [record.value for record in client.consume(topic, [2], 60)] == values
 
 
-def test_what_one_client_writes_every_other_reads(durable_broker: Cluster, client: Client, topic: str) -> None:
+def test_builtin_client_reads_every_codec_of_each_client(durable_broker: Cluster, client: Client, topic: str) -> None:
     for codec in CODECS:
         client.produce(topic, [Sent(codec.encode() * 100, partition=0)], codec=codec)
     read = durable_broker.kafka.consume(topic, partition=0)
     assert [record.value for record in read] == [codec.encode() * 100 for codec in CODECS]
 
 
-def test_the_broker_takes_exactly_max_message_bytes(client: Client, durable_broker: Cluster) -> None:
+def test_max_message_bytes_is_enforced_to_the_byte(client: Client, durable_broker: Cluster) -> None:
     limit = 40_000
     topic = durable_broker.kafka.topic(config={"max.message.bytes": str(limit)})
     smallest, largest = 1, limit
@@ -92,7 +92,7 @@ def _batch_overhead(limit: int) -> int:
     return len(build_batch([Record(0, 0, None, b"x" * length, ())])) - length
 
 
-def test_consuming_from_an_offset_and_from_the_end(client: Client, topic: str) -> None:
+def test_consume_from_an_offset_and_from_the_log_end(client: Client, topic: str) -> None:
     client.produce(topic, [Sent(str(n).encode(), partition=0) for n in range(20)])
     got = client.consume(topic, [0], 8, start=12)
     assert [record.offset for record in got] == list(range(12, 20))
@@ -100,7 +100,7 @@ def test_consuming_from_an_offset_and_from_the_end(client: Client, topic: str) -
     assert [(record.offset, record.value) for record in followed] == [(20, b"new")]
 
 
-def test_offsets_by_timestamp(client: Client, topic: str) -> None:
+def test_offset_lookup_by_timestamp(client: Client, topic: str) -> None:
     start = int(time.time() * 1000) - 100_000
     for n in range(10):
         client.produce(topic, [Sent(str(n).encode(), partition=0, timestamp_ms=start + n * 1000)])
@@ -112,7 +112,7 @@ def test_offsets_by_timestamp(client: Client, topic: str) -> None:
     assert [record.timestamp_ms for record in got] == [start + n * 1000 for n in range(4, 10)]
 
 
-def test_an_idempotent_producer_writes_each_record_once(client: Client, durable_broker: Cluster, topic: str) -> None:
+def test_idempotent_producer_writes_each_record_once(client: Client, durable_broker: Cluster, topic: str) -> None:
     values = [str(n).encode() for n in range(300)]
     client.produce(topic, [Sent(value, partition=0) for value in values], idempotent=True)
     assert [record.value for record in client.consume(topic, [0], 300)] == values
@@ -130,7 +130,7 @@ def _producers(cluster: Cluster, topic: str) -> list[Any]:
     return list(described.active_producers)
 
 
-def test_a_topic_is_made_when_it_is_first_produced_to(client: Client, durable_broker: Cluster) -> None:
+def test_topic_is_auto_created_on_first_produce(client: Client, durable_broker: Cluster) -> None:
     from blumfeld.testing.kafka import unique_name
 
     name = unique_name("automatic")
@@ -139,7 +139,9 @@ def test_a_topic_is_made_when_it_is_first_produced_to(client: Client, durable_br
     assert [r.value for r in client.consume(name, [0], 1)] == [b"first"]
 
 
-def test_a_backlog_comes_without_waiting_for_a_last_byte(client: Client, durable_broker: Cluster, topic: str) -> None:
+def test_backlog_fetch_does_not_wait_for_unreachable_min_bytes(
+    client: Client, durable_broker: Cluster, topic: str
+) -> None:
     """When `fetch.min.bytes` equals the partition limit, whole batches always add up to slightly less."""
     client.produce(topic, [Sent(b"x" * 10_000, partition=0)] * 800)
     waits_long = {"fetch.min.bytes": 1 << 20, "fetch.wait.max.ms": 50_000, "group.id": "backlog"}

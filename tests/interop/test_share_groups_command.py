@@ -68,7 +68,7 @@ def command(tools: JavaTools, kafka: Kafka) -> Command:
     return Command(tools, kafka.bootstrap_servers)
 
 
-def test_a_groups_whole_life(command: Command, kafka: Kafka, java: Java) -> None:
+def test_share_group_command_lists_describes_resets_and_deletes(command: Command, kafka: Kafka, java: Java) -> None:
     topic, group, servers = (
         kafka.topic(unique_name("topic"), partitions=1),
         unique_name("group"),
@@ -104,7 +104,7 @@ def test_a_groups_whole_life(command: Command, kafka: Kafka, java: Java) -> None
     assert group not in command.say("--list").split()
 
 
-def test_the_console_consumer_gets_every_record_once(tools: JavaTools, kafka: Kafka) -> None:
+def test_console_share_consumer_receives_every_record_once(tools: JavaTools, kafka: Kafka) -> None:
     topic, group, servers = kafka.topic(unique_name("topic")), unique_name("group"), kafka.bootstrap_servers
     set_group_config(servers, group, share_auto_offset_reset="earliest")
     kafka.produce(topic, *[b"%d" % n for n in range(50)])
@@ -114,7 +114,7 @@ def test_the_console_consumer_gets_every_record_once(tools: JavaTools, kafka: Ka
 
 
 @pytest.mark.full
-def test_the_console_consumer_releases_and_rejects(tools: JavaTools, kafka: Kafka) -> None:
+def test_console_share_consumer_releases_and_rejects_records(tools: JavaTools, kafka: Kafka) -> None:
     servers, topic = kafka.bootstrap_servers, kafka.topic(unique_name("topic"), partitions=1)
     kafka.produce(topic, b"1", b"2", b"3")
     for option, deliveries in (("--release", 5), ("--reject", 1)):
@@ -126,7 +126,7 @@ def test_the_console_consumer_releases_and_rejects(tools: JavaTools, kafka: Kafk
         assert tools.run(CONSUMER, *asked).split() == [], "all are archived"
 
 
-def test_our_records_are_shown_by_apache_kafkas_formatter(tools: JavaTools, kafka: Kafka) -> None:
+def test_apache_kafka_formatter_decodes_share_group_records(tools: JavaTools, kafka: Kafka) -> None:
     servers, group = kafka.bootstrap_servers, unique_name("group")
     topic = kafka.topic(unique_name("topic"), partitions=1)
     set_group_config(servers, group, share_auto_offset_reset="earliest")
@@ -139,5 +139,5 @@ def test_our_records_are_shown_by_apache_kafkas_formatter(tools: JavaTools, kafk
     assert types == {10, 11, 12, 13, 14, 15}
 
 
-def test_a_group_that_is_none(command: Command) -> None:
+def test_describing_an_unknown_group_reports_not_found(command: Command) -> None:
     assert "not found" in command.say("--describe", "--group", unique_name("nobody"))

@@ -78,7 +78,9 @@ def test_members_share_a_partition(kafka: Kafka, client: Client, group: str) -> 
         member.close()
 
 
-def test_what_becomes_of_a_record(kafka: Kafka, client: Client, group: str) -> None:
+def test_only_released_records_are_redelivered_up_to_the_delivery_limit(
+    kafka: Kafka, client: Client, group: str
+) -> None:
     topic = kafka.topic(unique_name("topic"), partitions=1)
     kafka.produce(topic, b"good", b"later", b"bad")
     member = client.member(kafka.bootstrap_servers, group, topic, **EXPLICIT)
@@ -99,7 +101,7 @@ def test_what_becomes_of_a_record(kafka: Kafka, client: Client, group: str) -> N
     member.close()
 
 
-def test_records_of_a_member_that_says_nothing_are_others(kafka: Kafka, client: Client, group: str) -> None:
+def test_records_are_redelivered_after_acquisition_lock_expires(kafka: Kafka, client: Client, group: str) -> None:
     set_group_config(kafka.bootstrap_servers, group, share_record_lock_duration_ms=15_000)
     topic = kafka.topic(unique_name("topic"), partitions=1)
     kafka.produce(topic, b"one", b"two")
@@ -120,7 +122,7 @@ def test_records_of_a_member_that_says_nothing_are_others(kafka: Kafka, client: 
     other.close()
 
 
-def test_records_of_a_member_that_leaves_are_others_at_once(kafka: Kafka, client: Client, group: str) -> None:
+def test_records_are_released_immediately_when_a_member_leaves(kafka: Kafka, client: Client, group: str) -> None:
     set_group_config(kafka.bootstrap_servers, group, share_record_lock_duration_ms=60_000)
     topic = kafka.topic(unique_name("topic"), partitions=1)
     kafka.produce(topic, b"one", b"two")
@@ -133,7 +135,9 @@ def test_records_of_a_member_that_leaves_are_others_at_once(kafka: Kafka, client
     staying.close()
 
 
-def test_aborted_transactions_are_not_for_those_who_read_committed(kafka: Kafka, client: Client, group: str) -> None:
+def test_read_committed_share_group_skips_aborted_and_open_transactions(
+    kafka: Kafka, client: Client, group: str
+) -> None:
     set_group_config(kafka.bootstrap_servers, group, share_isolation_level="read_committed")
     topic = kafka.topic(unique_name("topic"), partitions=1)
     app = ConfluentTransactions(kafka.bootstrap_servers, unique_name("app"))
@@ -152,7 +156,7 @@ def test_aborted_transactions_are_not_for_those_who_read_committed(kafka: Kafka,
     member.close()
 
 
-def test_a_group_begins_where_it_is_told(kafka: Kafka, client: Client) -> None:
+def test_share_group_follows_share_auto_offset_reset(kafka: Kafka, client: Client) -> None:
     topic, servers = kafka.topic(unique_name("topic"), partitions=1), kafka.bootstrap_servers
     kafka.produce(topic, b"old", timestamp=int(time.time() - 3600) * 1000)
     kafka.produce(topic, b"new")
@@ -172,7 +176,7 @@ def test_a_group_begins_where_it_is_told(kafka: Kafka, client: Client) -> None:
 
 
 @pytest.mark.java
-def test_what_only_javas_can_ask_for(kafka: Kafka, group: str) -> None:
+def test_record_limit_acquire_mode_and_lock_renewal(kafka: Kafka, group: str) -> None:
     """Only the Java client supports strict record limits (KIP-1206) and renewing a lock (KIP-1222)."""
     topic = kafka.topic(unique_name("topic"), partitions=1)
     kafka.produce(topic, *[b"%d" % n for n in range(10)])
@@ -221,7 +225,7 @@ class Worker(threading.Thread):
                     self.confirmed.setdefault(record.value, now)
 
 
-def test_nothing_comes_again_or_is_lost_when_a_broker_dies(client: Client) -> None:
+def test_broker_failure_neither_loses_nor_redelivers_accepted_records(client: Client) -> None:
     count = 3_000
     with Cluster(brokers=3, timeout_s=PATIENCE_S) as cluster:
         kafka, servers, group = cluster.kafka, cluster.bootstrap_servers, "group"

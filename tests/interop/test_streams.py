@@ -108,13 +108,13 @@ def groups_of(kafka: Kafka, protocol: str) -> set[str]:
 
 
 @pytest.mark.parametrize(("protocol", "kills"), [("streams", 1), *AGAIN_AND_AGAIN])
-def test_words_are_counted_once_though_the_application_is_killed(tmp_path: Path, protocol: str, kills: int) -> None:
+def test_counts_are_exact_when_the_application_is_killed(tmp_path: Path, protocol: str, kills: int) -> None:
     with Cluster(data=tmp_path / "data", profile="none", config=SHORT_SESSION) as cluster:
         count_while(cluster.kafka, tmp_path, protocol, [lambda _: None] * kills)
 
 
 @pytest.mark.parametrize(("protocol", "kills"), [("classic", 1), *AGAIN_AND_AGAIN])
-def test_words_are_counted_once_though_brokers_die_too(tmp_path: Path, protocol: str, kills: int) -> None:
+def test_counts_are_exact_when_brokers_are_also_killed(tmp_path: Path, protocol: str, kills: int) -> None:
     with Cluster(3, data=tmp_path / "data", timeout_s=PATIENCE_S, config=SHORT_SESSION) as cluster:
         kafka = cluster.kafka
 

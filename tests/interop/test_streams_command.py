@@ -39,7 +39,7 @@ def tools() -> Iterator[JavaTools]:
     found.close()
 
 
-def test_an_application_and_its_group(tools: JavaTools, kafka: Kafka, tmp_path: Path) -> None:
+def test_commands_describe_reset_and_delete_a_streams_group(tools: JavaTools, kafka: Kafka, tmp_path: Path) -> None:
     app = WordCount(kafka, unique_name("words"), tmp_path, "streams")
     kafka.topic(app.source, partitions=2)
     kafka.topic(app.target, partitions=2)
@@ -91,7 +91,7 @@ def test_an_application_and_its_group(tools: JavaTools, kafka: Kafka, tmp_path: 
     assert app.name not in command("--list").split()
 
 
-def test_an_application_is_reset(tools: JavaTools, kafka: Kafka) -> None:
+def test_streams_resetter_resets_offsets_and_deletes_internal_topics(tools: JavaTools, kafka: Kafka) -> None:
     name, source = unique_name("application"), kafka.topic(unique_name("lines"))
     changelog = kafka.topic(f"{name}-counts-changelog")
     kafka.produce(source, b"one", b"two")

@@ -83,7 +83,7 @@ def properties(stores: Stores, protocol: str, *more: str) -> str:
     return str(path)
 
 
-def test_java_produces_and_consumes(cluster: Cluster, stores: Stores, tools: JavaTools) -> None:
+def test_java_client_produces_and_consumes_over_mutual_tls(cluster: Cluster, stores: Stores, tools: JavaTools) -> None:
     topic, address = cluster.kafka.topic(), cluster.addresses["SSL"]  # type: ignore[attr-defined]
     shows = ("ssl.keystore.type=PEM", f"ssl.keystore.location={stores.clients.client}")
     access = properties(stores, "SSL", *shows)
@@ -99,7 +99,7 @@ def test_java_produces_and_consumes(cluster: Cluster, stores: Stores, tools: Jav
         )
 
 
-def test_java_logs_in_over_tls(cluster: Cluster, stores: Stores, tools: JavaTools) -> None:
+def test_java_client_authenticates_over_sasl_ssl(cluster: Cluster, stores: Stores, tools: JavaTools) -> None:
     topic, address = cluster.kafka.topic(), cluster.addresses["SASL_SSL"]  # type: ignore[attr-defined]
     module = "org.apache.kafka.common.security.plain.PlainLoginModule"
     login = f'sasl.jaas.config={module} required username="alice" password="secret";'

@@ -64,7 +64,7 @@ def start(request: pytest.FixtureRequest) -> Iterator[Start]:
             app.close()
 
 
-def test_what_is_read_transformed_and_written_is_there_exactly_once(kafka: Kafka, start: Start) -> None:
+def test_consume_transform_produce_is_exactly_once(kafka: Kafka, start: Start) -> None:
     servers, group, name = kafka.bootstrap_servers, unique_name("group"), unique_name("app")
     source, target = kafka.topic("source-" + name), kafka.topic("target-" + name)
     values = [b"%03d" % n for n in range(60)]
@@ -101,7 +101,7 @@ def test_what_is_read_transformed_and_written_is_there_exactly_once(kafka: Kafka
         assert len(read(servers, target, committed=False)) >= len(values) + 15
 
 
-def test_a_second_instance_fences_off_the_first(kafka: Kafka, start: Start) -> None:
+def test_second_instance_fences_the_first(kafka: Kafka, start: Start) -> None:
     name = unique_name("app")
     topic = kafka.topic(name)
     zombie = start(kafka.bootstrap_servers, name)
@@ -116,7 +116,7 @@ def test_a_second_instance_fences_off_the_first(kafka: Kafka, start: Start) -> N
     assert read_with_confluent(kafka.bootstrap_servers, topic, committed=True) == [b"heir's"]
 
 
-def test_readers_wait_for_what_is_open_and_never_see_what_was_aborted(kafka: Kafka, start: Start) -> None:
+def test_read_committed_stops_at_open_and_skips_aborted_transactions(kafka: Kafka, start: Start) -> None:
     servers, name = kafka.bootstrap_servers, unique_name("app")
     topic = kafka.topic(name)
     one, two = start(servers, name), start(servers, name + "-2")
@@ -140,7 +140,7 @@ def test_readers_wait_for_what_is_open_and_never_see_what_was_aborted(kafka: Kaf
     assert READERS[0](servers, topic, committed=True) == [b"before", b"later", b"plain", b"the next"]
 
 
-def test_a_transaction_whose_time_is_up_is_aborted(kafka: Kafka, start: Start) -> None:
+def test_timed_out_transaction_is_aborted(kafka: Kafka, start: Start) -> None:
     servers, name = kafka.bootstrap_servers, unique_name("app")
     topic = kafka.topic(name)
     slow = start(servers, name, timeout_ms=1000)
@@ -195,7 +195,7 @@ def kill_for_a_while(cluster: Cluster, broker: int, before: threading.Thread | N
 
 @pytest.mark.slow
 @pytest.mark.parametrize("start", [one for one in CLIENTS if one.id != FORGETFUL.name], indirect=True)
-def test_every_record_is_transformed_once_though_brokers_die_in_the_middle(three: Cluster, start: Start) -> None:
+def test_transform_is_exactly_once_when_brokers_fail_mid_transaction(three: Cluster, start: Start) -> None:
     kafka, name = three.kafka, unique_name("app")
     group, source, target = "group-" + name, kafka.topic("source-" + name), kafka.topic("target-" + name)
     values = [b"%03d" % n for n in range(200)]

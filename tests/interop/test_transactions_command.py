@@ -59,7 +59,7 @@ def command(tools: JavaTools, kafka: Kafka) -> Command:
     return Command(tools, kafka.bootstrap_servers)
 
 
-def test_open_and_ended_transactions_are_listed_and_described(command: Command, kafka: Kafka) -> None:
+def test_list_and_describe_open_and_completed_transactions(command: Command, kafka: Kafka) -> None:
     name, other = unique_name("app"), unique_name("other")
     topic = kafka.topic(name, partitions=2)
     app, idle = (
@@ -95,7 +95,7 @@ def test_open_and_ended_transactions_are_listed_and_described(command: Command, 
     idle.close()
 
 
-def test_a_transaction_is_terminated_by_force(command: Command, kafka: Kafka) -> None:
+def test_force_terminate_aborts_transaction_and_fences_producer(command: Command, kafka: Kafka) -> None:
     name = unique_name("app")
     topic = kafka.topic(name)
     app = ConfluentTransactions(kafka.bootstrap_servers, name)
@@ -112,7 +112,7 @@ def test_a_transaction_is_terminated_by_force(command: Command, kafka: Kafka) ->
         app.commit()
 
 
-def test_a_hanging_transaction_is_found_and_aborted(command: Command, kafka: Kafka) -> None:
+def test_find_and_abort_hanging_transaction(command: Command, kafka: Kafka) -> None:
     topic = kafka.topic()
     hang(kafka.bootstrap_servers, topic)
     kafka.produce(topic, b"behind it")

@@ -223,7 +223,7 @@ SAY_NOTHING = {(aiokafka, "OAUTHBEARER"), (kafkajs, "OAUTHBEARER")}
     [kafka_python, confluent, aiokafka, kafkajs, pytest.param(java, marks=pytest.mark.java)],
     ids=["kafka-python", "confluent", "aiokafka", "kafkajs", "java"],
 )
-def test_every_way_in(
+def test_client_authenticates_with_every_mechanism_and_listener(
     scene: Scene, client: Callable[[Scene, list[str]], list[str]], caplog: pytest.LogCaptureFixture
 ) -> None:
     answers = client(scene, [scene.guarded.cluster.kafka.topic() for _ in WAYS])

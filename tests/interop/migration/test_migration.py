@@ -42,12 +42,12 @@ def there_and_back(home: Path, nodes: int, members: Sequence[tuple[str, str]], *
 
 
 @pytest.mark.timeout(600)
-def test_one_node(tmp_path: Path) -> None:
+def test_single_node_migrates_to_apache_kafka_and_back(tmp_path: Path) -> None:
     there_and_back(tmp_path, 1, [("consumer", "consumer"), ("share", "share")])
 
 
 @pytest.mark.full
 @pytest.mark.timeout(1800)
-def test_three_nodes_and_groups_of_every_kind(tmp_path: Path) -> None:
+def test_three_nodes_migrate_with_groups_of_every_type(tmp_path: Path) -> None:
     members = [(name, name) for name in ("eager", "cooperative", "consumer", "share", "streams")]
     there_and_back(tmp_path, 3, [*members, ("consumer", "java")], "java", "streams")
