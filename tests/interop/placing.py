@@ -19,7 +19,7 @@ def place(address: str, topic: str, replicas: list[int]) -> None:
             asked = MetadataRequest(topics=[MetadataRequest.Topic(name=topic)])
             return {found.partition_index: found.leader_id for found in raw.ask(asked, 9).topics[0].partitions}
 
-        wait_until(lambda: bool(leaders()), f"there is {topic}", PATIENCE_S)
+        wait_until(lambda: bool(leaders()), f"topic {topic} exists", PATIENCE_S)
         indexes = sorted(leaders())
         wanted = AlterPartitionReassignmentsRequest.Topic
         places = [wanted.Partition(partition_index=index, replicas=replicas) for index in indexes]

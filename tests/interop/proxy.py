@@ -47,7 +47,7 @@ class RecordingProxy:
     def __enter__(self) -> RecordingProxy:
         self._thread.start()
         if not self._listening.wait(timeout=10):
-            raise TimeoutError("the proxy does not listen")
+            raise TimeoutError("timed out waiting for the proxy to listen")
         return self
 
     def __exit__(self, *_: object) -> None:

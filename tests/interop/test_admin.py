@@ -20,7 +20,7 @@ def test_create_describe_list_and_delete_topic(client: Client) -> None:
     assert config["cleanup.policy"] == "compact"
     assert config["max.message.bytes"] == "1048588"
     client.delete_topic(name)
-    wait_for(lambda: name not in client.list_topics(), "the topic is gone")
+    wait_for(lambda: name not in client.list_topics(), "the topic is deleted")
 
 
 def test_creating_an_existing_topic_fails(client: Client) -> None:

@@ -32,16 +32,18 @@ TEXTS = {
 WORDS = ["", "a", "a,b", "a,a", "a,,b", "a,", "*"]
 
 OTHERWISE = {
-    "process.roles": "listeners that are not the controller's are left out where it is one alone",
-    "controller.quorum.voters": "where nobody says who votes, the node itself does",
-    "default.replication.factor": "with less than one replica no topic could be made",
-    "leader.replication.throttled.rate": "a dynamic config, which Apache Kafka does not look at in a file",
-    "follower.replication.throttled.rate": "a dynamic config, which Apache Kafka does not look at in a file",
-    "replica.alter.log.dirs.io.max.bytes.per.second": "a dynamic config, which Apache Kafka does not look at in a file",
-    "replica.selector.class": "there are no classes to look for",
-    "internal.segment.bytes": "a segment without room for a record holds none",
+    "process.roles": "a controller-only node ignores listeners other than the controller's",
+    "controller.quorum.voters": "without configured voters, the node itself is the voter",
+    "default.replication.factor": "no topic can be created with fewer than one replica",
+    "leader.replication.throttled.rate": "a dynamic config, which Apache Kafka ignores in a properties file",
+    "follower.replication.throttled.rate": "a dynamic config, which Apache Kafka ignores in a properties file",
+    "replica.alter.log.dirs.io.max.bytes.per.second": "a dynamic config, which Apache Kafka ignores in a properties file",
+    "replica.selector.class": "Blumfeld does not load Java classes",
+    "internal.segment.bytes": "a segment must be large enough for one record",
     **{
-        name: "there are no classes to look for" for name, option in BROKER_OPTIONS.items() if option.type is Type.CLASS
+        name: "Blumfeld does not load Java classes"
+        for name, option in BROKER_OPTIONS.items()
+        if option.type is Type.CLASS
     },
 }
 """Properties whose valid values differ from Apache Kafka's, with the reason."""

@@ -17,19 +17,24 @@ def test_members_keep_consuming_after_coordinator_is_killed() -> None:
         topic, group = cluster.kafka.topic(partitions=PARTITIONS), unique_name("group")
         client = ConfluentConsumerProtocol(cluster.bootstrap_servers)
         members = [client.join(group, topic) for _ in range(2)]
-        wait_for(lambda: owned_once(members, topic) and all(m.assignment() for m in members), "both own some")
+        wait_for(
+            lambda: owned_once(members, topic) and all(m.assignment() for m in members), "both members have partitions"
+        )
         client.produce(topic, [Sent(b"%d" % n, partition=n % PARTITIONS) for n in range(30)])
-        wait_for(lambda: sum(len(m.received()) for m in members) == 30, "thirty records came")
+        wait_for(lambda: sum(len(m.received()) for m in members) == 30, "30 records are consumed")
         for member in members:
             member.commit(wait=True)
         had = [member.assignment() for member in members]
         cluster.brokers[coordinator_of(cluster.kafka, group, 0)].kill()
         client.produce(topic, [Sent(b"%d" % n, partition=n % PARTITIONS) for n in range(30, 60)])
-        wait_for(lambda: sum(len(m.received()) for m in members) == 60, "the next thirty came")
+        wait_for(lambda: sum(len(m.received()) for m in members) == 60, "60 records are consumed")
         members.append(client.join(group, topic))
-        wait_for(lambda: owned_once(members, topic) and all(m.assignment() for m in members), "three own one each")
+        wait_for(
+            lambda: owned_once(members, topic) and all(m.assignment() for m in members),
+            "each of three members has one partition",
+        )
         assert {int(r.value or b"-1") for m in members for r in m.received()} == set(range(60))
-        assert all(had), "they had some before"
+        assert all(had), "a member had no partitions before the failover"
         for member in members:
             member.close()
 

@@ -23,13 +23,13 @@ def test_consumer_keeps_reading_other_partitions_when_one_fails(kafka_broker: Cl
             kafka_broker.fault("OffsetFetch", error="UNSTABLE_OFFSET_COMMIT", topic=orders, times=1) as unstable,
         ):
             members.join("classic", "classic", orders)
-            members.wait(shared(orders, 2), "it has both partitions")
+            members.wait(shared(orders, 2), "the member has both partitions")
             kafka.produce(orders, "first", partition=1)
             kafka.wait_until(lambda: members.received == 1)
             assert (loading.times, unstable.times) == (1, 1)
             members.leave("classic")
             members.join("consumer", "consumer", orders)
-            members.wait(shared(orders, 2), "it has both partitions")
+            members.wait(shared(orders, 2), "the member has both partitions")
             assert unavailable.times == 1
         with kafka_broker.fault("fetch", error="UNKNOWN_TOPIC_OR_PARTITION", topic=orders, partition=0) as unread:
             kafka.produce(orders, "held", partition=0)

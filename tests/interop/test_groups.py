@@ -22,7 +22,7 @@ PARTITIONS = 3
 def wait_for(condition: Callable[[], bool], what: str, timeout_s: float = PATIENCE_S) -> None:
     deadline = time.monotonic() + timeout_s
     while not condition():
-        assert time.monotonic() < deadline, f"still not so: {what}"
+        assert time.monotonic() < deadline, f"timed out waiting until {what}"
         time.sleep(0.03)
 
 
@@ -65,7 +65,7 @@ def test_each_partition_is_owned_by_exactly_one_member(
         client.produce(topic, [Sent(str(n).encode(), partition=n % PARTITIONS) for n in range(30)])
         wait_for(
             lambda: sorted(int(r.value or b"-1") for m in members for r in m.received()) == list(range(30)),
-            "all records came, once each",
+            "every record is consumed exactly once",
         )
     finally:
         for member in members:
@@ -74,14 +74,14 @@ def test_each_partition_is_owned_by_exactly_one_member(
 
 def test_joining_and_leaving_rebalance_partitions(client: Client, topic: str, group: str) -> None:
     first = client.join(group, topic)
-    wait_for(lambda: owned_once([first], topic), "the first member owns all")
+    wait_for(lambda: owned_once([first], topic), "the first member owns all partitions")
     second = client.join(group, topic)
     wait_for(
         lambda: owned_once([first, second], topic) and bool(first.assignment() and second.assignment()),
-        "both own some",
+        "both members have partitions",
     )
     second.close()
-    wait_for(lambda: owned_once([first], topic), "the first member owns all again")
+    wait_for(lambda: owned_once([first], topic), "the first member owns all partitions again")
     first.close()
     wait_for(lambda: client.group_members(group) == 0, "the group is empty")
 
@@ -90,7 +90,7 @@ def test_partitions_of_a_killed_member_are_reassigned(
     client: Client, durable_broker: Cluster, topic: str, group: str
 ) -> None:
     survivor = client.join(group, topic)
-    wait_for(lambda: owned_once([survivor], topic), "the first member owns all")
+    wait_for(lambda: owned_once([survivor], topic), "the first member owns all partitions")
     arguments = [client.name, durable_broker.bootstrap_servers, group, topic, "6000"]
     with subprocess.Popen(
         [sys.executable, "-m", "tests.interop.clients.victim", *arguments],
@@ -100,7 +100,7 @@ def test_partitions_of_a_killed_member_are_reassigned(
         assert victim.stdout is not None
         assert victim.stdout.readline() == b"assigned\n"
         victim.kill()
-    wait_for(lambda: owned_once([survivor], topic), "the survivor owns all")
+    wait_for(lambda: owned_once([survivor], topic), "the surviving member owns all partitions")
     survivor.close()
 
 
@@ -114,7 +114,7 @@ def test_group_without_offsets_follows_auto_offset_reset(client: Client, topic: 
         client.produce(topic, [Sent(b"new", partition=0)])
         return any(record.value == b"new" for record in member.received())
 
-    wait_for(hears_of_new_ones, "new records come")
+    wait_for(hears_of_new_ones, "a new record is consumed")
     old = [record.offset for record in member.received() if record.value == b"old"]
     assert old == ([0, 1, 2] if reset == "earliest" else [])
     member.close()
@@ -124,14 +124,14 @@ def test_static_member_regains_its_assignment_after_restart(client: Client, topi
     first, second = (client.join(group, topic, instance=name) for name in ("one", "two"))
     wait_for(
         lambda: owned_once([first, second], topic) and bool(first.assignment() and second.assignment()),
-        "both own some",
+        "both members have partitions",
     )
     had = second.assignment()
     second.close()
     assert client.group_members(group) == 2  # a static member stays in the group until its session expires
     again = client.join(group, topic, instance="two")
-    wait_for(lambda: again.assignment() == had, "it has the same partitions")
-    wait_for(lambda: owned_once([first, again], topic), "the other has kept its own")
+    wait_for(lambda: again.assignment() == had, "the restarted member has its previous partitions")
+    wait_for(lambda: owned_once([first, again], topic), "the other member has kept its partitions")
     again.close()
     first.close()
 
@@ -142,15 +142,16 @@ def test_cooperative_rebalance_on_join_and_leave(
 ) -> None:
     client = kind(durable_broker.bootstrap_servers)
     first = client.join(group, topic, cooperates=True)
-    wait_for(lambda: owned_once([first], topic), "the first member owns all")
+    wait_for(lambda: owned_once([first], topic), "the first member owns all partitions")
     others = [client.join(group, topic, cooperates=True) for _ in range(2)]
     members = [first, *others]
     wait_for(
-        lambda: owned_once(members, topic) and all(len(m.assignment()) == 1 for m in members), "each member owns one"
+        lambda: owned_once(members, topic) and all(len(m.assignment()) == 1 for m in members),
+        "each member owns one partition",
     )
     others[0].close()
     members.remove(others[0])
-    wait_for(lambda: owned_once(members, topic), "the others own its partition")
+    wait_for(lambda: owned_once(members, topic), "the remaining members own all partitions")
     for member in members:
         member.close()
 
@@ -159,13 +160,13 @@ def test_cooperative_rebalance_on_join_and_leave(
 def test_new_member_resumes_from_committed_offset(client: Client, topic: str, group: str, wait: bool) -> None:
     client.produce(topic, [Sent(str(n).encode(), partition=0) for n in range(10)])
     first = client.join(group, topic)
-    wait_for(lambda: len(first.received()) == 10, "ten records came")
+    wait_for(lambda: len(first.received()) == 10, "10 records are consumed")
     first.commit(wait=wait)
-    wait_for(lambda: client.committed(group, topic).get(0) == 10, "the commit is there")
+    wait_for(lambda: client.committed(group, topic).get(0) == 10, "the offset is committed")
     first.close()
     client.produce(topic, [Sent(str(n).encode(), partition=0) for n in range(10, 15)])
     second = client.join(group, topic)
-    wait_for(lambda: len(second.received()) >= 5, "the next five came")
+    wait_for(lambda: len(second.received()) >= 5, "the next 5 records are consumed")
     assert [record.value for record in second.received()] == [str(n).encode() for n in range(10, 15)]
     second.close()
 
@@ -177,17 +178,17 @@ def test_offsets_and_groups_survive_broker_restart(kind: type[Client], tmp_path:
         client = kind(cluster.bootstrap_servers)
         client.produce(topic, [Sent(str(n).encode(), partition=n % PARTITIONS) for n in range(30)])
         member = client.join(group, topic)
-        wait_for(lambda: len(member.received()) == 30, "thirty records came")
+        wait_for(lambda: len(member.received()) == 30, "30 records are consumed")
         member.commit(wait=True)
         cluster.broker.restart()
         client.produce(topic, [Sent(str(n).encode(), partition=n % PARTITIONS) for n in range(30, 45)])
         wait_for(
             lambda: {int(r.value or b"-1") for r in member.received()} >= set(range(45)),
-            "the member goes on after the restart",
+            "the member resumes after the restart",
         )
         assert client.committed(group, topic) == dict.fromkeys(range(PARTITIONS), 10)
         member.close()
         follower = client.join(group, topic)
-        wait_for(lambda: len(follower.received()) >= 15, "a new member goes on from the commit")
+        wait_for(lambda: len(follower.received()) >= 15, "a new member resumes from the committed offsets")
         assert sorted(int(r.value or b"-1") for r in follower.received()) == list(range(30, 45))
         follower.close()

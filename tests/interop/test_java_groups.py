@@ -43,7 +43,7 @@ class JavaMembers:
     def wait(self, condition: Callable[[dict[str, list[str]]], bool], what: str) -> None:
         deadline = time.monotonic() + PATIENCE_S
         while not condition(owned := self._program.ask("owned")):
-            assert time.monotonic() < deadline, f"still not so: {what}: {owned} {self.failures}"
+            assert time.monotonic() < deadline, f"timed out waiting until {what}: {owned} {self.failures}"
             time.sleep(0.05)
 
 
@@ -73,22 +73,22 @@ def test_group_migrates_online_between_classic_and_consumer_protocols(
     try:
         members.join("ada", "classic", topic)
         members.join("bob", "classic", topic)
-        members.wait(shared(topic, 6), "the classic members share")
+        members.wait(shared(topic, 6), "both classic members have partitions")
         members.join("new-ada", "consumer", topic)
-        members.wait(shared(topic, 6), "three members of both protocols share")
+        members.wait(shared(topic, 6), "members of both protocols have partitions")
         servers = ("--bootstrap-server", durable_broker.bootstrap_servers)
         described = tools.run(GROUPS, *servers, "--describe", "--group", group, "--members", "--verbose")
         assert described.count("Classic") + described.count("false") >= 2, described
         members.leave("ada")
         members.leave("bob")
-        members.wait(shared(topic, 6), "the new member has all")
+        members.wait(shared(topic, 6), "the consumer protocol member has all partitions")
         members.join("old", "consumer", topic)
-        members.wait(shared(topic, 6), "two new members share")
+        members.wait(shared(topic, 6), "both consumer protocol members have partitions")
         members.join("cyd", "classic", topic)
-        members.wait(shared(topic, 6), "a classic one joins")
+        members.wait(shared(topic, 6), "the new classic member has partitions")
         members.leave("new-ada")
         members.leave("old")
-        members.wait(shared(topic, 6), "the classic one is left alone")
+        members.wait(shared(topic, 6), "the classic member has all partitions")
         assert members.received >= 100
         assert not members.failures
     finally:
@@ -101,9 +101,9 @@ def test_regex_subscription_picks_up_new_topics(durable_broker: Cluster) -> None
     members = JavaMembers(durable_broker.bootstrap_servers, group)
     try:
         members.join("ada", "consumer", f"/{prefix}-.*")
-        members.wait(shared(f"{prefix}-a", 2), "it has the topic that there is")
+        members.wait(shared(f"{prefix}-a", 2), "the existing topic is assigned")
         durable_broker.kafka.topic(f"{prefix}-b", partitions=1)
-        members.wait(lambda owned: f"{prefix}-b-0" in owned["ada"], "it has the new one, too")
+        members.wait(lambda owned: f"{prefix}-b-0" in owned["ada"], "the new topic is assigned")
         assert not members.failures
     finally:
         members.close()
@@ -125,7 +125,8 @@ def test_consumer_group_command_lists_describes_resets_and_deletes(durable_broke
         members.join("ada", "consumer", topic)
         members.join("bob", "consumer", other)
         members.wait(
-            lambda owned: len(owned.get("ada", ())) == 2 and len(owned.get("bob", ())) == 1, "both have theirs"
+            lambda owned: len(owned.get("ada", ())) == 2 and len(owned.get("bob", ())) == 1,
+            "both members have their partitions",
         )
         durable_broker.kafka.wait_until_consumed(group, topic)
         listed = run("--list", "--state", "--type")
@@ -142,7 +143,7 @@ def test_consumer_group_command_lists_describes_resets_and_deletes(durable_broke
         row = next(line.split() for line in offsets.splitlines() if line.split()[1:3] == [topic, "0"])
         assert row[:6] == [group, topic, "0", "12", "12", "0"]
         run("--delete", "--group", group)
-        assert group in run("--list"), "it has members"
+        assert group in run("--list"), "a group with members must not be deleted"
     finally:
         members.close()
     dry = run("--reset-offsets", "--group", group, "--topic", topic, "--to-earliest", "--dry-run")

@@ -42,7 +42,7 @@ def test_reassignment_adds_a_replica_and_moves_log_directories(tmp_path: Path) -
             servers = ("--bootstrap-server", f"{HOST}:{ports[ONE]}")
             tools.run("TopicCommand", *servers, "--create", "--topic", "t", "--replica-assignment", "1")
             kafka.produce("t", *map(str, range(500)))
-            wait_until(lambda: len(places(tools, servers)) == 1, "it is somewhere")
+            wait_until(lambda: len(places(tools, servers)) == 1, "the partition has a log directory")
             (place,) = places(tools, servers)
             other = str(tmp_path / ("1b" if place.endswith("a") else "1a"))
             plan = tmp_path / "plan.json"
@@ -53,7 +53,10 @@ def test_reassignment_adds_a_replica_and_moves_log_directories(tmp_path: Path) -
             done = tools.run(REASSIGN, *what, "--execute", *throttles)
             assert "Successfully started partition reassignment for t-0" in done
             assert f"Successfully started moving log directory to {other} for replica t-0 with broker 1" in done
-            wait_until(lambda: "still in progress" not in tools.run(REASSIGN, *what, "--verify"), "it has moved")
+            wait_until(
+                lambda: "still in progress" not in tools.run(REASSIGN, *what, "--verify"),
+                "the reassignment is complete",
+            )
             said = tools.run(REASSIGN, *what, "--verify")
             assert "Reassignment of partition t-0 is completed." in said
             for replica in ("t-0-1", "t-0-2"):

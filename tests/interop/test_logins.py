@@ -228,7 +228,7 @@ def test_bootstrap_scram_records_are_compatible_with_apache_kafka(tmp_path: Path
         cluster = ("-t", "AAAAAAAAQAC5AAAAAAAAAA", "-c", str(config))
         tools.run("kafka.tools.StorageTool", "format", *cluster, "--add-scram", user)
         *features, theirs = read_first_records(env.disk, str(data))
-        assert features == feature_records(first_levels()), "new clusters have the same features"
+        assert features == feature_records(first_levels()), "the initial feature levels differ from Apache Kafka's"
         kind = KINDS["SCRAM-SHA-256"]
         salted = kind.salted("secret", bytes(theirs.salt), theirs.iterations)
         assert theirs == credential(kind, "alice", salted, bytes(theirs.salt), theirs.iterations)

@@ -135,7 +135,7 @@ class Way:
 
     def wait_until_left(self, values: list[bytes]) -> None:
         """Wait until the group's unread records in partition 0 of the mirror equal `values`."""
-        what = f"{GROUP} has only {values} to read of {self.copy}"
+        what = f"group {GROUP} has only {values} left to read in {self.copy}"
         self.target.wait_until(lambda: [value for _, value, *_ in self.left(0)] == values, what)
 
 

@@ -154,11 +154,15 @@ def test_apache_kafka_broker_joins_and_replicates_in_blumfeld_cluster(tmp_path: 
         for partition in range(4):
             kafka.produce(topic, b"%d" % partition, partition=partition)
         wait_until(
-            lambda: all(sorted(kafka.isr(topic, n)) == [OURS, THEIRS] for n in range(4)), "both are in sync", READY_S
+            lambda: all(sorted(kafka.isr(topic, n)) == [OURS, THEIRS] for n in range(4)),
+            "both replicas are in sync",
+            READY_S,
         )
         theirs.terminate()
         theirs.wait(READY_S)
-        wait_until(lambda: set(kafka.leaders(topic).values()) == {OURS}, "our broker leads all", READY_S)
+        wait_until(
+            lambda: set(kafka.leaders(topic).values()) == {OURS}, "the Blumfeld broker leads all partitions", READY_S
+        )
         assert sorted(record.value or b"" for record in kafka.consume(topic)) == [b"0", b"1", b"2", b"3"]
 
 
@@ -244,7 +248,11 @@ def test_mixed_cluster_authenticates_nodes_over_sasl_ssl(tmp_path: Path) -> None
         kafka_broker(tmp_path, {**ports.properties(tmp_path, THEIRS), **security}),
     ):
         admin = AdminClient(as_user(tmp_path, "admin", ports[OURS]))
-        wait_until(lambda: set(admin.list_topics(timeout=READY_S).brokers) == {OURS, THEIRS}, "both are there", READY_S)
+        wait_until(
+            lambda: set(admin.list_topics(timeout=READY_S).brokers) == {OURS, THEIRS},
+            "both brokers are registered",
+            READY_S,
+        )
         assert refusal(as_user(tmp_path, "guest", ports[THEIRS])).code() == KafkaError.TOPIC_AUTHORIZATION_FAILED
         theirs = AdminClient(as_user(tmp_path, "admin", ports[THEIRS]))
         theirs.create_topics([NewTopic("t", 4, 2, config={"min.insync.replicas": "2"})])["t"].result(READY_S)
@@ -253,7 +261,7 @@ def test_mixed_cluster_authenticates_nodes_over_sasl_ssl(tmp_path: Path) -> None
         for partition in range(4):
             producer.produce("t", b"hello", partition=partition, on_delivery=lambda error, _: reports.append(error))
         assert producer.flush(READY_S) == 0
-        assert reports == [None] * 4, "each leader has a follower of the other kind"
+        assert reports == [None] * 4, "replication between Blumfeld and Apache Kafka failed"
 
 
 def write(producer: Producer, topic: str, value: str) -> None:
@@ -293,7 +301,7 @@ def test_added_controller_listener_is_propagated_in_a_mixed_quorum(tmp_path: Pat
             process.start()
             try:
                 process.wait_ready(READY_S)
-                wait_until(partial(are_known, known, ports), "they are known", READY_S)
+                wait_until(partial(are_known, known, ports), "the leader knows the listeners", READY_S)
             finally:
                 process.stop()
 

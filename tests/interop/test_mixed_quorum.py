@@ -70,13 +70,13 @@ class Quorum:
             str(self.files[node]),
             "add-controller",
         )
-        wait_until(lambda: self.voters() == {CONTROLLER, OURS}, f"{node} has joined", READY_S)
+        wait_until(lambda: self.voters() == {CONTROLLER, OURS}, f"node {node} is a voter", READY_S)
 
     def remove(self, node: int) -> None:
         directory_id = decode_properties((self.directories[node] / META_PROPERTIES).read_bytes())["directory.id"]
         which = ("--controller-id", str(node), "--controller-directory-id", directory_id)
         tool(QUORUM, "--bootstrap-controller", self.bootstrap, "remove-controller", *which)
-        wait_until(lambda: self.voters() == {CONTROLLER, OURS} - {node}, f"{node} is gone", READY_S)
+        wait_until(lambda: self.voters() == {CONTROLLER, OURS} - {node}, f"node {node} is no longer a voter", READY_S)
 
 
 def refusals(port: int) -> list[int]:
@@ -107,7 +107,9 @@ def test_apache_kafka_and_blumfeld_controllers_replace_each_other(tmp_path: Path
     options = {"controller_quorum_bootstrap_servers": quorum.bootstrap}
     with kafka_controller(tmp_path / "kafka", quorum.ports[CONTROLLER], "--standalone", **options):
         with quorum.ours():
-            wait_until(lambda: quorum.voters() == {CONTROLLER}, "Apache Kafka's leads alone", READY_S)
+            wait_until(
+                lambda: quorum.voters() == {CONTROLLER}, "the Apache Kafka controller is the only voter", READY_S
+            )
             refused = refusals(quorum.ports[CONTROLLER])
             quorum.add(OURS)
             quorum.remove(CONTROLLER)  # removing the leader makes the Blumfeld controller the leader
@@ -115,6 +117,10 @@ def test_apache_kafka_and_blumfeld_controllers_replace_each_other(tmp_path: Path
             quorum.add(CONTROLLER)
             quorum.remove(OURS)
         with quorum.ours("--set", "controller.quorum.auto.join.enable=true"):
-            wait_until(lambda: quorum.voters() == {CONTROLLER, OURS}, "ours has joined by itself", READY_S)
+            wait_until(
+                lambda: quorum.voters() == {CONTROLLER, OURS},
+                "the Blumfeld controller has joined automatically",
+                READY_S,
+            )
             quorum.remove(CONTROLLER)
     assert not quorum.voters() & {CONTROLLER}

@@ -46,7 +46,7 @@ def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
         stack.enter_context(kafka_broker(home, {**ports.properties(home, THEIRS), **STATES}))
         found = f"{HOST}:{ports[OURS]},{HOST}:{ports[THEIRS]}"
         with Kafka(found, timeout_s=READY_S) as kafka:
-            wait_until(lambda: nodes(kafka) == {OURS, THEIRS}, "both are there", READY_S)
+            wait_until(lambda: nodes(kafka) == {OURS, THEIRS}, "both brokers are registered", READY_S)
         yield found
 
 
@@ -67,6 +67,6 @@ def test_share_group_survives_moving_leader_and_coordinators(servers: str) -> No
             new = [f"{number}-{n}" for n in range(5)]
             kafka.produce(TOPIC, *[value.encode() for value in new])
             taken = take(member, 5)
-            assert [record.value for record in taken] == new, "nothing comes again, and nothing is passed over"
+            assert [record.value for record in taken] == new, "records were redelivered or skipped"
         member.close()
     java.close()

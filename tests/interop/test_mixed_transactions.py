@@ -63,7 +63,7 @@ class Mixed:
         )
         with Raw(self.servers.split(",")[0], READY_S) as raw:
             assert raw.ask(CreateTopicsRequest(topics=[topic]), 5).topics[0].error_code == 0
-        wait_until(lambda: self.kafka.leaders(name) == {0: replicas[0]}, f"{name} is led", READY_S)
+        wait_until(lambda: self.kafka.leaders(name) == {0: replicas[0]}, f"topic {name} has a leader", READY_S)
         return name
 
     def state_of(self, transactional_id: str) -> str:
@@ -82,8 +82,8 @@ def mixed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Mixed]:
         stack.enter_context(kafka_broker(home, ports.properties(home, THEIRS)))
         servers = f"{HOST}:{ports[OURS]},{HOST}:{ports[THEIRS]}"
         kafka = stack.enter_context(Kafka(servers, timeout_s=READY_S))
-        wait_until(lambda: nodes(kafka) == {OURS, THEIRS, AWAY}, "all are there", READY_S)
-        ConfluentTransactions(servers, "the first, so that there is a topic of transactions").close()
+        wait_until(lambda: nodes(kafka) == {OURS, THEIRS, AWAY}, "all brokers are registered", READY_S)
+        ConfluentTransactions(servers, "creates-the-transaction-state-topic").close()
         yield Mixed(kafka, servers, process)
 
 
@@ -148,7 +148,11 @@ def test_prepared_transactions_are_completed_by_the_new_coordinator(
         assert mixed.state_of(f"{name}-aborted") == "PrepareAbort"
     mixed.away.signal(signal.SIGCONT)
     for end, state in (("committed", "CompleteCommit"), ("aborted", "CompleteAbort")):
-        wait_until(lambda end=end, state=state: mixed.state_of(f"{name}-{end}") == state, f"{end} is complete", READY_S)
+        wait_until(
+            lambda end=end, state=state: mixed.state_of(f"{name}-{end}") == state,
+            f"the {end} transaction is complete",
+            READY_S,
+        )
     for topic in (here, away):
         assert read_with_confluent(mixed.servers, topic, committed=True) == [b"counts"]
     for app in (committed, aborted):

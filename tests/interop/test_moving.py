@@ -241,7 +241,7 @@ def test_blumfeld_data_directory_moves_to_apache_kafka_and_back(tmp_path: Path, 
             cluster.broker.kill()
     upper = clean_a_copy(data, tmp_path / "copy", expected)
     snapshots = sorted(path.name for path in (data / "1" / "__cluster_metadata-0").glob("*.checkpoint"))
-    assert snapshots[-1] > "00000000000000000001", "Kafka is to begin from a snapshot of ours"
+    assert snapshots[-1] > "00000000000000000001", "Apache Kafka must start from a snapshot written by Blumfeld"
 
     with ApacheKafka.in_place_of(tmp_path / "kafka", jars, data, properties=QUICK_CLEANER) as theirs:
         with Kafka(theirs.bootstrap_servers) as kafka:
@@ -265,7 +265,9 @@ def test_blumfeld_data_directory_moves_to_apache_kafka_and_back(tmp_path: Path, 
 def wait_until_cleaned(kafka: Kafka, directory: Path, line: str) -> None:
     """Wait until the broker's cleaner-offset-checkpoint contains `line`."""
     checkpoint = directory / "cleaner-offset-checkpoint"
-    kafka.wait_until(lambda: checkpoint.exists() and line in checkpoint.read_text(), f"it says {line!r}", 120)
+    kafka.wait_until(
+        lambda: checkpoint.exists() and line in checkpoint.read_text(), f"the cleaner checkpoint contains {line!r}", 120
+    )
 
 
 def clean_a_copy(data: Path, copy: Path, expected: dict[str, Any]) -> int:

@@ -34,9 +34,9 @@ class Life:
         with Kafka(servers, timeout_s=PATIENCE_S) as kafka:
             kafka.topic(TOPIC, partitions=6)
         self.members = [self.client.join(GROUP, TOPIC, instance="one" if n == 0 else None) for n in range(3)]
-        wait_for(lambda: self._is_shared(2), "three members share")
+        wait_for(lambda: self._is_shared(2), "three members have partitions")
         self.client.produce(TOPIC, [Sent(b"%d" % n, partition=n % 6) for n in range(12)])
-        wait_for(lambda: self._count() == 12, "all records came")
+        wait_for(lambda: self._count() == 12, "12 records are consumed")
         for member in self.members:
             member.commit(wait=True)
         self.had = [member.assignment() for member in self.members]
@@ -51,15 +51,15 @@ class Life:
     def go_on(self) -> None:
         """Check on the new broker that assignments are unchanged, nothing is reread, and rebalances work."""
         self.client.produce(TOPIC, [Sent(b"%d" % n, partition=n % 6) for n in range(12, 24)])
-        wait_for(lambda: self._count() == 24, "the next records came")
+        wait_for(lambda: self._count() == 24, "24 records are consumed")
         time.sleep(2)
         assert [member.assignment() for member in self.members] == self.had
-        assert self._count() == 24, "nothing is read again"
+        assert self._count() == 24, "records were consumed twice"
         newcomer: Member = self.client.join(GROUP, TOPIC)
         self.members.append(newcomer)
-        wait_for(lambda: self._is_shared(1), "four members share")
+        wait_for(lambda: self._is_shared(1), "four members have partitions")
         self.members.pop(1).close()
-        wait_for(lambda: self._is_shared(1), "three members share again")
+        wait_for(lambda: self._is_shared(1), "the remaining three members have all partitions")
         assert self.client.committed(GROUP, TOPIC).keys() == set(range(6))
         for member in self.members:
             member.close()

@@ -52,10 +52,12 @@ class Life:
                 found = kafka.consume(self.app.target, read_committed=True)
                 return {record.key.decode(): int(record.value) for record in found}
 
-            kafka.wait_until(lambda: counts() == {"one": self.lines, "two": self.lines}, "all is counted", PATIENCE_S)
+            kafka.wait_until(
+                lambda: counts() == {"one": self.lines, "two": self.lines}, "all words are counted", PATIENCE_S
+            )
             members = sorted(kafka.members(self.app.name))
             assert len(members) == 2
-            assert members == (self.had or members), "threads had to join again"
+            assert members == (self.had or members), "the stream threads had to rejoin the group"
             self.had = members
 
 

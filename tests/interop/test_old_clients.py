@@ -23,7 +23,7 @@ def test_removed_api_version_logs_client_and_fix(kafka_broker, key, version):
         with pytest.raises(Closed):
             raw.receive()
     expected = f"client 'billing' is too old: {key.name} version {version} is not supported"
-    kafka_broker.kafka.wait_until(lambda: expected in kafka_broker.logs, "the client is named")
+    kafka_broker.kafka.wait_until(lambda: expected in kafka_broker.logs, "the log names the client")
     assert "remove its pinned version (api_version in kafka-python, Version in sarama)" in kafka_broker.logs
 
 
@@ -37,7 +37,7 @@ def test_kafka_python_pinned_to_0_10_is_logged_as_too_old():
             retries=0,
         )
         producer.send(cluster.kafka.topic(), b"v")
-        cluster.kafka.wait_until(lambda: "client 'pinned' is too old" in cluster.logs, "the client is named")
+        cluster.kafka.wait_until(lambda: "client 'pinned' is too old" in cluster.logs, "the log names the client")
         producer.close(timeout=30)
 
 

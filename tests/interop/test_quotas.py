@@ -154,11 +154,11 @@ def test_quotas_survive_restart_and_stop_applying_when_removed(tmp_path: Path) -
 
         assert throttle_ms() == 0
         alter(cluster, {"user": None}, {"request_percentage": 1e-6})
-        wait_for(lambda: throttle_ms() > 0, "the quota counts")
+        wait_for(lambda: throttle_ms() > 0, "requests are throttled")
         cluster.restart()
         assert throttle_ms() > 0
         alter(cluster, {"user": None}, {"request_percentage": None})
-        wait_for(lambda: throttle_ms() == 0, "there is no quota any more")
+        wait_for(lambda: throttle_ms() == 0, "requests are no longer throttled")
 
 
 @pytest.mark.java

@@ -99,7 +99,7 @@ async def answers(env: Env, port: int) -> None:
             await asyncio.sleep(0.05)
         else:
             return link.close()
-    raise AssertionError("the controller does not come up")
+    raise AssertionError("timed out waiting for the controller to start")
 
 
 class Ours:

@@ -47,7 +47,9 @@ def test_curl_recipe(tmp_path: Path) -> None:
     with Cluster(data=tmp_path / "data") as cluster:
         consumer = Consumer({"bootstrap.servers": cluster.bootstrap_servers, "group.id": "kitchen"})
         consumer.subscribe([cluster.kafka.topic("orders")])
-        cluster.kafka.wait_until(lambda: consumer.poll(0.1) or cluster.kafka.members("kitchen"), "a member")
+        cluster.kafka.wait_until(
+            lambda: consumer.poll(0.1) or cluster.kafka.members("kitchen"), "the group has a member"
+        )
         home = os.path.dirname(sys.executable)
         environment = {**os.environ, "CONTROL": str(cluster.control().url), "PATH": f"{home}:{os.environ['PATH']}"}
         for line in lines:

@@ -150,5 +150,5 @@ def test_backlog_fetch_does_not_wait_for_unreachable_min_bytes(
     count, deadline = 0, time.monotonic() + PATIENCE_S
     while count < 600:  # the remaining records are below `fetch.min.bytes`, so that fetch does wait
         count += len(consumer.consume(600 - count, timeout=1))
-        assert time.monotonic() < deadline, f"only {count} records came"
+        assert time.monotonic() < deadline, f"received only {count} records"
     consumer.close()

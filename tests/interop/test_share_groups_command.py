@@ -123,7 +123,7 @@ def test_console_share_consumer_releases_and_rejects_records(tools: JavaTools, k
         asked = ("--bootstrap-server", servers, "--topic", topic, "--group", group, "--timeout-ms", "5000")
         said = tools.run(CONSUMER, *asked, option).split()  # the output also contains the final timeout message
         assert Counter(word for word in said if word.isdigit()) == dict.fromkeys("123", deliveries)
-        assert tools.run(CONSUMER, *asked).split() == [], "all are archived"
+        assert tools.run(CONSUMER, *asked).split() == [], "all records should be archived"
 
 
 def test_apache_kafka_formatter_decodes_share_group_records(tools: JavaTools, kafka: Kafka) -> None:

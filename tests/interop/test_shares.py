@@ -72,7 +72,7 @@ def test_members_share_a_partition(kafka: Kafka, client: Client, group: str) -> 
         for mine, member in zip(taken, members, strict=True):
             mine += values(member.poll(100))
     assert sorted(int(value) for mine in taken for value in mine) == list(range(300))
-    assert all(taken), "somebody got nothing"
+    assert all(taken), "a member received no records"
     for member in members:
         assert member.commit() == {}
         member.close()
@@ -95,7 +95,7 @@ def test_only_released_records_are_redelivered_up_to_the_delivery_limit(
         member.acknowledge("RELEASE", "later")
         assert member.commit() == {}
     kafka.produce(topic, b"next")
-    assert values(take(member, 1)) == ["next"], "a record comes five times, not more often"
+    assert values(take(member, 1)) == ["next"], "a record must be delivered at most five times"
     member.acknowledge("ACCEPT", "next")
     assert member.commit() == {}
     member.close()
@@ -115,7 +115,7 @@ def test_records_are_redelivered_after_acquisition_lock_expires(kafka: Kafka, cl
     other.acknowledge("ACCEPT", "two")
     assert other.commit() == {}
     silent.acknowledge("RELEASE", "one", "two")
-    assert silent.commit(), "it is told that it was too late"
+    assert silent.commit(), "an acknowledgement after the lock expired must fail"
     other.acknowledge("ACCEPT", "one")
     assert other.commit() == {}
     silent.close()
@@ -191,7 +191,7 @@ def test_record_limit_acquire_mode_and_lock_renewal(kafka: Kafka, group: str) ->
             continue
         member.acknowledge("RENEW", *taken)
         assert member.commit() == {}
-        assert values(take(member, len(taken))) == taken, "renewed ones are polled again"
+        assert values(take(member, len(taken))) == taken, "renewed records must be returned by the next poll"
         member.acknowledge("ACCEPT", *taken)
         assert member.commit() == {}
         seen += taken
@@ -245,7 +245,9 @@ def test_broker_failure_neither_loses_nor_redelivers_accepted_records(client: Cl
             time.sleep(0.1)
         deadline = time.monotonic() + 2 * PATIENCE_S
         while len({value for worker in workers for value in worker.confirmed}) < count:
-            assert time.monotonic() < deadline, f"{sum(len(worker.confirmed) for worker in workers)} of {count}"
+            assert time.monotonic() < deadline, (
+                f"only {sum(len(worker.confirmed) for worker in workers)} of {count} records were accepted"
+            )
             assert all(worker.is_alive() for worker in workers)
             time.sleep(0.2)
         is_done.set()
@@ -259,5 +261,5 @@ def test_broker_failure_neither_loses_nor_redelivers_accepted_records(client: Cl
             confirmed[value] = min(when, confirmed.get(value, when))
     late = [record for worker in workers for when, record in worker.taken if when > confirmed[record.value] + 0.05]
     times = Counter(record.value for worker in workers for _, record in worker.taken)
-    assert not late, f"{len(late)} came again after they were confirmed, as {late[:5]}"
+    assert not late, f"{len(late)} accepted records were redelivered, for example {late[:5]}"
     assert max(times.values()) <= 5

@@ -84,17 +84,21 @@ def count_while(kafka: Kafka, directory: Path, protocol: str, faults: list[Calla
         before = sum(map(len, counts().values()))
         with app.running():
             say(400)
-            kafka.wait_until(lambda at=before: sum(map(len, counts().values())) > at, "it counts", PATIENCE_S)
+            kafka.wait_until(
+                lambda at=before: sum(map(len, counts().values())) > at, "the application emits new counts", PATIENCE_S
+            )
             say(400)
             fault(app)
     with app.running():
         kafka.wait_until(
-            lambda: {word: seen[-1] for word, seen in counts().items()} == expected, "all is counted", PATIENCE_S
+            lambda: {word: seen[-1] for word, seen in counts().items()} == expected, "all words are counted", PATIENCE_S
         )
         found = counts()
     assert {word: seen[-1] for word, seen in found.items()} == expected
-    assert all(one < two for seen in found.values() for one, two in pairwise(seen)), "something was counted twice"
-    kafka.wait_until(lambda: app.name in groups_of(kafka, protocol), f"it is a {protocol} group", PATIENCE_S)
+    assert all(one < two for seen in found.values() for one, two in pairwise(seen)), "a word was counted twice"
+    kafka.wait_until(
+        lambda: app.name in groups_of(kafka, protocol), f"the group is listed with type {protocol}", PATIENCE_S
+    )
 
 
 def groups_of(kafka: Kafka, protocol: str) -> set[str]:

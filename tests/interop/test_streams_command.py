@@ -60,7 +60,7 @@ def test_commands_describe_reset_and_delete_a_streams_group(tools: JavaTools, ka
 
     shell = Shell(kafka)
     with app.running():
-        kafka.wait_until(is_done, "it has counted", PATIENCE_S)
+        kafka.wait_until(is_done, "the application has counted and committed", PATIENCE_S)
         assert app.name in command("--list").split()
         assert [app.name, "Stable"] in [line.split() for line in command("--list", "--state").splitlines()]
         [[*_, state, epoch, target_epoch, members]] = described("--state")
@@ -76,7 +76,7 @@ def test_commands_describe_reset_and_delete_a_streams_group(tools: JavaTools, ka
         assert (listed["state"], listed["kind"], listed["members"]) == ("Stable", "streams", 2)
         assert "is not EMPTY" in command("--delete", "--group", app.name)
         assert "members and must be inactive" in shell.fails("groups", app.name, "--reset", "--to-earliest")
-    kafka.wait_until(lambda: not kafka.members(app.name), "its members are gone", PATIENCE_S)
+    kafka.wait_until(lambda: not kafka.members(app.name), "the group is empty", PATIENCE_S)
     command("--reset-offsets", "--group", app.name, "--input-topic", app.source, "--to-earliest", "--execute")
     assert kafka.committed(app.name)[app.source, 0] == 0
     assert {row["topic"] for row in shell.json("groups", app.name, "--reset", "--to-latest")} == {app.source}

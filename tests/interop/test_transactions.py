@@ -82,7 +82,7 @@ def test_consume_transform_produce_is_exactly_once(kafka: Kafka, start: Start) -
     done = work(first, 15)
     assert kafka.committed(group) == {}
     first.commit()
-    kafka.wait_until(lambda: kafka.committed(group) == {(source, 0): done}, "offsets came with the transaction")
+    kafka.wait_until(lambda: kafka.committed(group) == {(source, 0): done}, "the transaction's offsets are committed")
     work(first, 15)
     first.abort()
     assert kafka.committed(group) == {(source, 0): done}
@@ -94,7 +94,7 @@ def test_consume_transform_produce_is_exactly_once(kafka: Kafka, start: Start) -
         done += work(second, 1)
         second.commit()
     second.close()
-    kafka.wait_until(lambda: kafka.committed(group) == {(source, 0): len(values)}, "all offsets came")
+    kafka.wait_until(lambda: kafka.committed(group) == {(source, 0): len(values)}, "all offsets are committed")
     expected = [b"done " + value for value in values]
     for read in READERS:
         assert read(servers, target, committed=True) == expected
@@ -151,7 +151,7 @@ def test_timed_out_transaction_is_aborted(kafka: Kafka, start: Start) -> None:
     def seen() -> list[bytes]:
         return read_with_confluent(servers, topic, committed=True)
 
-    kafka.wait_until(lambda: seen() == [b"plain"], "the open transaction no longer holds up readers", PATIENCE_S)
+    kafka.wait_until(lambda: seen() == [b"plain"], "the open transaction no longer blocks consumers", PATIENCE_S)
     with pytest.raises(Fenced):
         slow.commit()
     again = start(servers, name)

@@ -107,7 +107,7 @@ def test_force_terminate_aborts_transaction_and_fences_producer(command: Command
     def seen() -> list[bytes]:
         return read_with_confluent(kafka.bootstrap_servers, topic, committed=True)
 
-    kafka.wait_until(lambda: seen() == [b"behind it"], "readers go on")
+    kafka.wait_until(lambda: seen() == [b"behind it"], "consumers read past the aborted transaction")
     with pytest.raises(Fenced):
         app.commit()
 

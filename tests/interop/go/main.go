@@ -1,4 +1,4 @@
-// A member of a group as tests/crash/churn_member.py has others: ASSIGNOR SERVERS GROUP TOPIC NAME.
+// A franz-go group member, equivalent to tests/crash/churn_member.py. Arguments: ASSIGNOR SERVERS GROUP TOPIC NAME.
 package main
 
 import (
@@ -75,7 +75,7 @@ func main() {
 	}
 	over, end := context.WithCancel(context.Background())
 	go func() {
-		io.Copy(io.Discard, os.Stdin) // until it ends
+		io.Copy(io.Discard, os.Stdin) // block until standard input is closed
 		end()
 	}()
 	hasRead := false

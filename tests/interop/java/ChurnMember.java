@@ -10,7 +10,7 @@ import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.common.KafkaException;
 import org.apache.kafka.common.TopicPartition;
 
-/** A member of a group as tests/crash/churn_member.py has others: PROTOCOL or assignor, SERVERS, GROUP, TOPIC, NAME. */
+/** A group member like tests/crash/churn_member.py. Arguments: PROTOCOL|ASSIGNOR SERVERS GROUP TOPIC NAME. */
 public class ChurnMember {
     public static void main(String[] arguments) throws Exception {
         Properties properties = new Properties();
@@ -43,7 +43,7 @@ public class ChurnMember {
                         consumer.commitSync(Duration.ofSeconds(5));
                         hasRead = false;
                     } catch (KafkaException exception) {
-                        // too late, or nobody coordinates just now
+                        // The group has rebalanced, or no coordinator is available.
                     }
                 }
             }

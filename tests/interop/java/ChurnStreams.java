@@ -6,7 +6,7 @@ import org.apache.kafka.common.serialization.Serdes;
 import org.apache.kafka.streams.KafkaStreams;
 import org.apache.kafka.streams.StreamsBuilder;
 
-/** An application of Kafka Streams in a streams group, as ChurnMember is a consumer: any word, SERVERS, GROUP, TOPIC. */
+/** The Kafka Streams counterpart of ChurnMember, in a streams group. Arguments: IGNORED SERVERS GROUP TOPIC. */
 public class ChurnStreams {
     public static void main(String[] arguments) throws Exception {
         String topic = arguments[3];

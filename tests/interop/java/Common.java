@@ -11,8 +11,8 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
- * Does what most Java programs of these tests do: `Common.java SERVER_PROPERTIES BOOTSTRAP` formats a directory, starts
- * Apache Kafka, and is its client. A virtual machine that runs this can leave others the classes that it has loaded.
+ * Loads the classes that most Java test programs need, so that the JVM can write a class data sharing archive.
+ * `Common.java SERVER_PROPERTIES BOOTSTRAP` formats a directory, starts Apache Kafka and runs clients against it.
  */
 public class Common {
     public static void main(String[] arguments) throws Exception {

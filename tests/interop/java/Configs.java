@@ -10,11 +10,11 @@ import kafka.server.KafkaConfig;
 import org.apache.kafka.storage.internals.log.LogConfig;
 
 /**
- * What Java and Apache Kafka make of configurations: each line of standard input is a JSON array of a question and its
- * matter, answered by a line of JSON: what was asked for, or as text why it is refused.
+ * Parses and validates configurations with Java and Apache Kafka. Each input line is a JSON array of a command and its
+ * arguments. Each output line is the JSON result, or a string with the error message.
  *
- * ["file", base64]: the properties of a file. ["broker", {…}]: null, where a server would start with these properties.
- * ["topic", {…}, {…}]: null, where a broker with the first properties takes the second as a topic's configs.
+ * ["file", base64]: the properties of a file. ["broker", {…}]: null if the broker properties are valid.
+ * ["topic", {…}, {…}]: null if a broker with the first properties accepts the second as topic configs.
  */
 public class Configs {
     public static void main(String[] arguments) throws Exception {

@@ -19,8 +19,8 @@ import org.apache.kafka.clients.consumer.SubscriptionPattern;
 import org.apache.kafka.common.TopicPartition;
 
 /**
- * Members of groups in one process, each polled by a thread. A line of input is a JSON array of words:
- * join SERVERS GROUP NAME PROTOCOL TOPIC|/PATTERN, leave NAME, owned, received, failed. It is answered by a line of JSON.
+ * Runs group members, each polled by its own thread. Each input line is a command as a JSON array of strings:
+ * join SERVERS GROUP NAME PROTOCOL TOPIC|/PATTERN, leave NAME, owned, received, failed. Each response is a JSON line.
  */
 public class GroupMembers {
     private static final Map<String, Member> MEMBERS = new ConcurrentHashMap<>();

@@ -16,9 +16,9 @@ import org.apache.kafka.common.protocol.ObjectSerializationCache;
 /**
  * Reads and writes messages with Apache Kafka's own classes, a line at a time:
  *
- *   NAME VERSION HEX    →  HEX JSON     the bytes written again, and what was read; "-" stands for no bytes
+ *   NAME VERSION HEX    →  HEX JSON     the re-encoded bytes and the decoded fields; "-" means empty
  *                       →  unknown      no such message or version
- *                       →  error TEXT   the bytes cannot be read
+ *                       →  error TEXT   the bytes cannot be decoded
  */
 public class Messages {
     private static final String[] PACKAGES = {

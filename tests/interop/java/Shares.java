@@ -21,8 +21,8 @@ import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.common.serialization.StringDeserializer;
 
 /**
- * Members of share groups, each with a thread of its own. Each line of standard input is a JSON array: a number that
- * comes back with the answer, what to do, with whom and how; answered by {"id": …, "answer": …} or {"id": …, "failed": …}.
+ * Runs share group members, each in its own thread. Each input line is a JSON array of a request ID, a command,
+ * a member and arguments. The response is {"id": …, "answer": …} or {"id": …, "failed": …}.
  */
 public class Shares {
     private static final Map<Integer, Shares> ALL = new ConcurrentHashMap<>();
@@ -101,7 +101,7 @@ public class Shares {
         return null;
     }
 
-    /** After the number: servers, group, topics, settings. */
+    /** The arguments after the member number are servers, group, topics and settings. */
     private void open(JsonNode words) {
         Map<String, Object> settings = new HashMap<>();
         settings.put("bootstrap.servers", words.get(3).asText());

@@ -10,11 +10,11 @@ import java.nio.charset.StandardCharsets;
 import org.apache.kafka.common.utils.Exit;
 
 /**
- * Apache Kafka's command line tools in one process: each line of standard input is a JSON array of a class and its
- * arguments, answered by a line {"code": exit code, "out": standard output, "err": standard error}.
+ * Runs Apache Kafka's command-line tools in one JVM. Each input line is a JSON array of a class name and its
+ * arguments. The response is a line {"code": exit code, "out": standard output, "err": standard error}.
  */
 public class Tools {
-    /** What ends a tool instead of the process. Some tools catch it and exit again: the first code is what counts. */
+    /** Thrown to end a tool without ending the JVM. Some tools catch it and exit again, so the first code is kept. */
     private static class Ended extends Error {
         final int code;
 
@@ -54,7 +54,7 @@ public class Tools {
             answers.println(json.writeValueAsString(answer));
             answers.flush();
         }
-        Runtime.getRuntime().halt(0); // whatever threads a tool has left
+        Runtime.getRuntime().halt(0); // exit even if a tool left threads running
     }
 
     private static int run(String tool, String[] arguments) {

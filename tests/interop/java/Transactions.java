@@ -26,8 +26,8 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
- * Transactional producers, each with a consumer whose positions may join its transactions. Each line of standard input
- * is a JSON array of what to do, with whom and how, answered by {"answer": …}, {"fenced": why} or {"failed": trace}.
+ * Runs transactional producers, each with a consumer whose offsets it can commit. Each input line is a JSON array
+ * of a command and its arguments. The response is {"answer": …}, {"fenced": reason} or {"failed": trace}.
  */
 public class Transactions {
     private static final List<Transactions> ALL = new ArrayList<>();
@@ -68,7 +68,7 @@ public class Transactions {
         System.exit(0);
     }
 
-    /** Somebody else has the id, or the coordinator has ended the transaction. */
+    /** Returns whether the producer was fenced by a newer instance or by a transaction timeout. */
     private static boolean isFencing(Throwable cause) {
         return cause instanceof ProducerFencedException
             || cause instanceof InvalidProducerEpochException

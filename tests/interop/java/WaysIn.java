@@ -17,8 +17,8 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
- * Apache Kafka's clients by every way in: a line with an array of properties and topics, answered by one of what came of
- * each: the value that was written in a transaction and read in a group, or the error.
+ * Runs the Java clients with each authentication setup. The input line is a JSON array of properties with a topic.
+ * The output has one entry per setup: the value produced in a transaction and consumed in a group, or the error.
  */
 public class WaysIn {
     public static void main(String[] arguments) throws Exception {

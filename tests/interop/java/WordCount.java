@@ -12,8 +12,8 @@ import org.apache.kafka.streams.kstream.KStream;
 import org.apache.kafka.streams.kstream.Produced;
 
 /**
- * Counts words exactly once: WordCount SERVERS APPLICATION SOURCE TARGET STATE_DIRECTORY PROTOCOL, until it is ended.
- * PROTOCOL: classic, or streams, where the broker assigns the tasks of two threads.
+ * Counts words exactly once until it is killed. Arguments: SERVERS APPLICATION SOURCE TARGET STATE_DIRECTORY PROTOCOL.
+ * PROTOCOL is "classic" or "streams". With "streams", the broker assigns the tasks to two threads.
  */
 public class WordCount {
     public static void main(String[] arguments) throws Exception {

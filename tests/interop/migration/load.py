@@ -118,11 +118,11 @@ class Clients:
         for thread in self._threads:
             thread.start()
         self._kafka.wait_until(
-            lambda: all(transforming.have_begun for transforming in self._transformers), "all clients transform"
+            lambda: all(transforming.have_begun for transforming in self._transformers), "all transformers have started"
         )
         self._kafka.wait_until(
             lambda: all(group.done or all(m.owned for m in group.members) for group in self._groups.values()),
-            "all members have begun",
+            "all group members have started",
         )
         self._began = time.monotonic()
         return self
@@ -180,10 +180,10 @@ class Clients:
         self._lasting.commit_transaction(PATIENCE_S)
         written = [record.value for record in self._kafka.consume(LASTING, read_committed=True)]
         if written != [b"before", b"after"]:
-            self.history.broken.append(f"the transaction that was open all the time wrote {written}")
+            self.history.broken.append(f"the long-running transaction wrote {written}")
         settle(self.history, self._kafka, TOPICS, TARGET, brokers, self._producers, self._transformers, self._members)
         for group in self._groups.values():
-            self._kafka.wait_until(partial(self._is_settled, group), f"{group.name} settles")
+            self._kafka.wait_until(partial(self._is_settled, group), f"group {group.name} has processed all records")
             for member in group.members:
                 member.leave()
             for member in group.members:
@@ -211,7 +211,9 @@ class Clients:
             if not known:
                 continue
             pause, at = max((b - a, a) for a, b in known)
-            lines.append(f"{name}: {len(known)} times, {pause:.1f} s not from {time.ctime(at + since)[11:19]} on")
+            lines.append(
+                f"{name}: {len(known)} intervals, the longest {pause:.1f} s from {time.ctime(at + since)[11:19]}"
+            )
         lines += [f"{one.name}: {setback}" for one in history.transformers for setback in one.setbacks]
         return "\n".join(lines)
 

@@ -1,4 +1,4 @@
-// KafkaJS beyond its quota: sends three records of 80 kB and prints for how many seconds at most it was told to wait.
+// Exceeds a quota with KafkaJS: sends three 80 kB records and prints the longest throttle time in seconds.
 const { Kafka, logLevel } = require("kafkajs");
 const { readFileSync } = require("fs");
 

@@ -1,5 +1,5 @@
-// KafkaJS by every way in: a JSON array of settings and topics on standard input, answered by one of what came of each:
-// the value that was written in a transaction and read in a group, or the error.
+// Runs KafkaJS with each authentication setup in the JSON array on standard input. Prints one entry per setup:
+// the value produced in a transaction and consumed in a group, or the error.
 const { Kafka, logLevel } = require("kafkajs");
 const { readFileSync } = require("fs");
 
