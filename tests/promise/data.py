@@ -1,10 +1,13 @@
-"""Data directories as a release writes them, with a list of what is in them.
+"""Writes and reads data directories of release 0.1.0, together with a listing of their contents.
 
-`python -m tests.promise.data write tests/promise/data-0.1.0.tar.xz`, with the release's own code, makes the archive:
-`one` broker, `three` of them, and `killed`, which was not stopped but ended with `kill -9`. `read DIRECTORY` prints
-what a version finds there, when it opens it first and once more. `read-by-name DIRECTORY` does so with listeners that
-name no host, so that other nodes would be told this one's name, where the quorum's log has 127.0.0.1. `transact
-DIRECTORY` has transactions there, before and after transaction.version is raised.
+`python -m tests.promise.data write tests/promise/data-0.1.0.tar.xz` creates the archive and must run with the release's
+own code. The archive holds three clusters: `one` broker, `three` brokers, and one broker that was `killed` with
+SIGKILL.
+
+- `read DIRECTORY` opens a cluster twice and prints its contents each time.
+- `read-by-name DIRECTORY` does the same with listeners that have no host, so that the node advertises its host name
+  while the metadata log has 127.0.0.1.
+- `transact DIRECTORY` runs transactions before and after upgrading transaction.version.
 """
 
 from __future__ import annotations
@@ -27,13 +30,13 @@ FOR_EVER = {"retention.ms": "-1"}
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 GROUPS = ("readers", "a reader of one partition")
 FIRST_PORTS = {"one": 11_100, "three": 11_200, "killed": 11_300}
-"""Below those that tests pick: a quorum's addresses are in its log and stay what they were."""
+"""Ports below the range that other tests use. The metadata log stores the voters' addresses, so they cannot change."""
 NOTHING_EXPIRES = {"offsets.retention.minutes": "2147483647"}
 TIME_MS = 1_797_000_000_000
 
 
 def contents(kafka: Kafka) -> dict[str, Any]:
-    """All that users stored: records, topics and their configs, committed offsets."""
+    """Return the stored records, topics, topic configs and committed offsets."""
     topics = {topic: _topic(kafka, topic) for topic in kafka.topics()}
     groups = {group: {f"{t}-{p}": at for (t, p), at in kafka.committed(group).items()} for group in GROUPS}
     return {"topics": topics, "groups": groups}
@@ -52,9 +55,7 @@ def _topic(kafka: Kafka, topic: str) -> dict[str, Any]:
     own = ConfigSource.DYNAMIC_TOPIC_CONFIG.value
     configs = {name: entry.value for name, entry in found.result(30).items() if entry.source == own}
     result = {"partitions": len(kafka.leaders(topic)), "configs": configs, "records": sorted(records)}
-    if "compact" in configs.get(
-        "cleanup.policy", ""
-    ):  # which of the older ones are still there is the cleaner's affair
+    if "compact" in configs.get("cleanup.policy", ""):  # The log cleaner may have removed any of the older records.
         result["records"] = sorted({record[3]: record for record in result["records"]}.values())
     return result
 
@@ -83,11 +84,11 @@ def _fill(cluster: Cluster, *, begun_later: bool) -> None:
             producer.produce("codecs", b"the same again and again %d" % number, partition=partition, timestamp=TIME_MS)
         assert producer.flush(30) == 0
     kafka.produce("begun.later", *(b"%d" % number for number in range(20)), timestamp=TIME_MS)
-    if begun_later:  # written down only now and then, as in Apache Kafka: a kill undoes it
+    if begun_later:  # As in Apache Kafka, the log start offset is checkpointed periodically, so a kill can undo this.
         cut = TopicPartition("begun.later", 0, 8)
         admin = AdminClient({"bootstrap.servers": servers})
         admin.delete_records([cut])[cut].result(30)
-    for turn in range(6):  # segments end by the time that records say
+    for turn in range(6):  # Segments roll by record timestamp.
         for key in range(12):
             kafka.produce("compacted", b"%d of many" % key, key=b"k%d" % key, timestamp=TIME_MS + 1000 * turn)
     kafka.wait_until(lambda: _rolled(cluster), "the log is compacted", 60)
@@ -98,7 +99,7 @@ def _fill(cluster: Cluster, *, begun_later: bool) -> None:
 
 
 def _rolled(cluster: Cluster) -> bool:
-    """Whether the cleaner was there; the segment that is written to is none of its."""
+    """Roll the active segment and return whether the log cleaner has removed records."""
     cluster.kafka.produce("compacted", b"last", key=b"last", timestamp=TIME_MS + 60_000)
     return cluster.kafka.consume("compacted")[0].offset > 0
 
@@ -118,7 +119,7 @@ def _write(directory: Path, kind: str) -> dict[str, Any]:
 
 
 def write(archive: str) -> None:
-    """Make the archive."""
+    """Create the archive."""
     with tempfile.TemporaryDirectory() as scratch:
         found = {}
         for kind in FIRST_PORTS:
@@ -136,7 +137,7 @@ def _anonymous(entry: tarfile.TarInfo) -> tarfile.TarInfo:
 
 
 def read(directory: str) -> None:
-    """Print the contents of one directory, twice: what was opened must be found again."""
+    """Open a data directory twice and print its contents each time."""
     found = []
     brokers = len(Plan.load(os.path.join(directory, PLAN_FILE)).nodes)
     for _ in range(2):
@@ -148,7 +149,7 @@ def read(directory: str) -> None:
 
 
 def read_by_name(directory: str) -> None:
-    """The same for `one`, opened as somebody does who has properties of his own."""
+    """Open the `one` cluster twice with explicit broker properties, and print its contents each time."""
     from tests.launch.brokers import running
 
     port = FIRST_PORTS["one"]
@@ -169,7 +170,7 @@ def read_by_name(directory: str) -> None:
 
 
 def transact(directory: str) -> None:
-    """Print what readers of committed records find, when half of a producer's life was at each level; and the log."""
+    """Run transactions across a transaction.version upgrade, and print the committed records and the broker log."""
     from confluent_kafka import Producer
     from kafka import KafkaAdminClient, KafkaConsumer
 
@@ -182,7 +183,7 @@ def transact(directory: str) -> None:
             producer.begin_transaction()
             producer.produce(topic, str(n))
             producer.flush(60)
-            if n == 1:  # while it is open
+            if n == 1:  # Upgrade while the transaction is open.
                 admin = KafkaAdminClient(bootstrap_servers=bootstrap)
                 admin.update_features({"transaction.version": 2})
                 admin.close()

@@ -45,7 +45,7 @@ DOCUMENTED_IMPORTS = {
     "blumfeld.console.texts": ("count", "size", "rate", "span", "moment"),
     "blumfeld.console.visit": ("Visit",),
 }
-"""The imports in the examples of docs/simulation.md and docs/console.md."""
+"""The imports that the documentation's simulation and console examples use."""
 DECODER_EXAMPLE = """\
 from blumfeld.protocol.decoders import _DecoderSource as D; from blumfeld.protocol.messages.vote import *
 d = D(VoteRequest, 2); d.compile(); print(d._source)
@@ -61,7 +61,7 @@ DOCUMENTED_COMMANDS = {
 
 
 def surface() -> dict[str, Any]:
-    """`offers`: a section's name → its lines. `demands`: a command or call → what it can't do without."""
+    """Return the lines of each section as `offers`, and the required arguments of each command or call as `demands`."""
     demands: dict[str, list[str]] = {}
     with tempfile.TemporaryDirectory() as scratch:
         offers = {
@@ -176,7 +176,7 @@ def _returned(name: str, value: object, demands: dict[str, list[str]]) -> Iterat
 def _call(name: str, function: Any, demands: dict[str, list[str]]) -> Iterator[str]:
     try:
         parameters = [p for p in inspect.signature(function).parameters.values() if p.name != "self"]
-    except ValueError:  # of some built-in types
+    except ValueError:  # Some built-in types have no signature.
         return
     several = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD)
     demands[name] = [p.name for p in parameters if p.default is p.empty and p.kind not in several]
@@ -223,7 +223,7 @@ def _variables() -> Iterator[str]:
 
 
 def _ready_file(scratch: str) -> Iterator[str]:
-    """One node described by properties: what its ready file says, and what a signal makes of it."""
+    """Start one node from properties, and describe its ready file and its exit code after SIGTERM."""
     ready = Path(scratch, "ready.json")
     node = ["--set", "listeners=PLAINTEXT://127.0.0.1:0", "--ready-file", str(ready)]
     environment = {**os.environ, "CLUSTER_ID": CLUSTER_ID, "BLUMFELD_LOG": "DEBUG"}
@@ -251,7 +251,7 @@ def _ready_file(scratch: str) -> Iterator[str]:
 
 
 def _running(scratch: str) -> dict[str, list[str]]:
-    """Keys of `--json`, exit codes, and attributes that only running things have."""
+    """Return the `--json` keys, exit codes and instance attributes, which require a running cluster."""
     data = Path(scratch, "data")
     with testing.Cluster(data=data) as cluster:
         kafka = cluster.kafka

@@ -1,4 +1,4 @@
-"""What users stored with a release opens, whole."""
+"""Tests that data stored by release 0.1.0 opens without loss."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Data stored by commit f36082c opens whole, and its clients continue where they stopped."""
+"""Tests that data stored by commit f36082c opens without loss and that its clients can resume."""
 
 from __future__ import annotations
 

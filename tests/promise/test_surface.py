@@ -1,4 +1,4 @@
-"""Whatever a program could hold on to at a release is still there. Additions need no word here."""
+"""Tests that the public interface of every release still exists. Additions are always allowed."""
 
 from __future__ import annotations
 

@@ -56,7 +56,7 @@ class Accident:
         self._problem = ""
 
     async def run(self) -> None:
-        """Raises AccidentFailed."""
+        """Run the accident, and raise AccidentFailed if the cluster does not recover."""
         try:
             await self._prepare()
             await self._stop_nodes()
@@ -69,7 +69,7 @@ class Accident:
         finally:
             await self._client.close()
 
-    # --- the accident -------------------------------------------------------------------------------------------
+    # Accident
 
     async def _prepare(self) -> None:
         for node in NODES:
@@ -144,7 +144,7 @@ class Accident:
             while group is not groups[-1] and self._now() < deadline and not all(map(self._deployment.is_ready, group)):
                 await asyncio.sleep(POLL_S)
 
-    # --- what must hold -----------------------------------------------------------------------------------------
+    # Checks
 
     def _now(self) -> float:
         return self._deployment.env.clock.monotonic()
@@ -201,7 +201,7 @@ class Accident:
             self._problem = f"leader {leader} of {TOPIC}-{index} lacks {len(missing)} records from offset {missing[0]}"
         return not missing
 
-    # --- the operator -------------------------------------------------------------------------------------------
+    # Repairs
 
     async def _repair(self) -> None:
         if self._case.loses_quorum and not await self._has_metadata():

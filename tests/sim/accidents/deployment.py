@@ -1,4 +1,4 @@
-"""What an accident needs from a cluster of three nodes. Real processes and simulated nodes both provide it."""
+"""The interface through which an accident controls three nodes, implemented by real processes and by a simulation."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class Deployment(Protocol):
     """Three nodes that are both brokers and controllers."""
 
     env: Env
-    """For the client."""
+    """The environment of the test's client."""
     bootstrap_servers: str
     timeout_s: float
     """How long any step may take."""

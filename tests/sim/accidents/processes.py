@@ -26,7 +26,7 @@ REPORTED_LINES = 40
 
 
 class Processes:
-    """Implements `Deployment`."""
+    """A `Deployment` of real broker processes."""
 
     timeout_s = 120.0
 

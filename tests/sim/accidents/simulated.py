@@ -21,7 +21,7 @@ REPORTED_LINES = 150
 
 
 class Simulated:
-    """Implements `Deployment`. The commands run as calls of the functions behind them."""
+    """A `Deployment` of simulated nodes. Each command calls its implementing function directly."""
 
     timeout_s = 90.0
 

@@ -1,7 +1,6 @@
-"""Seeded simulation of a cluster: controller deciders, partition state machines and logs on disks that forget.
+"""Simulates the controller and partition replication with seeded faults and disks that lose unsynced writes.
 
-`python -m tests.sim.cluster --seeds 300`. The metadata log itself is taken for granted here (`tests/sim/raft` has
-that): what the controller appends is committed a little later, or lost when the controller fails over. Everything
-else is real: deciders, images and deltas, replica managers, partitions, fetch sessions and handlers, followers, log
-managers.
+Run it with `python -m tests.sim.cluster --seeds 300`. The metadata log is a model (`tests/sim/raft` tests the real
+one): appended records are committed after a delay, or lost in a controller failover. The controller logic, metadata
+images, replica managers, fetch sessions, followers and log managers are the production code.
 """

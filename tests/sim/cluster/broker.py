@@ -1,7 +1,7 @@
-"""One simulated broker: real log manager, replica manager, fetch handler and followers, moved by the world's events.
+"""Simulates one broker with the real log manager, replica manager, fetch handler and followers.
 
-Owns what a broker process owns; `crash` throws it away and leaves the disk. The timing of everything (polls,
-heartbeats, metadata) is drawn from the world's seed.
+A crash discards all process state and keeps the disk. The seed determines the timing of fetches, heartbeats and
+metadata updates.
 """
 
 from __future__ import annotations
@@ -74,7 +74,7 @@ def _config() -> Config:
 
 
 class Inline(Executor):
-    """Threads would not replay."""
+    """An executor that runs each task immediately, because threads are not deterministic."""
 
     def submit(self, fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
         future: Future[Any] = Future()
@@ -86,7 +86,7 @@ class Inline(Executor):
 
 
 class Logs(LogManager):
-    """Which topic a log belongs to is known after every crash, as if its file had been synced when it was made."""
+    """A log manager that syncs each new log, so that its topic ID survives every crash."""
 
     def create(
         self,
@@ -107,7 +107,7 @@ class Logs(LogManager):
 
 
 class SkewedClock:
-    """A clock that runs a little fast or slow, from a moment of its own."""
+    """A clock with its own offset that runs slightly fast or slow."""
 
     def __init__(self, world: World, rate: float, offset_s: float) -> None:
         self._world = world
@@ -124,7 +124,7 @@ class SkewedClock:
 
 
 class _Fetching:
-    """What is followed, by leader; `replicas.Followed`."""
+    """The leader of each followed partition. It implements `replicas.Followed`."""
 
     def __init__(self, broker: SimBroker) -> None:
         self._broker = broker
@@ -149,7 +149,7 @@ class _Fetching:
 
 
 class SimBroker:
-    """A broker process (and the disk under it, which outlives it)."""
+    """A simulated broker process and its disk, which survives restarts."""
 
     def __init__(self, world: World, node_id: int) -> None:
         self.world = world
@@ -166,10 +166,10 @@ class SimBroker:
         self.leaving = False
         self.replicas: ReplicaManager
 
-    # --- life --------------------------------------------------------------------------------------------------
+    # Lifecycle
 
     def start(self) -> None:
-        """The process begins: logs are opened, the rest is forgotten."""
+        """Start a new incarnation, which opens the logs and has no other state."""
         assert not self.is_up
         random = self.world.random
         self.is_up = True
@@ -222,7 +222,7 @@ class SimBroker:
         self._every(0.1, self._turn_logs)
 
     def crash(self, *, power_lost: bool) -> None:
-        """The process ends at once; with the power, the page cache goes too."""
+        """Stop the process abruptly. A power loss also discards the page cache."""
         self.is_up = False
         if power_lost:
             self.disk.crash()
@@ -230,12 +230,12 @@ class SimBroker:
             self.disk.kill()
 
     def stop(self) -> None:
-        """The process ends in order."""
+        """Shut down cleanly."""
         self.is_up = False
         self.logs.close(self.broker_epoch)
 
     def _every(self, seconds: float, act: Callable[[], float | None]) -> None:
-        """Call `act` now and again while this incarnation lives; it may say how long to wait."""
+        """Call `act` periodically while this incarnation runs. It may return the delay until the next call."""
 
         def again() -> None:
             wait = act()
@@ -244,10 +244,10 @@ class SimBroker:
 
         self.world.after(seconds * self.world.random.random(), again, at=self)
 
-    # --- the controller ----------------------------------------------------------------------------------------
+    # Controller requests
 
     def _ask_controller(self, request: Any, heed: Callable[[Any], None], lost: Callable[[], None]) -> None:
-        """One request on its own connection: whatever comes back to another incarnation is for nobody."""
+        """Send one request to the controller, and ignore a response that arrives after a restart."""
         world, incarnation = self.world, self.incarnation
         answered = False
 
@@ -327,14 +327,14 @@ class SimBroker:
             self.world.left(self)
 
     def learn_soon(self) -> None:
-        """There is metadata to fetch."""
+        """Schedule a fetch of newly committed metadata."""
         delay = self.world.random.random() * self.world.metadata_delay_s
         self.world.after(
             delay, lambda: self.world.send(CONTROLLER, self.node_id, self._learn, to=self, patience=True), at=self
         )
 
     def _learn(self) -> None:
-        """Apply some of the committed metadata that is not applied yet."""
+        """Apply some or all of the committed metadata that is not yet applied."""
         controller = self.world.controller
         target = controller.committed
         if target <= self.applied:
@@ -352,7 +352,7 @@ class SimBroker:
         if self.applied < controller.committed:
             self.learn_soon()
 
-    # --- ISR changes -------------------------------------------------------------------------------------------
+    # ISR changes
 
     def _propose(self, proposal: Any) -> None:
         self.isr_queue.submit(proposal)
@@ -384,7 +384,7 @@ class SimBroker:
     def _turn_logs(self) -> None:
         self.logs.turn(self.clock.time_ms())
 
-    # --- following ---------------------------------------------------------------------------------------------
+    # Replica fetching
 
     def replication(self, leader: int) -> Replication:
         found = self._replications.get(leader)
@@ -394,7 +394,7 @@ class SimBroker:
         return found
 
     def poll_soon(self, leader: int) -> None:
-        """Ask that leader in a moment."""
+        """Schedule a fetch from `leader` after a short delay."""
         self.world.after(self.world.random.uniform(0.0, 0.005), lambda: self._poll(leader), at=self)
 
     def _poll(self, leader: int) -> None:
@@ -448,7 +448,7 @@ class SimBroker:
             self._poll(leader)
 
     def serve(self, request: FetchRequest) -> FetchResponse:
-        """Answer a follower."""
+        """Handle a follower's Fetch request."""
         if self.world.random.random() < 0.05:
             request = FetchRequest.decode(request.encode(FETCH_VERSION), FETCH_VERSION)
         header = RequestHeader(
@@ -459,7 +459,7 @@ class SimBroker:
         return answer
 
     def _locate(self, leader: int, partition: Partition) -> None:
-        """Look up where the leader's log lies, as the fetcher does by ListOffsets."""
+        """Look up the leader's log start and end offsets, as the replica fetcher does with ListOffsets."""
         incarnation = self.incarnation
         peer = self.world.brokers[leader]
         epoch = partition.leader_epoch
@@ -489,7 +489,7 @@ class SimBroker:
         self.world.send(self.node_id, leader, look_up, to=peer)
         self.world.after(RPC_TIMEOUT_S, lost, at=self)
 
-    # --- those who wait here -----------------------------------------------------------------------------------
+    # Delayed operations
 
     def _wake(self, signal: Signal) -> None:
         waiting = self.waiting.get(signal)

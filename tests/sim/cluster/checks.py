@@ -1,22 +1,18 @@
-"""What must hold after every step, whatever happened.
+"""Checks the replication invariants after every simulation step.
 
-Owns the truth about each partition: everything that was committed, as bytes, from the first leader that said so.
+The checker keeps a reference copy of each partition's committed batches, taken from the first leader that commits them.
 
-Invariants
-- One leader per leader epoch of a partition.
-- What one replica calls committed (below its high watermark) is what every other calls so: same bytes at the same
-  offset.
-- A broker that leads by the controller's word has everything that was ever committed.
-- Every member of the ISR by the controller's word has everything that was ever committed, since any of them may lead
-  next: this is ISR safety and high-watermark safety in one. (Members that lost their cache in a crash are excused until
-  the controller has dropped them.)
-- So has every eligible leader replica (KIP-966); and the one that led last is waited for only where
-  min.insync.replicas of them died uncleanly.
-- At the end, when all is healed: every partition has a leader and all its replicas in sync; all logs are equal.
+Invariants:
+- Each leader epoch of a partition has at most one leader.
+- All replicas have the same bytes at the same offsets below their high watermarks.
+- The leader, every ISR member and every eligible leader replica (KIP-966) has all committed records. A replica that
+  lost its page cache in a crash is exempt until the controller learns of the crash.
+- The controller falls back to the last known leader only after min.insync.replicas such replicas shut down uncleanly.
+- After healing, every partition has a leader and a full ISR, and its replicas are identical.
 
-Excused altogether is a partition that was led by a replica out of sync (unclean.leader.election.enable), or of which
-too many lost their caches: as `promises.py` counts, or without eligible leader replicas a majority of the ISR. Nobody
-promised anything then.
+A partition is exempt from these guarantees after an election under unclean.leader.election.enable, or after too many
+replicas lose their page cache. With eligible leader replicas, `Promise` defines that limit; otherwise it is half of the
+ISR.
 """
 
 from __future__ import annotations
@@ -43,7 +39,7 @@ Key = tuple[bytes, int]
 
 
 class Violation(AssertionError):
-    """Something that must hold does not."""
+    """A violated invariant."""
 
 
 def require(holds: bool, what: str) -> None:
@@ -52,7 +48,7 @@ def require(holds: bool, what: str) -> None:
 
 
 def contents(log: Log, start: int, end: int) -> Iterator[Buffer]:
-    """The bytes of the log's batches from `start` up to `end`."""
+    """Yield the bytes of the log's batches from offset `start` up to `end`."""
     while start < end:
         result = log.read(start, 1 << 20, upper=end)
         if result.cold is not None:
@@ -63,7 +59,7 @@ def contents(log: Log, start: int, end: int) -> Iterator[Buffer]:
 
 
 class Truth:
-    """What is committed in one partition: batches by base offset."""
+    """The reference copy of one partition's committed batches, by base offset."""
 
     def __init__(self) -> None:
         self.bases: list[int] = []
@@ -76,26 +72,26 @@ class Truth:
         self.end = next_offset
 
     def at(self, base: int) -> bytes | None:
-        """The batch that begins at `base`."""
+        """Return the batch with base offset `base`, if any."""
         index = bisect_right(self.bases, base) - 1
         return self.batches[index] if index >= 0 and self.bases[index] == base else None
 
 
 class Checks:
-    """The invariants of one world."""
+    """The invariant checker of one simulation."""
 
     def __init__(self, world: World) -> None:
         self.world = world
         self.truths: dict[Key, Truth] = {}
         self.leaders: dict[tuple[Key, int], int] = {}
         self.lost: dict[int, set[Key]] = {}
-        """Partitions of which a broker lost its cache since it was in sync, by broker."""
+        """For each broker, the partitions whose ISR still lists it although it lost its page cache."""
         self.excused: set[Key] = set()
         self.promises: dict[Key, Promise] = {}
-        """Where there are eligible leader replicas."""
+        """The durability guarantee of each partition, if eligible leader replicas are enabled."""
         self._registrations: dict[Key, PartitionRegistration] = {}
         self._crashes: dict[int, tuple[int, bool]] = {}
-        """By broker: the epoch of the incarnation that ended last so, and whether its power went."""
+        """For each broker, the broker epoch of its last crash and whether that was a power loss."""
         self._verified: dict[Partition, int] = {}
         self._leader_epochs: dict[Key, int] = {}
 
@@ -105,10 +101,10 @@ class Checks:
             found = self.truths[key] = Truth()
         return found
 
-    # --- what happens ------------------------------------------------------------------------------------------
+    # Events
 
     def crashed(self, broker: SimBroker, *, power_lost: bool) -> None:
-        """A broker ended without a farewell; with its power, it may have lost whatever was not synced."""
+        """Record an unclean shutdown. After a power loss the broker may have lost unsynced writes."""
         if not self.world.has_eligible_replicas:
             if power_lost:
                 self._cache_lost(broker)
@@ -127,7 +123,7 @@ class Checks:
                     self.excused.add(key)
 
     def may_crash(self, broker: SimBroker, *, power_lost: bool) -> bool:
-        """Whether that voids no promise, but those that any lost cache would."""
+        """Return whether this crash keeps the durability guarantee of every partition that requires several replicas."""
         topics = self.world.controller.image.topics
         for key, promise in self.promises.items():
             partition = topics.partition(*key)
@@ -148,7 +144,7 @@ class Checks:
         self._excuse(self.world.controller.image)
 
     def metadata_appended(self, image: MetadataImage) -> None:
-        """A broker that the controller dropped from an ISR is expected to have nothing in particular any more."""
+        """Update the exemptions and guarantees after the controller appends metadata."""
         for broker_id, keys in self.lost.items():
             for key in list(keys):
                 partition = image.topics.partition(*key)
@@ -172,7 +168,7 @@ class Checks:
         promise = self.promises.get(key)
         if promise is None:
             promise = self.promises[key] = Promise(min(min_in_sync, len(partition.isr)))
-            for broker_id in partition.isr:  # the controller may take the dead for alive
+            for broker_id in partition.isr:  # The controller may not know of a crash yet.
                 epoch, power_lost = self._crashes.get(broker_id, (-1, False))
                 if epoch == image.cluster.brokers[broker_id].epoch:
                     promise.died(broker_id, epoch, had_all=True, lost_cache=power_lost)
@@ -202,7 +198,7 @@ class Checks:
                 if 2 * lost >= len(partition.isr):
                     self.excused.add(key)
 
-    # --- after every step --------------------------------------------------------------------------------------
+    # Checks after every step
 
     def after_step(self) -> None:
         for broker in self.world.brokers.values():
@@ -227,7 +223,7 @@ class Checks:
                 self._verify(broker, partition, key, max(min(verified, log.high_watermark), log.log_start_offset))
 
     def _verify(self, broker: SimBroker, partition: Partition, key: Key, start: int) -> None:
-        """Compare what is newly below the high watermark with the truth, or make it the truth."""
+        """Compare newly committed batches with the reference copy, or add them to it."""
         truth, log = self.truth(key), partition.log
         end = log.high_watermark
         for records in contents(log, start, end):
@@ -245,7 +241,7 @@ class Checks:
         self._verified[partition] = end
 
     def _check_in_sync(self) -> None:
-        """Every member of an ISR could lead next."""
+        """Check that every ISR member and eligible leader replica has all committed records."""
         world = self.world
         for topic in world.controller.image.topics.by_id.values():
             for index, registration in topic.partitions.items():
@@ -259,22 +255,22 @@ class Checks:
                         continue
                     partition = broker.replicas.find(topic.id, index)
                     if partition is None:
-                        continue  # it has not applied its metadata yet
+                        continue  # The broker has not applied its metadata yet.
                     if partition.log_end_offset < truth.end:
                         raise Violation(
                             f"broker {member} may lead {partition!r}, but lacks what is committed: {truth.end}"
                         )
 
     def _may_lack_anything(self, member: int, key: Key) -> bool:
-        """It crashed, and the controller has not heard of that yet."""
+        """Return whether the replica crashed and the controller does not know it yet."""
         promise = self.promises.get(key)
         unheard = promise is not None and promise.is_unheard(member, self.world.controller.image.cluster)
         return unheard or key in self.lost.get(member, ())
 
-    # --- at the end --------------------------------------------------------------------------------------------
+    # Final checks
 
     def converged(self) -> str | None:
-        """None when every partition is whole again, else what is missing."""
+        """Return None if every partition has fully recovered, otherwise a description of the first problem."""
         world = self.world
         for topic in world.controller.committed_image.topics.by_id.values():
             for index, registration in topic.partitions.items():
@@ -292,7 +288,7 @@ class Checks:
         return None
 
     def replicas_are_equal(self) -> None:
-        """Byte by byte, from the highest start on."""
+        """Check that the replicas are byte-for-byte identical from the highest log start offset."""
         world = self.world
         for topic in world.controller.committed_image.topics.by_id.values():
             for index, registration in topic.partitions.items():

@@ -1,11 +1,11 @@
-"""Producers of a simulated cluster, and what they may count on.
+"""Simulates the producers of a cluster and checks their delivery guarantees.
 
-Owns two kinds: one that never tries again (acks=1 and acks=all, each value sent once), and an idempotent one per
-partition that tries each batch until it is acknowledged.
+One producer sends each value once, with acks=1 or acks=all. Some partitions also have an idempotent producer that
+retries each batch until it is acknowledged.
 
-Invariants
-- What was acknowledged with acks=all is at the offset it was acknowledged with, in the truth.
-- No value is in a log twice; those of the idempotent producer are there in order, all of them.
+Invariants:
+- No value appears in a log twice.
+- All values acknowledged to an idempotent producer are committed, in order.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ DUPLICATE = ErrorCode.DUPLICATE_SEQUENCE_NUMBER
 
 
 class Clients:
-    """All producers of one world."""
+    """The producers of one simulation."""
 
     def __init__(self, world: World) -> None:
         self.world = world
@@ -36,7 +36,7 @@ class Clients:
         self._idempotent: dict[Key, Idempotent] = {}
 
     def produce(self) -> None:
-        """One batch of a few values to some partition, sent once."""
+        """Send one small batch to a random partition, without retries."""
         random = self.world.random
         partitions = self.world.partitions()
         found = self.world.find_leader(random.choice(partitions)) if partitions else None
@@ -61,7 +61,7 @@ class Clients:
         producer_id: int = -1,
         sequence: int = -1,
     ) -> ErrorCode:
-        """Append as a handler does; `done(error, base offset)` is called when acks=all is fulfilled or refused."""
+        """Append as the Produce handler does. With acks=all, call `done(error, base_offset)` when the write completes."""
         assert callable(done)
         now_ms = broker.clock.time_ms()
         records = [Record(i, now_ms, None, value.encode(), ()) for i, value in enumerate(values)]
@@ -88,11 +88,11 @@ class Clients:
             self.world.counts["ack"] += 1
 
     def start_idempotent(self, key: Key) -> None:
-        """A producer that will have each of its batches in the log, once and in order."""
+        """Start an idempotent producer for a partition."""
         self._idempotent[key] = Idempotent(self, key, len(self._idempotent) + 1)
 
     def finish(self) -> None:
-        """Let the idempotent producers get rid of what they have."""
+        """Make the idempotent producers finish their current batch and stop."""
         for producer in self._idempotent.values():
             producer.finishing = True
 
@@ -102,7 +102,7 @@ class Clients:
         return all(p.sent is None or p.is_homeless or p.key in excused for p in self._idempotent.values())
 
     def check(self) -> None:
-        """At the end: the logs hold what was promised."""
+        """Check that the committed logs have no duplicates and contain all idempotent writes in order."""
         for key, truth in self.world.checks.truths.items():
             if self.world.controller.image.topics.partition(*key) is None or key in self.world.checks.excused:
                 continue
@@ -122,7 +122,7 @@ class Clients:
 
 
 class Idempotent:
-    """One producer of one partition: one batch at a time, until it is acknowledged with acks=all."""
+    """An idempotent acks=all producer of one partition that retries one batch at a time."""
 
     def __init__(self, clients: Clients, key: Key, producer_id: int) -> None:
         self.clients = clients
@@ -137,7 +137,7 @@ class Idempotent:
 
     @property
     def is_homeless(self) -> bool:
-        """Its topic is gone."""
+        """Whether the producer's topic was deleted."""
         return self.clients.world.controller.committed_image.topics.partition(*self.key) is None
 
     def _step(self) -> None:

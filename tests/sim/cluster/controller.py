@@ -1,7 +1,7 @@
-"""The active controller of a simulated cluster: real deciders over a metadata log that commits with delay.
+"""Simulates the active controller: the real controller logic on a model of the metadata log.
 
-Owns the metadata log: a committed prefix, and what was appended since. `fail_over` loses some of the latter, and all
-soft state, as a new active controller elsewhere would begin without it.
+The log has a committed prefix and an uncommitted tail. `fail_over` loses part of the tail and all in-memory state, as a
+real controller failover would.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ CLUSTER_ID = "simulation"
 AT_KAFKA_4_0 = 25
 SESSION_TIMEOUT_S = 0.6
 COMMIT_S = 0.02
-"""The longest that the metadata quorum takes to commit."""
+"""The maximum commit latency of the metadata quorum."""
 
 
 @cache
@@ -46,14 +46,14 @@ def _rules() -> ConfigRules:
 
 
 class Change(NamedTuple):
-    """A run of records that is applied as a whole, and the metadata after it."""
+    """An atomic group of metadata records and the image after applying them."""
 
     records: list[Record]
     image: MetadataImage
 
 
 class Controller:
-    """Decides, appends, commits, answers."""
+    """The simulated active controller, which responds to a request once its records are committed."""
 
     def __init__(self, world: World) -> None:
         self.world = world
@@ -75,7 +75,7 @@ class Controller:
         self.features = feature_records(levels)
         self.log: list[Change] = []
         self.committed = 0
-        """How many changes of the log are committed."""
+        """The number of committed changes in `log`."""
         self.next_offset = 0
         self.epoch = 0
         self.image: MetadataImage = EMPTY_IMAGE
@@ -85,10 +85,10 @@ class Controller:
 
     @property
     def committed_image(self) -> MetadataImage:
-        """What brokers may know by now."""
+        """The newest metadata image that brokers can see."""
         return self.log[self.committed - 1].image if self.committed else EMPTY_IMAGE
 
-    # --- terms -------------------------------------------------------------------------------------------------
+    # Controller epochs
 
     def _take_over(self) -> None:
         self.epoch += 1
@@ -101,7 +101,7 @@ class Controller:
         self._look_after(self.epoch)
 
     def fail_over(self) -> None:
-        """The active controller dies; what was not committed may be lost, and those who wait hear nothing."""
+        """Crash the active controller. Uncommitted records may be lost, and pending requests get no response."""
         kept = self.committed + self.world.random.randrange(len(self.log) - self.committed + 1)
         del self.log[kept:]
         self.committed = kept
@@ -113,7 +113,7 @@ class Controller:
         self.world.metadata_committed()
 
     def _look_after(self, epoch: int) -> None:
-        """Periodic turns: fencing, elections, NoOps."""
+        """Run the periodic tasks: fencing, elections and no-op records."""
         if not self.is_up or epoch != self.epoch:
             return
         now = self.world.now
@@ -125,14 +125,14 @@ class Controller:
         self.world.after(0.03, lambda: self._look_after(epoch))
 
     def broker_refuses(self, broker_id: int) -> None:
-        """Positive evidence that a broker's process is gone: nobody listens there."""
+        """Report that connections to a broker are refused, which shows that its process has exited."""
         if self.is_up:
             self.sessions.shorten(broker_id, self.world.now)
 
-    # --- requests ----------------------------------------------------------------------------------------------
+    # Requests
 
     def handle(self, request: Any, answer: Callable[[Any], None]) -> None:
-        """Decide; the answer is released when everything appended so far is committed."""
+        """Handle a request, and respond once all records appended so far are committed."""
         if not self.is_up:
             answer(refusal(request, ErrorCode.NOT_CONTROLLER))
             return
@@ -150,7 +150,7 @@ class Controller:
         return Turn(self.image, self.sessions, self.settings, self.entropy, context, self.world.now, self.next_offset)
 
     def _append_in_parts(self, decision: Decision[Any]) -> None:
-        """Of what may be split where it is long, some universes split everything: any part may be the last."""
+        """Append a decision's records. Some seeds split non-atomic decisions, so that a failover can keep any prefix."""
         records = decision.records
         if decision.atomic or not self._splits:
             self._append(records)

@@ -1,7 +1,6 @@
-"""Replication broken on purpose: if the simulation does not notice, it is the simulation that is broken.
+"""Plants replication bugs to verify that the cluster simulation detects them.
 
-Owns a list of planted bugs, each a function that patches one decision. They are applied with pytest's monkeypatch (or
-anything with its `setattr`), so that nothing stays.
+Each function patches one decision through pytest's monkeypatch, or any object with the same `setattr`.
 """
 
 from __future__ import annotations
@@ -24,13 +23,13 @@ from blumfeld.protocol.schema import Record
 
 
 class Patcher(Protocol):
-    """pytest.MonkeyPatch, or whatever patches."""
+    """The part of pytest.MonkeyPatch that planted bugs use."""
 
     def setattr(self, target: Any, name: str, value: Any) -> None: ...
 
 
 def expand_before_catch_up(patch: Patcher) -> None:
-    """A follower is proposed for the ISR as soon as it fetches at all."""
+    """Add a follower to the ISR on its first fetch."""
 
     def maybe_expand(self: Leadership, follower: Follower) -> None:
         if follower.broker_id in self.isr.maximal or self.isr.proposal is not None:
@@ -42,7 +41,7 @@ def expand_before_catch_up(patch: Patcher) -> None:
 
 
 def forget_the_start_of_the_epoch(patch: Patcher) -> None:
-    """A follower is proposed when it has reached the high watermark, though a new leader's may lag behind the truth."""
+    """Add a follower to the ISR at the high watermark, ignoring the start offset of the leader epoch."""
 
     def maybe_expand(self: Leadership, follower: Follower) -> None:
         if follower.broker_id in self.isr.maximal or self.isr.proposal is not None:
@@ -55,10 +54,10 @@ def forget_the_start_of_the_epoch(patch: Patcher) -> None:
 
 
 def _do_not_wait_for_candidates(patch: Patcher) -> None:
-    """The second guard of the high watermark, which waits for whoever is caught up and may join the ISR."""
+    """Stop the high watermark from waiting for caught-up followers that may join the ISR."""
 
     class Strict:
-        """A membership in which nobody may join."""
+        """A membership that allows no broker to join the ISR."""
 
         def __init__(self, membership: Membership) -> None:
             self._membership = membership
@@ -82,7 +81,7 @@ def _do_not_wait_for_candidates(patch: Patcher) -> None:
 
 
 def count_only_the_committed_isr(patch: Patcher) -> None:
-    """The high watermark does not wait for a replica that the controller may have taken in already."""
+    """Advance the high watermark without a replica that the controller may already have added to the ISR."""
 
     def propose(self: Isr, proposal: IsrProposal) -> None:
         self.proposal = proposal
@@ -93,7 +92,7 @@ def count_only_the_committed_isr(patch: Patcher) -> None:
 
 
 def shrink_before_it_is_committed(patch: Patcher) -> None:
-    """A replica that shall leave the ISR counts no more from the moment that is proposed."""
+    """Ignore a replica as soon as its removal from the ISR is proposed."""
 
     def propose(self: Isr, proposal: IsrProposal) -> None:
         self.proposal = proposal
@@ -103,7 +102,7 @@ def shrink_before_it_is_committed(patch: Patcher) -> None:
 
 
 def metadata_settles_every_proposal(patch: Patcher) -> None:
-    """Metadata of the epoch that is known already drops a newer proposal."""
+    """Drop a pending ISR change when metadata with an already known partition epoch arrives."""
 
     def become_leader(self: Partition, registration: Any, now: float) -> bool:
         if registration.partition_epoch >= self.partition_epoch:
@@ -115,7 +114,7 @@ def metadata_settles_every_proposal(patch: Patcher) -> None:
 
 
 def take_doubt_for_no(patch: Patcher) -> None:
-    """An answer that leaves open whether the ISR was changed restores the old one."""
+    """Roll back an ISR change after an error that leaves its outcome unknown."""
 
     def refused(self: Isr, error: ErrorCode) -> Answered:
         self.commit(self.committed)
@@ -126,7 +125,7 @@ def take_doubt_for_no(patch: Patcher) -> None:
 
 
 def count_fetches_of_an_earlier_epoch(patch: Patcher) -> None:
-    """High watermark from a stale epoch: a leader that comes back trusts what its followers had when it led last."""
+    """Compute the high watermark from follower offsets of an earlier leader epoch."""
 
     def end(self: Leadership, isr: Iterable[int]) -> None:
         self.epoch_start = -1
@@ -140,7 +139,7 @@ def count_fetches_of_an_earlier_epoch(patch: Patcher) -> None:
 
 
 def trust_followers_after_an_interregnum(patch: Patcher) -> None:
-    """A leader that is elected again, and never heard that others led between, takes its followers for unchanged."""
+    """Keep follower offsets when a leader is re-elected after missing other leaders' epochs."""
 
     def begin(self: Leadership, end_offset: int, *, follows_on: bool, now: float) -> None:
         original(self, end_offset, follows_on=any(f.log_end_offset >= 0 for f in self.followers.values()), now=now)
@@ -150,7 +149,7 @@ def trust_followers_after_an_interregnum(patch: Patcher) -> None:
 
 
 def ignore_divergence(patch: Patcher) -> None:
-    """A leader does not compare histories."""
+    """Skip the leader's check for diverging follower logs."""
 
     def diverged(self: Partition, offset: int, last_fetched_epoch: int) -> Reading | None:
         return None
@@ -159,7 +158,7 @@ def ignore_divergence(patch: Patcher) -> None:
 
 
 def hear_every_incarnation(patch: Patcher) -> None:
-    """Fetches and proposals do not tell one incarnation of a broker from another."""
+    """Ignore broker epochs in fetches and ISR changes."""
 
     def may_join(self: Membership, broker_id: int, broker_epoch: int | None) -> bool:
         return self.cluster.is_active(broker_id)
@@ -177,7 +176,7 @@ def hear_every_incarnation(patch: Patcher) -> None:
 
 
 def act_on_history(patch: Patcher) -> None:
-    """A broker that starts acts on every state that metadata ever had."""
+    """Act on stale metadata while a starting broker is still catching up."""
 
     def init(self: ReplicaManager, *args: Any, **kwargs: Any) -> None:
         original(self, *args, **kwargs)
@@ -189,7 +188,7 @@ def act_on_history(patch: Patcher) -> None:
 
 
 def keep_what_the_leader_has_not(patch: Patcher) -> None:
-    """A follower that is told where it diverges goes on from its own end."""
+    """Skip a follower's truncation after the leader reports a diverging epoch."""
 
     def diverged(self: Replication, partition: Partition, epoch: int, end_offset: int, now: float) -> bool:
         partition.log.epochs.assign(epoch, partition.log_end_offset)
@@ -201,7 +200,7 @@ def keep_what_the_leader_has_not(patch: Patcher) -> None:
 
 
 def trust_who_died_uncleanly(patch: Patcher) -> None:
-    """A broker that may have lost records is an eligible leader yet."""
+    """Keep a broker in the eligible leader replicas after an unclean shutdown."""
 
     def updates_without(turn: Turn, broker_id: int, *, lost: bool = False) -> list[Record]:
         return original(turn, broker_id)
@@ -211,12 +210,12 @@ def trust_who_died_uncleanly(patch: Patcher) -> None:
 
 
 def commit_whoever_is_in_sync(patch: Patcher) -> None:
-    """A leader commits with fewer in sync than min.insync.replicas, though others may lead then without having it."""
+    """Advance the high watermark while the ISR is below min.insync.replicas."""
     patch.setattr(Leadership, "is_under_min_isr", property(lambda self: False))
 
 
 def stay_eligible(patch: Patcher) -> None:
-    """Who was an eligible leader is one still when enough others are in sync again."""
+    """Keep the eligible leader replicas after the ISR has recovered to min.insync.replicas."""
     patch.setattr(partition_change, "_may_commit", lambda *_: False)
 
 
@@ -237,4 +236,4 @@ PLANTS: dict[Callable[[Patcher], None], int] = {
     commit_whoever_is_in_sync: 0,
     stay_eligible: 0,
 }
-"""And the seed that is tried first for each. What changes the order of events may have others notice it."""
+"""Each planted bug and the first seed to try. A change in event order may change which seeds detect it."""

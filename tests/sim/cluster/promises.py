@@ -1,7 +1,7 @@
-"""How much may be lost of a partition with eligible leader replicas (KIP-966): one count of unclean deaths each.
+"""Tracks unclean shutdowns to determine whether a partition's durability guarantee (KIP-966) still applies.
 
-Invariant, which `checks.py` looks after: as long as fewer of those that had all that was committed died uncleanly than
-min.insync.replicas, nothing of it is lost, and nobody leads who lacks it.
+Invariant, checked by `checks.py`: while fewer than min.insync.replicas replicas with all committed records have shut
+down uncleanly, no committed record is lost and every leader has all of them.
 """
 
 from __future__ import annotations
@@ -14,31 +14,31 @@ if TYPE_CHECKING:
 
 
 class _Death(NamedTuple):
-    """A broker that died uncleanly and has not been in sync since."""
+    """An unclean shutdown of a broker that has not rejoined the ISR since."""
 
     epoch: int
-    """Under which the controller knew it."""
+    """The broker epoch at the time of the crash."""
     had_all: bool
-    """It was in sync, or eligible."""
+    """Whether the broker was in the ISR or an eligible leader replica."""
     lost_cache: bool
 
 
 class Promise:
-    """One partition's."""
+    """The durability guarantee of one partition."""
 
     __slots__ = ("_deaths", "least")
 
     def __init__(self, min_in_sync: int) -> None:
         self._deaths: dict[int, _Death] = {}
         self.least = min_in_sync
-        """How many have anything that was committed."""
+        """The minimum number of replicas that have each committed record."""
 
     def died(self, broker_id: int, epoch: int, *, had_all: bool, lost_cache: bool) -> None:
         before = self._deaths.get(broker_id, _Death(-1, False, False))
         self._deaths[broker_id] = _Death(epoch, had_all or before.had_all, lost_cache or before.lost_cache)
 
     def changed(self, partition: PartitionRegistration, cluster: ClusterImage, min_in_sync: int) -> None:
-        """Metadata moved."""
+        """Update the guarantee after a metadata change."""
         in_sync, counted_on = partition.isr, (*partition.isr, *partition.elr)
         self.least = min_in_sync if len(in_sync) >= min_in_sync else min(self.least, min_in_sync)
         for broker_id, death in list(self._deaths.items()):
@@ -49,17 +49,17 @@ class Promise:
                 del self._deaths[broker_id]
 
     def is_unheard(self, broker_id: int, cluster: ClusterImage) -> bool:
-        """Whether it died, and the controller knows no later incarnation: then what it has may be anything."""
+        """Return whether the broker crashed and has not registered again, so that it may lack any record."""
         death, broker = self._deaths.get(broker_id), cluster.brokers.get(broker_id)
         return death is not None and broker is not None and broker.epoch == death.epoch
 
     def deaths(self, also: int = -1) -> int:
-        """How many that had everything died, `also` among them."""
+        """Return the number of crashed replicas that had all committed records, counting `also` as crashed."""
         return len({also} | {broker_id for broker_id, death in self._deaths.items() if death.had_all}) - (also < 0)
 
     @property
     def lost_caches(self) -> bool:
-        """Whether one of them may have lost something."""
+        """Whether any crashed replica that had all committed records lost its page cache."""
         return any(death.lost_cache and death.had_all for death in self._deaths.values())
 
     @property

@@ -1,7 +1,7 @@
-"""One simulated universe: brokers, a controller, producers, a network and a nemesis, all by one seed.
+"""Runs one seed of the cluster simulation: brokers, a controller, producers, a network and random faults.
 
-Owns time (a heap of events), the network between nodes, and what goes wrong. `World(seed).run()` takes the steps,
-checks the invariants after each, heals everything and waits until the cluster is whole; a failure names the seed.
+`World(seed).run()` processes events in simulated time and checks the invariants after each step. It then heals all
+faults and waits for the cluster to recover. A failure reports the seed.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 STEPS = 1_000
 OPERATOR_S = 3.0
-"""How often an operator looks for offline partitions while the cluster heals."""
+"""The interval at which a simulated operator checks for offline partitions during healing."""
 HEALING_STEPS = 20_000
 FAULTS = (
     "process killed",
@@ -64,15 +64,15 @@ HAPPENINGS = (
 
 
 FAULT_WEIGHTS = (6, 4, 3, 5, 2, 2, 1, 2, 2, 0.3, 3, 1)
-"""How often each of the nemesis's deeds is done; a seed leaves some out and exaggerates others."""
+"""The relative frequency of each fault. Each seed disables some faults and boosts others."""
 
 
 class SimulationFailure(AssertionError):
-    """An invariant was violated, or the cluster did not become whole."""
+    """An invariant was violated, or the cluster did not recover."""
 
 
 class World:
-    """One seed's universe. `counts`: how often each thing happened."""
+    """The simulation of one seed. `counts` has the number of occurrences of each fault and event."""
 
     def __init__(self, seed: int, steps: int = STEPS) -> None:
         self.seed = seed
@@ -90,10 +90,10 @@ class World:
         self._doubling = self.random.choice([0.0, 0.01])
         self._lateness = self.random.choice([0.0, 0.01, 0.03])
         self.metadata_delay_s = self.random.choice([0.0, 0.0, 0.05, 0.3])
-        """The longest that brokers take to hear of what is committed, beside the network's delays."""
+        """The maximum delay before brokers fetch committed metadata, in addition to network delays."""
         self._weights = [weight * self.random.choice([0, 1, 1, 4]) for weight in FAULT_WEIGHTS]
         self.has_eligible_replicas = self.random.random() < 0.7
-        """Else the cluster is one of an earlier release, at metadata.version 25."""
+        """If false, the cluster runs at metadata.version 25, without eligible leader replicas."""
         self.brokers: dict[int, SimBroker] = {}
         self.checks = Checks(self)
         self.controller = Controller(self)
@@ -103,13 +103,13 @@ class World:
 
     @property
     def story(self) -> str:
-        """What had happened by now, and how often."""
+        """The counts of all faults and events so far, as text."""
         return ", ".join(f"{what}: {times}" for what, times in self.counts.items())
 
-    # --- time and network --------------------------------------------------------------------------------------
+    # Time and network
 
     def after(self, seconds: float, act: Callable[[], None], *, at: SimBroker | None = None) -> None:
-        """Call `act` later; at a broker, only while the same incarnation lives there, and not while it is paused."""
+        """Schedule `act`. With `at`, it is dropped if that broker restarts and postponed while it is paused."""
         self._sequence += 1
         incarnation = 0 if at is None else at.incarnation
         heapq.heappush(self._events, (self.now + seconds, self._sequence, act, at, incarnation))
@@ -123,7 +123,7 @@ class World:
         to: SimBroker | None = None,
         patience: bool = False,
     ) -> None:
-        """Carry something from node to node, if the network is kind. `patience`: it is sent again until it arrives."""
+        """Deliver a message, subject to loss, delay and duplication. With `patience`, resend it until it arrives."""
         random = self.random
         if self.cuts.get((source, target), 0.0) > self.now or (not self.is_healing and random.random() < self._loss):
             self.counts["message lost"] += 1
@@ -145,15 +145,15 @@ class World:
             self.after(delay + random.uniform(0.0, 0.1), act, at=to)
 
     def metadata_committed(self) -> None:
-        """Brokers hear of new metadata in their own time."""
+        """Schedule a metadata fetch on each broker that is behind."""
         for broker in self.brokers.values():
             if broker.is_up and broker.applied < self.controller.committed:
                 broker.learn_soon()
 
-    # --- the run -----------------------------------------------------------------------------------------------
+    # Main loop
 
     def run(self) -> World:
-        """All steps, healing, and the end. Raises SimulationFailure."""
+        """Run all steps, heal the cluster and run the final checks. Raise SimulationFailure on a violation."""
         logging.disable(logging.CRITICAL)
         try:
             self._begin()
@@ -183,7 +183,7 @@ class World:
         self.checks.after_step()
 
     def _begin(self) -> None:
-        """Everybody comes up, topics are made, producers and the nemesis begin."""
+        """Start the brokers, create the topics, and start the producers and the fault injection."""
         for broker in self.brokers.values():
             broker.start()
         self._run_until(lambda: all(not broker.is_fenced for broker in self.brokers.values()))
@@ -260,14 +260,14 @@ class World:
         self.checks.replicas_are_equal()
         self.clients.check()
 
-    # --- looking around ----------------------------------------------------------------------------------------
+    # Queries
 
     def partitions(self) -> list[Key]:
         topics = self.controller.committed_image.topics.by_id.values()
         return [(topic.id, index) for topic in topics for index in topic.partitions]
 
     def find_leader(self, key: Key) -> tuple[SimBroker, Partition] | None:
-        """Where a client would send: as a rule the leader by the latest metadata, sometimes one that was it."""
+        """Return the replica that a client would send to: usually the current leader, sometimes a stale one."""
         registration = self.controller.committed_image.topics.partition(*key)
         if registration is None:
             return None
@@ -281,12 +281,12 @@ class World:
         return None
 
     def left(self, broker: SimBroker) -> None:
-        """A controlled shutdown is through."""
+        """Complete a controlled shutdown and schedule a restart."""
         if broker.is_up:
             broker.stop()
             self._start_again(broker)
 
-    # --- the nemesis -------------------------------------------------------------------------------------------
+    # Faults
 
     def _nemesis(self) -> None:
         if not any(self._weights):
@@ -344,8 +344,7 @@ class World:
             self._after_crash(broker)
 
     def _all_others_well(self, broker: SimBroker) -> bool:
-        """Where there are no eligible leader replicas, no more is promised: every other replica in sync is well, and a
-        minority loses its cache."""
+        """Return whether a power loss is safe without eligible leader replicas: two other ISR members must be healthy."""
         for topic in self.controller.image.topics.by_id.values():
             for registration in topic.partitions.values():
                 if broker.node_id in registration.isr:
@@ -355,7 +354,7 @@ class World:
         return not self.cuts or max(self.cuts.values()) <= self.now
 
     def _is_sound(self) -> bool:
-        """Nobody who lost its cache is still counted in sync."""
+        """Return whether every broker that lost its page cache has left the ISRs."""
         return not any(self.checks.lost.values())
 
     def _after_crash(self, broker: SimBroker) -> None:
@@ -390,7 +389,7 @@ class World:
             self.counts["one way cut"] += 1
 
     def _deafen(self) -> None:
-        """A broker is heard by the controller, but hears nothing of it."""
+        """Drop messages from the controller to one broker, but not the reverse."""
         broker = self._some_broker()
         if broker is not None and self._is_sound():
             self.counts["one way cut"] += 1
@@ -433,7 +432,7 @@ class World:
             broker.replicas.settle(partition)
 
     def _delete_topic(self) -> None:
-        """It is made again at once, under another id."""
+        """Delete a topic and recreate it immediately with a new topic ID."""
         topics = list(self.controller.image.topics.by_id.values())
         if topics and self.controller.is_up:
             topic = self.random.choice(topics)

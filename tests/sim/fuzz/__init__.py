@@ -1,1 +1,1 @@
-"""Hostile input against a real broker process: what a peer may send, changed in every way, and what must hold after."""
+"""Fuzzes the listeners of a real broker process with mutated requests and checks that it stays healthy."""

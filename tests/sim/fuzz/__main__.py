@@ -1,9 +1,9 @@
-"""Fuzz a broker process, a controller, and listeners with logins and with TLS.
+"""Fuzzes a broker listener, a controller listener, SASL authentication and TLS.
 
-python -m tests.sim.fuzz --frames 100000           one run with a seed of the clock's
-python -m tests.sim.fuzz --frames 100000 --seed 7  the same frames again (their order of arrival may differ)
-python -m tests.sim.fuzz --only controller         only the controller listener of one node of three
-python -m tests.sim.fuzz --only logins             only logins; or tls
+python -m tests.sim.fuzz --frames 100000           use the current time as the seed
+python -m tests.sim.fuzz --frames 100000 --seed 7  repeat the same frames (their arrival order may differ)
+python -m tests.sim.fuzz --only controller         fuzz only the controller listener of one of three nodes
+python -m tests.sim.fuzz --only logins             fuzz only SASL authentication (or: tls)
 """
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ from tests.sim.fuzz.run import Defect, Tally, fuzz, fuzz_controller
 
 BROKER, CONTROLLER, LOGINS, TLS = "broker", "controller", "logins", "tls"
 SHARES = {BROKER: 1, CONTROLLER: 10, LOGINS: 10, TLS: 50}
-"""Of so many frames for a broker, each kind of listener gets one: the others have less to say."""
+"""The divisor of --frames for each target. The targets other than the broker have fewer message types."""
 
 
 def run(listener: str, frames: int, seed: int) -> Tally:
-    """Fuzz one kind of listener. Raises Defect."""
+    """Fuzz one target. Raise Defect on a failure."""
     if listener == CONTROLLER:
         return fuzz_controller(frames, seed)
     with tempfile.TemporaryDirectory(prefix="blumfeld-fuzz-") as scratch:

@@ -1,8 +1,8 @@
-"""Record batches, sound and unsound: what may stand where Produce has its records.
+"""Generates valid and invalid record batches for Produce requests.
 
-Owns one of each way in which a batch can be wrong, with the CRC made right again where the wrong is meant to get past
-it: counts, offsets, times, codecs, flags, producers, magic, lengths; and bombs: small batches that unpack to hundreds
-of megabytes, or to millions of records.
+Invalid batches have wrong counts, offsets, timestamps, codecs, attributes, producer fields, magic bytes or lengths. The
+CRC is recomputed where the error is meant to pass the CRC check. Decompression bombs expand to hundreds of megabytes or
+millions of records.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ ABSURD = (-(2**31), -1, 0, 1, 2, 1000, 2**31 - 1)
 
 
 class Batches:
-    """Makes batches up."""
+    """A generator of random record batches."""
 
     def __init__(self, chance: random.Random) -> None:
         self._chance = chance
@@ -45,7 +45,7 @@ class Batches:
         )
 
     def records(self) -> bytes:
-        """What a Produce request might carry for one partition."""
+        """Return the records of one partition in a Produce request, valid or not."""
         draw = self._chance.random()
         if draw < 0.35:
             return self.sound()
@@ -54,7 +54,7 @@ class Batches:
         return self._chance.choice(self._ways)()
 
     def sound(self) -> bytes:
-        """A batch that a broker should take."""
+        """Return a valid batch."""
         chance = self._chance
         now = int(time.time() * 1000)
         records = [
@@ -73,7 +73,7 @@ class Batches:
         at = self._chance.choice((COUNT_AT, LAST_DELTA_AT))
         count = self._chance.choice(ABSURD)
         batch = _patched(self.sound(), at, ">i", count)
-        if self._chance.random() < 0.3 and count < 2**31 - 1:  # both fields agree on it
+        if self._chance.random() < 0.3 and count < 2**31 - 1:  # Make both fields agree on the wrong count.
             batch = _patched(_patched(batch, COUNT_AT, ">i", count), LAST_DELTA_AT, ">i", max(count - 1, -(2**31)))
         return batch
 
@@ -86,7 +86,7 @@ class Batches:
         return _patched(self.sound(), ATTRIBUTES_AT, ">h", flags)
 
     def _wrong_payload(self) -> bytes:
-        """A sound header, whose codec finds something else behind it."""
+        """Return a batch with a valid header and a payload that does not match its codec."""
         batch = bytearray(self.sound())
         for _ in range(self._chance.choice((1, 1, 3, 10))):
             if len(batch) > HEADER_BYTES:
@@ -114,12 +114,12 @@ class Batches:
 
 @cache
 def bomb(which: int) -> bytes:
-    """A small batch that would become a large one."""
+    """Return a small batch that decompresses to a very large one."""
     if which < 4:
         codec = (Codec.GZIP, Codec.SNAPPY, Codec.LZ4, Codec.ZSTD)[which]
         size = BOMB_BYTES if codec in (Codec.GZIP, Codec.ZSTD) else BOMB_BYTES // 10
         payload, count = bytes(size), 1
-    else:  # as many records as there can be
+    else:  # Millions of minimal records.
         codec = (Codec.GZIP, Codec.ZSTD)[which - 4]
         payload, count = b"\x0c\x00\x00\x00\x01\x01\x00" * BOMB_RECORDS, BOMB_RECORDS
     batch = build_batch([Record(0, int(time.time() * 1000), None, None)])[:HEADER_BYTES] + compress(codec, payload)
@@ -129,13 +129,13 @@ def bomb(which: int) -> bytes:
 
 
 def make_bombs() -> None:
-    """Have them ready: each takes up to a second of processor time."""
+    """Build and cache all decompression bombs, which take up to a second of CPU time each."""
     for which in range(BOMBS):
         bomb(which)
 
 
 def _patched(batch: bytes, at: int, form: str, value: int, *, seal: bool = True) -> bytes:
-    """The batch with another number in its header; with the right CRC, unless told otherwise."""
+    """Return the batch with one header field replaced. Recompute the CRC if `seal` is true."""
     changed = bytearray(batch)
     struct.pack_into(form, changed, at, value)
     if seal:

@@ -1,8 +1,10 @@
-"""Listeners that know whom they let in: logins by every mechanism, and TLS, with something wrong in one message each.
+"""Fuzzes SASL authentication and TLS handshakes by corrupting one message per connection.
 
-Owns the conversations; the run and its bounds are `run.py`'s. Besides those must hold: who has shown nothing that is
-right is answered nothing, whatever was damaged; a listener with TLS says nothing that is not TLS; who does it right
-gets in; and those who were let in before are answered after each of them.
+In addition to the checks of `run.py`, these invariants apply:
+- A client without valid credentials is never served, whichever message was corrupted.
+- A TLS listener sends only TLS records.
+- A client with valid credentials and no corruption authenticates.
+- Established connections are still served after each attempt.
 """
 
 from __future__ import annotations
@@ -43,7 +45,7 @@ from tests.sim.fuzz.run import (
 )
 
 LAST_ID = 0x3FFFFFFF
-"""Of the request with which a visitor tries what it got."""
+"""The correlation ID of the request that tests whether authentication succeeded."""
 RECORD_HEADER = struct.Struct(">BHH")
 RECORD_KINDS = range(20, 25)
 ALERT = 21
@@ -52,18 +54,18 @@ SOFTWARE = ApiVersionsRequest(client_software_name="fuzz", client_software_versi
 
 
 class DoorFuzzer(ControllerFuzzer):
-    """Visitors of one listener."""
+    """The base class of the fuzzers of one secured listener."""
 
     def __init__(self, seed: int, guarded: Guarded, listener: str) -> None:
         super().__init__(seed, _split(guarded.addresses[listener]), guarded.cluster.broker.pid)
         self._context = ssl.create_default_context(cafile=guarded.certificates.ca)
 
     async def _enter(self) -> Channel:
-        """A connection that is let in."""
+        """Open a valid, authenticated connection."""
         raise NotImplementedError
 
     async def _visit(self) -> None:
-        """One conversation with something wrong. Raises Defect."""
+        """Make one connection attempt with a mutated message. Raise Defect on a failure."""
         raise NotImplementedError
 
     async def _work(self) -> None:
@@ -96,7 +98,7 @@ class DoorFuzzer(ControllerFuzzer):
 
 
 class LoginFuzzer(DoorFuzzer):
-    """Logins: frames of the handshake and of each token, in requests and bare; one in sixteen over TLS."""
+    """A fuzzer of SASL handshakes and tokens, both in SaslAuthenticate and raw. One connection in 16 uses TLS."""
 
     def __init__(self, seed: int, guarded: Guarded) -> None:
         super().__init__(seed, guarded, "SASL_PLAINTEXT")
@@ -139,7 +141,7 @@ class LoginFuzzer(DoorFuzzer):
         self._count("let in" if is_in else "kept out")
 
     async def _converse(self, channel: Channel, login: ClientLogin) -> str:
-        """Log in, with one message damaged; how it was."""
+        """Authenticate with one mutated message, and return the name of the mutation."""
         way, damaged = "unchanged", self._chance.randrange(3 if login.mechanism == "PLAIN" else 4)
         exchange, version = login.begin(), self._chance.randrange(2)
         token: bytes | None = b""
@@ -186,7 +188,7 @@ class LoginFuzzer(DoorFuzzer):
         return framed(request, version, self._chance.randrange(LAST_ID))[4:]
 
     async def _gets_in(self, channel: Channel) -> bool:
-        """Whether a request is answered by more than an error."""
+        """Return whether the broker serves a Metadata request on this connection."""
         channel.write(framed(MetadataRequest(topics=None), 9, LAST_ID))
         reply = await channel.read()
         if reply is None or reply[:4] != LAST_ID.to_bytes(4):
@@ -196,7 +198,7 @@ class LoginFuzzer(DoorFuzzer):
 
 
 class TlsFuzzer(DoorFuzzer):
-    """Records of TLS, and requests of those who speak none."""
+    """A fuzzer that sends corrupted TLS records and plaintext requests to a TLS listener."""
 
     def __init__(self, seed: int, guarded: Guarded) -> None:
         super().__init__(seed, guarded, "SSL")
@@ -221,7 +223,7 @@ class TlsFuzzer(DoorFuzzer):
             writer.transport.abort()
 
     async def _shake_hands(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Shake hands and ask something, with one of our three flights damaged."""
+        """Perform a TLS handshake and send a request, with one of the client's three flights mutated."""
         incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         tls = self._chance.choice(self._contexts).wrap_bio(incoming, outgoing, server_hostname="localhost")
         damaged, way, flight = self._chance.randrange(3), "unchanged", 0
@@ -265,18 +267,18 @@ class TlsFuzzer(DoorFuzzer):
 
 
 def check_records(said: bytes) -> None:
-    """Raise Defect where what a listener with TLS said is anything else."""
+    """Raise Defect unless the received bytes are TLS records."""
     at = 0
     while at + RECORD_HEADER.size <= len(said):
         kind, version, size = RECORD_HEADER.unpack_from(said, at)
-        is_version = version >> 8 == 3 or kind == ALERT  # that has the client's, whatever it was
+        is_version = version >> 8 == 3 or kind == ALERT  # An alert echoes the client's version, even an invalid one.
         if kind not in RECORD_KINDS or not is_version or size > LARGEST_RECORD:
             raise Defect(f"this is not TLS: {said[at : at + 100].hex()}")
         at += RECORD_HEADER.size + size
 
 
 async def _to_the_end(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> bytes:
-    """What comes until the other side closes; who waits for the rest of a record is told that there is none."""
+    """Read until the broker closes the connection. Send EOF if the broker is waiting for the rest of a record."""
     said = b""
     with suppress(OSError):
         while True:
@@ -320,12 +322,12 @@ def _by_token(token: str) -> ClientLogin:
 
 
 def fuzz_logins(frames: int, seed: int, directory: Path) -> Tally:
-    """A run against listeners with SASL. Raises Defect."""
+    """Fuzz the SASL listeners of a new broker. Raise Defect on a failure."""
     return _fuzz(LoginFuzzer, frames, seed, directory)
 
 
 def fuzz_tls(frames: int, seed: int, directory: Path) -> Tally:
-    """A run against a listener with TLS. Raises Defect."""
+    """Fuzz the TLS listener of a new broker. Raise Defect on a failure."""
     return _fuzz(TlsFuzzer, frames, seed, directory)
 
 

@@ -1,7 +1,6 @@
-"""Frames that are not quite right: every way of damaging one.
+"""Mutates request frames.
 
-A `Mutant` is bytes as they go over the wire, size prefix included, and whether that prefix is true: after a false one,
-nothing more can be said on that connection.
+A `Mutant` holds the bytes to send, including the size prefix. After a wrong size prefix, the connection is unusable.
 """
 
 from __future__ import annotations
@@ -26,25 +25,25 @@ ABSURD = tuple(
         *("7fffffffffffffff", "8000000000000000"),
     )
 )
-HEADER_FIXED = 8  # key, version, correlation id
+HEADER_FIXED = 8  # API key, API version and correlation ID.
 MAX_ADDED = 5_000
 
 
 class Mutant(NamedTuple):
-    """One damaged frame."""
+    """A mutated frame."""
 
     way: str
     data: bytes
-    """As it is sent."""
+    """The bytes to send, including the size prefix."""
     framed: bool
-    """Whether the size prefix says the truth."""
+    """Whether the size prefix is correct."""
 
     @property
     def frame(self) -> bytes:
         return self.data[4:]
 
     def reaches_decoder(self, served: Mapping[int, Api]) -> bool:
-        """Whether header, key and version are such that the broker decodes the body."""
+        """Return whether the header is valid and supported, so that the broker decodes the body."""
         if not self.framed or len(self.frame) < HEADER_FIXED:
             return False
         key, version = struct.unpack_from(">hh", self.frame)
@@ -61,7 +60,7 @@ class Mutant(NamedTuple):
 
 
 class Mutator:
-    """Damages frames, given without their size prefix."""
+    """A generator of random mutations of frames, which are passed without their size prefix."""
 
     def __init__(self, chance: random.Random) -> None:
         self._chance = chance
@@ -82,7 +81,7 @@ class Mutator:
         self._weights = [weight for weight, _ in self._ways]
 
     def mutate(self, frame: bytes, body_at: int) -> Mutant:
-        """One mutant of a frame whose body begins at `body_at`."""
+        """Return a random mutation of a frame whose body starts at `body_at`."""
         return self._chance.choices(self._ways, self._weights)[0][1](frame, body_at)
 
     def _position(self, frame: bytes, body_at: int) -> int:
@@ -112,7 +111,7 @@ class Mutator:
         return _true("stretched", frame[:at] + added + frame[at:])
 
     def _spliced(self, frame: bytes, body_at: int) -> Mutant:
-        """A piece of the body stands somewhere else, or is missing."""
+        """Move or remove a slice of the body."""
         start, stop = sorted((self._position(frame, body_at), self._position(frame, body_at)))
         piece, rest = frame[start:stop], frame[:start] + frame[stop:]
         at = self._position(rest, body_at)
@@ -135,7 +134,7 @@ class Mutator:
         return _true("wrong header", frame[:at] + number + frame[at + len(number) :])
 
     def _broken_off(self, frame: bytes, body_at: int) -> Mutant:
-        """The connection ends in the middle of it."""
+        """Truncate the frame but keep its original size prefix."""
         whole = struct.pack(">i", len(frame)) + frame
         return Mutant("broken off", whole[: self._chance.randrange(1, len(whole))], framed=False)
 

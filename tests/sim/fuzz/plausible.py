@@ -1,9 +1,7 @@
-"""Requests as a client might send them, of any API and version, made up from the declarations.
+"""Generates plausible requests of any API and version from the message schemas.
 
-Owns the values that make sense somewhere: names of things that exist, nearly exist or can't; offsets and epochs around
-the right ones; batches sound and unsound. A seeded `random.Random` chooses; equal seeds make equal requests.
-
-Waiting is kept short (timeouts of milliseconds), and the broker under test is not told to remove itself.
+Values include existing, missing and invalid names, offsets and epochs near valid ones, and valid and invalid batches.
+The same seed produces the same requests. Timeouts are a few milliseconds, and no request unregisters the broker.
 """
 
 from __future__ import annotations
@@ -51,7 +49,7 @@ FEATURES = ("metadata.version", "kraft.version", "group.version", "transaction.v
 
 
 class Plausible:
-    """Makes requests up; `topic_ids` are known ids, `members` are learned from answers."""
+    """A generator of random requests. `members` holds member IDs collected from responses."""
 
     def __init__(self, chance: random.Random, topic_ids: list[bytes]) -> None:
         self._chance = chance
@@ -60,7 +58,7 @@ class Plausible:
         self.members: list[str] = []
 
     def request(self, kind: type[Request], version: int) -> Request:
-        """A request of that version."""
+        """Return a random request of the given type and version."""
         made = self._struct(kind, kind, version)
         assert isinstance(made, Request)
         return made
@@ -113,7 +111,7 @@ class Plausible:
             case _:
                 return chance.choice(INT_EDGES[kind])
 
-    # What a field of that name would hold, in any request.
+    # Each `_of_NAME` method generates values for the fields called NAME in any request.
 
     def _of_name(self, message: type[Request]) -> str:
         name = message.__name__
@@ -132,7 +130,7 @@ class Plausible:
         return self._chance.choice((*TOPICS, "", "1", "2", "g", "one"))
 
     def _of_value(self, message: type[Request]) -> str | None:
-        if message.__name__ == "AlterClientQuotasRequest":  # a number
+        if message.__name__ == "AlterClientQuotasRequest":  # Quota values are numbers.
             return None
         return self._chance.choice(CONFIGS)[1]
 

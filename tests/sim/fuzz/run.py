@@ -1,11 +1,11 @@
-"""The run: a real broker process, connections that send mutants, and behind each a request that must be answered.
+"""Sends mutated frames to a real broker process and checks that it keeps serving valid requests.
 
-Owns the broker's process, some connections at a time and the checks. A mutant and a good request go out together on one
-connection; the good one must be answered there, or, where the broker closed the connection (or a mutant's reply is
-waiting for something), on a new one. What is answered to a mutant must be a whole response of its version.
+Each mutated frame is followed by a valid request on the same connection. The broker must respond to the valid request
+there, or on a new connection if it closes or delays the first one. Any response to a mutated frame must decode
+completely at its version.
 
-What must hold at the end: no traceback in the log, a log of bounded size, no more memory than `MAX_GROWTH_BYTES` over
-that after the warm-up, and no file handles left behind.
+At the end, the broker log must be of bounded size and free of tracebacks, memory must have grown by at most
+`MAX_GROWTH_BYTES` since the warm-up, and no file descriptors may have leaked.
 """
 
 from __future__ import annotations
@@ -47,12 +47,12 @@ CONNECTIONS = 12
 MAX_GROWTH_BYTES = 64 << 20
 MAX_LOG_BYTES = 1 << 20
 MAX_FILES_LEFT = 60
-"""Segment files may stay open, connections not: thousands were made."""
+"""Enough for open segment files, but far below the thousands of connections that a run opens."""
 WARM_UP = 500
 PATIENCE_S = 0.15
-"""How long a mutant may keep the good request behind it waiting, before that one is asked elsewhere."""
+"""How long the valid request may wait behind a mutated frame before it is sent on a new connection."""
 ANSWER_S = 20.0
-"""How long a good request may take on a connection of its own."""
+"""The timeout of a valid request on its own connection."""
 SWEEP_EVERY = 2_000
 STEADY = "steady"
 FIRST_GOOD_ID = 0x40000000
@@ -67,7 +67,7 @@ TOPICS: dict[str, dict[str, str]] = {
 
 
 def cases(table: Mapping[int, Api]) -> list[tuple[ApiKey, int]]:
-    """Every API and version of a table; Produce 0 to 2 are announced and not served."""
+    """Return every API and version of a table, except Produce v0 to v2, which are advertised but unsupported."""
     return [
         (ApiKey(key), version)
         for key, api in table.items()
@@ -80,12 +80,12 @@ CASES = cases(SERVED)
 
 
 class Defect(AssertionError):
-    """Something that must hold did not."""
+    """A failure that the fuzzer found."""
 
 
 @dataclass
 class Tally:
-    """What happened to the mutants."""
+    """The statistics of a fuzz run."""
 
     ways: Counter[str] = field(default_factory=Counter)
     outcomes: Counter[str] = field(default_factory=Counter)
@@ -122,7 +122,7 @@ class Channel:
         self._writer.write(data)
 
     async def read(self) -> bytes | None:
-        """The next frame, None where the connection is closed."""
+        """Return the next frame, or None if the connection is closed."""
         try:
             size = struct.unpack(">i", await self._reader.readexactly(4))[0]
             return await self._reader.readexactly(size)
@@ -134,7 +134,7 @@ class Channel:
 
 
 class Fuzzer:
-    """One run of mutants against the listener at `address`, which serves `table`, of the process `pid`."""
+    """One fuzz run against the listener at `address`, which serves the APIs in `table` and belongs to process `pid`."""
 
     NODE_ID = 1
 
@@ -155,7 +155,7 @@ class Fuzzer:
         self._batches = Batches(random.Random(0))
 
     async def run(self, frames: int) -> None:
-        """Send the warm-up, then so many mutants. Raises Defect."""
+        """Send `frames` mutated frames, including the warm-up. Raise Defect on a failure."""
         await self._prepare()
         await self._send(min(WARM_UP, frames))
         self.tally.rss_before = rss_bytes(self._pid)
@@ -187,10 +187,10 @@ class Fuzzer:
             channel.abort()
 
     def history(self) -> str:
-        """The latest mutants that made sense as requests, oldest first."""
+        """Describe the most recent mutated frames, oldest first."""
         return "\n".join(f"  {mutant.way}: {describe(mutant)}" for mutant in self._recent)
 
-    # --- frames ------------------------------------------------------------------------------------------------
+    # Frames
 
     def _mutant(self) -> Mutant:
         if self._chance.random() < 0.05:
@@ -206,7 +206,7 @@ class Fuzzer:
                 return mutant
 
     def _good(self) -> tuple[int, Request, int]:
-        """A correlation id, and a request that any healthy broker answers."""
+        """Return a correlation ID, a valid request and its version."""
         self._good_id += 1
         choice = self._good_id % 8
         if choice == 0:
@@ -217,10 +217,10 @@ class Fuzzer:
             return self._good_id, MetadataRequest(topics=[MetadataRequest.Topic(name=STEADY)]), 9
         return self._good_id, ApiVersionsRequest(), 0
 
-    # --- a mutant and the good request behind it ---------------------------------------------------------------
+    # Exchanges
 
     async def _try(self, channel: Channel, mutant: Mutant) -> Channel | None:
-        """Send both, see what comes; the connection, if it can still be used."""
+        """Send a mutated frame followed by a valid request, and return the connection if it is still usable."""
         if not mutant.framed:
             channel.write(mutant.data)
             await asyncio.sleep(0)
@@ -246,7 +246,7 @@ class Fuzzer:
         return None
 
     async def _read_until(self, channel: Channel, good: tuple[int, Request, int], mutant: Mutant) -> bool:
-        """Read replies up to that of the good request; False where the connection was closed before."""
+        """Read responses up to that of the valid request. Return False if the connection closes first."""
         answered = False
         while True:
             reply = await channel.read()
@@ -281,16 +281,16 @@ class Fuzzer:
         self.tally.outcomes[outcome] += 1
 
     def _learn(self, response: Any) -> None:
-        """Ids of members that joined make requests that get further."""
+        """Remember member IDs from responses, so that later requests pass the membership checks."""
         member_id = getattr(response, "member_id", None)
         if member_id:
             self._plausible.members.append(member_id)
             del self._plausible.members[:-20]
 
-    # --- the scene ---------------------------------------------------------------------------------------------
+    # Setup
 
     async def _prepare(self) -> None:
-        await asyncio.to_thread(make_bombs)  # while one is made here, answers would lie about and count as late
+        await asyncio.to_thread(make_bombs)  # Building one on demand would block the loop and make responses look late.
         await self._ask(
             CreateTopicsRequest(
                 topics=[
@@ -315,7 +315,7 @@ class Fuzzer:
             raise Defect(f"only {len(self._topic_ids)} topics are there")
 
     async def _sweep(self) -> None:
-        """Delete the topics that mutants have made; make those again that they have deleted."""
+        """Delete the topics that mutated requests created, and recreate those that they deleted."""
         response = await self._ask(MetadataRequest(topics=None, allow_auto_topic_creation=False), 12)
         doomed = [t.name for t in response.topics if t.name not in TOPICS and not t.is_internal]
         if doomed:
@@ -337,12 +337,12 @@ class Fuzzer:
 
 
 def framed(request: Request, version: int, correlation_id: int, client_id: str | None = "good") -> bytes:
-    """A whole frame."""
+    """Encode a request with its size prefix."""
     return b"".join(map(bytes, encode_request(type(request).KEY, version, correlation_id, client_id, request)))
 
 
 def check_good(reply: bytes, good: tuple[int, Request, int]) -> None:
-    """Raise Defect unless it is the right answer to a good request."""
+    """Raise Defect unless `reply` is a successful response to the valid request."""
     correlation_id, request, version = good
     answered_id, response = decode_response(reply, type(request).KEY, version)
     answer: Any = response
@@ -360,7 +360,7 @@ def check_good(reply: bytes, good: tuple[int, Request, int]) -> None:
 
 
 def check_reply(reply: bytes, frame: bytes) -> Any:
-    """The response to a mutant. Raises Defect where it is not one of its API and version."""
+    """Decode the response to a mutated frame. Raise Defect if it does not match the request's API and version."""
     key, version, correlation_id = struct.unpack_from(">hhi", frame)
     if struct.unpack_from(">i", reply)[0] != correlation_id:
         raise Defect(f"the reply has another correlation id: {reply[:100].hex()}")
@@ -373,7 +373,7 @@ def check_reply(reply: bytes, frame: bytes) -> Any:
 
 
 def unregisters(frame: bytes, node_id: int) -> bool:
-    """Whether it is a request that would rightly put the broker out of the cluster."""
+    """Return whether the frame is a valid UnregisterBroker request for this node."""
     if not frame.startswith(int(ApiKey.UNREGISTER_BROKER).to_bytes(2)):
         return False
     try:
@@ -385,7 +385,7 @@ def unregisters(frame: bytes, node_id: int) -> bool:
 
 
 def describe(mutant: Mutant) -> str:
-    """What the broker saw, as far as it could be decoded, and the bytes."""
+    """Return the decoded request, if it decodes, and its bytes in hexadecimal."""
     try:
         header, body = decode_request_header(mutant.frame)
         key, version = ApiKey(header.request_api_key), header.request_api_version
@@ -396,7 +396,7 @@ def describe(mutant: Mutant) -> str:
 
 
 def rss_bytes(pid: int) -> int:
-    """The memory that a process has now."""
+    """Return the resident set size of a process."""
     for line in Path(f"/proc/{pid}/status").read_text().splitlines():
         if line.startswith("VmRSS:"):
             return int(line.split()[1]) << 10
@@ -404,26 +404,26 @@ def rss_bytes(pid: int) -> int:
 
 
 def open_files(pid: int) -> int:
-    """How many file handles a process holds."""
+    """Return the number of open file descriptors of a process."""
     return len(list(Path(f"/proc/{pid}/fd").iterdir()))
 
 
 class ControllerFuzzer(Fuzzer):
-    """The same for a controller listener, where there is nothing to prepare and no topic to produce to."""
+    """A fuzzer for a controller listener, which needs no topics."""
 
     def _good(self) -> tuple[int, Request, int]:
         self._good_id += 1
         return self._good_id, ApiVersionsRequest(), 0
 
     async def _prepare(self) -> None:
-        """Topics are not made here."""
+        """Create no topics."""
 
     async def _sweep(self) -> None:
-        """Nor deleted."""
+        """Delete no topics."""
 
 
 def fuzz_controller(frames: int, seed: int) -> Tally:
-    """A run against the controller listener of one of three nodes; the cluster works afterwards. Raises Defect."""
+    """Fuzz the controller listener of one of three nodes, then check that the cluster works. Raise Defect on a failure."""
     with Cluster(brokers=3, config={"group.initial.rebalance.delay.ms": "0"}) as cluster:
         broker = cluster.broker
         address = (broker.host, cluster._plan.nodes[0].controller_port)
@@ -435,7 +435,7 @@ def fuzz_controller(frames: int, seed: int) -> Tally:
 
 
 def fuzz(frames: int, seed: int, data: Path) -> Tally:
-    """A run with a broker of its own, which keeps its data in `data`. Raises Defect."""
+    """Fuzz a new broker with the data directory `data`. Raise Defect on a failure."""
     config = {"group.initial.rebalance.delay.ms": "0", "log.retention.check.interval.ms": "2000"}
     with Cluster(data=data, config=config) as cluster:
         broker = cluster.broker
@@ -446,7 +446,7 @@ def fuzz(frames: int, seed: int, data: Path) -> Tally:
 
 
 def drive(fuzzer: Fuzzer, frames: int, seed: int, broker: BrokerHandle) -> None:
-    """Run, and judge what is left of the broker."""
+    """Run the fuzzer, then check the broker's log, memory and file descriptors."""
     log = Path(broker.process.log_file)
     files = open_files(broker.pid)
     try:
@@ -460,7 +460,7 @@ def drive(fuzzer: Fuzzer, frames: int, seed: int, broker: BrokerHandle) -> None:
 
 
 def _settled(pid: int, at_most: int) -> int:
-    """How many files the broker holds once the connections of the run are closed on its side too."""
+    """Wait for the broker to close the run's connections, and return its number of open file descriptors."""
     deadline = time.monotonic() + 10
     while open_files(pid) > at_most and time.monotonic() < deadline:
         time.sleep(0.05)

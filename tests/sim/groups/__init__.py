@@ -1,8 +1,8 @@
-"""Groups in a small universe: one partition of `__consumer_offsets`, consumers of both protocols, and what goes wrong.
+"""Simulates group coordination on one `__consumer_offsets` partition with seeded faults.
 
-coordinator.py  who leads the partition, and its log
-clients.py      consumers of the new protocol, and of the classic one
-streams.py      threads of Kafka Streams applications
-world.py        time, the network, topics, mishaps, and what must hold
-plants.py       bugs that have to be found
+coordinator.py  the partition leader and its log
+clients.py      consumers of the consumer and classic protocols
+streams.py      Kafka Streams threads
+world.py        time, the network, topics, faults and invariants
+plants.py       planted bugs that the simulation must detect
 """

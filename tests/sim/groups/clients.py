@@ -1,7 +1,7 @@
-"""Consumers: what they own, how far they have read, and how they talk to the coordinator, one request after the other.
+"""Simulates consumers of the consumer protocol (`Consumer`) and the classic protocol (`ClassicConsumer`).
 
-`Consumer` speaks the new protocol, `ClassicConsumer` the classic one. Both read on while they own a partition, from
-where the group has committed; so offsets never go back unless somebody else reads, too.
+Both advance through their partitions from the group's committed offsets. A committed offset can therefore decrease only
+if two consumers read the same partition.
 """
 
 from __future__ import annotations
@@ -33,21 +33,21 @@ COMMIT_MS = 800
 VERSION = 1
 
 Place = tuple[bytes, int]
-"""A partition: topic id and index."""
+"""A topic ID and partition index."""
 
 
 class Subscription(NamedTuple):
-    """By name and by regular expression."""
+    """The subscribed topic names and regular expression."""
 
     names: tuple[str, ...]
     regex: str = ""
 
 
 class Reader:
-    """What consumers of both protocols have in common."""
+    """The base class of the simulated group members."""
 
     WORD = ""
-    """Its name begins so."""
+    """The prefix of the member's name."""
 
     def __init__(self, world: World, name: str, group_id: str, subscription: Subscription, instance_id: str | None):
         self.world = world
@@ -56,17 +56,17 @@ class Reader:
         self.subscription = subscription
         self.instance_id = instance_id
         self.positions: dict[Place, int] = {}
-        """What it owns, and how far it has read: -1 until it knows where to begin."""
+        """The position in each owned partition, or -1 until the committed offset is fetched."""
         self.is_alive = False
         self.life = 0
-        """Answers to an earlier life are nobody's."""
+        """The incarnation number. Responses to an earlier incarnation are ignored."""
         self.last_arrival = 0
 
     def __repr__(self) -> str:
         return self.name
 
     def ask(self, decide: Callable[..., Any], resume: Callable[[Any], None], timeout_ms: int = 1_500) -> None:
-        """A request of this life; `resume` is given the response, an error code, or None where nothing came."""
+        """Send a request. `resume` receives the response, an error code, or None after a timeout."""
         life = self.life
         self.world.send(self, decide, lambda answer: resume(answer) if life == self.life else None, timeout_ms)
 
@@ -81,19 +81,19 @@ class Reader:
         self.later(COMMIT_MS, self._read_on)
 
     def die(self) -> None:
-        """Without a word."""
+        """Crash without leaving the group."""
         self.life += 1
         self.is_alive = False
         self.positions = {}
 
-    # --- offsets ---------------------------------------------------------------------------------------------------
+    # Offsets
 
     def identity(self) -> tuple[str, int]:
-        """Member id, and epoch or generation."""
+        """Return the member ID and the member epoch or generation."""
         raise NotImplementedError
 
     def own(self, places: Collection[Place]) -> None:
-        """New partitions: ask where to begin."""
+        """Take ownership of new partitions and fetch their committed offsets."""
         for place in places:
             self.positions[place] = -1
         if places:
@@ -136,7 +136,7 @@ class Reader:
         self.later(COMMIT_MS, self._read_on)
 
     def commit(self, then: Callable[[], None]) -> None:
-        """Commit how far it has read; whether that succeeds or not, go on."""
+        """Commit the current positions, and call `then` whether or not the commit succeeds."""
         by_topic: dict[bytes, list[tuple[int, int]]] = {}
         for (topic_id, partition), position in self.positions.items():
             if position >= 0 and self.world.topics.topic_by_id(topic_id) is not None:
@@ -167,7 +167,7 @@ class Reader:
 
 
 class Consumer(Reader):
-    """Speaks the new protocol: one heartbeat at a time."""
+    """A member that uses the consumer protocol (KIP-848), with one heartbeat in flight at a time."""
 
     WORD = "new"
 
@@ -195,7 +195,7 @@ class Consumer(Reader):
         self._is_giving_up, self._wanted = False, set()
 
     def leave(self) -> None:
-        """For good, or for a while."""
+        """Commit and leave the group. A static member may leave only temporarily."""
         self.life += 1
         member_id, epoch = self.identity()
         is_coming_back = self.instance_id is not None and self.world.random.random() < 0.7
@@ -267,7 +267,7 @@ class Consumer(Reader):
             self._abandon()
 
     def _move_to(self, places: set[Place]) -> None:
-        """Give up first, which takes its time; then take what the last answer has."""
+        """Revoke partitions after a delay, then take the partitions of the latest assignment."""
         self._wanted = places
         if self._is_giving_up:
             return
@@ -286,7 +286,7 @@ class Consumer(Reader):
 
 
 class ClassicConsumer(Reader):
-    """Speaks the classic protocol, and rebalances eagerly."""
+    """A member that uses the classic protocol with eager rebalancing."""
 
     WORD = "old"
 
@@ -295,9 +295,10 @@ class ClassicConsumer(Reader):
         self.member_id = ""
         self.generation = -1
         self._assigned: object = None
-        """The topics that it has assigned, where it leads."""
+        """The topics at the time of the last assignment, if this member is the group leader."""
         self._has_skipped = False
-        """It leads with what was assigned before it went, and like Java's client misses what changed meanwhile."""
+        """Whether this leader skipped assignment after rejoining. Like the Java client, it then misses topic changes.
+        """
 
     def identity(self) -> tuple[str, int]:
         return self.member_id, self.generation
@@ -326,7 +327,7 @@ class ClassicConsumer(Reader):
         self._rejoin(ErrorCode.REBALANCE_IN_PROGRESS)
 
     def _rejoin(self, error: ErrorCode) -> None:
-        """Commit, give up everything, and join anew."""
+        """Commit, revoke all partitions and rejoin the group."""
         life = self.life = self.life + 1
         self.later(COMMIT_MS, self._read_on)
         if error in (ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.ILLEGAL_GENERATION, ErrorCode.FENCED_INSTANCE_ID):
@@ -424,7 +425,8 @@ class ClassicConsumer(Reader):
 
         def heard(answer: Any) -> None:
             if answer is None or isinstance(answer, ErrorCode) or not answer.error_code:
-                is_renewed = self._has_skipped and self.world.is_healed  # somebody sees to it, as they have to
+                # Stands in for an operator who triggers the rebalance.
+                is_renewed = self._has_skipped and self.world.is_healed
                 if is_renewed or self._assigned not in (None, self.world.topics.topics):
                     self._rejoin(ErrorCode.REBALANCE_IN_PROGRESS)
                 else:

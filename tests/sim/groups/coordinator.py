@@ -1,6 +1,6 @@
-"""A broker that leads the partition, or believes so: the real shard and machine, on a log that a second one follows.
+"""Simulates a current or stale group coordinator: the real shard and state machine on a model log.
 
-The follower reads the log's bytes: the live machine must be where that one is, after every step.
+A second state machine replays the log's bytes. After every step, its state must equal that of the live one.
 """
 
 from __future__ import annotations
@@ -29,14 +29,14 @@ Reply = Callable[[Any], None]
 
 
 class Written(NamedTuple):
-    """One batch, with the offsets of its records."""
+    """A batch in the log, with the offset of each record."""
 
     next_offset: int
     records: list[tuple[LogRecord, int]]
 
 
 class NoTimers:
-    """Deadlines of a machine that follows."""
+    """No-op timers for the state machine that only replays the log."""
 
     def schedule(self, key: tuple[str, ...], delay_ms: int) -> None: ...
 
@@ -44,7 +44,7 @@ class NoTimers:
 
 
 class Log:
-    """A `ShardLog`: appends fail now and then, commits take their time."""
+    """A `ShardLog` with occasional append failures and delayed commits."""
 
     log_start_offset = 0
     max_batch_bytes = 1 << 20
@@ -57,9 +57,9 @@ class Log:
         self.high_watermark = high_watermark
         self.follower: GroupMachine
         self.has_other_groups = True
-        """Something but offsets was written since groups were looked at."""
+        """Whether records other than offset commits were written since the groups were last checked."""
         self.is_fenced = False
-        """Others follow another leader: nothing is committed here any more."""
+        """Whether a new leader has taken over, so that this log can no longer commit."""
         self._on_commit: Callable[[], None] | None = None
 
     def append(self, batch: bytes, now_ms: int, **_: Any) -> Appended:
@@ -79,7 +79,7 @@ class Log:
         return Appended(ErrorCode.NONE, base)
 
     def _check_offset(self, record: LogRecord) -> None:
-        """Nobody asks for a position before the committed one here: such a commit is of somebody who reads, too."""
+        """Check that a committed offset never decreases, which would mean that two members read the partition."""
         key, value = record.key, record.value
         if isinstance(key, OffsetCommitKey) and value is not None:
             before = self.follower.offsets.get(key.group, key.topic, key.partition)
@@ -88,10 +88,10 @@ class Log:
                 demand(False, what)
 
     def delete_before(self, offset: int) -> None:
-        """Nobody here lets go of records but compaction."""
+        """Do nothing; only compaction removes records in this simulation."""
 
     def settle(self) -> None:
-        """The replicas fetch, sooner or later."""
+        """Commit the appended records after the replication delay."""
         end, delay = self.log_end_offset, self.world.replication_ms()
         if delay:
             self.world.after(delay, lambda: self._commit(end))
@@ -114,7 +114,7 @@ class Log:
         self._on_commit = None
 
     def inherited(self, cut: int, *, compacted: bool) -> list[Written]:
-        """The log as the next leader has it: without what it never heard of, and without what newer records replace."""
+        """Return the next leader's copy of the log: truncated at `cut`, and optionally compacted."""
         kept = [written for written in self.batches if written.next_offset <= cut]
         if not compacted:
             return kept
@@ -127,12 +127,14 @@ class Log:
 
 
 def _state(machine: GroupMachine) -> tuple[Any, ...]:
-    """What the log determines, but for classic groups: of these a follower knows those at rest."""
+    """Return the state that the log determines. Classic groups are left out, because only their stable states are
+    logged.
+    """
     return machine.offsets.snapshot(), {name: group.durable_state() for name, group in machine.modern.items()}
 
 
 class Leader:
-    """One leadership, and the clock of its shard."""
+    """The coordinator of one leader epoch. It also serves as the clock of its shard."""
 
     def __init__(self, world: World, epoch: int, batches: list[Written], high_watermark: int) -> None:
         self.world = world
@@ -150,13 +152,13 @@ class Leader:
             self.log,
             self.machine,
             timers,
-            self,  # type: ignore[arg-type]  # the clock: no more is asked
+            self,  # type: ignore[arg-type]  # only the clock methods are used
             write_timeout_ms=5_000,
             codec=0,
         )
 
     def load(self) -> None:
-        """Replay the log, and go on with what it tells."""
+        """Replay the log and activate the shard."""
         if self.is_closed:
             return
         for written in self.log.batches:
@@ -168,7 +170,7 @@ class Leader:
         self.check()
 
     def ask(self, decide: Callable[[GroupMachine, Asked, int], Decision], reply: Reply) -> None:
-        """A request; its answer is a response, or an error code."""
+        """Handle a request, and call `reply` with a response or an error code."""
         if self.is_closed:
             reply(ErrorCode.NOT_COORDINATOR)
         elif self.shard.state is not State.ACTIVE:
@@ -179,13 +181,13 @@ class Leader:
             self.check()
 
     def close(self) -> None:
-        """It hears that it leads no more, or dies."""
+        """Close the shard after a loss of leadership or a crash."""
         if not self.is_closed:
             self.is_closed = True
             self.shard.close()
 
     def check(self) -> None:
-        """The live machine is where its log is, and no partition is two members'."""
+        """Check that the live state equals the replayed state and that no partition has two owners."""
         if self._checked == self.log.log_end_offset:
             return
         self._checked = self.log.log_end_offset
@@ -196,7 +198,7 @@ class Leader:
             for group in self.machine.modern.values():
                 self.world.check_group(group)
 
-    # --- the clock -------------------------------------------------------------------------------------------------
+    # Clock
 
     def time_ms(self) -> int:
         return self.world.now
@@ -205,12 +207,12 @@ class Leader:
         return self.world.now / 1000
 
     def elapsed(self) -> float:
-        return (self.world.now + 0.5) / 1000  # whole milliseconds are made of it again
+        return (self.world.now + 0.5) / 1000  # The half millisecond survives truncation to whole milliseconds.
 
     def _schedule(self, key: tuple[str, ...], due: int) -> Deadline:
         self._due[key] = due
         self.world.after(due - self.world.now, partial(self._expire, key, due), order=key)
-        return Deadline(key, NEVER)  # each change is to be told
+        return Deadline(key, NEVER)  # Forces the shard to report every change of the deadline.
 
     def _cancel(self, key: tuple[str, ...]) -> None:
         self._due.pop(key, None)

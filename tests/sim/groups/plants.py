@@ -1,4 +1,4 @@
-"""Groups broken on purpose: if the simulation does not notice, it is the simulation that is broken."""
+"""Plants group coordinator bugs to verify that the group simulation detects them."""
 
 from __future__ import annotations
 
@@ -18,27 +18,27 @@ from tests.sim.transactions.plants import Patcher
 
 
 def give_partitions_before_they_are_free(patch: Patcher) -> None:
-    """A member gets its target at once, whoever still has it."""
+    """Assign a partition while another member still owns it."""
     patch.setattr(ConsumerGroup, "is_held", lambda self, topic_id, partition: False)
 
 
 def take_revocation_for_granted(patch: Patcher) -> None:
-    """What a member is asked to give up counts as given up."""
+    """Treat partitions as revoked without the member's confirmation."""
     patch.setattr(reconciling, "_has_any", lambda held, revoking: False)
 
 
 def let_anybody_commit(patch: Patcher) -> None:
-    """Offsets are taken from members of any epoch, and from those that are out."""
+    """Accept offset commits from any member epoch and from removed members."""
     patch.setattr(ConsumerGroup, "commit_refusal", lambda *_, **__: ErrorCode.NONE)
 
 
 def forget_sessions_when_the_coordinator_moves(patch: Patcher) -> None:
-    """A new coordinator waits for ever for members that are gone."""
+    """Do not start session timers when a new coordinator loads its groups."""
     patch.setattr(ConsumerGroups, "on_loaded", lambda self, now_ms: None)
 
 
 def keep_the_target_when_somebody_leaves(patch: Patcher) -> None:
-    """A member that is out takes its partitions with it."""
+    """Do not reassign the partitions of a removed member."""
 
     def removal(self: Membership, group: ConsumerGroup, members: Any) -> Any:
         return original(self, group, members)[:-1]
@@ -48,12 +48,12 @@ def keep_the_target_when_somebody_leaves(patch: Patcher) -> None:
 
 
 def never_look_at_topics_again(patch: Patcher) -> None:
-    """Topics that grow are not noticed."""
+    """Ignore partitions that are added to subscribed topics."""
     patch.setattr(ModernGroup, "look_at_metadata", lambda self: None)
 
 
 def never_assign_without_a_heartbeat(patch: Patcher) -> None:
-    """Classic members that are left alone wait for a target that nobody makes."""
+    """Compute no target assignment for a consumer group that has only classic members left."""
 
     def go_on(self: Assigner[Any], *_: Any) -> Decision:
         return NOTHING
@@ -62,12 +62,12 @@ def never_assign_without_a_heartbeat(patch: Patcher) -> None:
 
 
 def give_tasks_before_they_are_free(patch: Patcher) -> None:
-    """A thread gets an active task that another one still has."""
+    """Assign an active task while another thread still owns it."""
     patch.setattr(StreamsGroup, "is_active_elsewhere", lambda *_: False)
 
 
 def let_threads_share_a_task(patch: Patcher) -> None:
-    """A copy comes to a process whose other thread still has the task."""
+    """Assign a standby task to a process in which another thread still owns the task."""
     patch.setattr(StreamsGroup, "is_in_process", lambda *_: False)
 
 
@@ -82,4 +82,4 @@ PLANTS: dict[Callable[[Patcher], None], int] = {
     give_tasks_before_they_are_free: 10,
     let_threads_share_a_task: 10,
 }
-"""And a seed that notices each. What changes the order of events may have others do so."""
+"""Each planted bug and a seed that detects it. A change in event order may change these seeds."""

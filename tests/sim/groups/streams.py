@@ -1,6 +1,6 @@
-"""Threads of Kafka Streams applications, whose tasks the coordinator assigns, and what must hold of them.
+"""Simulates Kafka Streams threads and checks their task assignments.
 
-Two threads are one process: they share directories, so no task may be in both of them.
+Each process has two threads. They share state directories, so they must never own the same task.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ Task = tuple[str, int]
 
 
 class Thread(Reader):
-    """Asks for tasks, one heartbeat at a time."""
+    """A member of a streams group, with one heartbeat in flight at a time."""
 
     WORD = "thread"
 
@@ -129,13 +129,13 @@ class Thread(Reader):
             self._move_to(_tasks(answer.active_tasks), _tasks(answer.standby_tasks))
 
     def _make(self, name: str, partitions: int) -> None:
-        """As the broker does with internal topics."""
+        """Create a missing internal topic, as the broker does."""
         if self.world.topics.topic(name) is None:
             self.world.count("internal topic made")
             self.world.topics.put(name, partitions)
 
     def _move_to(self, active: frozenset[Task], standby: frozenset[Task]) -> None:
-        """Give up first, which takes its time; then take what the last answer has."""
+        """Revoke tasks after a delay, then take the tasks of the latest assignment."""
         self._wanted = (active, standby)
         too_much = (self.active - active) | (self.standby - standby)
 
@@ -157,7 +157,7 @@ class Thread(Reader):
         )
 
     def _places(self, tasks: frozenset[Task]) -> set[tuple[bytes, int]]:
-        """The partitions that active tasks read."""
+        """Return the input partitions of the given active tasks."""
         return {
             (topic.id, partition)
             for name, partition in tasks
@@ -177,7 +177,7 @@ def _tasks(ids: Sequence[TaskIds]) -> frozenset[Task]:
 
 
 def check_group(group: StreamsGroup) -> None:
-    """No active task is two members', and none is twice in one process."""
+    """Check that no active task has two owners and that no task appears twice in one process."""
     active: dict[Task, str] = {}
     in_process: dict[tuple[str, Task], str] = {}
     for member in group.members.values():
@@ -193,7 +193,7 @@ def check_group(group: StreamsGroup) -> None:
 
 
 def check_rest(world: World, threads: list[Thread], standbys: int) -> None:
-    """Every task is one thread's, which knows it, and has as many copies as there are other processes for them."""
+    """Check that each task runs on exactly one thread and has the expected number of standbys."""
     if not threads:
         return
     state = {thread.name: (sorted(thread.active), sorted(thread.standby)) for thread in threads}

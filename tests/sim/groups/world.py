@@ -1,7 +1,7 @@
-"""One universe: time, the network, topics, consumers, leaders one after the other, and what goes wrong.
+"""Runs one seed of the group simulation: time, the network, topics, members, coordinators and faults.
 
-For a while everything may happen; then it heals, and what is left has to settle: every partition that a group
-subscribes to is read by one consumer, which knows it.
+Faults are injected for a while and then healed. After that, every subscribed partition must be read by exactly one
+member.
 """
 
 from __future__ import annotations
@@ -74,7 +74,7 @@ SUBSCRIPTIONS = (
 
 
 class World:
-    """`run()` raises `ViolationError` where an invariant breaks."""
+    """The simulation of one seed. `run()` raises `ViolationError` if an invariant is violated."""
 
     def __init__(self, seed: int) -> None:
         self.random = random = Random(seed)
@@ -136,7 +136,7 @@ class World:
     def _run(self) -> World:
         self._run_until(self.now + BUSY_MS)
         self.is_healed = True
-        for name in INTERNAL:  # topics that they were made for may have grown: somebody begins anew
+        for name in INTERNAL:  # Source topics may have grown, so reset the application's internal topics.
             if self.topics.topic(name) is not None:
                 self.topics.delete(name)
         self._run_until(self.now + SETTLING_MS)
@@ -151,10 +151,10 @@ class World:
             call()
         self.now = end
 
-    # --- what others ask of the world ------------------------------------------------------------------------------
+    # Services for the simulated components
 
     def after(self, delay_ms: int, call: Callable[[], None], order: tuple[str, ...] = ()) -> None:
-        """Call later. `order` makes one order of what is due at once and was scheduled in any."""
+        """Schedule `call`. `order` breaks ties between events that were scheduled in a nondeterministic order."""
         self._serial += 1
         heapq.heappush(self._events, (self.now + delay_ms, order, self._serial, call))
 
@@ -170,7 +170,7 @@ class World:
         return "\n".join(" ".join(map(str, event)) for event in self._story)
 
     def strikes(self, what: str) -> bool:
-        """Whether this goes wrong now."""
+        """Decide randomly whether to inject the named fault now."""
         if self.is_healed or self.random.random() >= STRIKES[what]:
             return False
         self.count(what)
@@ -182,7 +182,7 @@ class World:
     def send(
         self, client: Reader, decide: Callable[..., Decision], resume: Callable[[Any], None], timeout_ms: int
     ) -> None:
-        """A request on the client's connection: they arrive in order, or not at all."""
+        """Send a request on the client's connection. Requests arrive in order or are lost."""
         heard = False
 
         def hear(answer: Any) -> None:
@@ -201,7 +201,7 @@ class World:
             self.after(client.last_arrival - self.now, lambda: self.leader.ask(decide, reply))
 
     def classic_heartbeat(self, request: HeartbeatRequest) -> Callable[..., Decision]:
-        """Answered without a decision, as in `GroupCoordinator`."""
+        """Return a handler for a classic heartbeat, which writes no records, as in `GroupCoordinator`."""
         return lambda machine, ticket, _: Decision(
             answers=[Answer(ticket, HeartbeatResponse(error_code=machine.heartbeat(request)))]
         )
@@ -209,10 +209,10 @@ class World:
     def _delay_ms(self) -> int:
         return 1 if self.is_healed else self.random.randint(1, self._slowest_ms)
 
-    # --- what must hold --------------------------------------------------------------------------------------------
+    # Invariants
 
     def check_group(self, group: Any) -> None:
-        """No partition is two members'."""
+        """Check that no partition has two owners."""
         if isinstance(group, StreamsGroup):
             streams.check_group(group)
             return
@@ -251,7 +251,7 @@ class World:
             for reader in readers:
                 demand(all(_subscribes(reader, names[t]) for t, _ in reader.positions), f"{reader} reads too much")
 
-    # --- what goes wrong -------------------------------------------------------------------------------------------
+    # Faults
 
     def _mishap(self) -> None:
         if self.is_healed:
@@ -261,7 +261,7 @@ class World:
         self.after(self.random.randrange(100, self._quiet_ms), self._mishap)
 
     def _move(self) -> None:
-        """Another broker leads the partition from now on; the old one dies, or hears of it later."""
+        """Move the coordinator to another broker. The old coordinator crashes or learns of the move later."""
         old, log = self.leader, self.leader.log
         log.is_fenced = True
         cut = self.random.randint(log.high_watermark, log.log_end_offset)
@@ -307,7 +307,7 @@ class World:
             consumer.leave()
 
     def _sleep(self) -> None:
-        """Its requests arrive late, perhaps after its session."""
+        """Delay a member's requests, possibly beyond its session timeout."""
         consumer = self._one(alive=True)
         if consumer is not None:
             self.count("consumer slept")
@@ -349,7 +349,7 @@ class World:
         self.leader.machine.topics_changed(names)
 
     def _change_protocol(self) -> None:
-        """A consumer comes back with the other protocol."""
+        """Restart a consumer with the other group protocol."""
         consumer = self._one(alive=True)
         if not isinstance(consumer, Consumer | ClassicConsumer) or consumer.subscription.regex:
             return

@@ -1,7 +1,6 @@
-"""Seeded simulation of the raft core: `python -m tests.sim.raft --seeds 1000`, or `--seed 42` to replay one.
+"""Simulates the Raft core with seeded faults: `python -m tests.sim.raft --seeds 1000`, or `--seed 42` to replay.
 
-One seed, one universe: the number of replicas, their clocks, disks and network, every fault and every message's way
-follow from it. Invariants are checked after each step (`invariants.py`); what the world does is in `world.py`, a
-replica's body (its disk, its clock, its state machine) in `replica.py`, its disk in `disk.py`; `plants.py` breaks the
-core on purpose, to see that it is noticed.
+The seed determines the number of replicas, their clocks, disks and network, and every fault. `world.py` runs the
+simulation, and `invariants.py` checks each step. `replica.py` and `disk.py` model a replica's environment. `plants.py`
+has planted bugs that the simulation must detect.
 """

@@ -1,7 +1,7 @@
-"""A simulated disk for one replica: what was written, what of it survives a crash.
+"""Simulates the disk of one Raft replica, with its log entries and snapshots.
 
-Owns the log's entries and the snapshots. Writes go to memory and to a journal; a flush makes the journal's beginning
-durable; a crash keeps what was durable and some beginning, perhaps none, of the rest.
+Each write goes to memory and to a journal. A flush makes a prefix of the journal durable. A crash keeps the durable
+writes and a possibly empty prefix of the rest.
 """
 
 from __future__ import annotations
@@ -16,14 +16,14 @@ from blumfeld.cluster.raft.quorum_state import ElectionState
 
 
 class Entry(NamedTuple):
-    """One batch and what is in it."""
+    """A batch and its payload."""
 
     batch: BatchInfo
     payload: tuple[object, ...]
 
 
 class SnapshotFile(NamedTuple):
-    """A snapshot: the state's digest, voters, and how many bytes it pretends to have."""
+    """A snapshot with the state machine's digest, the voters and a nominal size in bytes."""
 
     digest: int
     found: FoundSnapshot
@@ -31,7 +31,7 @@ class SnapshotFile(NamedTuple):
 
 
 class LogFile:
-    """Entries from `start` to `end`."""
+    """The log entries from offset `start` up to `end`."""
 
     __slots__ = ("bases", "end", "entries", "start")
 
@@ -76,7 +76,7 @@ class LogFile:
         return entry if entry.batch.base_offset <= offset <= entry.batch.last_offset else None
 
     def from_offset(self, offset: int) -> list[Entry]:
-        """The entries from the one that holds `offset` on."""
+        """Return the entries starting with the one that contains `offset`."""
         index = bisect_right(self.bases, offset) - 1
         return self.entries[max(index, 0) :]
 
@@ -96,7 +96,7 @@ class Operation(NamedTuple):
 
 
 class Disk:
-    """What one replica has written. Election state and snapshots are durable once written: the driver waits for it."""
+    """The stored state of one replica. Election state and snapshots are durable at once, because the driver syncs them."""
 
     __slots__ = ("durable", "election", "journal", "log", "snapshots")
 
@@ -112,13 +112,13 @@ class Disk:
         self.journal.append(operation)
 
     def flushed(self, journal_length: int) -> None:
-        """A flush that began when the journal was so long is done."""
+        """Complete a flush that started when the journal had `journal_length` operations."""
         for operation in self.journal[:journal_length]:
             self.durable.apply(operation)
         del self.journal[:journal_length]
 
     def crash(self, kept: int) -> int:
-        """Lose what is not durable but for the first `kept` writes; returns how many writes were lost."""
+        """Discard the unflushed writes except the first `kept`, and return the number discarded."""
         lost = len(self.journal) - kept
         self.flushed(kept)
         self.journal.clear()
