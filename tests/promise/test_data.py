@@ -19,7 +19,7 @@ RELEASES = [Path(__file__).with_name("data-0.1.0.tar.xz")]
 
 @pytest.mark.parametrize(("kind", "how"), [*((kind, "read") for kind in FIRST_PORTS), ("one", "read-by-name")])
 @pytest.mark.parametrize("archive", RELEASES, ids=lambda path: path.name)
-def test_data_of_a_release_open_whole(archive: Path, kind: str, how: str, tmp_path: Path) -> None:
+def test_data_of_a_release_opens_without_loss(archive: Path, kind: str, how: str, tmp_path: Path) -> None:
     with tarfile.open(archive) as tar:
         tar.extractall(tmp_path, filter="data")
     stored = json.loads((tmp_path / CONTENTS).read_text())[kind]
@@ -31,7 +31,7 @@ def test_data_of_a_release_open_whole(archive: Path, kind: str, how: str, tmp_pa
     assert opened_again == stored
 
 
-def test_transactions_work_in_data_of_a_release_and_the_start_says_how_to_have_the_latest(tmp_path: Path) -> None:
+def test_transactions_work_on_old_data_and_startup_logs_the_feature_upgrades(tmp_path: Path) -> None:
     with tarfile.open(RELEASES[0]) as tar:
         tar.extractall(tmp_path, filter="data")
     command = in_own_network(sys.executable, "-m", "tests.promise.data", "transact", str(tmp_path / "one"))

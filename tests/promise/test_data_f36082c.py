@@ -19,7 +19,7 @@ TIMEOUT_S = 300.0
 
 
 @pytest.mark.parametrize("kind", FIRST_PORTS)
-def test_data_opens_whole_and_clients_resume(kind: str, tmp_path: Path) -> None:
+def test_data_opens_without_loss_and_clients_resume(kind: str, tmp_path: Path) -> None:
     with tarfile.open(ARCHIVE) as tar:
         tar.extractall(tmp_path, filter="data")
     stored = json.loads((tmp_path / CONTENTS).read_text())[kind]

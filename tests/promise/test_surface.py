@@ -24,18 +24,18 @@ def released(request: pytest.FixtureRequest) -> dict[str, Any]:
     return found
 
 
-def test_all_that_was_offered_is_there(released: dict[str, Any], today: dict[str, Any]) -> None:
+def test_nothing_was_removed_from_the_public_interface(released: dict[str, Any], today: dict[str, Any]) -> None:
     gone = {name: sorted(set(lines) - set(today["offers"][name])) for name, lines in released["offers"].items()}
     assert {name: lines for name, lines in gone.items() if lines} == {}
 
 
-def test_nothing_more_is_asked_for(released: dict[str, Any], today: dict[str, Any]) -> None:
+def test_no_new_required_arguments(released: dict[str, Any], today: dict[str, Any]) -> None:
     demands = today["demands"]  # The test above reports commands and calls that were removed.
     more = {name: sorted(set(demands.get(name, ())) - set(asked)) for name, asked in released["demands"].items()}
     assert {name: asked for name, asked in more.items() if asked} == {}
 
 
-def test_a_fault_has_its_exit_code() -> None:
+def test_fatal_error_exit_code_is_70() -> None:
     from blumfeld.launch.main import EXIT_FAULT
 
     assert EXIT_FAULT == 70
