@@ -233,7 +233,7 @@ def _ready_file(scratch: str) -> Iterator[str]:
         try:
             deadline = time.monotonic() + PATIENCE_S
             while not ready.exists():
-                assert process.poll() is None, "it ended"
+                assert process.poll() is None, "the broker exited before it was ready"
                 assert time.monotonic() < deadline
                 time.sleep(0.02)
             found = json.loads(ready.read_text())

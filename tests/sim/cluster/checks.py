@@ -184,7 +184,8 @@ class Checks:
                 self.excused.add(key)
             require(
                 key in self.excused or promise.deaths() >= promise.least,
-                f"{topic}-{key[1]} is led by who led last, but only {promise.deaths()} died: {before} → {partition}",
+                f"{topic}-{key[1]} elected its last known leader after only {promise.deaths()} crashes: "
+                f"{before} → {partition}",
             )
         promise.changed(partition, image.cluster, min_in_sync)
         if promise.is_void:
@@ -216,7 +217,7 @@ class Checks:
         log = partition.log
         if not log.log_start_offset <= log.high_watermark <= log.log_end_offset:
             offsets = f"{log.log_start_offset} <= {log.high_watermark} <= {log.log_end_offset}"
-            raise Violation(f"{offsets} in {partition!r}")
+            raise Violation(f"expected {offsets} in {partition!r}")
         if key not in self.excused and (partition.is_leader or partition.confirmed_epoch == partition.leader_epoch):
             verified = self._verified.get(partition, 0)
             if log.high_watermark != verified:
@@ -230,13 +231,16 @@ class Checks:
             for batch in iterate_batches(records):
                 data = bytes(batch.view)
                 if batch.base_offset >= truth.end:
-                    require(partition.is_leader, f"{partition!r} of broker {broker.node_id} follows beyond the truth")
+                    require(
+                        partition.is_leader,
+                        f"follower {broker.node_id} committed {partition!r} further than any leader",
+                    )
                     truth.add(batch.base_offset, batch.next_offset, data)
                     self.world.counts["committed"] += batch.next_offset - batch.base_offset
                 elif batch.base_offset >= start:
                     require(
                         truth.at(batch.base_offset) == data,
-                        f"broker {broker.node_id} has another batch at {batch.base_offset} of {partition!r}",
+                        f"broker {broker.node_id} has a different batch at offset {batch.base_offset} of {partition!r}",
                     )
         self._verified[partition] = end
 
@@ -258,7 +262,8 @@ class Checks:
                         continue  # The broker has not applied its metadata yet.
                     if partition.log_end_offset < truth.end:
                         raise Violation(
-                            f"broker {member} may lead {partition!r}, but lacks what is committed: {truth.end}"
+                            f"broker {member} is electable for {partition!r} but lacks committed records "
+                            f"below offset {truth.end}"
                         )
 
     def _may_lack_anything(self, member: int, key: Key) -> bool:
@@ -281,7 +286,7 @@ class Checks:
                     return f"{name} is still being reassigned"
                 replicas = [world.brokers[member].replicas.find(topic.id, index) for member in registration.replicas]
                 if any(replica is None for replica in replicas):
-                    return f"{name} is missing somewhere"
+                    return f"{name} is missing on one of its replicas"
                 ends = {(r.log_end_offset, r.high_watermark) for r in replicas if r is not None}
                 if len(ends) > 1 or any(end != high for end, high in ends):
                     return f"{name}: (end, high watermark) {ends}"

@@ -110,14 +110,14 @@ class Clients:
             for data in truth.batches:
                 for batch in iterate_batches(data):
                     seen += [(record.value or b"").decode() for record in read_records(batch)]
-            require(len(seen) == len(set(seen)), f"values are doubled: {sorted(v for v in seen if seen.count(v) > 1)}")
+            require(len(seen) == len(set(seen)), f"duplicate values: {sorted(v for v in seen if seen.count(v) > 1)}")
             producer = self._idempotent.get(key)
             if producer is not None:
                 mine = [value for value in seen if value.startswith(f"p{producer.id}.")]
                 require(
                     mine == producer.acknowledged,
-                    f"the idempotent producer's {len(producer.acknowledged)} acknowledged values are {len(mine)}"
-                    " in the log, or in another order",
+                    f"the idempotent producer's {len(producer.acknowledged)} acknowledged values differ "
+                    f"from its {len(mine)} values in the log",
                 )
 
 

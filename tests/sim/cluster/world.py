@@ -199,7 +199,7 @@ class World:
     def _run_until(self, reached: Callable[[], bool]) -> None:
         limit = self.steps + HEALING_STEPS
         while not reached():
-            require(self.steps < limit, f"the cluster does not come to rest: {self.checks.converged()}")
+            require(self.steps < limit, f"the cluster did not converge: {self.checks.converged()}")
             for _ in range(20):
                 self._take_step()
 

@@ -34,9 +34,9 @@ def run(listener: str, frames: int, seed: int) -> Tally:
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.sim.fuzz", description=__doc__)
-    parser.add_argument("--frames", type=int, default=100_000, help="how many mutants to send to the broker")
-    parser.add_argument("--seed", type=int, default=None, help="the seed of chance")
-    parser.add_argument("--only", choices=tuple(SHARES), help="one kind of listener instead of all in turn")
+    parser.add_argument("--frames", type=int, default=100_000, help="Number of mutated frames to send to the broker")
+    parser.add_argument("--seed", type=int, default=None, help="Random seed (default: the current time)")
+    parser.add_argument("--only", choices=tuple(SHARES), help="Fuzz only this target")
     options = parser.parse_args()
     seed = int(time.time()) if options.seed is None else options.seed
     counts = {listener: max(options.frames // share, 1) for listener, share in SHARES.items()}

@@ -86,7 +86,7 @@ class DoorFuzzer(ControllerFuzzer):
         channel.write(framed(good[1], good[2], good[0]))
         reply = await channel.read()
         if reply is None:
-            raise Defect("the connection of somebody who had been let in was closed")
+            raise Defect("the broker closed an established connection")
         check_good(reply, good)
 
     def _damage(self, frame: bytes, body_at: int, *, is_looked_at: bool = True) -> Mutant:
@@ -118,7 +118,7 @@ class LoginFuzzer(DoorFuzzer):
             channel.write(framed(request, 1, 1))
             reply = await channel.read()
             if reply is None or decode_response(reply, type(request).KEY, 1)[1].error_code:  # type: ignore[attr-defined]
-                raise Defect(f"not let in: {reply!r}")
+                raise Defect(f"authentication with valid credentials failed: {reply!r}")
         return channel
 
     async def _visit(self) -> None:
@@ -135,10 +135,10 @@ class LoginFuzzer(DoorFuzzer):
         is_in = await self._gets_in(channel)
         channel.abort()
         if is_in and not is_right:
-            raise Defect(f"let in by {login.mechanism} without having shown anything")
+            raise Defect(f"{login.mechanism} accepted invalid credentials")
         if not is_in and is_right and way == "unchanged":
-            raise Defect(f"not let in by {login.mechanism}, though all was right")
-        self._count("let in" if is_in else "kept out")
+            raise Defect(f"{login.mechanism} rejected valid credentials")
+        self._count("authenticated" if is_in else "rejected")
 
     async def _converse(self, channel: Channel, login: ClientLogin) -> str:
         """Authenticate with one mutated message, and return the name of the mutation."""
@@ -273,7 +273,7 @@ def check_records(said: bytes) -> None:
         kind, version, size = RECORD_HEADER.unpack_from(said, at)
         is_version = version >> 8 == 3 or kind == ALERT  # An alert echoes the client's version, even an invalid one.
         if kind not in RECORD_KINDS or not is_version or size > LARGEST_RECORD:
-            raise Defect(f"this is not TLS: {said[at : at + 100].hex()}")
+            raise Defect(f"the TLS listener sent non-TLS bytes: {said[at : at + 100].hex()}")
         at += RECORD_HEADER.size + size
 
 

@@ -271,9 +271,9 @@ class Fuzzer:
                 channel.write(framed(good[1], good[2], good[0]))
                 reply = await channel.read()
         except (TimeoutError, OSError) as error:
-            raise Defect(f"a good request was not answered within {ANSWER_S:.0f} s: {error!r}") from error
+            raise Defect(f"no response to a valid request within {ANSWER_S:.0f} s: {error!r}") from error
         if reply is None:
-            raise Defect("the connection of a good request was closed")
+            raise Defect("the broker closed the connection of a valid request")
         check_good(reply, good)
         channel.abort()
 
@@ -312,7 +312,7 @@ class Fuzzer:
             topic.topic_id for topic in response.topics if topic.name in TOPICS and topic.name != STEADY
         ]
         if len(self._topic_ids) < len(TOPICS) - 1:
-            raise Defect(f"only {len(self._topic_ids)} topics are there")
+            raise Defect(f"only {len(self._topic_ids)} topics exist")
 
     async def _sweep(self) -> None:
         """Delete the topics that mutated requests created, and recreate those that they deleted."""
@@ -332,7 +332,7 @@ class Fuzzer:
             reply = await asking
         channel.abort()
         if reply is None:
-            raise Defect(f"{type(request).__name__} was not answered")
+            raise Defect(f"no response to {type(request).__name__}")
         return decode_response(reply, type(request).KEY, version)[1]
 
 
@@ -347,7 +347,7 @@ def check_good(reply: bytes, good: tuple[int, Request, int]) -> None:
     answered_id, response = decode_response(reply, type(request).KEY, version)
     answer: Any = response
     if answered_id != correlation_id:
-        raise Defect(f"the answer to {answered_id} came for {correlation_id}")
+        raise Defect(f"expected correlation ID {correlation_id}, received {answered_id}")
     match request:
         case ProduceRequest():
             error = answer.responses[0].partition_responses[0].error_code
@@ -356,7 +356,7 @@ def check_good(reply: bytes, good: tuple[int, Request, int]) -> None:
         case _:
             error = answer.error_code
     if error:
-        raise Defect(f"a good {type(request).__name__} was answered with error {error}")
+        raise Defect(f"a valid {type(request).__name__} failed with error {error}")
 
 
 def check_reply(reply: bytes, frame: bytes) -> Any:
@@ -400,7 +400,7 @@ def rss_bytes(pid: int) -> int:
     for line in Path(f"/proc/{pid}/status").read_text().splitlines():
         if line.startswith("VmRSS:"):
             return int(line.split()[1]) << 10
-    raise Defect(f"process {pid} has no memory: it is gone")
+    raise Defect(f"process {pid} has exited")
 
 
 def open_files(pid: int) -> int:
@@ -454,7 +454,7 @@ def drive(fuzzer: Fuzzer, frames: int, seed: int, broker: BrokerHandle) -> None:
     except* (Defect, OSError) as errors:
         raise Defect(f"seed {seed}: {errors.exceptions[0]}\n{fuzzer.tally}\n{log.read_text()[-6000:]}") from errors
     if not broker.is_running:
-        raise Defect(f"seed {seed}: the broker is gone:\n{log.read_text()[-6000:]}")
+        raise Defect(f"seed {seed}: the broker exited:\n{log.read_text()[-6000:]}")
     fuzzer.tally.files_left = _settled(broker.pid, files) - files
     _judge(fuzzer.tally, log.read_text(), seed)
 

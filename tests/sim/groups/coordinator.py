@@ -84,7 +84,10 @@ class Log:
         if isinstance(key, OffsetCommitKey) and value is not None:
             before = self.follower.offsets.get(key.group, key.topic, key.partition)
             if before is not None and before.topic_id == value.topic_id and value.offset < before.offset:
-                what = f"{key.topic}-{key.partition} of {key.group} goes back from {before.offset} to {value.offset}"
+                what = (
+                    f"the offset of {key.group} for {key.topic}-{key.partition} decreased from {before.offset} "
+                    f"to {value.offset}"
+                )
                 demand(False, what)
 
     def delete_before(self, offset: int) -> None:
@@ -191,8 +194,11 @@ class Leader:
         if self._checked == self.log.log_end_offset:
             return
         self._checked = self.log.log_end_offset
-        demand(_state(self.machine) == _state(self.log.follower), "replay gives another state than the live one")
-        demand(self.machine.modern.keys() == self.log.follower.modern.keys(), "replay gives other groups")
+        demand(_state(self.machine) == _state(self.log.follower), "the replayed state differs from the live state")
+        demand(
+            self.machine.modern.keys() == self.log.follower.modern.keys(),
+            "the replayed groups differ from the live groups",
+        )
         if self.log.has_other_groups:
             self.log.has_other_groups = False
             for group in self.machine.modern.values():

@@ -186,10 +186,12 @@ def check_group(group: StreamsGroup) -> None:
                 for task in ((name, partition) for name, partitions in tasks.items() for partition in partitions):
                     if role == "active":
                         other = active.setdefault(task, member.member_id)
-                        demand(other == member.member_id, f"task {task} is {other}'s and {member.member_id}'s")
+                        demand(
+                            other == member.member_id, f"task {task} is owned by both {other} and {member.member_id}"
+                        )
                     other = in_process.setdefault((member.process_id, task), member.member_id)
                     demand(other == member.member_id, f"task {task} is twice in {member.process_id}")
-    demand(active == group.active, "holders are others than owners")
+    demand(active == group.active, "the index of active tasks differs from the members' assignments")
 
 
 def check_rest(world: World, threads: list[Thread], standbys: int) -> None:
@@ -200,9 +202,15 @@ def check_rest(world: World, threads: list[Thread], standbys: int) -> None:
     found = configure(threads[0].topology, world.topics)
     counts = found.task_counts if found.is_ready else Configured().task_counts
     wanted = Counter({(name, partition): 1 for name, count in counts.items() for partition in range(count)})
-    demand(Counter(task for thread in threads for task in thread.active) == wanted, f"threads do not settle: {state}")
+    demand(
+        Counter(task for thread in threads for task in thread.active) == wanted,
+        f"the active tasks did not converge: {state}",
+    )
     copies = min(standbys, len({thread.process for thread in threads}) - 1)
     expected = Counter({task: copies for task in wanted if copies and task[0] in found.stateful})
-    demand(Counter(task for thread in threads for task in thread.standby) == expected, f"copies are wrong: {state}")
+    demand(
+        Counter(task for thread in threads for task in thread.standby) == expected,
+        f"the standby tasks are wrong: {state}",
+    )
     loads = [len(thread.active) for thread in threads]
-    demand(max(loads) - min(loads) <= len(threads), f"one has too much: {state}")
+    demand(max(loads) - min(loads) <= len(threads), f"the assignment is unbalanced: {state}")

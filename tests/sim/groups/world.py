@@ -224,10 +224,10 @@ class World:
                     for partition in partitions:
                         other = owners.setdefault((topic_id, partition), member.member_id)
                         if other != member.member_id:
-                            both = f"{other}'s and {member.member_id}'s"
-                            demand(False, f"{group.group_id}: partition {partition} is {both}")
+                            both = f"{other} and {member.member_id}"
+                            demand(False, f"{group.group_id}: partition {partition} is owned by both {both}")
         held = {(topic_id, p): member_id for topic_id, ps in group.holders.items() for p, member_id in ps.items()}
-        demand(held == owners, "holders are others than owners")
+        demand(held == owners, "the index of partition owners differs from the members' assignments")
 
     def _check_rest(self) -> None:
         alive = [consumer for consumer in self.consumers if consumer.is_alive]
@@ -243,13 +243,16 @@ class World:
             owned = Counter(place for reader in readers for place in reader.positions)
             names = {topic.id: name for name, topic in self.topics.topics.items()}
             state = {r.name: sorted((names.get(t, "gone"), p) for t, p in r.positions) for r in readers}
-            demand(set(owned) == wanted, f"group {group_id} does not settle: {state}")
-            demand(max(owned.values(), default=1) == 1, f"group {group_id} reads twice: {state}")
+            demand(set(owned) == wanted, f"group {group_id} did not converge: {state}")
+            demand(max(owned.values(), default=1) == 1, f"group {group_id} reads a partition twice: {state}")
             group = self.leader.machine.modern.get(group_id)
             if group is not None and readers:
                 demand(group.state == "Stable", f"group {group_id} is {group.state}")
             for reader in readers:
-                demand(all(_subscribes(reader, names[t]) for t, _ in reader.positions), f"{reader} reads too much")
+                demand(
+                    all(_subscribes(reader, names[t]) for t, _ in reader.positions),
+                    f"{reader} reads an unsubscribed topic",
+                )
 
     # Faults
 
@@ -328,7 +331,7 @@ class World:
         topic = self.topics.topic(name)
         if topic is None:
             self.count("topic made")
-            self.note(name, "is made")
+            self.note(name, "is created")
             self.topics.put(name, self.random.randint(1, 6))
         elif self.random.random() < 0.5:
             self.count("topic grew")
@@ -362,7 +365,7 @@ class World:
         other = kind(self, name, consumer.group_id, consumer.subscription, consumer.instance_id)
         other.last_arrival = consumer.last_arrival
         self.consumers[self.consumers.index(consumer)] = other
-        self.note(consumer, "comes back as", other)
+        self.note(consumer, "restarts as", other)
         self.after(self.random.randrange(1_000), partial(self._begin, other))
 
 

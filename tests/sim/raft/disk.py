@@ -63,7 +63,7 @@ class LogFile:
 
     def truncate(self, offset: int) -> None:
         while self.entries and self.entries[-1].batch.last_offset >= offset:
-            assert self.entries[-1].batch.base_offset >= offset, "cut through a batch"
+            assert self.entries[-1].batch.base_offset >= offset, "truncation in the middle of a batch"
             self.entries.pop()
             self.bases.pop()
         self.end = min(self.end, offset)
