@@ -1,7 +1,4 @@
-"""Runs seeds of a simulation, in one process or several, and looks for the seeds that find its planted bugs.
-
-Owns the command line that most simulations have in common; one of whole clusters tells more.
-"""
+"""Provides the command line that most simulations share: run seeds in parallel, or search for planted bugs."""
 
 from __future__ import annotations
 
@@ -20,19 +17,19 @@ from tests.sim.transactions.plants import Patcher
 from tests.sim.workers import workers
 
 SHARE = 50
-"""Seeds that a worker runs at once."""
+"""The number of seeds in one worker task."""
 TOLD = 5
-"""Failures of which all is said."""
+"""The number of failures that are printed in full."""
 
 
 class Summary(NamedTuple):
-    """What became of some seeds."""
+    """The results of a range of seeds."""
 
     happened: Counter[str]
-    """In how many of them each thing did."""
+    """The number of seeds in which each fault or event occurred."""
     steps: int
     done: int
-    """How much of what the simulation counts."""
+    """The total of the simulation's progress metric, such as committed offsets."""
     failures: list[tuple[int, str]]
 
 
@@ -42,20 +39,20 @@ def nothing(_: Any) -> int:
 
 @dataclass(frozen=True)
 class Simulation:
-    """A package of `tests.sim` whose `world(seed).run()` is the world at the end, or raises."""
+    """A simulation in `tests.sim`. `world(seed).run()` returns the final world or raises on a violation."""
 
     name: str
     world: Callable[..., Any]
     happenings: Sequence[str]
     plants: Mapping[Callable[[Patcher], None], int]
-    """Each with the seed that is tried first."""
+    """Each planted bug and the first seed to try."""
     counted: str = ""
     count: Callable[[Any], int] = nothing
     steps: int | None = None
-    """How many a world takes before it heals, where its second argument says so."""
+    """The default number of steps before healing, if `world` accepts a `steps` argument."""
 
     def run_seed(self, seed: int) -> tuple[Any, str]:
-        """Run one seed; the world, or None and why it failed."""
+        """Run one seed. Return the final world, or None and a failure report."""
         world = self.world(seed)
         try:
             return world.run(), ""
@@ -63,7 +60,7 @@ class Simulation:
             return None, f"{world.story}\n{traceback.format_exc()}"
 
     def run_seeds(self, first: int, count: int) -> Summary:
-        """Run seeds one after the other."""
+        """Run `count` consecutive seeds, starting at `first`."""
         happened: Counter[str] = Counter()
         steps = done = 0
         failures: list[tuple[int, str]] = []
@@ -78,7 +75,7 @@ class Simulation:
         return Summary(happened, steps, done, failures)
 
     def find_plant(self, plant: Callable[[Patcher], None], limit: int = 1_000) -> int | None:
-        """A seed that finds a planted bug, and passes without it."""
+        """Return a seed that fails with the planted bug and passes without it, or None."""
         for seed in (self.plants[plant], *range(limit)):
             with pytest.MonkeyPatch.context() as patch:
                 plant(patch)
@@ -88,7 +85,7 @@ class Simulation:
         return None
 
     def main(self, description: str | None) -> int:
-        """The command line."""
+        """Run the command line and return the exit code."""
         program = f"python -m tests.sim.{self.name}"
         parser = argparse.ArgumentParser(prog=program, description=description)
         parser.add_argument("--seeds", type=int, default=300, help="how many seeds to run")

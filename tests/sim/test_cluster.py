@@ -1,4 +1,4 @@
-"""The cluster simulation as a test: some seeds, each kind of fault in enough of them; and it notices planted bugs."""
+"""Runs seeds of the cluster simulation, and checks its fault coverage and its detection of planted bugs."""
 
 from __future__ import annotations
 
@@ -27,8 +27,9 @@ QUICKLY_FOUND = (
     act_on_history,
     keep_what_the_leader_has_not,
 )
-"""The others of `plants.PLANTS` take some hundred seeds, two of them more than a thousand:
-`python -m tests.sim.cluster --plants`."""
+"""The planted bugs that few seeds detect quickly. The others need hundreds or thousands of seeds; run `python -m
+tests.sim.cluster --plants`.
+"""
 
 
 @pytest.mark.slow

@@ -1,4 +1,4 @@
-"""The simulation of groups as a test: some seeds, in which each kind of fault occurs; and planted bugs."""
+"""Runs seeds of the group simulation, and checks its fault coverage and its detection of planted bugs."""
 
 from __future__ import annotations
 

@@ -1,10 +1,11 @@
-"""Brokers under the real controller's decisions, which each hears of when it does: topics come, move and go while
-clients wait.
+"""Applies random controller decisions to brokers that receive metadata late while client requests are pending.
 
-Owns the deeds and the two laws. Nothing raises while metadata is applied (that would stop the node). What a leader has
-committed is in every in-sync replica. One seed, one universe; a failure names its seed:
+Topics are created, reassigned and deleted. Replay a failing seed with `python -m pytest tests/sim/test_metadata.py -k
+seed17]`.
 
-    python -m pytest tests/sim/test_metadata.py -k seed17]
+Invariants:
+- Applying metadata never raises, because that would stop the node.
+- Every in-sync replica has all records that the leader has committed.
 """
 
 from __future__ import annotations
@@ -48,7 +49,7 @@ STEPS = 300
 
 
 class Deciding(Controller):
-    """The controller's decisions, published to the world's brokers."""
+    """A controller that publishes its records to the simulated brokers."""
 
     def __init__(self, world: World) -> None:
         super().__init__()
@@ -63,7 +64,7 @@ class Deciding(Controller):
 
 
 class Turmoil:
-    """A world, its controller and coordinators, and all that waits."""
+    """One seed's brokers, controller, group coordinators and pending requests."""
 
     def __init__(self, seed: int) -> None:
         self.chance = Random(seed)
@@ -87,7 +88,7 @@ class Turmoil:
             apply(image, delta)
             groups.apply(delta, image)
 
-        member.apply = apply_to_both  # type: ignore[method-assign]  # as the node composes them
+        member.apply = apply_to_both  # type: ignore[method-assign]  # same order as in a real node
         self.world.members[member.node_id], self.groups[member.node_id] = member, groups
 
     def _register(self, node_id: int) -> None:
@@ -102,7 +103,7 @@ class Turmoil:
         if isinstance(reply, Awaitable):
             self.waiting.append(asyncio.ensure_future(reply))
 
-    # --- what is decided ---------------------------------------------------------------------------------------
+    # Controller decisions
 
     def create(self) -> None:
         topic = CreateTopicsRequest.Topic(
@@ -177,7 +178,7 @@ class Turmoil:
             )
         )
 
-    # --- what brokers hear, copy and wait for ------------------------------------------------------------------
+    # Metadata propagation, replication and time
 
     def turn_deaf_or_listen(self) -> None:
         node_id = self.chance.choice(BROKERS)
@@ -201,7 +202,7 @@ class Turmoil:
             member.replicas.shrink_isrs()
             self.groups[member.node_id].clock_moved()
 
-    # --- what clients want -------------------------------------------------------------------------------------
+    # Client requests
 
     def produce(self) -> None:
         topic = ProduceRequest.Topic
@@ -245,10 +246,10 @@ class Turmoil:
             )
             self._ask(offset_commit(broker, context(ApiKey.OFFSET_COMMIT, 8), request))
 
-    # --- the laws ----------------------------------------------------------------------------------------------
+    # Invariants
 
     def check(self) -> None:
-        """What a leader has committed is in every in-sync replica whose disk is in order."""
+        """Check that every in-sync replica with a healthy disk has all committed records."""
         for topic in self.controller.image.topics.by_id.values():
             for index, registration in topic.partitions.items():
                 if not registration.has_leader:
@@ -264,7 +265,7 @@ class Turmoil:
                         assert follower.log_end_offset >= leader.high_watermark, (leader, follower)
 
     async def run(self) -> None:
-        """All that happens in one universe."""
+        """Run the random actions, and check the invariants after each."""
         deeds: dict[Callable[[], None], int] = {
             self.create: 3,
             self.delete: 1,

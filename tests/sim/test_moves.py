@@ -1,4 +1,4 @@
-"""Replicas that move between log directories under crashes: seeds hold, enough happens in them, bugs are found."""
+"""Runs seeds of the log directory move simulation, and checks its detection of planted bugs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The raft simulation, on every run: each kind of fault among them, and bugs planted to be found."""
+"""Runs seeds of the Raft simulation, and checks its fault coverage and its detection of planted bugs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The simulation of share groups as a test: some seeds, with each kind of fault in enough of them; and planted bugs."""
+"""Runs seeds of the share group simulation, and checks its fault coverage and its detection of planted bugs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The storage simulation: some seeds hold, enough happens in them, and planted bugs are found."""
+"""Runs seeds of the storage simulation, and checks its event coverage and its detection of planted bugs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Whole clusters under faults, as a test: 12 seeds, and what is broken on purpose is noticed."""
+"""Runs seeds of the full-cluster simulation, and checks its detection of planted bugs."""
 
 from __future__ import annotations
 
@@ -13,14 +13,17 @@ from tests.sim.universe.running import find, live, lives
 
 SEEDS = 12
 MOST_EVENTS = 120_000
-"""That a seed may have: 20,000 take about a second of a processor."""
+"""The event limit of one seed. 20,000 events take about a second of CPU time."""
 FAILED_ONCE = (521, 615, 622, 724)
-"""521: a broker shared records out after it had stopped doing so. 615: the power of two nodes went at once, which is
-the simulation's fault. 622: a client took the word of who led no more that a position was lost. 724: an idle replica
-stayed out of the ISR when its broker had been fenced and fetched nothing for a while. What changes the order of events
-makes other universes of them; tests of the parts have what was wrong."""
+"""Seeds that found bugs. A change in event order changes these runs, so unit tests also cover each bug.
+
+- 521: a broker delivered share group records after it had stopped sharing them.
+- 615: the simulation cut the power of two nodes at once.
+- 622: a client accepted a deposed leader's claim that its position was lost.
+- 724: an idle replica stayed out of the ISR after its broker had been fenced.
+"""
 PARTS = 3
-"""Tests that share them, so that several workers of a test run do."""
+"""The number of tests among which the seeds are split, so that they can run in parallel."""
 
 
 @pytest.mark.slow
@@ -54,6 +57,6 @@ def test_a_seed_is_one_universe() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("plant", PLANTS, ids=lambda plant: plant.__name__)
 def test_a_planted_bug_is_noticed(plant: Callable[[Patcher], None]) -> None:
-    """By the seed that is known to, or another of those that pass without it."""
+    """Try the known seed first, then the others that pass without the bug."""
     known = PLANTS[plant]
     assert find(plant, [known, *(seed for seed in range(SEEDS) if seed != known)]) is not None

@@ -1,4 +1,4 @@
-"""Workers of simulations end with their parent, in the middle of their work."""
+"""Tests that busy simulation workers exit when their parent does."""
 
 from __future__ import annotations
 
@@ -26,4 +26,4 @@ def test_workers_end_with_their_parent(method: str, end: signal.Signals) -> None
         assert parent.stdout is not None
         assert parent.stdout.read(2) == b".."
         parent.send_signal(end)
-        parent.communicate(timeout=60)  # until nobody has its output any more
+        parent.communicate(timeout=60)  # Returns once all workers have closed the pipe.

@@ -1,7 +1,7 @@
-"""What must hold whatever happens. Checked after every step of the simulation.
+"""Checks the Raft safety invariants after every simulation step.
 
-Owns the memory of the whole universe: who led which epoch, what was ever committed, who voted for whom. A violation
-raises `ViolationError`, which names the seed's step and what is wrong.
+The checker remembers each epoch's leader, every vote and every committed entry. A violation raises `ViolationError`
+with the node, the simulated time and the cause.
 """
 
 from __future__ import annotations
@@ -19,22 +19,22 @@ if TYPE_CHECKING:
 
 
 class ViolationError(AssertionError):
-    """An invariant does not hold."""
+    """A violated invariant."""
 
 
 class Invariants:
-    """The universe's book-keeping."""
+    """The global history of one simulation, and the checks against it."""
 
     def __init__(self) -> None:
         self.leaders: dict[int, int] = {}
         self.votes: dict[tuple[ReplicaKey, int], ReplicaKey] = {}
         self.ledger: list[tuple[int, Entry, int]] = []
-        """By offset: (digest of the state after that offset, the entry that holds it, the epoch that committed it)."""
+        """For each committed offset: the state digest after it, its entry, and the epoch that committed it."""
         self.identity: dict[tuple[int, int], Entry] = {}
-        """By (base offset, epoch): nothing else may ever stand there."""
+        """The only entry that may ever exist for each (base offset, epoch)."""
         self.committed_records = 0
         self.lost_disks: dict[ReplicaKey, LogFile] = {}
-        """What was on them: a leader may still count on it."""
+        """The logs of replaced disks, which a leader may still count toward a majority."""
 
     def violation(self, replica: Replica, text: str) -> ViolationError:
         return ViolationError(f"node {replica.id} at {replica.world.now:.1f} ms: {text}")
@@ -42,7 +42,7 @@ class Invariants:
     def fail(self, replica: Replica, text: str) -> None:
         raise self.violation(replica, text)
 
-    # ------------------------------------------------------------ roles and votes
+    # Roles and votes
 
     def check_role(self, replica: Replica) -> None:
         core = replica.core
@@ -58,13 +58,13 @@ class Invariants:
             self.fail(replica, f"high watermark {core.high_watermark} above the end {log.end_offset}")
 
     def voted(self, replica: Replica, epoch: int, candidate: ReplicaKey) -> None:
-        """A vote was told to somebody, or asked of others for oneself."""
+        """Record a vote, including a candidate's vote for itself, and check that it is the only one in the epoch."""
         before = self.votes.setdefault((replica.key, epoch), candidate)
         if before != candidate:
             self.fail(replica, f"voted for {before.id} and for {candidate.id} in epoch {epoch}")
 
     def check_new_leader(self, replica: Replica, effect: AppendEpochStart) -> None:
-        """A new leader has everything that was committed in epochs below its own."""
+        """Check that a new leader has every entry committed in earlier epochs."""
         log = replica.disk.log
         for offset in range(log.start, len(self.ledger)):
             _, committed, epoch = self.ledger[offset]
@@ -72,10 +72,7 @@ class Invariants:
                 self.fail(replica, f"leads epoch {effect.batch.epoch} without committed offset {offset}")
 
     def check_voters(self, replica: Replica, batch: BatchInfo) -> str:
-        """A leader writes a voter set: it differs from the last one by one voter, and then that one is committed.
-
-        What has changed.
-        """
+        """Check that a new voter set differs by at most one voter from a committed one, and return the kind of change."""
         assert batch.voters is not None
         log = replica.disk.log
         earlier = [entry.batch for entry in log.entries if entry.batch.voters is not None]
@@ -94,10 +91,10 @@ class Invariants:
             return "voter joins"
         return "leader goes" if replica.key not in here else "voter goes"
 
-    # ------------------------------------------------------------ the log
+    # Log
 
     def check_entry(self, replica: Replica, entry: Entry) -> None:
-        """Offset and epoch identify a batch for ever."""
+        """Check that an offset and epoch always identify the same batch."""
         key = (entry.batch.base_offset, entry.batch.epoch)
         if self.identity.setdefault(key, entry) != entry:
             self.fail(replica, f"two different batches at offset {key[0]} of epoch {key[1]}")
@@ -108,7 +105,7 @@ class Invariants:
                 self.fail(replica, f"cuts at {effect.offset} and loses the committed offset {offset}")
 
     def check_commit(self, replica: Replica, effect: HighWatermark) -> None:
-        """A new high watermark: a leader's must rest on a majority of disks; nothing committed differs anywhere."""
+        """Check that newly committed entries are durable on a majority of the voters, and record them."""
         first_new = max(len(self.ledger), replica.disk.log.start)
         if effect.offset <= first_new:
             return
@@ -125,10 +122,10 @@ class Invariants:
             self.ledger.append((hash((digest, entry)), entry, replica.core.epoch))
         self.committed_records = len(self.ledger)
 
-    # ------------------------------------------------------------ state machines
+    # State machines
 
     def digest_at(self, offset: int) -> int:
-        """The digest of the state after everything below `offset`."""
+        """Return the digest of the state after applying all entries below `offset`."""
         return self.ledger[offset - 1][0] if offset else 0
 
     def check_applied(self, replica: Replica, offset: int, entry: Entry | None) -> None:

@@ -1,7 +1,6 @@
-"""The core broken on purpose: if the simulation does not notice, it is the simulation that is broken.
+"""Plants bugs in the Raft core to verify that the simulation detects them.
 
-Owns a list of planted bugs, each a function that patches one decision of the core. They are applied with pytest's
-monkeypatch (or anything with its `setattr`), so that nothing stays.
+Each function patches one decision through pytest's monkeypatch, or any object with the same `setattr`.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ from blumfeld.cluster.raft.quorum_state import ElectionState
 
 
 class Patcher(Protocol):
-    """pytest.MonkeyPatch, or whatever patches."""
+    """The part of pytest.MonkeyPatch that planted bugs use."""
 
     def setattr(self, target: Any, name: str, value: Any) -> None: ...
 
@@ -33,7 +32,7 @@ class Patcher(Protocol):
 
 
 def vote_twice_in_an_epoch(patch: Patcher) -> None:
-    """A replica forgets, while it runs, for whom it voted."""
+    """Ignore the vote that a replica has already cast in the epoch."""
 
     def may_grant(core: RaftCore, request: VoteRequest) -> bool:
         role = core.role
@@ -46,7 +45,7 @@ def vote_twice_in_an_epoch(patch: Patcher) -> None:
 
 
 def forget_the_vote_in_a_crash(patch: Patcher) -> None:
-    """The vote is told before it is on disk, and never gets there."""
+    """Never persist the election state."""
 
     def finish(core: RaftCore) -> list[Effect]:
         return [effect for effect in original(core) if not isinstance(effect, PersistElection)]
@@ -56,7 +55,7 @@ def forget_the_vote_in_a_crash(patch: Patcher) -> None:
 
 
 def forget_the_fsync(patch: Patcher) -> None:
-    """Whatever was written counts as durable."""
+    """Treat appended entries as durable without an fsync."""
 
     def append(log: LogOutline, batch: BatchInfo) -> None:
         original(log, batch)
@@ -67,7 +66,7 @@ def forget_the_fsync(patch: Patcher) -> None:
 
 
 def forget_the_fsync_on_followers(patch: Patcher) -> None:
-    """A follower fetches on, and so acknowledges, before its disk has answered."""
+    """Let a follower acknowledge entries before its fsync completes."""
 
     def request_flush(core: RaftCore) -> None:
         original(core)
@@ -79,7 +78,7 @@ def forget_the_fsync_on_followers(patch: Patcher) -> None:
 
 
 def count_the_leaders_log_before_its_fsync(patch: Patcher) -> None:
-    """The leader counts its own log end at once."""
+    """Count the leader's log end offset toward the majority before its fsync."""
 
     def update(core: RaftCore, role: Leader) -> None:
         durable, core.log.durable_offset = core.log.durable_offset, core.log.end_offset
@@ -91,7 +90,7 @@ def count_the_leaders_log_before_its_fsync(patch: Patcher) -> None:
 
 
 def high_watermark_from_a_stale_epoch(patch: Patcher) -> None:
-    """A new leader commits what an older epoch left behind, before a record of its own (Raft, figure 8)."""
+    """Commit entries of an older epoch before one of the leader's own epoch (Raft paper, figure 8)."""
 
     def update(core: RaftCore, role: Leader) -> None:
         start, role.epoch_start_offset = role.epoch_start_offset, -1
@@ -103,7 +102,7 @@ def high_watermark_from_a_stale_epoch(patch: Patcher) -> None:
 
 
 def elect_a_stale_log(patch: Patcher) -> None:
-    """Votes go to whoever asks, however short its log."""
+    """Grant votes without comparing logs."""
 
     def may_grant(core: RaftCore, request: VoteRequest) -> bool:
         end = core.log.end
@@ -114,7 +113,7 @@ def elect_a_stale_log(patch: Patcher) -> None:
 
 
 def lead_the_same_epoch_again(patch: Patcher) -> None:
-    """A leader that restarts believes that it still leads its epoch, though it may have lost what it wrote."""
+    """Resume leadership of the same epoch after a restart, although unflushed entries may be lost."""
 
     def start(core: RaftCore, now: float) -> list[Effect]:
         state = core._persisted
@@ -130,7 +129,7 @@ def lead_the_same_epoch_again(patch: Patcher) -> None:
 
 
 def overlook_diverging_logs(patch: Patcher) -> None:
-    """A leader sends records to whoever has as many, whatever their epoch."""
+    """Serve a fetch without checking the follower's last epoch."""
 
     def locate(log: LogOutline, offset: int, epoch: int) -> tuple[Position, OffsetAndEpoch]:
         position, where = original(log, offset, epoch)
@@ -143,12 +142,12 @@ def overlook_diverging_logs(patch: Patcher) -> None:
 
 
 def win_with_half_the_votes(patch: Patcher) -> None:
-    """An election is won one vote short of a majority."""
+    """Win an election with one vote less than a majority."""
     patch.setattr(Ballots, "is_won", property(lambda ballots: len(ballots.granted) >= len(ballots.voters) // 2))
 
 
 def commit_one_short_of_a_majority(patch: Patcher) -> None:
-    """The high watermark follows the fastest replica."""
+    """Advance the high watermark as soon as the leader's own log is durable."""
 
     def update(core: RaftCore, role: Leader) -> None:
         original(core, role)
@@ -161,7 +160,7 @@ def commit_one_short_of_a_majority(patch: Patcher) -> None:
 
 
 def trust_the_leaders_high_watermark(patch: Patcher) -> None:
-    """A follower takes the leader's high watermark for its own, whatever it has of the log."""
+    """Adopt the leader's high watermark even beyond the follower's log end offset."""
 
     def min_of(_: int, high_watermark: int) -> int:
         return high_watermark
@@ -170,7 +169,7 @@ def trust_the_leaders_high_watermark(patch: Patcher) -> None:
 
 
 def forget_epochs_when_cleaning(patch: Patcher) -> None:
-    """The epoch history goes with the log's beginning, though it goes on above it."""
+    """Drop all but the last epoch from the epoch history when the log start offset advances."""
 
     def advance_start(log: LogOutline, id_: OffsetAndEpoch) -> tuple[OffsetAndEpoch, ...]:
         obsolete = original(log, id_)
@@ -182,12 +181,12 @@ def forget_epochs_when_cleaning(patch: Patcher) -> None:
 
 
 def change_voters_again_at_once(patch: Patcher) -> None:
-    """The next change of the voters does not wait until the last one is committed."""
+    """Allow a voter change before the previous one is committed."""
     patch.setattr(voter_changes, "_if_early", lambda core: None)
 
 
 def take_votes_of_those_who_are_gone(patch: Patcher) -> None:
-    """Whoever was a voter before is asked for its vote, too."""
+    """Count the votes of removed voters."""
 
     class Crowd(VoterSet):
         needed = 0
@@ -208,7 +207,7 @@ def take_votes_of_those_who_are_gone(patch: Patcher) -> None:
 
 
 def use_new_voters_only_when_committed(patch: Patcher) -> None:
-    """Each replica goes by the old voters until it hears that the new ones are committed."""
+    """Keep using the old voter set until the new one is known to be committed."""
 
     def voters(log: LogOutline) -> VoterSet:
         committed = known.get(id(log), 0)
@@ -230,13 +229,13 @@ def use_new_voters_only_when_committed(patch: Patcher) -> None:
 
 
 def take_a_new_disk_for_the_old_one(patch: Patcher) -> None:
-    """A voter is its node, whatever is left of its log."""
+    """Identify voters by node ID only, ignoring the directory ID."""
     patch.setattr(VoterSet, "__contains__", lambda voters, key: key.id in voters.ids)
     patch.setattr(RaftCore, "is_me", lambda core, voter: voter.id == core.key.id)
 
 
 def stop_leading_before_ones_going_is_committed(patch: Patcher) -> None:
-    """A leader that removes itself from the voters resigns at once, and never stands again."""
+    """Make a leader that removes itself resign at once and never become a candidate again."""
     original = voter_changes.poll_leader
     patch.setattr(voter_changes, "poll_leader", lambda core, role: original(core, role) and core.is_voter)
     patch.setattr(RaftCore, "may_stand", RaftCore.is_voter)
@@ -262,4 +261,4 @@ PLANTS: dict[Callable[[Patcher], None], int] = {
     take_a_new_disk_for_the_old_one: 0,
     stop_leading_before_ones_going_is_committed: 0,
 }
-"""And the seed that is tried first for each. What changes the order of events may have others notice it."""
+"""Each planted bug and the first seed to try. A change in event order may change which seeds detect it."""

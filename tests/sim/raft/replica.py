@@ -1,7 +1,7 @@
-"""One simulated replica: the core under test, and a body that carries out its effects as the driver would.
+"""Simulates one Raft replica: the real core and a model of the driver that executes its effects.
 
-Owns a clock that runs a little fast or slow, a disk that takes its time, and a state machine that is a digest of all
-that was committed. While the election state is being made durable nothing else happens, as in the driver.
+A replica has a skewed clock, a slow disk, and a state machine that is a digest of all committed entries. As in the real
+driver, nothing else runs while the election state is being persisted.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ class Replica:
         self.world = world
         self.id = node_id
         self.can_vote = can_vote
-        """Whether it is a controller, and not a broker alone."""
+        """Whether the node has the controller role."""
         self.key = ReplicaKey(node_id, bytes([node_id]) * 16)
         self.endpoint = Endpoint("CONTROLLER", f"node-{node_id}", 9093)
         self.options = options
@@ -84,11 +84,11 @@ class Replica:
         if voters is not None and not len(world.static_voters):
             self.disk.snapshots[BOOTSTRAP] = SnapshotFile(0, FoundSnapshot(voters, 1), 1)
 
-    # ------------------------------------------------------------ life
+    # Lifecycle
 
     @property
     def now(self) -> float:
-        """The replica's own clock."""
+        """The time on the replica's skewed clock."""
         return self.offset + self.world.now * self.rate
 
     def start(self) -> None:
@@ -135,7 +135,7 @@ class Replica:
         self._arm()
 
     def crash(self) -> int:
-        """Stop at once; returns how many writes were lost."""
+        """Crash the replica and return the number of lost writes."""
         self.up = False
         self.incarnation += 1
         self.paused_since = None
@@ -143,7 +143,7 @@ class Replica:
         return self.disk.crash(kept)
 
     def replace_disk(self) -> None:
-        """Nothing is left, not even who it was."""
+        """Replace the disk with an empty one that has a new directory ID."""
         self.world.invariants.lost_disks[self.key] = self.disk.durable
         self.disk = Disk()
         node_id, generation = self.key.directory_id[0], self.key.directory_id[1] + 1
@@ -151,11 +151,11 @@ class Replica:
 
     @property
     def waits(self) -> bool:
-        """Whether what happens now is seen only later."""
+        """Whether events are queued instead of processed now."""
         return self.busy or self.paused_since is not None or not self.up
 
     def step(self, event: Event) -> None:
-        """Let the core see `event`; later, where it waits for its disk or stands still."""
+        """Pass `event` to the core, or queue it while the replica is paused or waiting for its disk."""
         if self.waits:
             self.inbox.append(event)
             return
@@ -174,7 +174,7 @@ class Replica:
         self.world.after_step(self)
 
     def _arm(self) -> None:
-        """Have the world call when the core's next deadline has come; a timer that comes earlier anyway will do."""
+        """Schedule a tick for the core's next deadline, unless an earlier one is already scheduled."""
         due = self.world.now + max(0.0, (self.core.next_deadline - self.now) / self.rate) + 0.01
         if due < self.timer_due:
             self.timer_due = due
@@ -186,7 +186,7 @@ class Replica:
             self.step(Tick())
 
     def resume(self, event: Event | None) -> None:
-        """Go on after standing still; `event` tells the core of it, where the driver noticed."""
+        """Resume after a pause. `event` reports the stall to the core, if the driver detected it."""
         self.paused_since = None
         if event is not None:
             self.inbox.appendleft(event)
@@ -195,7 +195,7 @@ class Replica:
             call(*arguments)
         self.step(Tick())
 
-    # ------------------------------------------------------------ effects
+    # Effects
 
     def carry_out(self, effects: list[Effect]) -> None:
         for position, effect in enumerate(effects):
@@ -341,16 +341,16 @@ class Replica:
     def _shut_down(self, effect: ShutdownComplete) -> None:
         self.stopping = True
 
-    # ------------------------------------------------------------ what the state machine does
+    # State machine
 
     def append(self, value: int, count: int) -> None:
-        """The client's write, where this replica thinks that it leads."""
+        """Append a client write if this replica considers itself the leader."""
         role = self.core.role
         if self.up and not self.busy and isinstance(role, Leader):
             self.step(Append(role.epoch, count, (value,)))
 
     def upgrade(self) -> None:
-        """Have the voters written into the log, where this replica leads and knows them all."""
+        """Upgrade to kraft.version 1 if this replica is the leader and knows all voters' directory IDs."""
         core, role = self.core, self.core.role
         if not self.up or self.waits or not isinstance(role, Leader) or core.log.kraft_version > 0:
             return
@@ -358,7 +358,7 @@ class Replica:
             self.step(Upgrade(role.epoch))
 
     def take_snapshot(self) -> None:
-        """Write a snapshot of the state; it is durable a little later."""
+        """Start writing a snapshot, which becomes durable after a disk delay."""
         entry = self.disk.log.entry_at(self.applied - 1)
         if entry is None or entry.batch.last_offset != self.applied - 1 or self.busy:
             return
@@ -377,7 +377,7 @@ class Replica:
             self.step(SnapshotTaken(id_))
 
     def clean(self) -> None:
-        """Retention: all but the newest snapshot go, and the log below it."""
+        """Apply retention: delete the older snapshots and the log below the latest one."""
         latest = self.core.log.latest_snapshot
         if latest is not None and latest.offset > self.core.log.start_offset:
             self.step(Clean(latest))

@@ -1,9 +1,8 @@
-"""The simulated world of one seed: time, network, faults, clients.
+"""Runs one seed of the Raft simulation: time, the network, faults and clients.
 
-Owns the schedule and all chance. Messages are lost, delayed, doubled and overtaken; links break one way or both;
-replicas crash and lose what they had not flushed, stand still, run fast or slow, are stopped gracefully, come back
-under another address, take snapshots and clean their logs; in many worlds they join the voters and go, told to or by
-themselves, and lose whole disks. In the end everything heals, and all must agree.
+Messages are lost, delayed, duplicated and reordered, and links fail in one or both directions. Replicas crash and lose
+unflushed writes, pause, shut down, change their address, take snapshots and clean their logs. In many seeds, voters are
+added and removed, and disks are replaced. Finally all faults are healed, and the replicas must converge.
 """
 
 from __future__ import annotations
@@ -43,12 +42,12 @@ OPTIONS = RaftOptions(
     fetch_max_wait_ms=50,
     fetch_max_bytes=6,
 )
-"""A tenth of the usual timeouts, so that a thousand steps see many elections; sizes count batches."""
+"""A tenth of the default timeouts, so that a thousand steps include many elections. Sizes count batches."""
 
 STEPS = 1_500
 HEALING_MS = 5_000
 NEW_DISK_MS = 400
-"""How long it takes at least to replace one: then no leader takes the old one for caught up any more."""
+"""The minimum time to replace a disk, after which no leader still considers the old one caught up."""
 FAULTS = (
     "crash",
     "crash losing writes",
@@ -82,7 +81,7 @@ HAPPENINGS = (
 
 
 class Token(NamedTuple):
-    """Comes back with a reply: who asked, and when in its life."""
+    """The routing information of a request: its sender and the sender's incarnation."""
 
     asker: Replica
     incarnation: int
@@ -91,7 +90,7 @@ class Token(NamedTuple):
 
 
 class World:
-    """One universe. `run()` raises `ViolationError` where an invariant breaks."""
+    """The simulation of one seed. `run()` raises `ViolationError` if an invariant is violated."""
 
     def __init__(self, seed: int, steps: int = STEPS) -> None:
         self.seed = seed
@@ -119,10 +118,10 @@ class World:
         self.static_voters = VoterSet(
             Voter(ReplicaKey(voter.id), voter.endpoints) for voter in self.voters if begins_static
         )
-        """Those of configurations, where they are not written into the log from the beginning."""
+        """The statically configured voters. Empty if the log has the voter set from the start."""
         self.voters_change = random.random() < 0.6
         self.all_join = self.voters_change and random.random() < 0.5
-        """Whether controllers see by themselves to it that they vote."""
+        """Whether controllers join the quorum automatically."""
         options = OPTIONS._replace(fetch_max_bytes=random.choice((1, 1, 2, 6)), auto_join=self.all_join)
         self.replicas = [
             Replica(self, i, voters=self.voters, options=options)
@@ -142,7 +141,7 @@ class World:
         self.at(random.random() * 50, self._client)
         self.at(random.random() * 100, self._mishap)
 
-    # ------------------------------------------------------------ schedule
+    # Scheduling
 
     def count(self, what: str) -> None:
         if not self.healed:
@@ -153,7 +152,7 @@ class World:
         heapq.heappush(self._heap, (time, self._sequence, call, arguments))
 
     def after_disk(self, call: Callable[..., None], *arguments: Any) -> None:
-        """The disk answers: soon as a rule, sometimes late."""
+        """Schedule the completion of a disk operation, occasionally with a long delay."""
         delay = self.disk_ms * self.random.random()
         if not self.healed and self.random.random() < 0.02:
             delay += self.random.random() * 100
@@ -164,7 +163,7 @@ class World:
         self.invariants.check_role(replica)
 
     def run(self) -> World:
-        """Live through the faults, heal, and see whether all agree."""
+        """Run with faults, heal them, and check that all replicas converge."""
         while self.steps < self.steps_wanted:
             self._next()
         self._heal()
@@ -180,7 +179,7 @@ class World:
         self.now = max(self.now, time)
         call(*arguments)
 
-    # ------------------------------------------------------------ network
+    # Network
 
     def _set_weather(self) -> None:
         random = self.random
@@ -189,7 +188,7 @@ class World:
         self.long_delay = random.choice((0.0, 0.03, 0.15))
 
     def _carry(self, source: int, target: int, call: Callable[..., None], *arguments: Any) -> None:
-        """One message's way, whatever becomes of it."""
+        """Deliver a message, subject to partitions, loss, duplication and delay."""
         random = self.random
         if (source, target) in self._blocked:
             return None
@@ -224,7 +223,7 @@ class World:
         self._carry(asker.id, target.id, self._find_nobody if has_moved else self._arrive, target, token)
 
     def _find_nobody(self, target: Replica, token: Token) -> None:
-        """It listened there once."""
+        """Refuse a connection to a replica's former address."""
         self._carry(target.id, token.asker.id, self._refused, target, token)
 
     def _arrive(self, target: Replica, token: Token) -> None:
@@ -251,10 +250,10 @@ class World:
         if token.asker.incarnation == token.incarnation:
             token.asker.answered(token.correlation_id, response)
 
-    # ------------------------------------------------------------ clients and mishaps
+    # Clients and faults
 
     def _client(self) -> None:
-        """Write wherever somebody leads, or thinks so; take a snapshot, clean a log."""
+        """Append on every replica that considers itself the leader, and occasionally take a snapshot or clean a log."""
         random = self.random
         for replica in self.replicas:
             if replica.up and isinstance(replica.core.role, Leader) and random.random() < 0.7:
@@ -297,7 +296,7 @@ class World:
             self.at(self.now + self.random.random() * self.random.choice((5, 50, 400)), self._restart, replica)
 
     def tempt_fate(self, replica: Replica) -> None:
-        """Something delicate has just begun: a good moment for a crash."""
+        """Possibly crash a replica shortly after it starts a critical operation."""
         if not self.healed and self.random.random() < 0.4:
             soon = self.now + self.random.random() * (4 + 2 * self.disk_ms)
             self.at(soon, self._crash_in, replica, replica.incarnation)
@@ -316,16 +315,16 @@ class World:
 
     @property
     def bootstrap(self) -> tuple[Endpoint, ...]:
-        """As whoever starts a replica writes it into its configuration."""
+        """The current controller endpoints, as an operator would configure them."""
         return tuple(replica.endpoint for replica in self.replicas if replica.can_vote)
 
     @property
     def _known_voters(self) -> list[Voter]:
-        """Those of all logs, as far as they have come."""
+        """The voters in the logs of all started replicas."""
         return [voter for replica in self.replicas if replica.incarnation for voter in replica.core.log.voters]
 
     def _all_are_found(self) -> bool:
-        """Whether every voter that somebody knows is there, with its disk and at its address."""
+        """Return whether every known voter still has its recorded directory ID and endpoint."""
         there = {
             (key, (replica.endpoint,)) for replica in self.replicas for key in (replica.key, ReplicaKey(replica.id))
         }
@@ -339,8 +338,7 @@ class World:
         )
 
     def _may_spare(self, replica: Replica) -> bool:
-        """Whether the others find a majority without it, as whoever moves voters has to see to: one after the other,
-        and not while some come and go."""
+        """Return whether the quorum keeps a majority without this replica and no voter change is in progress."""
         is_quiet = not any(
             isinstance(other.core.role, Leader) and other.core.role.change
             for other in self.replicas
@@ -350,7 +348,7 @@ class World:
         return is_quiet and not is_static and len(replica.core.log.voters) > 2 and self._all_know_where_all_are()
 
     def _change_voters(self, replica: Replica) -> None:
-        """Whoever leads, or thinks so, is told that this one joins the voters, or goes; that may be itself."""
+        """Ask every current or stale leader to add or remove this replica, which may be the leader itself."""
         for leader in self.replicas:
             if not leader.up or leader.waits or not isinstance(leader.core.role, Leader):
                 continue
@@ -386,7 +384,7 @@ class World:
             replica.resume(stalled)
 
     def _partition(self, replica: Replica) -> None:
-        """Cut some nodes off from the others, both ways or one way, for a while."""
+        """Partition some nodes from the others for a while, in one or both directions."""
         ids = [other.id for other in self.replicas]
         if len(ids) < 2:
             return
@@ -401,7 +399,7 @@ class World:
         self.at(self.now + self.random.random() * 500, self._blocked.clear)
 
     def _ask_to_stop(self, replica: Replica) -> None:
-        """Stop gracefully and start again, or have the leader resign."""
+        """Restart a replica gracefully, or make the leader resign."""
         role = replica.core.role if replica.up else None
         if replica.paused_since is not None or role is None:
             return
@@ -419,7 +417,7 @@ class World:
             self.at(self.now + self.random.random() * 100, self._restart, replica)
 
     def _accuse(self, replica: Replica) -> None:
-        """False evidence: nobody may be harmed by it but in speed."""
+        """Falsely report a peer as unreachable, which may affect only liveness."""
         if replica.up:
             self.count("unreachable, falsely")
             replica.step(PeerUnreachable(self.random.choice(self.replicas).id, "hearsay"))
@@ -427,7 +425,7 @@ class World:
     def _change_weather(self, replica: Replica) -> None:
         self._set_weather()
 
-    # ------------------------------------------------------------ the end
+    # Healing
 
     def _heal(self) -> None:
         self.healed = True
@@ -443,7 +441,7 @@ class World:
                 replica.start()
 
     def _agreed(self) -> bool:
-        """One leader, something new committed since, and everybody has applied all of that."""
+        """Return whether there is one leader and all replicas have applied entries committed after healing."""
         ledger = len(self.invariants.ledger)
         leaders = [replica for replica in self.replicas if isinstance(replica.core.role, Leader)]
         return (
@@ -457,7 +455,7 @@ class World:
 
     @property
     def story(self) -> str:
-        """What had happened by now, and how often, and how all replicas are."""
+        """The event counts and the state of each replica, as text."""
         happened = ", ".join(f"{what}: {times}" for what, times in self.counts.items())
         return f"{self.now:.1f} ms, {self.steps} steps; {happened}\n{self._describe()}"
 

@@ -1,9 +1,7 @@
-"""Seeded simulation of share groups: `python -m tests.sim.shares --seeds 1000`, or `--seed 42` to replay one.
+"""Simulates one share-partition with seeded faults: `python -m tests.sim.shares --seeds 1000`, or `--seed 42`.
 
-One seed, one universe: one partition in one share group. Its leaders, one after the other, have the real `Deliveries`
-(`leader.py`); where the group stands is kept by the real `ShareMachine` on a real `Shard`, led by one broker after the
-other, too (`keeper.py`). The partition's log has holes and aborted transactions, and loses its beginning (`topic.py`);
-members take records, say what became of them, or die (`members.py`); the network delays, loses and doubles
-(`world.py`).
-`checks.py` has what must hold; `plants.py` breaks it on purpose, to see that it is noticed.
+Successive partition leaders run the real delivery state (`leader.py`), and successive share coordinators run the real
+`ShareMachine` on a real `Shard` (`coordinator.py`). The partition's log has gaps, aborted transactions and an advancing
+start offset (`topic.py`). Members acquire and acknowledge records, or crash (`members.py`). The network delays, loses
+and duplicates messages (`world.py`). `checks.py` has the invariants, and `plants.py` the planted bugs.
 """

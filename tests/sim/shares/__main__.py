@@ -1,8 +1,8 @@
-"""Run seeds of the share groups' simulation and say what happened in them.
+"""Runs the share group simulation and reports the faults and events.
 
-python -m tests.sim.shares --seeds 300      seeds 0 … 299, a table of faults at the end
-python -m tests.sim.shares --seed 42        one seed again
-python -m tests.sim.shares --plants         a seed that finds each planted bug
+python -m tests.sim.shares --seeds 300      run seeds 0 to 299
+python -m tests.sim.shares --seed 42        replay one seed
+python -m tests.sim.shares --plants         find a seed that detects each planted bug
 """
 
 from __future__ import annotations

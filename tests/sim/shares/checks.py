@@ -1,4 +1,4 @@
-"""What must hold of a shared partition, whatever goes wrong."""
+"""Checks the delivery guarantees of a share-partition."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 
 class ViolationError(AssertionError):
-    """An invariant is broken."""
+    """A violated invariant."""
 
 
 def demand(holds: object, why: str) -> None:
@@ -16,17 +16,17 @@ def demand(holds: object, why: str) -> None:
 
 
 class Checks:
-    """The whole truth about each record, by offset."""
+    """The delivery and acknowledgement history of each offset."""
 
     def __init__(self) -> None:
         self.delivered: Counter[int] = Counter()
         self.confirmed: set[int] = set()
-        """Accepted or rejected, and the member may know it."""
+        """The offsets whose accept or reject the broker confirmed."""
         self.spoken_of: set[int] = set()
-        """Accepted or rejected, if the word got through."""
+        """The offsets for which a member sent an accept or reject, which may have been lost."""
 
     def deliver(self, offsets: Iterable[int], *, by_leader: bool) -> None:
-        """Records are a member's now. A broker that was deposed and has not heard of it may err."""
+        """Record a delivery. Only a deposed leader may redeliver a record whose acknowledgement was confirmed."""
         for offset in offsets:
             self.delivered[offset] += 1
             demand(not by_leader or offset not in self.confirmed, f"{offset} comes again, though that was confirmed")
@@ -35,11 +35,11 @@ class Checks:
         self.spoken_of.update(offsets)
 
     def confirm(self, offsets: Iterable[int]) -> None:
-        """The member is told that its word counts."""
+        """Record that the broker confirmed these acknowledgements."""
         self.confirmed.update(offsets)
 
     def at_the_end(self, offsets: Iterable[int], max_deliveries: int) -> None:
-        """Nobody was passed over: each record was accepted, rejected, or delivered as often as is allowed."""
+        """Check that each record was accepted, rejected or delivered the maximum number of times."""
         for offset in offsets:
             times = self.delivered[offset]
             is_done_with = offset in self.spoken_of or times >= max_deliveries

@@ -1,4 +1,4 @@
-"""A broker that keeps where the group stands, or believes so: the real shard and machine over a log that is a list."""
+"""Simulates a current or stale share coordinator: the real shard and state machine on an in-memory log."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ Decide = Callable[[ShareMachine, Asked, int], "Decision"]
 
 
 class Batch(NamedTuple):
-    """One batch, as its bytes tell it."""
+    """A batch with its decoded records."""
 
     base_offset: int
     next_offset: int
@@ -34,7 +34,7 @@ class Batch(NamedTuple):
 
 
 class Log:
-    """A `ShardLog`."""
+    """An in-memory `ShardLog` with occasional append failures and delayed commits."""
 
     max_batch_bytes = 1 << 20
     leader_epoch = 0
@@ -47,7 +47,7 @@ class Log:
         self.high_watermark = high_watermark
         self.follower: ShareMachine
         self.is_fenced = False
-        """Others follow another leader: nothing is committed here any more."""
+        """Whether a new leader has taken over, so that this log can no longer commit."""
         self._on_commit: Callable[[], None] | None = None
 
     def append(self, batch: bytes, now_ms: int, **_: Any) -> Appended:
@@ -89,12 +89,12 @@ class Log:
         self._on_commit = None
 
     def inherited(self, cut: int) -> list[Batch]:
-        """What the next leader has, which never heard of what begins at `cut` or later."""
+        """Return the next leader's copy of the log, without the batches that start at or after `cut`."""
         return [b for b in self.batches if b.next_offset > self.log_start_offset and b.base_offset < cut]
 
 
 class Keeper:
-    """One leadership: the clock and the `Surroundings` of its machine, too."""
+    """The share coordinator of one leader epoch. It also provides its state machine's clock and environment."""
 
     def __init__(self, world: World, batches: list[Batch], high_watermark: int) -> None:
         self.world = world
@@ -109,7 +109,7 @@ class Keeper:
             self.log,
             self.machine,
             timers,
-            self,  # type: ignore[arg-type]  # the clock: no more is asked
+            self,  # type: ignore[arg-type]  # only the clock methods are used
             write_timeout_ms=2_000,
             codec=0,
         )
@@ -125,7 +125,7 @@ class Keeper:
         self.log.settle()
 
     def ask(self, decide: Decide, reply: Reply) -> None:
-        """A request; an error code where it cannot be decided."""
+        """Handle a request, or reply with NOT_COORDINATOR if the shard is not active."""
         if self.is_closed or self.shard.state is not State.ACTIVE:
             reply(ErrorCode.NOT_COORDINATOR)
             return
@@ -138,7 +138,7 @@ class Keeper:
             self.is_closed = True
             self.shard.close()
 
-    # --- the machine's surroundings --------------------------------------------------------------------------------
+    # The state machine's environment
 
     def has_partition(self, topic_id: bytes, partition: int) -> bool:
         return True
@@ -153,12 +153,12 @@ class Keeper:
         return self.world.now / 1000
 
     def elapsed(self) -> float:
-        return (self.world.now + 0.5) / 1000  # whole milliseconds are made of it again
+        return (self.world.now + 0.5) / 1000  # The half millisecond survives truncation to whole milliseconds.
 
     def _schedule(self, key: tuple[str, ...], due: int) -> Deadline:
         self._due[key] = due
         self.world.after(due - self.world.now, partial(self._expire, key, due))
-        return Deadline(key, NEVER)  # each change is to be told
+        return Deadline(key, NEVER)  # Forces the shard to report every change of the deadline.
 
     def _cancel(self, key: tuple[str, ...]) -> None:
         self._due.pop(key, None)

@@ -1,6 +1,6 @@
-"""A broker that leads the shared partition, or believes so: the real deliveries, whose changes go to the keeper.
+"""Simulates a current or stale share-partition leader that writes its delivery state to the share coordinator.
 
-As `broker/share/share_partition.py`, without its tasks.
+It mirrors the broker's share partition without using asyncio tasks.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _SOON_MS = 100
 
 
 class Leader:
-    """One leadership."""
+    """The share-partition leader of one leader epoch."""
 
     def __init__(self, world: World, epoch: int) -> None:
         self.world = world
@@ -35,7 +35,7 @@ class Leader:
         self._waiting: list[Callable[[ErrorCode], None]] = []
         self._read()
 
-    # --- the beginning ---------------------------------------------------------------------------------------------
+    # Initialization
 
     def _read(self) -> None:
         if not self.is_closed:
@@ -70,10 +70,10 @@ class Leader:
         self.deliveries = Deliveries(start, saved)
         self.deliveries.begin_at(self.world.topic.start)
 
-    # --- members ---------------------------------------------------------------------------------------------------
+    # Member requests
 
     def fetch(self, wanted: Wanted) -> list[Acquired]:
-        """Records for a member."""
+        """Acquire records for a member."""
         deliveries, limits, topic = self.deliveries, self.world.limits, self.world.topic
         if deliveries is None:
             return []
@@ -90,7 +90,7 @@ class Leader:
         return acquired
 
     def acknowledge(self, member: str, words: list[Word], reply: Callable[[ErrorCode], None]) -> None:
-        """What a member says."""
+        """Apply a member's acknowledgements, and reply once they are written."""
         if self.deliveries is None:
             reply(ErrorCode.NOT_LEADER_OR_FOLLOWER)
             return
@@ -102,7 +102,7 @@ class Leader:
         self._write()
 
     def release(self, member: str) -> None:
-        """It is gone."""
+        """Release the records of a member that has left."""
         if self.deliveries is not None:
             self.deliveries.release(member, self.world.limits)
             self._write()
@@ -127,7 +127,7 @@ class Leader:
             self._write()
         self._look_at_locks()
 
-    # --- writing ---------------------------------------------------------------------------------------------------
+    # State writes
 
     def _write(self) -> None:
         change = None if self.deliveries is None else self.deliveries.take_change()
@@ -147,7 +147,7 @@ class Leader:
             self._write()
 
     def _send(self, change: Change, then: Callable[[ErrorCode], None], attempts: int = 3) -> None:
-        """Have it kept, with as much patience as `attempts` say."""
+        """Write a state change to the share coordinator, trying at most `attempts` times."""
         world = self.world
         asked = _Asked(
             partition=0,
@@ -179,7 +179,7 @@ class Leader:
         world.ask_keeper(lambda machine, ticket, now: machine.write(world.key, asked, ticket, now), heard)
 
     def _outdated(self, error: ErrorCode, again: Callable[[], None]) -> None:
-        """It is deposed; or has to begin anew, if it is not."""
+        """Close after a fencing error, and reinitialize if this is still the current leader."""
         self.world.note("leader", self.epoch, "is told", error.name)
         if self.world.leader is self and error is ErrorCode.FENCED_LEADER_EPOCH:
             demand(False, "the newest leader is fenced")

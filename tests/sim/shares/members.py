@@ -1,4 +1,4 @@
-"""A member: takes records, works on them, says what became of them; sometimes it takes too long, or dies."""
+"""Simulates a share group member that acquires and acknowledges records, and is sometimes slow or crashes."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _IDLE_MS = 200
 
 
 class Member:
-    """One consumer after the other under one name in the story."""
+    """A share consumer that restarts with a new member ID after each crash."""
 
     def __init__(self, world: World, name: str) -> None:
         self.world = world
@@ -28,7 +28,7 @@ class Member:
         return f"{self.name}{self._lives}"
 
     def begin(self) -> None:
-        """Ask whoever it takes for the leader."""
+        """Fetch from a current or stale leader."""
         world, random = self.world, self.world.random
         leader = world.known_leader()
         wanted = Wanted(self.id, random.choice((1, 3, 500)), random.choice((1, 10, 500)), random.random() < 0.3)
@@ -54,7 +54,7 @@ class Member:
             )
 
     def _end(self, leader: Leader, acquired: list[Acquired]) -> None:
-        """Say it all at once, record by record where they end differently."""
+        """Acknowledge all acquired records in one request, per offset if their types differ."""
         world = self.world
         words, said, to_renew = [], {}, []
         usual = world.random.choices((ACCEPT, RELEASE, REJECT, RENEW), (12, 2, 1, 1))[0]

@@ -1,7 +1,6 @@
-"""Share groups broken on purpose: if the simulation does not notice, it is the simulation that is broken.
+"""Plants share group bugs to verify that the simulation detects them.
 
-Owns a list of planted bugs, each a function that patches one decision. They are applied with pytest's monkeypatch (or
-anything with its `setattr`), so that nothing stays.
+Each function patches one decision through pytest's monkeypatch, or any object with the same `setattr`.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ if TYPE_CHECKING:
 
 
 def answer_before_it_is_written(patch: Patcher) -> None:
-    """What a member says is confirmed when it is taken note of."""
+    """Confirm an acknowledgement before it is written to the share coordinator."""
 
     def acknowledge(self: Any, member: str, words: Any, reply: Any) -> None:
         if self.deliveries is not None:
@@ -36,7 +35,7 @@ def answer_before_it_is_written(patch: Patcher) -> None:
 
 
 def forget_what_lies_before_the_start(patch: Patcher) -> None:
-    """The start is written before the records behind it are confirmed to be done with."""
+    """Persist a start offset beyond records that are still in flight."""
 
     def take_change(self: Deliveries) -> Change | None:
         change = original(self)
@@ -49,17 +48,17 @@ def forget_what_lies_before_the_start(patch: Patcher) -> None:
 
 
 def let_late_words_count(patch: Patcher) -> None:
-    """Of two words about a record, the one that comes last counts, not the one that was said last."""
+    """Resolve conflicting state writes by arrival order instead of delivery count and state."""
     patch.setattr(StateBatch, "rank", property(lambda self: (0, 0)))
 
 
 def bring_back_what_is_done_with(patch: Patcher) -> None:
-    """A late write moves the start back."""
+    """Let a delayed write move the start offset backwards."""
     patch.setattr(share_machine, "max", lambda one, other: one, raising=False)
 
 
 def begin_anew_what_has_begun(patch: Patcher) -> None:
-    """A state that is begun twice is empty the second time."""
+    """Reset the state when it is initialized a second time."""
 
     def initialize(self: ShareMachine, key: Any, request: Any, ticket: Any, now_ms: int) -> Any:
         found = self.states.pop(key, None)
@@ -74,7 +73,7 @@ def begin_anew_what_has_begun(patch: Patcher) -> None:
 
 
 def answer_readers_before_others_are_fenced(patch: Patcher) -> None:
-    """A leader begins with a state that the one before it may still change."""
+    """Return the state to a new leader without fencing the previous one."""
 
     def read(self: ShareMachine, key: Any, leader_epoch: int, ticket: Any, now_ms: int) -> Any:
         return original(self, key, -1, ticket, now_ms)._replace(settled=False)
@@ -84,7 +83,7 @@ def answer_readers_before_others_are_fenced(patch: Patcher) -> None:
 
 
 def forget_locks(patch: Patcher) -> None:
-    """Records stay with members that are gone."""
+    """Never expire acquisition locks."""
 
     def expire(self: Deliveries, limits: Any, now_ms: int) -> bool:
         self.next_lock_ms = None
@@ -94,7 +93,7 @@ def forget_locks(patch: Patcher) -> None:
 
 
 def give_up_too_early(patch: Patcher) -> None:
-    """A record is archived one delivery before the last."""
+    """Archive a record one delivery before the limit."""
 
     def after(run: Any, state: Any, limits: Any) -> Any:
         return original(run, state, limits._replace(max_deliveries=limits.max_deliveries - 1))
@@ -113,4 +112,4 @@ PLANTS: dict[Callable[[Patcher], None], int] = {
     forget_locks: 0,
     give_up_too_early: 0,
 }
-"""And a seed that notices each. What changes the order of events may have others do so."""
+"""Each planted bug and a seed that detects it. A change in event order may change these seeds."""

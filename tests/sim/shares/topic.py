@@ -1,4 +1,4 @@
-"""The log of the shared partition: batches with holes between and in them, and transactions that were aborted."""
+"""Models the log of a share-partition, with offset gaps and aborted transactions."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ BATCHES_PER_READ = 3
 
 
 class Topic:
-    """Owns what is in the log. Offsets only grow, and its beginning gets lost now and then."""
+    """The offset ranges of the log's batches. The start and end offsets only increase."""
 
     def __init__(self, random: Random, *, committed_only: bool) -> None:
         self._random = random
@@ -20,10 +20,10 @@ class Topic:
         self.batches: list[tuple[int, int]] = []
         self.aborted: list[tuple[int, int]] = []
         self.holes: set[int] = set()
-        """Markers, and what compaction has taken away within a batch."""
+        """Offsets within batches that have no record, because of markers or compaction."""
 
     def append(self) -> None:
-        """A few batches more."""
+        """Append a few random batches."""
         random = self._random
         for _ in range(random.randint(1, 4)):
             self.end += random.choice((0, 0, 0, 1, 5))
@@ -35,12 +35,12 @@ class Topic:
             self.holes.update(offset for offset in range(first, last + 1) if random.random() < 0.1)
 
     def lose_the_beginning(self) -> None:
-        """Its oldest records are deleted."""
+        """Advance the log start offset to a random position."""
         self.start = self._random.randint(self.start, self.end)
         self.batches = [batch for batch in self.batches if batch[1] >= self.start]
 
     def read(self, offset: int) -> Found | None:
-        """Some batches, the first of which has the offset or lies behind it."""
+        """Return a few batches, starting with the first that ends at or after `offset`."""
         batches = [batch for batch in self.batches if batch[1] >= offset][:BATCHES_PER_READ]
         if not batches:
             return None
@@ -48,7 +48,7 @@ class Topic:
         return Found(offset, batches, [batch for batch in self.aborted if low <= batch[0] <= high])
 
     def records(self) -> list[int]:
-        """The offsets of all that members have to get."""
+        """Return the offsets of all records that must be delivered."""
         hidden = {offset for first, last in self.aborted for offset in range(first, last + 1)}
         return [
             offset

@@ -1,6 +1,6 @@
-"""One universe: time, the network, leaders and keepers one after the other, and what goes wrong.
+"""Runs one seed of the share group simulation: time, the network, leaders, coordinators and faults.
 
-For a while everything may happen; then it heals, and all that is in the log has to be done with.
+Faults are injected for a while and then healed. After that, every record must be acknowledged or archived.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ HAPPENINGS = ("confirmed", "renewed", "lock over", "write given up", "log pruned
 
 
 class World:
-    """`run()` raises `ViolationError` where an invariant breaks."""
+    """The simulation of one seed. `run()` raises `ViolationError` if an invariant is violated."""
 
     def __init__(self, seed: int) -> None:
         self.random = random = Random(seed)
@@ -108,7 +108,7 @@ class World:
             call()
         self.now = end
 
-    # --- what others ask of the world ------------------------------------------------------------------------------
+    # Services for the simulated components
 
     def after(self, delay_ms: int, call: Callable[[], None]) -> None:
         self._serial += 1
@@ -126,7 +126,7 @@ class World:
         return "\n".join(" ".join(map(str, event)) for event in self._story)
 
     def strikes(self, what: str) -> bool:
-        """Whether this goes wrong now."""
+        """Decide randomly whether to inject the named fault now."""
         if self.is_healed or self.random.random() >= STRIKES[what]:
             return False
         self.count(what)
@@ -139,12 +139,12 @@ class World:
         return 0 if self.is_healed else self.random.choice((0, self._replication_ms, 10 * self._replication_ms))
 
     def known_leader(self) -> Leader:
-        """Whom a member takes for the leader: a deposed one, too."""
+        """Return the current leader or a deposed one that is still open."""
         others = [leader for leader in self.leaders[-2:] if not leader.is_closed]
         return self.random.choice(others) if others else self.leader
 
     def ask_keeper(self, decide: Decide, resume: Reply) -> None:
-        """A request and its answer, each of which may get lost: then `resume` is called with None."""
+        """Send a request to the share coordinator. If it or its response is lost, call `resume` with None."""
         heard = False
 
         def hear(answer: Any) -> None:
@@ -169,12 +169,12 @@ class World:
         self.after(self.delay_ms(), partial(ask, reply))
 
     def replace(self, leader: Leader) -> None:
-        """It is of no use any more; if it led, it begins anew."""
+        """Replace a closed leader with a new instance if it was the current one."""
         if leader is self.leader:
             self.leader = Leader(self, leader.epoch)
             self.leaders.append(self.leader)
 
-    # --- what happens ----------------------------------------------------------------------------------------------
+    # Events and faults
 
     def _produce(self) -> None:
         if not self.is_healed:
@@ -182,7 +182,7 @@ class World:
             self.after(self.random.randrange(1_000), self._produce)
 
     def _begin_group(self) -> None:
-        """The group's coordinator has the state begun, and again until it knows that it is."""
+        """Initialize the share state as the group coordinator does, retrying until it succeeds."""
 
         def decide(machine: ShareMachine, ticket: Asked, now_ms: int) -> Decision:
             asked = InitializeShareGroupStateRequest.Topic.Partition(partition=0, state_epoch=1, start_offset=-1)
@@ -229,6 +229,6 @@ class World:
             self.note("the log begins at", self.topic.start)
 
     def _begin_again(self) -> None:
-        """The group's coordinator has moved, and does not know that the state is begun."""
+        """Initialize the share state again, as a group coordinator does after a failover."""
         self.count("begun again")
         self._begin_group()

@@ -1,5 +1,5 @@
-"""The seeded simulation of storage: one log on a disk that forgets, against a plain model.
+"""Simulates one log on a disk that loses unsynced writes, and compares it with a simple model.
 
-`python -m tests.sim.storage --seeds N` runs it; `world.py` has the actions, `model.py` the truth, `checks.py` the
-invariants.
+Run it with `python -m tests.sim.storage --seeds N`. `world.py` has the actions, `model.py` the expected contents, and
+`checks.py` the invariants.
 """

@@ -1,7 +1,7 @@
-"""Run seeds of the storage simulation and say what happened in them.
+"""Runs the storage simulation and reports the faults and events.
 
-python -m tests.sim.storage --seeds 300            seeds 0 … 299, a table of what happened at the end
-python -m tests.sim.storage --seed 42              one seed again
+python -m tests.sim.storage --seeds 300            run seeds 0 to 299
+python -m tests.sim.storage --seed 42              replay one seed
 """
 
 from __future__ import annotations
@@ -16,12 +16,12 @@ from tests.sim.storage.world import STEPS, SimulationFailure, World
 from tests.sim.workers import workers
 
 MUST_HAPPEN = ("crash", "roll", "truncate", "compact")
-"""What has to occur in at least 5 % of the seeds."""
+"""The events that must occur in at least 5 % of the seeds."""
 _CHUNK = 20
 
 
 def run_seeds(first: int, count: int, steps: int = STEPS) -> tuple[Counter[str], list[str]]:
-    """Run seeds; in how many of them each thing happened, and the failures."""
+    """Run consecutive seeds. Return the number of seeds in which each event occurred, and the failures."""
     happened: Counter[str] = Counter()
     failures: list[str] = []
     for seed in range(first, first + count):

@@ -1,7 +1,7 @@
-"""The invariants of the simulated log.
+"""Checks the invariants of the simulated log.
 
-Cheap ones after every step; the whole contents after whatever changes files. Each raises `Violation`, which says what
-is wrong; the world adds the seed.
+Cheap checks run after every step, and the full contents are compared after actions that change files. Each check raises
+`Violation`, to which the world adds the seed.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from tests.sim.storage.model import Line, Model
 
 
 class Violation(AssertionError):
-    """An invariant does not hold."""
+    """A violated invariant."""
 
 
 def require(condition: bool, what: str) -> None:
@@ -25,7 +25,7 @@ def require(condition: bool, what: str) -> None:
 
 
 def after_every_step(log: Log, model: Model) -> None:
-    """Offsets and epochs are where they should be."""
+    """Check that the log's offsets match the model and are in order."""
     if log.log_end_offset != model.end:
         raise Violation(f"the log ends at {log.log_end_offset}, not at {model.end}")
     if log.log_start_offset != model.start:
@@ -44,7 +44,7 @@ def after_every_step(log: Log, model: Model) -> None:
 
 
 def contents(log: Log, model: Model, line: Line) -> None:
-    """The files hold exactly the batches of `line` from the first segment on, but for what compaction may remove."""
+    """Check that the segments hold exactly the batches of `line`, except for records that compaction may remove."""
     segments = log.segments
     superseded: set[int] | None = None
     for index, segment in enumerate(segments):
@@ -61,7 +61,7 @@ def contents(log: Log, model: Model, line: Line) -> None:
 
 
 def _cleaned(data: bytes, segment: Segment, end: int, line: Line, superseded: set[int]) -> None:
-    """A compacted segment holds of each batch a part, and all of what is not superseded."""
+    """Check that a compacted segment holds only written records, including all that are not superseded."""
     there: set[int] = set()
     for batch in iterate_batches(data):
         entry = line.at(batch.base_offset)
@@ -106,8 +106,8 @@ def _same_origin(batch: RecordBatch, original: RecordBatch) -> None:
 
 
 def indexes(segment: Segment) -> None:
-    """Every index entry points at a batch, and says of it what is true; look-ups find what is there."""
-    segment.start_position(segment.base_offset)  # builds the indexes again where they are missing
+    """Check every offset and time index entry, and the largest timestamp, against the segment's batches."""
+    segment.start_position(segment.base_offset)  # Rebuilds missing indexes.
     known = segment.max_timestamp
     starts: dict[int, tuple[int, int]] = {}
     largest = -1
@@ -125,7 +125,7 @@ def indexes(segment: Segment) -> None:
 
 
 def epochs(log: Log, model: Model) -> None:
-    """The leader epochs are those of the batches."""
+    """Check that the leader epoch cache matches the epochs of the batches."""
     entries = log.epochs.entries
     for (epoch, start), (later, later_start) in pairwise(entries):
         require(epoch < later and start < later_start, f"leader epochs {entries} are out of order")
@@ -135,9 +135,9 @@ def epochs(log: Log, model: Model) -> None:
 
 
 def producers(log: Log, model: Model, *, exact: bool) -> None:
-    """The producers' state is what replaying the whole history gives.
+    """Check that the producer state equals the result of replaying the whole history.
 
-    Not `exact`: producers all of whose batches are gone may be forgotten, and in a compacted log markers may be.
+    Unless `exact` is true, producers whose batches were all deleted may be missing, as may markers in a compacted log.
     """
     mine, truth = log.producers.by_id, model.line.states.by_id
     for producer_id, producer in mine.items():
@@ -168,9 +168,9 @@ def _resembles(producer: Producer, expected: Producer, trimmed: int) -> None:
 
 
 def aborted(log: Log, model: Model) -> None:
-    """Every aborted transaction that still has data is known as such.
+    """Check that every aborted transaction that still has records is in the transaction index.
 
-    The index may know better where one began: of a log that was emptied the model has what compaction had left.
+    The index may have an earlier first offset than the model, which keeps only the compacted records of an emptied log.
     """
     found = {transaction.as_tuple()[:3] for transaction in log.aborted_transactions(log.log_start_offset, model.end)}
     for transaction in model.line.aborted:

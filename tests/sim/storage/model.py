@@ -1,7 +1,7 @@
-"""What a log must hold: the batches of its history, which of them are flushed, and what may be missing.
+"""Models the expected contents of a log: its batches, the flushed offset and the records that may be missing.
 
-Owns the truth of one simulated partition, as plain lists. A *line* is the log as it was between two truncations: after
-a crash the log may end anywhere on one of the lines since it was last settled, but never below what was flushed.
+A *line* is the sequence of batches between two truncations. After a crash, the log may end anywhere on any line since
+the last recovery, but never below the flushed offset.
 """
 
 from __future__ import annotations
@@ -29,14 +29,14 @@ class Entry:
 
     @property
     def records(self) -> list[Record]:
-        """Its records, opened once."""
+        """The batch's records, decoded on first use."""
         if self._records is None:
             self._records = list(read_records(self.batch))
         return self._records
 
 
 class Line:
-    """The batches of the log in the order of their offsets, and what follows from them."""
+    """A sequence of batches in offset order, with the producer state, epochs and aborted transactions derived from it."""
 
     def __init__(self, entries: list[Entry]) -> None:
         self.entries: list[Entry] = []
@@ -45,12 +45,12 @@ class Line:
         self.aborted: list[AbortedTransaction] = []
         self.epochs: list[tuple[int, int]] = []
         self.emptied = False
-        """Whether the log was told to forget all of it."""
+        """Whether the log was fully truncated while this was the current line."""
         for entry in entries:
             self.add(entry)
 
     def add(self, entry: Entry) -> None:
-        """One more batch at the end."""
+        """Append a batch."""
         self.entries.append(entry)
         self.bases.append(entry.base)
         epoch = entry.batch.leader_epoch
@@ -64,19 +64,19 @@ class Line:
             )
 
     def between(self, start: int, end: int) -> Iterator[Entry]:
-        """The entries whose base lies in [start, end)."""
+        """Yield the entries whose base offset is in [start, end)."""
         for index in range(bisect_left(self.bases, start), bisect_left(self.bases, end)):
             yield self.entries[index]
 
     def at(self, offset: int) -> Entry | None:
-        """The entry that holds `offset`, or the first one after it."""
+        """Return the entry that contains `offset`, or the next one."""
         index = bisect_right(self.bases, offset) - 1
         if index >= 0 and self.entries[index].last >= offset:
             return self.entries[index]
         return self.entries[index + 1] if index + 1 < len(self.entries) else None
 
     def is_aborted(self, entry: Entry) -> bool:
-        """Whether its records belong to an aborted transaction."""
+        """Return whether the entry belongs to an aborted transaction."""
         batch = entry.batch
         return batch.is_transactional and any(
             aborted.producer_id == batch.producer_id and aborted.first_offset <= entry.base < aborted.last_offset
@@ -85,32 +85,32 @@ class Line:
 
 
 class Model:
-    """The truth about one log."""
+    """The expected state of one log."""
 
     def __init__(self) -> None:
         self.line = Line([])
         self.older: list[tuple[Line, int]] = []
-        """Lines that a crash may bring back, and where each was cut."""
+        """The earlier lines that a crash may restore, each with its truncation offset."""
         self.end = 0
         self.start = 0
         self.trimmed = 0
-        """The highest start the log ever had: what it knew of lower offsets may be forgotten."""
+        """The highest log start offset so far. State about lower offsets may have been discarded."""
         self.flushed = 0
-        """Everything below was flushed and not cut since."""
+        """The offset below which all batches are flushed and have not been truncated since."""
         self.cleaned = 0
-        """Below, compaction may have taken away what is superseded."""
+        """The offset below which compaction may have removed superseded records."""
         self.high_watermark = 0
 
     def append(self, entries: list[Entry]) -> None:
-        """The log was told to write these."""
+        """Record an append."""
         for entry in entries:
             self.line.add(entry)
         self.end = self.line.entries[-1].last + 1
 
     def cut(self, offset: int, base: int) -> int | None:
-        """The log was told to forget `offset` and what follows; where it ends then, None if that is not known.
+        """Record a truncation to `offset`, and return the new end offset, or None if the model cannot predict it.
 
-        `base`: where its files begin. Nothing before that is there any more, so the log does not end below.
+        `base` is the base offset of the first segment, below which the log cannot end.
         """
         kept = [entry for entry in self.line.entries if entry.last < offset]
         end = max(kept[-1].last + 1, base) if kept else None
@@ -121,7 +121,7 @@ class Model:
         return end
 
     def start_over(self, offset: int) -> None:
-        """The log was told to forget everything and to start at `offset`."""
+        """Record a full truncation that restarts the log at `offset`."""
         self.line.emptied = True
         self.older.append((self.line, offset))
         self.line = Line([])
@@ -129,26 +129,26 @@ class Model:
         self.end = self.start = self.high_watermark = offset
 
     def start_at(self, offset: int) -> None:
-        """The log starts there now."""
+        """Record a new log start offset."""
         self.start = offset
         self.trimmed = max(self.trimmed, offset)
 
     def flush(self, point: int) -> None:
-        """Everything below `point` was flushed: older lines that differ there cannot come back."""
+        """Record a flush up to `point`, after which a crash cannot restore lines that differ below it."""
         self.flushed = max(self.flushed, point)
         self.older = [(line, cut) for line, cut in self.older if cut >= point]
 
     def end_at(self, end: int) -> None:
-        """The log ends there: nothing it says of itself may lie beyond."""
+        """Set the end offset, and lower all other offsets to at most that value."""
         self.end = end
         self.flushed = min(self.flushed, end)
         self.high_watermark = min(self.high_watermark, end)
         self.start = min(self.start, end)
 
     def settle(self, line: Line, end: int, start: int, *, durable: bool) -> None:
-        """The log was opened and found to be a prefix of `line`, ending at `end`: that is the truth now.
+        """Adopt the state after a restart, in which the log is the prefix of `line` that ends at `end`.
 
-        `durable`: after a crash, what is there is on the device.
+        `durable` is true after a power loss, when all remaining data is on disk.
         """
         kept = [entry for entry in line.entries if entry.last < end]
         if line is not self.line or len(kept) < len(line.entries):
@@ -160,14 +160,14 @@ class Model:
         self.start = start
 
     def take_what_is_left(self, found: list[Entry], start: int) -> None:
-        """A crash has left `found`, from `start` on, of a line that was being emptied: that is the line now.
+        """Adopt the batches from `start` on that survived a crash during a full truncation.
 
-        What superseded a record, or came later from its producer, may be gone, and the record was compacted before.
+        They may already be compacted, although the newer records that superseded them are lost.
         """
         self.line = Line([*self.line.between(0, start), *found])
 
     def superseded(self, line: Line) -> set[int]:
-        """The offsets of data records that compaction up to `cleaned` may have removed."""
+        """Return the offsets of the records that compaction up to `cleaned` may have removed."""
         gone: set[int] = set()
         newer: set[bytes] = set()
         for entry in reversed(line.entries):

@@ -1,12 +1,13 @@
-"""A replica that moves between three log directories while it is written to, cut, and its broker crashes.
+"""Simulates a replica that moves between three log directories during appends, truncations and crashes.
 
-One seed is one life: `World(seed).run()`. The real log manager and the real steps of a move; threads' work and the
-controller's words come at moments that the seed chooses.
+It uses the real log manager and move steps. The seed determines when background work and controller updates happen.
 
-What must hold: after an end of the process the log has exactly what it had; after a power cut everything that was said
-to be flushed, and nothing that was never written; in the end the replica is where it was last sent, and nowhere else.
+Invariants:
+- After a process exit, the log is unchanged.
+- After a power loss, the log has every flushed record and only records that were written.
+- At the end, the replica exists only in the directory that the controller has assigned.
 
-python -m tests.sim.storage.moves --seeds 1000      python -m tests.sim.storage.moves --seed 42
+Run `python -m tests.sim.storage.moves --seeds 1000`, or replay one seed with `--seed 42`.
 """
 
 from __future__ import annotations
@@ -61,7 +62,7 @@ MUST_HAPPEN = ("moved", "kill", "crash", "power cut within a step", "two logs of
 
 
 class Inline(Executor):
-    """Threads would not replay."""
+    """An executor that runs each task immediately, because threads are not deterministic."""
 
     def submit(self, fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
         future: Future[Any] = Future()
@@ -75,7 +76,7 @@ class Inline(Executor):
 
 
 class World:
-    """One seed's life. `counts`: how often each thing happened."""
+    """The simulation of one seed. `counts` has the number of occurrences of each event."""
 
     def __init__(self, seed: int) -> None:
         self.seed = seed
@@ -85,7 +86,7 @@ class World:
         self.counts: Counter[str] = Counter()
         properties = {
             "log.dirs": ",".join(DIRECTORIES),
-            "log.index.size.max.bytes": str(self.random.randrange(60, 400)),  # segments are rolled when it is full
+            "log.index.size.max.bytes": str(self.random.randrange(60, 400)),  # A full index rolls the segment.
             "log.index.interval.bytes": "0",
             "log.flush.offset.checkpoint.interval.ms": "300",
             "replica.high.watermark.checkpoint.interval.ms": "300",
@@ -94,9 +95,9 @@ class World:
         }
         self.config = Config([Layer("simulation", properties)])
         self.written: set[tuple[int, int, int]] = set()
-        """(offset, epoch, number) of every record there ever was."""
+        """The (offset, epoch, number) of every record ever written."""
         self.records: dict[int, tuple[int, int]] = {}
-        """Offset → (epoch, number), as the log has it."""
+        """The (epoch, number) of each offset currently in the log."""
         self.start = self.trimmed = 0
         self.flushed = 0
         self.promises: list[tuple[Log, int]] = []
@@ -112,7 +113,7 @@ class World:
         self.pending: Callable[[], object] | None = None
 
     def run(self) -> World:
-        """The whole life; raises `SimulationFailure`."""
+        """Run all steps. Raise `SimulationFailure` on a violation."""
         logging.disable(logging.CRITICAL)
         try:
             self._open()
@@ -139,7 +140,7 @@ class World:
             self.counts[f"power cut within a {action}"] += 1
             self._begin_again(self.disk.crash)
 
-    # --- the broker's ends and beginnings --------------------------------------------------------------------------
+    # Broker restarts
 
     def _open(self) -> None:
         entropy = SeededEntropy(self.random.randrange(1 << 30))
@@ -158,12 +159,12 @@ class World:
         self.move_ = None if future is None else self._moving(future)
 
     def _begin_again(self, end: Callable[[], None]) -> None:
-        """The process ends, and another begins, however often the power goes meanwhile."""
+        """Stop the process with `end` and restart it, retrying after power losses during startup."""
         self.pending = None
         self.promises.clear()
         while self.told and self.random.random() < 0.5:
             self.controller()
-        self.told.clear()  # of one that has gone the controller hears nothing more
+        self.told.clear()  # The controller receives no more messages from the old process.
         while True:
             end()
             try:
@@ -202,7 +203,7 @@ class World:
         self.flushed = min(self.flushed, log.log_end_offset)
 
     def stop(self) -> None:
-        """A clean stop."""
+        """Shut down cleanly and restart."""
         if self.pending is not None:
             self.work()
         self.counts["stop"] += 1
@@ -221,7 +222,7 @@ class World:
     def crash_within(self) -> None:
         self.disk.cut_power_after(self.random.randrange(60))
 
-    # --- what the replica lives through ----------------------------------------------------------------------------
+    # Replica operations
 
     def append(self) -> None:
         log, self.number = self.partition.log, self.number + 1
@@ -234,7 +235,7 @@ class World:
         log.update_high_watermark(log.log_end_offset)
 
     def ask_for_flush(self) -> None:
-        """Somebody waits until all that is there now is flushed."""
+        """Request a flush up to the current log end offset."""
         self.promises.append((self.partition.log, self.partition.log.log_end_offset))
 
     def finish_flush(self) -> None:
@@ -244,7 +245,7 @@ class World:
             self.flushed = max(self.flushed, end)
 
     def truncate(self) -> None:
-        """Another leader does not have the last records."""
+        """Truncate the last records, as after a leader change."""
         log = self.partition.log
         if log.log_end_offset > max(self.flushed, self.start):
             self.counts["truncate"] += 1
@@ -265,7 +266,7 @@ class World:
         self.clock.advance(ms=self.random.randrange(2_000))
         self.manager.turn(self.clock.time_ms())
 
-    # --- the move --------------------------------------------------------------------------------------------------
+    # Directory moves
 
     def move(self) -> None:
         if self.move_ is not None:
@@ -298,7 +299,7 @@ class World:
             self.move_ = None
 
     def work(self) -> None:
-        """A thread does what a step has left to it."""
+        """Run the background work that the last step returned."""
         if self.move_ is not None and self.move_.stage is Stage.EXCHANGED and self.random.random() < 0.2:
             self.crash()
         pending, self.pending = self.pending, None
@@ -330,7 +331,7 @@ class World:
         self._look(has_all=True)
 
 
-# --- bugs that have to be found -----------------------------------------------------------------------------------
+# Planted bugs
 
 
 @contextmanager
@@ -344,12 +345,12 @@ def _instead(owner: Any, name: str, replacement: Any) -> Iterator[None]:
 
 
 def not_cut() -> Any:
-    """What is cut from the log stays in its copy."""
+    """Do not truncate the future log along with the current log."""
     return _instead(future_logs, "agree", lambda future, current: None)
 
 
 def gone_too_soon() -> Any:
-    """The old log goes before the new one is flushed."""
+    """Delete the old log before the new one is flushed."""
     exchange = FutureLogs.exchange
 
     def hurried(self: FutureLogs, topic: str, partition: int) -> Log:
@@ -364,7 +365,7 @@ def gone_too_soon() -> Any:
 
 
 def first_come() -> Any:
-    """Of two logs of one name any will do."""
+    """Choose arbitrarily between two logs of the same partition."""
 
     def choose(self: FutureLogs, topic: str, partition: int, topic_id: bytes, directory_id: bytes) -> None:
         for log in self._rivals.pop((topic, partition), ()):
@@ -377,7 +378,7 @@ PLANTS = {"not cut": not_cut, "gone too soon": gone_too_soon, "first come": firs
 
 
 def find(name: str, seeds: int = 1_000) -> str | None:
-    """What the simulation says of a planted bug."""
+    """Return the first failure that a planted bug causes, or None."""
     with PLANTS[name]():
         for seed in range(seeds):
             try:
@@ -388,7 +389,7 @@ def find(name: str, seeds: int = 1_000) -> str | None:
 
 
 def run_seeds(first: int, count: int) -> tuple[Counter[str], list[str]]:
-    """In how many seeds each thing happened, and the failures."""
+    """Run consecutive seeds. Return the number of seeds in which each event occurred, and the failures."""
     happened: Counter[str] = Counter()
     failures = []
     for seed in range(first, first + count):

@@ -1,6 +1,6 @@
-"""Bugs to plant: each makes the code wrong in one place, as a mistake would, and the simulation has to find it.
+"""Plants storage bugs to verify that the simulation detects them.
 
-A plant is a context manager; what it changes is as before afterwards.
+Each function returns a context manager that patches one place in the code and restores it on exit.
 """
 
 from __future__ import annotations
@@ -31,18 +31,18 @@ def _instead(owner: Any, name: str, replacement: Any) -> Iterator[None]:
 
 
 def skipped_fsync() -> AbstractContextManager[None]:
-    """A sealed segment is not synced before the recovery point passes it."""
+    """Do not sync a sealed segment before the recovery point passes it."""
     return _instead(Segment, "sync", lambda self: None)
 
 
 def offset_index_off_by_one() -> AbstractContextManager[None]:
-    """The offset index says one offset too much."""
+    """Write offset index entries that are one offset too high."""
     append = OffsetIndex.append
     return _instead(OffsetIndex, "append", lambda self, last, position: append(self, last + 1, position))
 
 
 def time_index_off_by_one() -> AbstractContextManager[None]:
-    """The time index says one offset too little."""
+    """Write time index entries that are one offset too low."""
     append = TimeIndex.append
     return _instead(
         TimeIndex, "append", lambda self, timestamp, offset: append(self, timestamp, max(offset - 1, self.base_offset))
@@ -50,7 +50,7 @@ def time_index_off_by_one() -> AbstractContextManager[None]:
 
 
 def lost_rename() -> AbstractContextManager[None]:
-    """Compacted segments replace the old ones without the directory being synced in between."""
+    """Replace segments after compaction without syncing the directory between the renames."""
 
     def finish(log: Any, new: list[Segment], old: list[Segment]) -> None:
         sync, log.home.disk.sync_directory = log.home.disk.sync_directory, lambda path: None
@@ -64,7 +64,7 @@ def lost_rename() -> AbstractContextManager[None]:
 
 
 def newest_value_lost() -> AbstractContextManager[None]:
-    """Compaction takes a key's newest record for superseded: it notes an offset behind the record's."""
+    """Make compaction treat a key's newest record as superseded."""
 
     def fill(offsets: OffsetMap, batch: RecordBatch, start: int, transactions: CleanedTransactions) -> bool:
         room = original(offsets, batch, start, transactions)
@@ -77,7 +77,7 @@ def newest_value_lost() -> AbstractContextManager[None]:
 
 
 def forgotten_handle() -> AbstractContextManager[None]:
-    """A segment gives its file back only half of the time."""
+    """Leak the file handle of every segment with an odd base offset."""
     release = Segment.release
 
     def forget(self: Segment) -> None:
@@ -89,7 +89,7 @@ def forgotten_handle() -> AbstractContextManager[None]:
 
 
 def checkpoint_not_lowered() -> AbstractContextManager[None]:
-    """A truncation leaves the recovery point on the disk where it was."""
+    """Do not lower the checkpointed recovery point after a truncation."""
     return _instead(DataDirectory, "lower", lambda self, log, offset: None)
 
 
@@ -103,13 +103,13 @@ PLANTS: dict[str, Callable[[], AbstractContextManager[None]]] = {
     "checkpoint not lowered": checkpoint_not_lowered,
 }
 SEEDS = {"lost rename": 152, "newest value lost": 7, "checkpoint not lowered": 26}
-"""What finds the rarer ones, to be tried first. What changes the order of events may have others do so."""
+"""The first seed to try for the rarer bugs. A change in event order may change which seeds detect them."""
 
 
 def find(name: str, seeds: int = 1_000) -> tuple[int, str] | None:
-    """A seed that finds the planted bug, and what it says; None if none of `seeds` does.
+    """Return a seed that detects the planted bug and its failure message, or None.
 
-    A seed that fails without the plant too has found something else, and does not count.
+    A seed that also fails without the planted bug does not count.
     """
     for seed in (SEEDS.get(name, 0), *range(seeds)):
         with PLANTS[name]():

@@ -1,7 +1,7 @@
-"""One simulated universe: a log on a disk that forgets, what happens to it, and what must hold.
+"""Runs one seed of the storage simulation: random operations and faults on one log.
 
-Owns the choice of actions by the seed. `World(seed).run()` takes every step, checks the invariants after each, and
-counts what happened; a failure names the seed and the command that replays it.
+`World(seed).run()` checks the invariants after each step and counts the events. A failure reports the seed and the
+command that replays it.
 """
 
 from __future__ import annotations
@@ -59,12 +59,12 @@ WEIGHTS = {
     "close": 3,
     "disk_error": 2,
 }
-"""How often, in a thousand steps, each action is taken."""
+"""The relative frequency of each action, roughly per thousand steps."""
 
 
 _CODECS = [0] * 20 + [1, 2, 3, 4]
 _MAY_RAISE = {"roll", "truncate", "write_checkpoints", "close", "compact"}
-"""Actions whose caller takes the directory offline when they raise OSError."""
+"""The actions whose caller takes the log directory offline when they raise OSError."""
 
 
 class SimulationFailure(AssertionError):
@@ -72,7 +72,7 @@ class SimulationFailure(AssertionError):
 
 
 class World:
-    """One seed's universe. `counts`: how often each thing happened."""
+    """The simulation of one seed. `counts` has the number of occurrences of each event."""
 
     def __init__(self, seed: int, steps: int = STEPS) -> None:
         self.seed = seed
@@ -91,7 +91,7 @@ class World:
         self.in_transaction: set[int] = set()
         self.round: Generator[Step, None, Result] | None = None
         self.forgetful = False
-        """Whether producers whose data are gone may have been forgotten, by a recovery or a truncation."""
+        """Whether a recovery or truncation may have dropped the state of producers whose records are deleted."""
         self.cold: list[tuple[Callable[[], ReadResult], int, Line]] = []
         self.cold_look_ups: list[tuple[Callable[[], LookUpResult], str, set[int | None]]] = []
         self.home: DataDirectory
@@ -114,9 +114,9 @@ class World:
             message_timestamp_type=random.choice(["CreateTime", "CreateTime", "CreateTime", "LogAppendTime"]),
         )
 
-    # The universe as a whole.
+    # Main loop
     def run(self) -> World:
-        """All steps; raises `SimulationFailure`."""
+        """Run all steps. Raise `SimulationFailure` on a violation."""
         logging.disable(logging.CRITICAL)
         actions = self.random.choices(list(WEIGHTS), list(WEIGHTS.values()), k=self.steps)
         action = "open"
@@ -154,9 +154,9 @@ class World:
         bound = _MAX_OPEN_FILES + len(self.cold) + 1
         require(len(self.disk.handles) <= bound, f"too many open files: {self.disk.open_handles()}")
 
-    # Opening and the ends of the process.
+    # Startup, shutdown and crashes
     def open(self) -> None:
-        """Start the broker's storage, as the log manager does."""
+        """Open the log directory and the log, as the log manager does."""
         self.home = DataDirectory(DIRECTORY, self.disk, self.clock, max_open_files=_MAX_OPEN_FILES, max_index_bytes=400)
         self.home.take("cluster", 1, SeededEntropy(self.seed))
         self.home.before_making = lambda _: self.home.forget(KEY, list)
@@ -180,9 +180,9 @@ class World:
         self._restart(self.disk.crash)
 
     def _restart(self, end: Callable[[], None]) -> None:
-        """The process ends by `end`, and the log is opened again, however often the power goes meanwhile."""
+        """Stop the process with `end` and reopen the log, retrying after faults during recovery."""
         if self.round is not None:
-            self.log.deleted = True  # to the dead process nothing matters any more
+            self.log.deleted = True  # Keeps the crashed process's compaction from touching files.
             self._end_round()
         self.cold.clear()
         self.cold_look_ups.clear()
@@ -205,7 +205,7 @@ class World:
         self._settle(lossless=lossless, crashed=crashed)
 
     def _settle(self, *, lossless: bool, crashed: bool) -> None:
-        """The log that was found must be one of those it may be."""
+        """Check that the recovered log is one of the states that the model allows, and adopt it."""
         log, model = self.log, self.model
         end = log.log_end_offset
         require(end >= model.flushed, f"the log ends at {end}, but everything below {model.flushed} had been flushed")
@@ -240,7 +240,7 @@ class World:
         self._look_at_all()
 
     def _forget_producers(self) -> None:
-        """Clients go on from what the log knows."""
+        """Reset the simulated producers to the producer state that the log still has."""
         known = self.model.line.states.by_id
         for producer_id in list(self.sequences):
             producer = known.get(producer_id)
@@ -256,22 +256,22 @@ class World:
         }
 
     def crash(self) -> None:
-        """The power goes between two actions."""
+        """Lose power between two actions."""
         self.counts["crash"] += 1
         self._lose_power()
 
     def crash_within(self) -> None:
-        """The power goes within one of the next actions."""
+        """Lose power during one of the next actions."""
         self.counts["crash"] += 1
         self.disk.cut_power_after(self.random.randrange(40))
 
     def kill(self) -> None:
-        """The process ends; what was written stays."""
+        """Kill the process, which keeps all written data."""
         self.counts["kill"] += 1
         self._restart(self.disk.kill)
 
     def close(self) -> None:
-        """A clean stop and start; no handle is left open."""
+        """Shut down cleanly, check that no file handle is left open, and restart."""
         self.counts["close"] += 1
         self._end_round()
         for thunk, *_ in self.cold:
@@ -298,12 +298,12 @@ class World:
         self._settle(lossless=True, crashed=crashed)
 
     def disk_error(self) -> None:
-        """One of the next calls fails."""
+        """Make one of the next disk operations fail."""
         self.counts["disk error"] += 1
         operation = self.random.choice(["append", "write_at", "sync", "rename", "open", "sync_directory"])
         self.disk.inject(self.random.choice([errno.ENOSPC, errno.EIO]), operation, after=self.random.randrange(5))
 
-    # Appends.
+    # Appends
     def _records(self) -> list[Record]:
         random, now_ms = self.random, self.clock.time_ms()
         size = random.choice([5, 20, 20, 60, 150])
@@ -318,7 +318,7 @@ class World:
         ]
 
     def _data_batch(self) -> tuple[bytes, int, int]:
-        """A client's batch, its producer (−1: none) and how many records it has."""
+        """Return a random batch, its producer ID (-1 for none) and its record count."""
         random = self.random
         producer_id = random.choice([-1, -1, 1, 2, 3, 11, 12])
         records = self._records()
@@ -333,7 +333,7 @@ class World:
         return data, producer_id, len(records)
 
     def append(self) -> None:
-        """A client's batch reaches the leader."""
+        """Append a client's batch as the leader."""
         data, producer_id, count = self._data_batch()
         self._write_as_leader(data, "client")
         if producer_id >= 0:
@@ -342,7 +342,7 @@ class World:
                 self.in_transaction.add(producer_id)
 
     def end_transaction(self) -> None:
-        """The coordinator ends a transaction."""
+        """Append a commit or abort marker for an open transaction."""
         if not self.in_transaction:
             return
         producer_id = self.random.choice(sorted(self.in_transaction))
@@ -369,7 +369,7 @@ class World:
         if self.config.log_append_time:
             set_append_time(written, now_ms)
         segments, base = len(self.log.segments), self.model.end
-        self.model.append([Entry(bytes(written))])  # it may be there, should the call fail
+        self.model.append([Entry(bytes(written))])  # The batch may be written even if the call fails.
         buffer = bytearray(data) if self.random.random() < 0.5 else data
         result = self.log.append_as_leader(buffer, self.epoch, now_ms=now_ms, origin=origin)
         if result.error is ErrorCode.KAFKA_STORAGE_ERROR:
@@ -379,7 +379,7 @@ class World:
         self._appended(segments)
 
     def append_as_follower(self) -> None:
-        """Batches fetched from the leader, with its offsets and its epoch."""
+        """Append batches as a follower, with the leader's offsets and epoch."""
         random = self.random
         offset = self.model.end + random.choice([0, 0, 0, 0, 0, 3])
         entries = []
@@ -403,9 +403,9 @@ class World:
             model.high_watermark = self.random.randrange(model.high_watermark, model.end + 1)
             self.log.update_high_watermark(model.high_watermark)
 
-    # Reads.
+    # Reads
     def read(self) -> None:
-        """A fetch from anywhere, now or, where the disk would have to be waited for, a little later."""
+        """Read from a random offset. A read that would block on the disk completes in a later step."""
         random, model = self.random, self.model
         offset = random.randrange(model.start, model.end + 1)
         upper = random.choice([None, model.high_watermark])
@@ -451,7 +451,7 @@ class World:
         require(result.next_offset in (after, entry.base if entry else after), f"next is {result.next_offset}")
 
     def look_up_time(self) -> None:
-        """The first record not older than another one, or the one with the largest timestamp; now or a little later."""
+        """Look up an offset by timestamp or by the largest timestamp. The lookup may complete in a later step."""
         if self.cold_look_ups and self.look_up_random.random() < 0.5:
             self._finish_look_up()
         model = self.model
@@ -469,7 +469,7 @@ class World:
             result = self.log.offset_for_timestamp(timestamp)
         expected: set[int | None] = {next(record.offset for record in records if record.timestamp >= timestamp)}
         if largest and model.start > self.log.segments[0].base_offset:
-            expected.add(None)  # the largest one was deleted, its segment not yet
+            expected.add(None)  # The record with the largest timestamp may be deleted while its segment remains.
         what = "the largest time" if largest else f"time {timestamp}"
         if result.cold is not None:
             self.counts["cold look-up"] += 1
@@ -492,7 +492,7 @@ class World:
         offset = None if result.found is None else result.found.offset
         require(offset in expected, f"{what} is first at one of {expected}, not at {offset}")
 
-    # What changes files.
+    # Operations that change files
     def flush(self) -> None:
         point = self.log.flush()
         require(point == self.model.end, f"flushed up to {point}, not to {self.model.end}")
@@ -511,7 +511,7 @@ class World:
             self.log.roll()
 
     def truncate(self) -> None:
-        """Another leader: what it does not have goes, and a new epoch begins."""
+        """Truncate the log as after a leader change, and start a new epoch."""
         self.counts["truncate"] += 1
         random, model = self.random, self.model
         if random.random() < 0.1:
@@ -526,7 +526,7 @@ class World:
                 require(self.log.log_end_offset <= model.end, "the log is longer than it was")
                 model.end_at(self.log.log_end_offset)
         model.high_watermark = self.log.high_watermark
-        self.forgetful = self.forgetful or model.trimmed > 0  # states are built again from the log's start on
+        self.forgetful = self.forgetful or model.trimmed > 0  # Producer state is rebuilt from the log start offset.
         self.epoch += 1
         if random.random() < 0.5:
             self.log.assign_epoch(self.epoch, model.end)
@@ -534,7 +534,7 @@ class World:
         self._look_at_all()
 
     def compact(self) -> None:
-        """One step of a round, which begins where there is something to clean."""
+        """Run one step of a compaction round, starting a round if the log needs cleaning."""
         if not self.config.compact:
             return
         if self.round is None:
@@ -583,7 +583,7 @@ class World:
     def wait(self) -> None:
         self.clock.advance(ms=self.random.choice([1, 50, 500, 3_000]))
 
-    # Invariants that cost more.
+    # Expensive checks
     def look_closely(self) -> None:
         self._look_at_all()
 

@@ -1,8 +1,8 @@
-"""Run seeds of the transactions' simulation and say what happened in them.
+"""Runs the transaction simulation and reports the faults and events.
 
-python -m tests.sim.transactions --seeds 300      seeds 0 … 299, a table of faults at the end
-python -m tests.sim.transactions --seed 42        one seed again
-python -m tests.sim.transactions --plants         a seed that finds each planted bug
+python -m tests.sim.transactions --seeds 300      run seeds 0 to 299
+python -m tests.sim.transactions --seed 42        replay one seed
+python -m tests.sim.transactions --plants         find a seed that detects each planted bug
 """
 
 from __future__ import annotations

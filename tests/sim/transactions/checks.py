@@ -1,7 +1,7 @@
-"""What must hold of transactions: whoever begins, writes, ends or hears of one reports it here.
+"""Checks transaction invariants against the events that clients, coordinators and partitions report.
 
-A transaction is a number here, whatever producer ids and epochs it goes through. Everything raises `ViolationError` at
-the moment at which the truth is broken, or in `at_the_end`.
+A transaction is identified by a number, independently of producer IDs and epochs. Each method raises `ViolationError`
+as soon as it sees a violation.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ FOLLOWING = {
 
 
 class ViolationError(AssertionError):
-    """An invariant is broken."""
+    """A violated invariant."""
 
 
 def demand(holds: bool, what: str) -> None:
@@ -36,15 +36,15 @@ def demand(holds: bool, what: str) -> None:
 
 
 class Checks:
-    """The history of all transactions of one universe."""
+    """The history of all transactions in one simulation."""
 
     def __init__(self) -> None:
         self.begun = 0
         self.asked_to_commit: set[int] = set()
         self.outcomes: dict[int, bool] = {}
-        """As the first marker, or the coordinator's answer, said."""
+        """Whether each transaction committed, according to its first marker or EndTxn response."""
         self.written: dict[int, set[DataPartition]] = {}
-        """Where the client was told that its records are."""
+        """The partitions that acknowledged a write of each transaction."""
         self.decided: set[tuple[int, DataPartition]] = set()
         self._owners: dict[tuple[int, int], Client] = {}
 
@@ -54,16 +54,16 @@ class Checks:
         return self.begun
 
     def granted(self, client: Client, producer_id: int, epoch: int) -> None:
-        """A client was told its producer id and epoch: nobody else may ever get them."""
+        """Check that no other client has received this producer ID and epoch."""
         owner = self._owners.setdefault((producer_id, epoch), client)
         demand(owner is client, f"{owner} and {client} both have epoch {epoch} of producer {producer_id}")
 
     def told(self, transaction: int, *, committed: bool) -> None:
-        """A client was told how its transaction ended."""
+        """Record the outcome that a client received."""
         self._agree(transaction, committed, "the coordinator's answer")
 
     def marked(self, partition: DataPartition, transactions: set[int], *, committed: bool) -> None:
-        """A marker ended what a producer had written."""
+        """Record a marker, and check that it ends exactly one transaction."""
         demand(len(transactions) == 1, f"transactions {transactions} end together in {partition}")
         (transaction,) = transactions
         self._agree(transaction, committed, f"the marker in {partition}")
@@ -76,7 +76,7 @@ class Checks:
         demand(asked, f"transaction {transaction} is committed, which its producer never asked for")
 
     def step(self, transactional_id: str, before: Transaction | None, after: Transaction | None) -> None:
-        """A record was written about a transactional id."""
+        """Check the state transition, producer ID and epoch of a transaction log record."""
         states = None if before is None else before.state, None if after is None else after.state
         demand(states[1] in FOLLOWING[states[0]], f"{transactional_id}: {states[0]!r} → {states[1]!r}")
         if before is None or after is None:
@@ -90,7 +90,7 @@ class Checks:
             demand(promised in (NO_ID, after.producer_id), f"{transactional_id}: not the promised producer id")
 
     def at_the_end(self, partitions: list[DataPartition]) -> None:
-        """All is healed and quiet."""
+        """Check that every transaction has a marker in each of its partitions after healing."""
         for partition in partitions:
             open_ones = {p: sorted(t) for p, t in partition.waiting.items()}
             demand(not open_ones, f"{partition}: no marker for {open_ones}")

@@ -1,8 +1,8 @@
-"""Producers with a transactional id, of both generations, as their libraries behave.
+"""Simulates transactional producers of both the old protocol and the new one (KIP-890).
 
-A client is a generator that yields requests and pauses. It retries what it has no answer to, aborts what has gone
-wrong, and begins a new life where it is fenced. Now and then it dies, or sleeps beyond its transaction's timeout and
-goes on as if nothing had been: a zombie.
+A client is a generator that yields requests and delays. It retries requests that time out, aborts failed transactions,
+and restarts when it is fenced. It sometimes crashes, or sleeps beyond its transaction timeout and continues as a
+zombie.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ FENCED = {E.PRODUCER_FENCED, E.INVALID_PRODUCER_EPOCH, E.INVALID_PRODUCER_ID_MAP
 
 
 class Request(NamedTuple):
-    """One that waits for its answer."""
+    """A request whose response the client waits for."""
 
     send: Callable[[Reply], None]
     may_repeat: bool
@@ -45,11 +45,11 @@ class Request(NamedTuple):
 
 
 Steps = Generator["Request | int", Any, Any]
-"""Yields requests, and pauses in ms."""
+"""A generator that yields requests, and delays in milliseconds."""
 
 
 class Client:
-    """One process after the other with the same transactional id."""
+    """A transactional producer, across all its restarts."""
 
     def __init__(self, world: World, transactional_id: str, number: int) -> None:
         self.world = world
@@ -62,7 +62,7 @@ class Client:
         self.has_committed = False
         self._has_fresh_epoch = False
         self._heard_of = 0
-        """The latest coordinator it has had an answer from."""
+        """The highest coordinator epoch from which the client has received a response."""
         self._sequences: dict[TopicPartition, int] = {}
         self._steps: Steps
 
@@ -96,10 +96,10 @@ class Client:
             if (yield from self._initialize()):
                 yield from self._transact()
 
-    # --- requests --------------------------------------------------------------------------------------------------
+    # Requests
 
     def _ask(self, decide: Callable[[TransactionMachine, Asked, int], Decision]) -> Steps:
-        """Ask the coordinator until it has something to say; the answer."""
+        """Send a request to the coordinator, retrying on retriable errors, and return the response."""
         while True:
             epoch = 0
 
@@ -122,7 +122,7 @@ class Client:
             yield 100
 
     def _initialize(self, *, goes_on: bool = False) -> Steps:
-        """InitProducerId; `goes_on`: with the present id and epoch, after an error (KIP-360). Whether it may write."""
+        """Send InitProducerId and return whether it succeeded. With `goes_on`, bump the current epoch (KIP-360)."""
         request = InitProducerIdRequest(transactional_id=self.transactional_id, transaction_timeout_ms=self.timeout_ms)
         if goes_on:
             request.producer_id, request.producer_epoch = self.producer_id, self.epoch
@@ -151,7 +151,8 @@ class Client:
         sequence = -1 if place == OFFSETS else self._sequences.get(place, 0)
         who = self.transactional_id, self.producer_id, self.epoch
         write = Write(transaction, *who, sequence, self.raises_epoch)
-        may_repeat = self.raises_epoch or place != OFFSETS  # an old offset has neither sequence nor epoch of its own
+        # An old-protocol offset commit has no sequence number or per-transaction epoch.
+        may_repeat = self.raises_epoch or place != OFFSETS
 
         patience_ms = self.world.random.choice((200, 2_000, 2_000, 2_000)) if may_repeat else 2_000
         for _ in range(self.world.random.choice((1, 5, 5))):
@@ -187,14 +188,15 @@ class Client:
                 self._has_got(answer.producer_id, answer.producer_epoch)
         return error
 
-    # --- transactions ----------------------------------------------------------------------------------------------
+    # Transactions
 
     def _transact(self) -> Steps:
-        """One transaction; whether this producer may go on."""
+        """Run one transaction, and return whether the producer can continue."""
         world, random = self.world, self.world.random
         raises_epoch = self.is_modern and world.transaction_version >= 2
         if raises_epoch and not self.raises_epoch and not self._has_fresh_epoch:
-            # Markers of the last transaction may be under way, and they have this epoch: Java clients do so, too.
+            # Markers of the previous transaction may still be in flight with this epoch, so bump it as the Java client
+            # does.
             may_go_on = yield from self._initialize(goes_on=True)
             if not may_go_on:
                 return False
@@ -213,12 +215,12 @@ class Client:
         if not world.is_healed:
             fate = random.random()
             if fate < 0.05:
-                return False  # it dies
+                return False  # Simulates a crash.
             if fate < 0.12:
                 world.count("zombie")
                 yield random.randrange(2 * self.timeout_ms)
             elif fate < 0.16:
-                return (yield from self._initialize(goes_on=True))  # it gives its transaction up
+                return (yield from self._initialize(goes_on=True))  # Abandons the transaction.
         if error in FENCED:
             world.count("fenced")
             return False
@@ -229,12 +231,12 @@ class Client:
                 world.count("fenced")
             return False
         if error is not E.NONE and not self.raises_epoch:
-            return (yield from self._initialize(goes_on=True))  # a late record must not join the next transaction
+            return (yield from self._initialize(goes_on=True))  # A delayed record must not join the next transaction.
         return True
 
 
 def error_of(answer: Any) -> ErrorCode | None:
-    """What an answer says; None: there was none."""
+    """Return the error code of a response, or None if the request timed out."""
     if answer is None or isinstance(answer, ErrorCode):
         return answer
     if isinstance(answer, Mapping):

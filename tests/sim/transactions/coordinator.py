@@ -1,4 +1,4 @@
-"""A broker that leads the coordinator's partition, or believes so: the real shard and machine, and markers."""
+"""Simulates a current or stale transaction coordinator: the real shard and state machine, and marker delivery."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ RETRY_MS = 300
 
 
 class Asked(RequestTicket[Any]):
-    """A request whose answer goes into the network."""
+    """A request ticket that sends its response over the simulated network."""
 
     __slots__ = ("_tell",)
 
@@ -39,7 +39,7 @@ class Asked(RequestTicket[Any]):
 
 
 class Leader:
-    """One leadership: the clock and the `Surroundings` of its machine, too."""
+    """The coordinator of one leader epoch. It also provides its state machine's clock and environment."""
 
     def __init__(self, world: World, epoch: int, batches: list[Written], high_watermark: int) -> None:
         self.world = world
@@ -47,7 +47,7 @@ class Leader:
         self.log = Log(world, epoch, batches, high_watermark)
         self.is_closed = False
         self.well_since = 0
-        """Since when nothing keeps it from aborting what took too long."""
+        """The time since which the coordinator has been able to abort expired transactions."""
         self._due: dict[tuple[str, ...], int] = {}
         self._sending: dict[str, _Sending] = {}
         timers = ShardTimers(cast(Any, self), self._schedule, self._cancel)
@@ -58,13 +58,13 @@ class Leader:
             self.log,
             self.machine,
             timers,
-            self,  # type: ignore[arg-type]  # the clock: no more is asked
+            self,  # type: ignore[arg-type]  # only the clock methods are used
             write_timeout_ms=5_000,
             codec=0,
         )
 
     def load(self) -> None:
-        """Replay the log, and go on with what it tells."""
+        """Replay the log and activate the shard."""
         if self.is_closed:
             return
         for written in self.log.batches:
@@ -77,7 +77,7 @@ class Leader:
         self.check()
 
     def lead_on(self, epoch: int) -> None:
-        """It leads in a new epoch, and never heard of the one between."""
+        """Continue as leader in a new epoch without having seen the epoch in between."""
         self.coordinator_epoch = self.log.leader_epoch = epoch
         self.log.is_fenced = False
         self.well_since = self.world.now
@@ -85,7 +85,7 @@ class Leader:
         self.log.settle()
 
     def ask(self, decide: Callable[[TransactionMachine, Asked, int], Decision], reply: Reply) -> None:
-        """A request."""
+        """Handle a request, and call `reply` with a response or an error code."""
         if self.is_closed:
             reply(ErrorCode.NOT_COORDINATOR)
         elif self.shard.state is not State.ACTIVE:
@@ -96,14 +96,14 @@ class Leader:
             self.check()
 
     def close(self) -> None:
-        """It hears that it leads no more, or dies."""
+        """Close the shard after a loss of leadership or a crash."""
         if not self.is_closed:
             self.is_closed = True
             self._sending.clear()
             self.shard.close()
 
     def check(self) -> None:
-        """The live machine is where its log is, and nothing is open for too long."""
+        """Check that the live state equals the replayed state and that no transaction is open for too long."""
         live, replayed = self.machine, self.log.follower
         demand(live.transactions == replayed.transactions, "replay gives another state than the live one")
         demand(live._open == replayed._open, "replay gives other open transactions")
@@ -116,7 +116,7 @@ class Leader:
             due = max(found.started_ms + found.timeout_ms, well_since) + patience
             demand(now <= due, f"{transactional_id} is still open at {now}: {found}")
 
-    # --- the clock -------------------------------------------------------------------------------------------------
+    # Clock
 
     def time_ms(self) -> int:
         return self.world.now
@@ -125,12 +125,12 @@ class Leader:
         return self.world.now / 1000
 
     def elapsed(self) -> float:
-        return (self.world.now + 0.5) / 1000  # whole milliseconds are made of it again
+        return (self.world.now + 0.5) / 1000  # The half millisecond survives truncation to whole milliseconds.
 
     def _schedule(self, key: tuple[str, ...], due: int) -> Deadline:
         self._due[key] = due
         self.world.after(due - self.world.now, partial(self._expire, key, due), order=key)
-        return Deadline(key, NEVER)  # each change is to be told
+        return Deadline(key, NEVER)  # Forces the shard to report every change of the deadline.
 
     def _cancel(self, key: tuple[str, ...]) -> None:
         self._due.pop(key, None)
@@ -143,7 +143,7 @@ class Leader:
             self.shard.expire(key)
             self.check()
 
-    # --- the machine's surroundings --------------------------------------------------------------------------------
+    # The state machine's environment
 
     @property
     def transaction_version(self) -> int:
@@ -156,7 +156,7 @@ class Leader:
         return self.world.new_producer_id()
 
     def send(self, markers: Markers) -> None:
-        """As `coordinator/txn/marker_sender.py`: to each partition until it has it, whatever happens."""
+        """Send markers to each partition and retry until they are written, as the real marker sender does."""
         sending = self._sending[markers.transactional_id] = _Sending(self, markers)
         sending.begin()
 
@@ -170,16 +170,16 @@ class Leader:
             self.check()
 
     def give_up(self, sending: _Sending) -> None:
-        """A later coordinator ends the transaction."""
+        """Stop sending markers, because a newer coordinator will complete the transaction."""
         if self.is_sending(sending):
             del self._sending[sending.markers.transactional_id]
 
 
 class _Sending:
-    """The markers of one transaction.
+    """The delivery of one transaction's markers.
 
-    Where each end raises the epoch, a marker may come late, again and after others. Without that, only the order of
-    requests on a connection protects the producer's next transaction: there the next attempt waits for the last one.
+    If every transaction bumps the epoch, markers may be delayed, duplicated and reordered. Otherwise only request order
+    protects the producer's next transaction, so each attempt waits for the previous one.
     """
 
     def __init__(self, leader: Leader, markers: Markers) -> None:
@@ -200,7 +200,7 @@ class _Sending:
             return
         delay = world.delay_ms() + (world.random.randrange(5_000) if world.strikes("marker late") else 0)
         if not self.raises_epoch and self.leader.log.is_fenced:
-            delay = 1  # whoever leads on will not tell all partitions again: nothing would protect them later
+            delay = 1  # A continuing leader does not resend all markers, so a late one would be unsafe.
         if world.strikes("marker lost"):
             world.after(delay + RETRY_MS, partial(self._try, place))
             return
@@ -214,7 +214,7 @@ class _Sending:
         world = self.leader.world
         partition = world.partitions.get(place)
         if partition is not meant and not self.raises_epoch:
-            partition = None  # another topic of that name would take it for the end of its producer's next transaction
+            partition = None  # A recreated topic would apply the marker to the producer's next transaction.
         error = ErrorCode.NONE if partition is None else partition.mark(self.markers)
         if world.strikes("marker's answer lost"):
             error = ErrorCode.REQUEST_TIMED_OUT

@@ -1,8 +1,7 @@
-"""The log of the coordinator's partition, as one leader has it: a list of batches.
+"""Models one leader's copy of a `__transaction_state` partition as a list of batches.
 
-Owns appends that fail, commits that take their time, and what the next leader finds: the log compacted below the high
-watermark, its end cut off somewhere above it. A machine follows the log through its bytes: the live one must be where
-that one is.
+Appends may fail and commits are delayed. The next leader inherits a log that may be compacted below the high watermark
+and truncated above it. A second state machine replays the log's bytes and must match the live one.
 """
 
 from __future__ import annotations
@@ -24,18 +23,18 @@ if TYPE_CHECKING:
 
 
 def shown(transaction: Transaction) -> str:
-    """What matters of a transaction's state."""
+    """Return a one-line summary of a transaction's state."""
     places = ",".join(f"{topic}-{index}" for topic, index in sorted(transaction.partitions))
     return f"{transaction.state.title} {transaction.producer_id}/{transaction.producer_epoch} {places}"
 
 
 class Written(NamedTuple):
-    """One batch."""
+    """A batch in the log."""
 
     base_offset: int
     next_offset: int
     records: list[tuple[LogRecord, int]]
-    """As its bytes tell them, with their offsets."""
+    """The decoded records with their offsets."""
 
     @classmethod
     def of(cls, data: bytes, base_offset: int) -> Written:
@@ -50,7 +49,7 @@ class Written(NamedTuple):
 
 
 class Log:
-    """A `ShardLog`."""
+    """An in-memory `ShardLog` with occasional append failures and delayed commits."""
 
     log_start_offset = 0
     max_batch_bytes = 1 << 20
@@ -63,9 +62,9 @@ class Log:
         self.high_watermark = high_watermark
         self.follower: TransactionMachine
         self.is_fenced = False
-        """Others follow another leader: nothing is committed here any more."""
+        """Whether a new leader has taken over, so that this log can no longer commit."""
         self.refused_at = 0
-        """When the last append failed."""
+        """The time of the last failed append."""
         self._on_commit: Callable[[], None] | None = None
 
     def append(self, batch: bytes, now_ms: int, **_: Any) -> Appended:
@@ -89,7 +88,7 @@ class Log:
         return Appended(ErrorCode.NONE, base)
 
     def settle(self) -> None:
-        """The replicas fetch, sooner or later."""
+        """Commit the appended records after the replication delay."""
         end, delay = self.log_end_offset, self.world.replication_ms()
         if delay:
             self.world.after(delay, lambda: self._commit(end))
@@ -112,7 +111,7 @@ class Log:
         self._on_commit = None
 
     def inherited(self, cut: int, *, compacted: bool) -> list[Written]:
-        """The log as the next leader has it, which never heard of what begins at `cut` or later."""
+        """Return the next leader's copy of the log, without the batches that start at or after `cut`."""
         newest: dict[str, int] = {}
         if compacted:
             for written in self.batches:

@@ -1,7 +1,7 @@
-"""A partition that takes part in transactions: the real rules of producers and markers, on a log that keeps nothing.
+"""Simulates a partition with the real producer state and marker validation, but without storing records.
 
-Owns what `storage.appending` does with a leader's batch, without the files; and for `__consumer_offsets` the real
-`OffsetStore`. Each batch belongs to a transaction that only the simulation knows the number of.
+The `__consumer_offsets` partition also uses the real `OffsetStore`. Each write carries a transaction number that only
+the simulation sees.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ OPEN_SEGMENT = SimpleNamespace(txn_index=SimpleNamespace(exists=True, append=lam
 
 
 class Write(NamedTuple):
-    """A batch of one record, or an offset, from a client."""
+    """A client's single-record batch or offset commit."""
 
     transaction: int
     transactional_id: str
@@ -39,11 +39,11 @@ class Write(NamedTuple):
     epoch: int
     sequence: int
     raises_epoch: bool
-    """The client's epoch rises with each transaction, and partitions are added by this write (KIP-890)."""
+    """Whether each transaction bumps the epoch and this write adds the partition implicitly (KIP-890)."""
 
 
 class DataPartition:
-    """The leader's side."""
+    """The leader of a partition that receives transactional writes."""
 
     origin = "client"
     log_start_offset = 0
@@ -54,7 +54,7 @@ class DataPartition:
         self.deleted = False
         self.away_until = 0
         self.waiting: dict[int, set[int]] = {}
-        """Producer id → transactions of which there are records without a marker."""
+        """The transactions of each producer ID that have records but no marker yet."""
         self.producers = ProducerStates()
         self.log_end_offset = 0
         self.config = SimpleNamespace(verify_transactions=True)
@@ -68,7 +68,7 @@ class DataPartition:
         return not self.deleted and self.world.now >= self.away_until
 
     def write(self, write: Write, reply: Reply) -> None:
-        """Produce, or TxnOffsetCommit: the coordinator is asked before a transaction's first write."""
+        """Handle Produce or TxnOffsetCommit, verifying a transaction's first write with the coordinator."""
         if not self.is_there:
             reply(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION if self.deleted else ErrorCode.NOT_LEADER_OR_FOLLOWER)
             return
@@ -111,10 +111,10 @@ class DataPartition:
         return error
 
     def written(self, write: Write) -> None:
-        """A batch is in the log."""
+        """Handle an appended batch; subclasses override this hook."""
 
     def mark(self, markers: Markers) -> ErrorCode:
-        """WriteTxnMarkers."""
+        """Handle WriteTxnMarkers."""
         if not self.is_there:
             return ErrorCode.NOT_LEADER_OR_FOLLOWER
         batch = end_transaction_batch(
@@ -136,7 +136,7 @@ class DataPartition:
         return error
 
     def marked(self, producer_id: int, *, committed: bool) -> None:
-        """A marker is in the log."""
+        """Handle an appended marker; subclasses override this hook."""
 
     def _append(self, data: bytes, guard: Verification | None, transaction_version: int = 0) -> ErrorCode:
         batch = RecordBatch(data)
@@ -153,7 +153,7 @@ class DataPartition:
 
 
 class OffsetsPartition(DataPartition):
-    """The one of `__consumer_offsets`: a single group, whose position is the number of a transaction."""
+    """A `__consumer_offsets` partition with one group, whose committed offset is a transaction number."""
 
     origin = "coordinator"
 

@@ -1,7 +1,6 @@
-"""Transactions broken on purpose: if the simulation does not notice, it is the simulation that is broken.
+"""Plants transaction bugs to verify that the simulation detects them.
 
-Owns a list of planted bugs, each a function that patches one decision. They are applied with pytest's monkeypatch (or
-anything with its `setattr`), so that nothing stays.
+Each function patches one decision through pytest's monkeypatch, or any object with the same `setattr`.
 """
 
 from __future__ import annotations
@@ -17,13 +16,13 @@ from blumfeld.storage.log import appending
 
 
 class Patcher(Protocol):
-    """pytest.MonkeyPatch, or whatever patches."""
+    """The part of pytest.MonkeyPatch that planted bugs use."""
 
     def setattr(self, target: Any, name: str, value: Any) -> None: ...
 
 
 def forget_markers_when_the_coordinator_moves(patch: Patcher) -> None:
-    """A new coordinator leaves the markers of decided transactions to the one before."""
+    """Do not resend the markers of prepared transactions when a new coordinator loads."""
 
     def on_loaded(self: TransactionMachine, now_ms: int) -> Decision:
         return original(self, now_ms)._replace(committed=None)
@@ -33,10 +32,10 @@ def forget_markers_when_the_coordinator_moves(patch: Patcher) -> None:
 
 
 def keep_the_epoch_after_a_timeout(patch: Patcher) -> None:
-    """A transaction that took too long is aborted, but its producer is not fenced."""
+    """Abort a timed-out transaction without fencing its producer."""
 
     def abort(self: TransactionMachine, transactional_id: str, found: Transaction, *rest: Any) -> Decision:
-        took_too_long = len(rest) == 1  # nobody asked
+        took_too_long = len(rest) == 1  # No request caused this abort.
         epoch = found.producer_epoch - 1 if took_too_long else found.producer_epoch
         return original(self, transactional_id, found._replace(producer_epoch=epoch), *rest)
 
@@ -45,7 +44,7 @@ def keep_the_epoch_after_a_timeout(patch: Patcher) -> None:
 
 
 def show_offsets_before_the_marker(patch: Patcher) -> None:
-    """An offset that was committed in a transaction counts at once."""
+    """Make a transactional offset commit visible before its marker."""
 
     def put(self: OffsetStore, group_id: str, topic: str, partition: int, committed: Any, producer_id: int) -> None:
         original(self, group_id, topic, partition, committed, -1)
@@ -55,7 +54,7 @@ def show_offsets_before_the_marker(patch: Patcher) -> None:
 
 
 def send_markers_before_the_end_is_committed(patch: Patcher) -> None:
-    """The outcome is told to partitions while another coordinator could still decide otherwise."""
+    """Send markers before the prepare record is committed."""
 
     def prepare(self: TransactionMachine, transactional_id: str, prepared: Transaction, *answers: Any) -> Decision:
         decision = original(self, transactional_id, prepared, *answers)
@@ -74,12 +73,12 @@ def send_markers_before_the_end_is_committed(patch: Patcher) -> None:
 
 
 def leave_markers_in_the_epoch_before(patch: Patcher) -> None:
-    """A coordinator that leads on after another one, of which it never heard, takes that for nothing new."""
+    """Do not resend markers in the new epoch when a coordinator continues after a missed epoch."""
     patch.setattr(TransactionMachine, "lead_on", lambda self: NOTHING)
 
 
 def take_records_that_nobody_has_confirmed(patch: Patcher) -> None:
-    """A transaction's first batch is written though its end came between the coordinator's word and the write."""
+    """Accept a transaction's first batch although the transaction ended after its verification."""
     patch.setattr(appending, "_check_verified", lambda log, batch, verification: None)
 
 
@@ -91,4 +90,4 @@ PLANTS: dict[Callable[[Patcher], None], int] = {
     leave_markers_in_the_epoch_before: 8,
     take_records_that_nobody_has_confirmed: 5,
 }
-"""And a seed that notices each. What changes the order of events may have others do so."""
+"""Each planted bug and a seed that detects it. A change in event order may change these seeds."""

@@ -1,7 +1,7 @@
-"""One universe: time, the network, leaders of the coordinator's partition one after the other, and what goes wrong.
+"""Runs one seed of the transaction simulation: time, the network, coordinators and faults.
 
-For a while everything may happen; then it heals, the clients end, and what they left behind has to settle by itself.
-In the end a new producer of each transactional id has to get a transaction through.
+Faults are injected for a while and then healed. The clients stop, and their open transactions must complete without
+them. Finally, a new producer for each transactional ID must commit a transaction.
 """
 
 from __future__ import annotations
@@ -30,13 +30,13 @@ if TYPE_CHECKING:
     from blumfeld.coordinator.txn.markers import TopicPartition
 
 BUSY_MS = 20_000
-"""How long things go wrong."""
+"""The duration of the fault injection phase."""
 LONGEST_TIMEOUT_MS = 4_000
 SETTLING_MS = 15_000
 TRIAL_MS = 10_000
 
 STORY = 80
-"""How many of its last events a failing universe tells."""
+"""The number of recent events in a failure report."""
 
 STRIKES = {
     "request lost": 0.03,
@@ -49,7 +49,7 @@ STRIKES = {
     "append failed": 0.03,
     "no producer id": 0.1,
 }
-"""What may happen whenever there is an occasion, and how probable that is."""
+"""The probability of each fault at every opportunity."""
 
 FAULTS = (
     *STRIKES,
@@ -75,7 +75,7 @@ HAPPENINGS = (
 
 
 class World:
-    """`run()` raises `ViolationError` where an invariant breaks."""
+    """The simulation of one seed. `run()` raises `ViolationError` if an invariant is violated."""
 
     def __init__(self, seed: int) -> None:
         self.random = random = Random(seed)
@@ -95,7 +95,7 @@ class World:
         self._serial = 0
         self._producer_id = 1_000
         self._quiet_ms = random.choice((3_000, 12_000))
-        """The longest time between mishaps."""
+        """The maximum interval between faults."""
         self._slowest_ms = random.choice((5, 50, 400))
         self._replication_ms = random.choice((0, 10, 200, 400))
         self.partitions: dict[TopicPartition, DataPartition] = {}
@@ -152,36 +152,36 @@ class World:
             demand(at_rest, f"{transactional_id} does not settle: {found}")
         self.checks.at_the_end(self.all_partitions)
 
-    # --- what others ask of the world ------------------------------------------------------------------------------
+    # Services for the simulated components
 
     def after(self, delay_ms: int, call: Callable[[], None], order: tuple[str, ...] = ()) -> None:
-        """Call later. `order` makes one order of what is due at once and was scheduled in any."""
+        """Schedule `call`. `order` breaks ties between events that were scheduled in a nondeterministic order."""
         self._serial += 1
         heapq.heappush(self._events, (self.now + delay_ms, order, self._serial, call))
 
     def count(self, what: str) -> None:
-        """Something happened, while things went wrong."""
+        """Count an event, unless the simulation has healed."""
         if not self.is_healed:
             self.counts[what] += 1
 
     def note(self, *what: object) -> None:
-        """Something that helps to understand a failure."""
+        """Add an event to the trace that a failure prints."""
         self._story.append((self.now, *what))
 
     @property
     def story(self) -> str:
-        """The last events."""
+        """The most recent events, as text."""
         return "\n".join(" ".join(map(str, event)) for event in self._story)
 
     def strikes(self, what: str) -> bool:
-        """Whether this goes wrong now."""
+        """Decide randomly whether to inject the named fault now."""
         if self.is_healed or self.random.random() >= STRIKES[what]:
             return False
         self.count(what)
         return True
 
     def delay_ms(self) -> int:
-        """One way through the network."""
+        """Return a random one-way network delay."""
         return 1 if self.is_healed else self.random.randint(1, self._slowest_ms)
 
     def replication_ms(self) -> int:
@@ -194,9 +194,9 @@ class World:
         return self._producer_id
 
     def send(self, request: Callable[[Reply], None], resume: Reply, *, may_repeat: bool, timeout_ms: int) -> None:
-        """A request and its answer, each of which may get lost: then `resume` is called with None.
+        """Send a request. If it or its response is lost, call `resume` with None.
 
-        may_repeat: the request may come a second time, after others.
+        If `may_repeat` is true, a duplicate of the request may arrive later.
         """
         heard = False
 
@@ -220,7 +220,7 @@ class World:
     def ask_coordinator(
         self, decide: Callable[[TransactionMachine, Asked, int], Decision], reply: Reply, least_epoch: int = 0
     ) -> None:
-        """Ask whoever is taken for the coordinator: a deposed one, too, unless its epoch is below `least_epoch`."""
+        """Send a request to the current coordinator, or to a deposed one whose epoch is at least `least_epoch`."""
         others = [
             known for known in self.leaders[-2:] if not known.is_closed and known.coordinator_epoch >= least_epoch
         ]
@@ -230,8 +230,7 @@ class World:
     def confirm(
         self, transactional_id: str, producer_id: int, epoch: int, place: TopicPartition, resume: Reply, *, add: bool
     ) -> None:
-        """The question of a partition's leader before a transaction's first write
-        (`coordinator/txn/partition_verifier.py`)."""
+        """Verify or add a partition with the coordinator, as a leader does before a transaction's first write."""
 
         def decide(machine: TransactionMachine, ticket: Asked, now_ms: int) -> Decision:
             if add:
@@ -239,12 +238,12 @@ class World:
             return machine.verify_partitions(transactional_id, producer_id, epoch, [place], ticket)
 
         def ask(reply: Reply) -> None:
-            # Without rising epochs, a deposed coordinator's word would let an earlier transaction's records in.
+            # Without epoch bumps, a deposed coordinator could verify records of an earlier transaction.
             self.ask_coordinator(decide, reply, 0 if add else self.leader.coordinator_epoch)
 
         self.send(ask, resume, may_repeat=add, timeout_ms=1_000)
 
-    # --- what goes wrong -------------------------------------------------------------------------------------------
+    # Faults
 
     def _mishap(self) -> None:
         if self.is_healed:
@@ -256,7 +255,7 @@ class World:
         self.after(self.random.randrange(200, self._quiet_ms), self._mishap)
 
     def _move(self) -> None:
-        """Another broker leads the coordinator's partition from now on; the old one dies, or hears of it later."""
+        """Move the coordinator to another broker. The old coordinator crashes or learns of the move later."""
         old, random = self.leader, self.random
         log = old.log
         log.is_fenced = True
@@ -276,7 +275,7 @@ class World:
             self.after(random.randrange(3_000), old.close)
 
     def _interrupt(self) -> None:
-        """Another broker leads for a moment, in which nothing is committed; the old leader hears only that it leads."""
+        """Let another broker lead briefly without committing, then re-elect the old leader, which misses that epoch."""
         old, log = self.leader, self.leader.log
         if old.shard.state is not State.ACTIVE or log.is_fenced:
             return
@@ -305,7 +304,7 @@ class World:
         partition.away_until = self.now + self.random.randrange(3_000)
 
     def _delete(self) -> None:
-        """A topic is deleted, and sometimes there is another of its name."""
+        """Delete a partition, and sometimes recreate it with the same name."""
         place = "orders", self.random.randrange(3)
         deleted = self.partitions.pop(place, None)
         if deleted is None or self.random.random() < 0.5:
@@ -326,7 +325,7 @@ class World:
         self.transaction_version = self.random.choice((0, 1, 2))
 
     def _history(self) -> list[Written]:
-        """Transactional ids that have lived for long: few epochs are left."""
+        """Return an initial log whose transactional IDs have nearly exhausted their producer epochs."""
         batches = []
         for offset, transactional_id in enumerate(self.ids):
             lived = Transaction(

@@ -1,1 +1,1 @@
-"""Whole clusters with all kinds of clients, one seed each, under everything that can happen to machines."""
+"""Simulates complete clusters with every kind of client under seeded machine, disk and network faults."""

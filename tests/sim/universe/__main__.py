@@ -1,8 +1,8 @@
-"""Run seeds of whole clusters and say what happened in them.
+"""Runs the full-cluster simulation and reports the faults and events.
 
-python -m tests.sim.universe --seeds 300 --workers 2     seeds 0 … 299, a table of what happened at the end
-python -m tests.sim.universe --seed 42                   one seed again, with its story
-python -m tests.sim.universe --plants                    which seed notices each planted bug first (of 100)
+python -m tests.sim.universe --seeds 300 --workers 2     run seeds 0 to 299
+python -m tests.sim.universe --seed 42                   replay one seed and print its trace
+python -m tests.sim.universe --plants                    find a seed below 100 that detects each planted bug
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from tests.sim.universe.plants import PLANTS
 from tests.sim.universe.running import Life, find, lives
 
 DEAREST = 10
-"""Of so many seeds a run says what they cost."""
+"""The number of most expensive seeds whose cost is reported."""
 
 
 def _tell(seed: int) -> int:

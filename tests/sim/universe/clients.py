@@ -1,7 +1,7 @@
-"""Clients of a simulated cluster: who produces, who reads in groups, who copies in transactions, who only looks.
+"""Simulates the basic clients of a cluster: producers, group consumers, transactional copiers and an auditor.
 
-Each is a process on a host of its own, that may die and come back. It tells the history all that it learns, and takes
-every error of a cluster in trouble for what it is: a reason to try again.
+Each client is a process on its own host that may be killed and restarted. It records its observations in the history
+and retries after any error that a fault can cause.
 """
 
 from __future__ import annotations
@@ -35,14 +35,14 @@ READERS, COPIERS = "readers", "copiers"
 TROUBLE = (ClientError, LinkError, TimeoutError, OSError)
 TIMEOUT_S = 8.0
 REQUEST_TIMEOUT_MS = 10_000
-"""A broker without power never answers, and everybody would wait for those who wait."""
+"""A short timeout, because a broker without power never responds and would stall the whole run."""
 SESSION_MS = 3_000
 HEARTBEAT_MS = 1_000
 BURST_PACE_S = 0.3
 
 
 async def positions_of(cluster: ClusterClient, group: str, partitions: int) -> dict[Partition, int]:
-    """Where a group is in the orders, once no transaction is about to change it."""
+    """Return a group's stable committed offsets for the orders topic."""
     asked = OffsetFetchRequest.Group.Topic(name=ORDERS, partition_indexes=list(range(partitions)))
     request = OffsetFetchRequest(groups=[OffsetFetchRequest.Group(group_id=group, topics=[asked])], require_stable=True)
     answer = (await cluster.broker(await cluster.coordinator(group), request, max_version=9)).groups[0]
@@ -53,10 +53,10 @@ async def positions_of(cluster: ClusterClient, group: str, partitions: int) -> d
 
 
 class Client:
-    """One client, through all its processes. `is_done` when it has nothing more to do."""
+    """The base class of simulated clients, which persist across process restarts."""
 
     joins_bursts = False
-    """Whether it works faster just before and after a fault begins."""
+    """Whether the client speeds up around the start of a fault."""
 
     def __init__(self, world: World, name: str) -> None:
         self.world = world
@@ -67,27 +67,27 @@ class Client:
 
     @property
     def kind(self) -> str:
-        """What sort of client it is."""
+        """The client's type in the run's statistics."""
         return type(self).__name__.lower()
 
     def start(self) -> None:
-        """Begin a process."""
+        """Start a new client process."""
         self.lives += 1
         self.is_done = False
         self.host.run(self._live())
 
     @property
     def is_alive(self) -> bool:
-        """Whether it has a process that is not done."""
+        """Whether the client has a process that has not finished."""
         return self.host.loop is not None and not self.is_done
 
     def revive(self) -> None:
-        """Begin a process where there is none."""
+        """Start a process if the client has none."""
         if self.host.loop is None:
             self.start()
 
     def kill(self) -> None:
-        """End it at once."""
+        """Kill the client's process."""
         self.world.tell(f"{self.name} is killed")
         self.host.kill()
 
@@ -103,7 +103,7 @@ class Client:
             self.world.has_failed(error)
 
     async def live(self) -> None:
-        """What it does until the world ends."""
+        """Run the client's workload until the simulation ends."""
         raise NotImplementedError
 
     async def rest(self) -> None:
@@ -117,11 +117,11 @@ class Client:
 
     @property
     def patience_s(self) -> float:
-        """How long it waits for records."""
+        """The poll timeout."""
         return 0.5 if self.world.is_ending else 2.0
 
     async def trying(self, attempt: Callable[[], Coroutine[Any, Any, None]]) -> bool:
-        """Do something that a cluster in trouble may keep one from; whether it was done."""
+        """Run an operation, and return False if it fails with an error that a fault can cause."""
         try:
             await attempt()
         except TROUBLE as error:
@@ -133,7 +133,7 @@ class Client:
 
 
 class Orderer(Client):
-    """Sends orders, each once and in order."""
+    """An idempotent producer of numbered records."""
 
     joins_bursts = True
 
@@ -152,7 +152,8 @@ class Orderer(Client):
     async def _send(self, producer: IdempotentProducer) -> None:
         for _ in range(self.world.random.choice((1, 5, 10) if self.world.is_bursting else (1, 1, 1, 5))):
             self._number += 1
-            value = bytes(Sent(f"{self.name}.{self.lives}", self._number))  # what a dead one sent may still arrive
+            # Records of a killed process may still arrive.
+            value = bytes(Sent(f"{self.name}.{self.lives}", self._number))
             partition = self.world.random.randrange(self.world.partitions)
             future = await producer.post(ORDERS, Message(value, partition=partition))
             future.add_done_callback(lambda done, value=value: self._learn(value, done.result()))
@@ -170,12 +171,12 @@ class Orderer(Client):
 
 
 class _Member(Client):
-    """Reads orders as a member of a group."""
+    """The base class of the group members that consume the orders topic."""
 
     group: str
 
     def membership(self) -> Membership:
-        """How it is a member."""
+        """Return the group protocol implementation of this member."""
         return ClassicMembership(
             self.cluster,
             self.group,
@@ -186,7 +187,7 @@ class _Member(Client):
         )
 
     def consumer(self) -> GroupConsumer:
-        """A new member."""
+        """Create a new group consumer."""
         consumer = GroupConsumer(
             self.cluster, self.group, [ORDERS], membership=self.membership(), reset=EARLIEST, on_assigned=self._assigned
         )
@@ -210,7 +211,7 @@ class _Member(Client):
 
 
 class ReadingMember(_Member):
-    """Reads, and commits what it has read; the world says in a group of which protocol."""
+    """A member that consumes and commits, with the group protocol that the seed chose."""
 
     group = READERS
 
@@ -245,7 +246,7 @@ class ReadingMember(_Member):
 
 
 class Copier(_Member):
-    """Copies each order once: reads, writes and commits its position in one transaction."""
+    """An exactly-once processor that copies records and commits its offsets in the same transaction."""
 
     group = COPIERS
 
@@ -264,14 +265,14 @@ class Copier(_Member):
                 self._saw(records)
                 if records:
                     await self._transact(producer, consumer, records)
-                    await self.rest()  # it has made as much work as two others
+                    await self.rest()  # Sleep twice, because a transaction creates more work than other requests.
                 await self.rest()
 
     async def _transact(
         self, producer: TransactionalProducer, consumer: GroupConsumer, records: list[Consumed]
     ) -> None:
-        """What fails is begun anew, from what is committed: the transaction before is ended by `begin`."""
-        positions, member = dict(consumer.positions), consumer.member  # it may be another one, or none, later on
+        """Copy records in one transaction. After a failure, the next `begin` aborts it."""
+        positions, member = dict(consumer.positions), consumer.member  # The membership may change or end later.
         now_ms = self.host.clock.time_ms()
         copies = [Message(f"{r.partition} {r.offset}".encode(), partition=r.partition) for r in records]
         await producer.send(COPIES, copies, now_ms=now_ms)
@@ -287,7 +288,7 @@ class Copier(_Member):
 
 
 class Auditor(Client):
-    """Reads committed copies by offset, and asks coordinators for positions."""
+    """A read_committed consumer of the copies that also checks the groups' committed offsets."""
 
     def __init__(self, world: World, name: str) -> None:
         super().__init__(world, name)
@@ -316,7 +317,7 @@ class Auditor(Client):
                 await self.trying(lambda group=group: self._compare(group))
 
     async def _compare(self, group: str) -> None:
-        """A coordinator of the past, which nothing but clients reaches, may answer with what was committed then."""
+        """Check a group's committed offsets. An isolated former coordinator may return stale ones."""
         history = self.world.history
         since = history.committed_by(group) if self.world.coordinators == 1 else {}
         found = await positions_of(self.cluster, group, self.world.partitions)
