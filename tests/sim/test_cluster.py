@@ -33,7 +33,7 @@ tests.sim.cluster --plants`.
 
 
 @pytest.mark.slow
-def test_the_cluster_stays_whole() -> None:
+def test_replication_invariants_hold_and_every_fault_occurs() -> None:
     happened, steps, _, failures = run_seeds(0, SEEDS)
     assert not failures, f"{len(failures)} of {SEEDS} seeds failed: {failures[0][1]}"
     assert steps >= 1_000 * SEEDS
@@ -41,12 +41,12 @@ def test_the_cluster_stays_whole() -> None:
     assert not rare, f"in too few of {SEEDS} seeds: {rare}"
 
 
-def test_a_seed_is_one_universe() -> None:
+def test_simulation_is_deterministic() -> None:
     first, second = World(7).run(), World(7).run()
     assert (first.now, first.steps, first.counts) == (second.now, second.steps, second.counts)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("plant", QUICKLY_FOUND, ids=lambda plant: plant.__name__)
-def test_a_planted_bug_is_found(plant: Callable[[Patcher], None]) -> None:
+def test_planted_bug_is_detected(plant: Callable[[Patcher], None]) -> None:
     assert find_plant(plant, 100) is not None

@@ -15,14 +15,14 @@ SEEDS = 80
 
 
 @pytest.mark.slow
-def test_every_partition_has_one_reader_and_groups_settle() -> None:
+def test_groups_converge_with_one_owner_per_partition() -> None:
     happened, _, _, failures = run_seeds(0, SEEDS)
     assert not failures, f"{len(failures)} of {SEEDS} seeds failed: {failures[0][1]}"
     absent = [what for what in (*FAULTS, *HAPPENINGS) if not happened[what]]
     assert not absent, f"in none of {SEEDS} seeds: {absent}"
 
 
-def test_a_seed_is_one_universe() -> None:
+def test_simulation_is_deterministic() -> None:
     first, second = World(7).run(), World(7).run()
     assert first.story == second.story
     assert first.counts == second.counts
@@ -30,5 +30,5 @@ def test_a_seed_is_one_universe() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("plant", PLANTS, ids=lambda plant: plant.__name__)
-def test_a_planted_bug_is_found(plant: Callable[[Patcher], None]) -> None:
+def test_planted_bug_is_detected(plant: Callable[[Patcher], None]) -> None:
     assert find_plant(plant) is not None

@@ -299,7 +299,7 @@ class Turmoil:
 
 
 @pytest.mark.parametrize("seed", range(100), ids=lambda seed: f"seed{seed}")
-async def test_whatever_is_decided_no_broker_fails_and_nothing_committed_is_missing(seed: int) -> None:
+async def test_random_metadata_changes_never_crash_a_broker_or_lose_committed_records(seed: int) -> None:
     failures: list[dict[str, Any]] = []
     asyncio.get_running_loop().set_exception_handler(lambda _, failure: failures.append(failure))
     await Turmoil(seed).run()

@@ -10,7 +10,7 @@ CHUNK = 40
 
 
 @pytest.mark.parametrize("first", range(0, 80, CHUNK))
-def test_seeds(first: int) -> None:
+def test_move_invariants_hold_and_required_events_occur(first: int) -> None:
     happened, failures = run_seeds(first, CHUNK)
     assert not failures, failures[0]
     for what in MUST_HAPPEN:
@@ -18,5 +18,5 @@ def test_seeds(first: int) -> None:
 
 
 @pytest.mark.parametrize("name", PLANTS)
-def test_a_planted_bug_is_found(name: str) -> None:
+def test_planted_bug_is_detected(name: str) -> None:
     assert find(name) is not None

@@ -13,7 +13,7 @@ from tests.sim.raft.world import FAULTS, HAPPENINGS, STEPS, World
 SEEDS = 80
 
 
-def test_seeds_hold_all_invariants_and_see_every_fault() -> None:
+def test_raft_invariants_hold_and_every_fault_occurs() -> None:
     happened, steps, committed, failures = run_seeds(0, SEEDS)
     assert not failures, f"replay: python -m tests.sim.raft --seed {failures[0][0]}\n{failures[0][1]}"
     assert steps >= SEEDS * STEPS
@@ -25,11 +25,11 @@ def test_seeds_hold_all_invariants_and_see_every_fault() -> None:
 
 
 @pytest.mark.parametrize("plant", PLANTS, ids=lambda plant: plant.__name__)
-def test_a_planted_bug_is_found_within_a_thousand_seeds(plant: Callable[[Patcher], None]) -> None:
+def test_planted_bug_is_detected_within_1000_seeds(plant: Callable[[Patcher], None]) -> None:
     assert find_plant(plant) is not None
 
 
-def test_a_seed_is_one_universe() -> None:
+def test_simulation_is_deterministic() -> None:
     def life(seed: int) -> object:
         world = World(seed).run()
         ends = [(replica.core.epoch, replica.core.log.end, replica.applied) for replica in world.replicas]
@@ -39,7 +39,7 @@ def test_a_seed_is_one_universe() -> None:
     assert life(7) != life(8)
 
 
-def test_a_failing_seed_says_how_to_replay_it(
+def test_failing_seed_prints_the_replay_command(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     forget_the_fsync(monkeypatch)

@@ -15,7 +15,7 @@ SEEDS = 60
 
 
 @pytest.mark.slow
-def test_every_record_is_done_with_and_none_comes_again() -> None:
+def test_every_record_completes_and_no_confirmed_record_is_redelivered() -> None:
     happened, _, records, failures = run_seeds(0, SEEDS)
     assert not failures, f"{len(failures)} of {SEEDS} seeds failed: {failures[0][1]}"
     assert records >= 100 * SEEDS
@@ -23,7 +23,7 @@ def test_every_record_is_done_with_and_none_comes_again() -> None:
     assert not rare, f"in too few of {SEEDS} seeds: {rare}"
 
 
-def test_a_seed_is_one_universe() -> None:
+def test_simulation_is_deterministic() -> None:
     first, second = World(7).run(), World(7).run()
     assert first.story == second.story
     assert first.counts == second.counts
@@ -31,5 +31,5 @@ def test_a_seed_is_one_universe() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("plant", PLANTS, ids=lambda plant: plant.__name__)
-def test_a_planted_bug_is_found(plant: Callable[[Patcher], None]) -> None:
+def test_planted_bug_is_detected(plant: Callable[[Patcher], None]) -> None:
     assert find_plant(plant) is not None

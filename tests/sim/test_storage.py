@@ -12,7 +12,7 @@ _CHUNK = 30
 
 
 @pytest.mark.parametrize("first", range(0, _SEEDS, _CHUNK))
-def test_seeds(first: int) -> None:
+def test_storage_invariants_hold_and_required_events_occur(first: int) -> None:
     happened, failures = run_seeds(first, _CHUNK)
     assert not failures, failures[0]
     print(f"seeds {first} to {first + _CHUNK - 1}: {dict(happened)}")
@@ -21,13 +21,13 @@ def test_seeds(first: int) -> None:
 
 
 @pytest.mark.parametrize("name", PLANTS)
-def test_a_planted_bug_is_found(name: str) -> None:
+def test_planted_bug_is_detected(name: str) -> None:
     found = find(name)
     assert found is not None, f"{name} was not found in 1,000 seeds"
     print(f"{name}: found by seed {found[0]}: {found[1].splitlines()[0]}")
 
 
-def test_the_same_seed_lives_the_same_life() -> None:
+def test_simulation_is_deterministic() -> None:
     from tests.sim.storage.world import World
 
     lives = [World(7, 300).run() for _ in range(2)]

@@ -14,7 +14,7 @@ SEEDS = 100
 
 
 @pytest.mark.slow
-def test_every_transaction_is_wholly_committed_or_wholly_aborted() -> None:
+def test_every_transaction_commits_or_aborts_atomically() -> None:
     happened, _, transactions, failures = run_seeds(0, SEEDS)
     assert not failures, f"{len(failures)} of {SEEDS} seeds failed: {failures[0][1]}"
     assert transactions >= 10 * SEEDS
@@ -22,7 +22,7 @@ def test_every_transaction_is_wholly_committed_or_wholly_aborted() -> None:
     assert not rare, f"in too few of {SEEDS} seeds: {rare}"
 
 
-def test_a_seed_is_one_universe() -> None:
+def test_simulation_is_deterministic() -> None:
     first, second = World(7).run(), World(7).run()
     assert first.story == second.story
     assert first.counts == second.counts
@@ -30,5 +30,5 @@ def test_a_seed_is_one_universe() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("plant", PLANTS, ids=lambda plant: plant.__name__)
-def test_a_planted_bug_is_found(plant: Callable[[Patcher], None]) -> None:
+def test_planted_bug_is_detected(plant: Callable[[Patcher], None]) -> None:
     assert find_plant(plant) is not None

@@ -28,7 +28,7 @@ PARTS = 3
 
 @pytest.mark.slow
 @pytest.mark.parametrize("part", range(PARTS))
-def test_clusters_keep_their_promises(part: int) -> None:
+def test_cluster_invariants_hold_under_faults(part: int) -> None:
     count = SEEDS // PARTS
     counts: Counter[str] = Counter()
     for life in lives(part * count, count):
@@ -45,18 +45,18 @@ def test_clusters_keep_their_promises(part: int) -> None:
 
 @pytest.mark.slow
 @pytest.mark.full
-def test_what_failed_once_does_not_fail_again() -> None:
+def test_regression_seeds_pass() -> None:
     assert [life.failure for seed in FAILED_ONCE for life in lives(seed, 1)] == [""] * len(FAILED_ONCE)
 
 
 @pytest.mark.slow
-def test_a_seed_is_one_universe() -> None:
+def test_simulation_is_deterministic() -> None:
     assert live(1).fingerprint == live(1).fingerprint
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("plant", PLANTS, ids=lambda plant: plant.__name__)
-def test_a_planted_bug_is_noticed(plant: Callable[[Patcher], None]) -> None:
+def test_planted_bug_is_detected(plant: Callable[[Patcher], None]) -> None:
     """Try the known seed first, then the others that pass without the bug."""
     known = PLANTS[plant]
     assert find(plant, [known, *(seed for seed in range(SEEDS) if seed != known)]) is not None

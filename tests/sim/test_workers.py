@@ -20,7 +20,7 @@ with workers(2, multiprocessing.get_context(sys.argv[1])) as pool:
 
 @pytest.mark.parametrize("method", ["fork", "spawn"])
 @pytest.mark.parametrize("end", [signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
-def test_workers_end_with_their_parent(method: str, end: signal.Signals) -> None:
+def test_workers_exit_with_their_parent(method: str, end: signal.Signals) -> None:
     command = [sys.executable, "-c", PROGRAM, method]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as parent:
         assert parent.stdout is not None
