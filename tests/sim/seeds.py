@@ -88,13 +88,13 @@ class Simulation:
         """Run the command line and return the exit code."""
         program = f"python -m tests.sim.{self.name}"
         parser = argparse.ArgumentParser(prog=program, description=description)
-        parser.add_argument("--seeds", type=int, default=300, help="how many seeds to run")
-        parser.add_argument("--seed", type=int, help="run this one seed")
-        parser.add_argument("--first", type=int, default=0, help="the first seed")
-        parser.add_argument("--workers", type=int, default=1, help="how many processes to use")
-        parser.add_argument("--plants", action="store_true", help="look for planted bugs instead")
+        parser.add_argument("--seeds", type=int, default=300, help="Number of seeds to run")
+        parser.add_argument("--seed", type=int, help="Run only this seed")
+        parser.add_argument("--first", type=int, default=0, help="First seed")
+        parser.add_argument("--workers", type=int, default=1, help="Number of worker processes")
+        parser.add_argument("--plants", action="store_true", help="Find a seed that detects each planted bug")
         if self.steps is not None:
-            parser.add_argument("--steps", type=int, default=self.steps, help="steps before healing")
+            parser.add_argument("--steps", type=int, default=self.steps, help="Number of steps before healing")
         options = parser.parse_args()
         if options.plants:
             return self._find_plants()

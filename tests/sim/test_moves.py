@@ -14,7 +14,7 @@ def test_move_invariants_hold_and_required_events_occur(first: int) -> None:
     happened, failures = run_seeds(first, CHUNK)
     assert not failures, failures[0]
     for what in MUST_HAPPEN:
-        assert happened[what] >= CHUNK * 0.05, f"too little of {what}: {happened}"
+        assert happened[what] >= CHUNK * 0.05, f"{what} occurred in too few seeds: {happened}"
 
 
 @pytest.mark.parametrize("name", PLANTS)

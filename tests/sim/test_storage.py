@@ -17,7 +17,7 @@ def test_storage_invariants_hold_and_required_events_occur(first: int) -> None:
     assert not failures, failures[0]
     print(f"seeds {first} to {first + _CHUNK - 1}: {dict(happened)}")
     for what in MUST_HAPPEN:
-        assert happened[what] >= _CHUNK * 0.05, f"too little of {what}: {happened}"
+        assert happened[what] >= _CHUNK * 0.05, f"{what} occurred in too few seeds: {happened}"
 
 
 @pytest.mark.parametrize("name", PLANTS)

@@ -33,7 +33,7 @@ def test_cluster_invariants_hold_under_faults(part: int) -> None:
     counts: Counter[str] = Counter()
     for life in lives(part * count, count):
         again = f"python -m tests.sim.universe --seed {life.seed}"
-        assert not life.failure, f"{life.story}\nseed {life.seed}: {life.failure}\nagain: {again}"
+        assert not life.failure, f"{life.story}\nseed {life.seed}: {life.failure}\nreplay: {again}"
         assert life.simulated_s >= 60
         assert life.nodes >= 3
         assert life.events <= MOST_EVENTS

@@ -50,7 +50,7 @@ class Invariants:
         if isinstance(role, Leader):
             leader = self.leaders.setdefault(role.epoch, replica.id)
             if leader != replica.id:
-                self.fail(replica, f"leads epoch {role.epoch}, as {leader} does")
+                self.fail(replica, f"is a second leader of epoch {role.epoch}, besides node {leader}")
         log = core.log
         if not log.start_offset <= log.durable_offset <= log.end_offset:
             self.fail(replica, f"offsets out of order: {log.start_offset} {log.durable_offset} {log.end_offset}")
@@ -84,7 +84,7 @@ class Invariants:
         if here == there:
             return "voter elsewhere"
         if len(here ^ there) > 1:
-            self.fail(replica, f"makes {sorted(here)} of the voters {sorted(there)} at once")
+            self.fail(replica, f"changes the voters from {sorted(there)} to {sorted(here)} in one step")
         if earlier and earlier[-1].base_offset >= len(self.ledger):
             self.fail(replica, f"changes the voters before {earlier[-1]} is committed")
         if here > there:
@@ -102,7 +102,7 @@ class Invariants:
     def check_truncation(self, replica: Replica, effect: Truncate) -> None:
         for offset in range(effect.offset, min(replica.disk.log.end, len(self.ledger))):
             if replica.disk.log.entry_at(offset) == self.ledger[offset][1]:
-                self.fail(replica, f"cuts at {effect.offset} and loses the committed offset {offset}")
+                self.fail(replica, f"truncates at {effect.offset} and loses the committed offset {offset}")
 
     def check_commit(self, replica: Replica, effect: HighWatermark) -> None:
         """Check that newly committed entries are durable on a majority of the voters, and record them."""
@@ -110,7 +110,7 @@ class Invariants:
         if effect.offset <= first_new:
             return
         if not isinstance(replica.core.role, Leader | Resigned):
-            self.fail(replica, f"takes {effect.offset} for committed, but no leader has committed it")
+            self.fail(replica, f"advances its high watermark to {effect.offset}, which no leader has committed")
         voters = replica.core.log.voters
         for offset in range(first_new, effect.offset):
             entry = replica.disk.log.entry_at(offset)
@@ -130,4 +130,4 @@ class Invariants:
 
     def check_applied(self, replica: Replica, offset: int, entry: Entry | None) -> None:
         if offset >= len(self.ledger) or entry != self.ledger[offset][1]:
-            self.fail(replica, f"applied something else at {offset} than was committed")
+            self.fail(replica, f"applied an entry at offset {offset} that differs from the committed one")

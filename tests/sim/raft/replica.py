@@ -336,7 +336,9 @@ class Replica:
 
     def _check_state(self) -> None:
         if self.digest != self.world.invariants.digest_at(self.applied):
-            self.world.invariants.fail(self, f"has another state at {self.applied} than the others")
+            self.world.invariants.fail(
+                self, f"has a state at offset {self.applied} that differs from the committed one"
+            )
 
     def _shut_down(self, effect: ShutdownComplete) -> None:
         self.stopping = True

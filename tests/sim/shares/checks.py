@@ -29,7 +29,10 @@ class Checks:
         """Record a delivery. Only a deposed leader may redeliver a record whose acknowledgement was confirmed."""
         for offset in offsets:
             self.delivered[offset] += 1
-            demand(not by_leader or offset not in self.confirmed, f"{offset} comes again, though that was confirmed")
+            demand(
+                not by_leader or offset not in self.confirmed,
+                f"offset {offset} was redelivered after its acknowledgement was confirmed",
+            )
 
     def speak(self, offsets: Iterable[int]) -> None:
         self.spoken_of.update(offsets)
@@ -43,4 +46,6 @@ class Checks:
         for offset in offsets:
             times = self.delivered[offset]
             is_done_with = offset in self.spoken_of or times >= max_deliveries
-            demand(is_done_with, f"{offset} is done with after {times} deliveries, and nobody said so")
+            demand(
+                is_done_with, f"offset {offset} was archived without an acknowledgement after only {times} deliveries"
+            )

@@ -131,7 +131,7 @@ class Keeper:
             return
         ticket = Asked(reply)
         self.shard.carry_out(decide(self.machine, ticket, self.world.now), ticket)
-        demand(self.machine.states == self.log.follower.states, "replay gives another state than the live one")
+        demand(self.machine.states == self.log.follower.states, "the replayed state differs from the live state")
 
     def close(self) -> None:
         if not self.is_closed:

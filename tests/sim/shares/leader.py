@@ -180,7 +180,7 @@ class Leader:
 
     def _outdated(self, error: ErrorCode, again: Callable[[], None]) -> None:
         """Close after a fencing error, and reinitialize if this is still the current leader."""
-        self.world.note("leader", self.epoch, "is told", error.name)
+        self.world.note("leader", self.epoch, "receives", error.name)
         if self.world.leader is self and error is ErrorCode.FENCED_LEADER_EPOCH:
             demand(False, "the newest leader is fenced")
         self.close()

@@ -92,12 +92,12 @@ class World:
                 one.close()
         self._run_until(self.now + SETTLING_MS)
         deliveries = self.leader.deliveries
-        demand(deliveries is not None, "the leader does not get ready, though all is well")
+        demand(deliveries is not None, "the leader did not initialize after healing")
         assert deliveries is not None
         demand(deliveries.start == self.topic.end, f"stuck at {deliveries.start} of {self.topic.end}")
         self.checks.at_the_end(self.topic.records(), self.limits.max_deliveries)
         kept = self.keeper.machine.states[self.key]
-        demand(kept.start_offset <= deliveries.start, "what is kept is ahead of the leader")
+        demand(kept.start_offset <= deliveries.start, "the persisted start offset is ahead of the leader's")
         return self
 
     def _run_until(self, end: int) -> None:
@@ -210,7 +210,7 @@ class World:
             self.count("records lost")
         self.keeper = Keeper(self, batches, log.high_watermark)
         self.keepers.append(self.keeper)
-        self.note("keeper", len(self.keepers), "after", log.log_end_offset, "cut at", cut)
+        self.note("keeper", len(self.keepers), "after", log.log_end_offset, "truncated at", cut)
         self.after(self.random.choice((0, 10, 1_000)), self.keeper.load)
         self.after(self.random.choice((0, 0, 2_000)), old.close)
 
@@ -226,7 +226,7 @@ class World:
         if self.random.random() < 0.2:
             self.count("beginning lost")
             self.topic.lose_the_beginning()
-            self.note("the log begins at", self.topic.start)
+            self.note("the log starts at", self.topic.start)
 
     def _begin_again(self) -> None:
         """Initialize the share state again, as a group coordinator does after a failover."""

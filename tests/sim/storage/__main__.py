@@ -36,11 +36,11 @@ def run_seeds(first: int, count: int, steps: int = STEPS) -> tuple[Counter[str],
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.sim.storage", description=__doc__)
-    parser.add_argument("--seeds", type=int, default=300, help="how many seeds to run")
-    parser.add_argument("--seed", type=int, help="run this one seed")
-    parser.add_argument("--first", type=int, default=0, help="the first seed")
-    parser.add_argument("--steps", type=int, default=STEPS, help="steps of each seed")
-    parser.add_argument("--workers", type=int, default=1, help="processes to share the work")
+    parser.add_argument("--seeds", type=int, default=300, help="Number of seeds to run")
+    parser.add_argument("--seed", type=int, help="Run only this seed")
+    parser.add_argument("--first", type=int, default=0, help="First seed")
+    parser.add_argument("--steps", type=int, default=STEPS, help="Number of steps per seed")
+    parser.add_argument("--workers", type=int, default=1, help="Number of worker processes")
     options = parser.parse_args()
     first, count = (options.first, options.seeds) if options.seed is None else (options.seed, 1)
     began = time.monotonic()

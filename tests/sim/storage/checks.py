@@ -54,7 +54,7 @@ def contents(log: Log, model: Model, line: Line) -> None:
         expected = b"".join([entry.data for entry in line.between(segment.base_offset, end)])
         if data == expected:
             continue
-        require(segment.base_offset < model.cleaned, f"{segment} does not hold what was written")
+        require(segment.base_offset < model.cleaned, f"{segment} differs from the written batches")
         if superseded is None:
             superseded = model.superseded(line)
         _cleaned(data, segment, end, line, superseded)
@@ -72,7 +72,7 @@ def _cleaned(data: bytes, segment: Segment, end: int, line: Line, superseded: se
             continue
         _same_origin(batch, entry.batch)
         if not batch.is_valid_crc():
-            raise Violation(f"the CRC of {batch} in {segment} does not fit")
+            raise Violation(f"{batch} in {segment} has an invalid CRC")
         if batch.is_control or not batch.record_count:
             continue
         part = list(RecordPart(batch))
@@ -102,7 +102,7 @@ class RecordPart:
 def _same_origin(batch: RecordBatch, original: RecordBatch) -> None:
     for name in ("leader_epoch", "producer_id", "producer_epoch", "base_sequence", "is_control", "is_transactional"):
         if getattr(batch, name) != getattr(original, name):
-            raise Violation(f"{batch} has another {name} than {original}")
+            raise Violation(f"{batch} has a different {name} than {original}")
 
 
 def indexes(segment: Segment) -> None:
@@ -131,7 +131,9 @@ def epochs(log: Log, model: Model) -> None:
         require(epoch < later and start < later_start, f"leader epochs {entries} are out of order")
     for epoch, start in model.line.epochs:
         if start >= model.trimmed:
-            require(log.epochs.epoch_at(start) == epoch, f"offset {start} is of epoch {epoch}; {entries} say otherwise")
+            require(
+                log.epochs.epoch_at(start) == epoch, f"offset {start} has epoch {epoch}, which contradicts {entries}"
+            )
 
 
 def producers(log: Log, model: Model, *, exact: bool) -> None:
@@ -151,7 +153,7 @@ def producers(log: Log, model: Model, *, exact: bool) -> None:
     first = max(log.segments[0].base_offset, model.trimmed)
     for producer_id, expected in truth.items():
         if producer_id not in mine:
-            require(not exact and expected.last_offset < first, f"{expected} is forgotten")
+            require(not exact and expected.last_offset < first, f"{expected} is missing from the producer state")
 
 
 def _shown(producer: Producer) -> tuple[object, ...]:

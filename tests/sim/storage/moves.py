@@ -190,8 +190,12 @@ class World:
                         found[record.offset] = (batch.leader_epoch, int(record.value or b""))
                 assert result.next_offset > offset, f"nothing at {offset} of {log}"
                 offset = result.next_offset
-        assert all((offset, *record) in self.written for offset, record in found.items()), "what is there was written"
-        assert list(found) == list(range(min(found, default=0), min(found, default=0) + len(found))), "no holes"
+        assert all((offset, *record) in self.written for offset, record in found.items()), (
+            "the log has a record that was never written"
+        )
+        assert list(found) == list(range(min(found, default=0), min(found, default=0) + len(found))), (
+            "the log has an offset gap"
+        )
         assert log.log_start_offset <= self.trimmed or log.log_start_offset == log.log_end_offset
         for offset, record in self.records.items():
             if offset >= self.start and (has_all or offset < self.flushed):
@@ -323,8 +327,8 @@ class World:
             if self.move_ is None and self.pending is None and not self.told:
                 break
         log = self.partition.log
-        assert self.move_ is None, f"{self.move_} does not end"
-        assert self.assigned == log.home.id, "the controller knows where it is"
+        assert self.move_ is None, f"{self.move_} did not finish"
+        assert self.assigned == log.home.id, "the controller has the wrong directory for the replica"
         with self.disk.calm():
             names = [f"{path}/{name}" for path in DIRECTORIES for name in self.disk.list(path)]
         assert [name for name in names if "/t-0" in name and not name.endswith(REMOVED)] == [log.directory]
@@ -374,7 +378,11 @@ def first_come() -> Any:
     return _instead(FutureLogs, "choose", choose)
 
 
-PLANTS = {"not cut": not_cut, "gone too soon": gone_too_soon, "first come": first_come}
+PLANTS = {
+    "future log not truncated": not_cut,
+    "old log deleted early": gone_too_soon,
+    "arbitrary log chosen": first_come,
+}
 
 
 def find(name: str, seeds: int = 1_000) -> str | None:

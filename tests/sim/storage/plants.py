@@ -99,7 +99,7 @@ PLANTS: dict[str, Callable[[], AbstractContextManager[None]]] = {
     "time index off by one": time_index_off_by_one,
     "lost rename": lost_rename,
     "newest value lost": newest_value_lost,
-    "forgotten handle": forgotten_handle,
+    "leaked file handle": forgotten_handle,
     "checkpoint not lowered": checkpoint_not_lowered,
 }
 SEEDS = {"lost rename": 152, "newest value lost": 7, "checkpoint not lowered": 26}

@@ -210,7 +210,9 @@ class World:
         end = log.log_end_offset
         require(end >= model.flushed, f"the log ends at {end}, but everything below {model.flushed} had been flushed")
         if lossless:
-            require(end == model.end, f"the process ended, and {end} is where the log ends, not {model.end}")
+            require(
+                end == model.end, f"the log ends at {end} instead of {model.end} after a restart without power loss"
+            )
         candidates = [model.line, *(line for line, _ in reversed(model.older))]
         reasons = []
         for line in candidates:
@@ -222,7 +224,7 @@ class World:
             else:
                 break
         else:
-            raise Violation(f"the log is none that it may be: {reasons}")
+            raise Violation(f"the recovered log matches no allowed state: {reasons}")
         first = log.log_start_offset
         for entry in model.line.between(first, model.flushed):
             require(line.at(entry.base) is entry, f"flushed batch {entry.batch} is not in the log")
@@ -374,7 +376,7 @@ class World:
         result = self.log.append_as_leader(buffer, self.epoch, now_ms=now_ms, origin=origin)
         if result.error is ErrorCode.KAFKA_STORAGE_ERROR:
             return
-        require(result.error is ErrorCode.NONE, f"refused: {result}")
+        require(result.error is ErrorCode.NONE, f"append rejected: {result}")
         require(result.base_offset == base, f"appended at {result.base_offset}, not at {base}")
         self._appended(segments)
 
@@ -392,7 +394,7 @@ class World:
         self.model.append(entries)
         result = self.log.append_as_follower(b"".join([entry.data for entry in entries]))
         if result.error is not ErrorCode.KAFKA_STORAGE_ERROR:
-            require(result.error is ErrorCode.NONE, f"refused: {result}")
+            require(result.error is ErrorCode.NONE, f"append rejected: {result}")
             self._appended(segments)
 
     def _appended(self, segments: int) -> None:
@@ -422,7 +424,7 @@ class World:
                 entry = model.line.at(offset)
                 bound = model.end if upper is None else upper
                 empty = entry is None or entry.last >= bound or offset < model.cleaned
-                require(empty, f"a read at {offset} up to {bound} brings nothing")
+                require(empty, f"a read at {offset} up to {bound} returned no records")
         if self.cold and random.random() < 0.5:
             thunk, offset, line = self.cold.pop(random.randrange(len(self.cold)))
             self._check_read(thunk(), offset, line)
@@ -436,19 +438,22 @@ class World:
             return
         if offset < self.model.cleaned:
             bases = [batch.base_offset for batch in iterate_batches(data)]
-            require(bases == sorted(set(bases)), f"a read at {offset} brings {bases}")
+            require(bases == sorted(set(bases)), f"a read at {offset} returned the base offsets {bases}")
             return
         entry = line.at(offset)
         at = 0
         while at < len(data):
             require(
-                entry is not None and data.startswith(entry.data, at), f"a read at {offset} brings what is not there"
+                entry is not None and data.startswith(entry.data, at), f"a read at {offset} returned unexpected data"
             )
             assert entry is not None
             at += len(entry.data)
             after = entry.last + 1
             entry = line.at(after)
-        require(result.next_offset in (after, entry.base if entry else after), f"next is {result.next_offset}")
+        require(
+            result.next_offset in (after, entry.base if entry else after),
+            f"unexpected next offset {result.next_offset}",
+        )
 
     def look_up_time(self) -> None:
         """Look up an offset by timestamp or by the largest timestamp. The lookup may complete in a later step."""
@@ -483,14 +488,14 @@ class World:
 
     def _check_look_up(self, result: LookUpResult, what: str, expected: set[int | None], *, overtaken: bool) -> None:
         if result.error is ErrorCode.KAFKA_STORAGE_ERROR:
-            require(self.log.home.error is not None, "a look-up fails for no reason")
+            require(self.log.home.error is not None, "a lookup failed although the log directory is online")
             return
         if overtaken and result.error is ErrorCode.OFFSET_NOT_AVAILABLE:
             self.counts["overtaken look-up"] += 1
             return
         require(result.error is ErrorCode.NONE and result.cold is None, f"the look-up of {what} fails: {result}")
         offset = None if result.found is None else result.found.offset
-        require(offset in expected, f"{what} is first at one of {expected}, not at {offset}")
+        require(offset in expected, f"the lookup of {what} returned {offset} instead of one of {expected}")
 
     # Operations that change files
     def flush(self) -> None:
@@ -523,7 +528,7 @@ class World:
             end = model.cut(offset, self.log.segments[0].base_offset)
             self.log.truncate_to(offset)
             if end is None:
-                require(self.log.log_end_offset <= model.end, "the log is longer than it was")
+                require(self.log.log_end_offset <= model.end, "the log grew during a truncation")
                 model.end_at(self.log.log_end_offset)
         model.high_watermark = self.log.high_watermark
         self.forgetful = self.forgetful or model.trimmed > 0  # Producer state is rebuilt from the log start offset.
@@ -569,7 +574,10 @@ class World:
         model.start_at(model.high_watermark)
         if retention.apply(self.log, self.clock.time_ms()):
             self.counts["retain"] += 1
-        require(start <= self.log.log_start_offset <= model.high_watermark, "retention went too far")
+        require(
+            start <= self.log.log_start_offset <= model.high_watermark,
+            "retention deleted records above the high watermark",
+        )
         model.start = self.log.log_start_offset
 
     def delete_records(self) -> None:

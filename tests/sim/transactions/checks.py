@@ -60,7 +60,7 @@ class Checks:
 
     def told(self, transaction: int, *, committed: bool) -> None:
         """Record the outcome that a client received."""
-        self._agree(transaction, committed, "the coordinator's answer")
+        self._agree(transaction, committed, "the EndTxn response")
 
     def marked(self, partition: DataPartition, transactions: set[int], *, committed: bool) -> None:
         """Record a marker, and check that it ends exactly one transaction."""
@@ -71,7 +71,10 @@ class Checks:
 
     def _agree(self, transaction: int, committed: bool, who: str) -> None:
         known = self.outcomes.setdefault(transaction, committed)
-        demand(known is committed, f"transaction {transaction}: {who} says committed={committed}, another did not")
+        demand(
+            known is committed,
+            f"transaction {transaction}: {who} has committed={committed}, which contradicts an earlier outcome",
+        )
         asked = not committed or transaction in self.asked_to_commit
         demand(asked, f"transaction {transaction} is committed, which its producer never asked for")
 
@@ -85,16 +88,19 @@ class Checks:
             grows = after.producer_epoch >= before.producer_epoch
             demand(grows, f"{transactional_id}: epoch {before.producer_epoch} → {after.producer_epoch}")
         else:
-            demand(after.producer_id > before.producer_id, f"{transactional_id}: an old producer id comes back")
+            demand(after.producer_id > before.producer_id, f"{transactional_id}: an old producer ID was reused")
             promised = before.next_producer_id
-            demand(promised in (NO_ID, after.producer_id), f"{transactional_id}: not the promised producer id")
+            demand(
+                promised in (NO_ID, after.producer_id),
+                f"{transactional_id}: the new producer ID differs from the recorded next producer ID",
+            )
 
     def at_the_end(self, partitions: list[DataPartition]) -> None:
         """Check that every transaction has a marker in each of its partitions after healing."""
         for partition in partitions:
             open_ones = {p: sorted(t) for p, t in partition.waiting.items()}
             demand(not open_ones, f"{partition}: no marker for {open_ones}")
-            demand(partition.producers.first_unstable_offset < 0, f"{partition}: readers are held up for ever")
+            demand(partition.producers.first_unstable_offset < 0, f"{partition}: the last stable offset is stuck")
         for transaction, written in self.written.items():
             if transaction in self.outcomes:
                 for partition in written:

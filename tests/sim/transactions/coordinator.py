@@ -105,8 +105,8 @@ class Leader:
     def check(self) -> None:
         """Check that the live state equals the replayed state and that no transaction is open for too long."""
         live, replayed = self.machine, self.log.follower
-        demand(live.transactions == replayed.transactions, "replay gives another state than the live one")
-        demand(live._open == replayed._open, "replay gives other open transactions")
+        demand(live.transactions == replayed.transactions, "the replayed state differs from the live state")
+        demand(live._open == replayed._open, "the replayed open transactions differ from the live ones")
         if self.is_closed or self.log.is_fenced:
             return
         now, patience = self.world.now, 2 * self.world.config.abort_interval_ms

@@ -125,7 +125,7 @@ class World:
             client.start(trial=True)
         self._run_until(self.now + TRIAL_MS)
         for client in trials:
-            demand(client.has_committed, f"{client} gets no transaction through, though all is well")
+            demand(client.has_committed, f"{client} could not commit a transaction after healing")
         self._check_rest()
         return self
 
@@ -149,7 +149,7 @@ class World:
     def _check_rest(self) -> None:
         for transactional_id, found in self.leader.machine.transactions.items():
             at_rest = found.state is not TransactionState.ONGOING and not found.is_prepared
-            demand(at_rest, f"{transactional_id} does not settle: {found}")
+            demand(at_rest, f"{transactional_id} did not complete: {found}")
         self.checks.at_the_end(self.all_partitions)
 
     # Services for the simulated components
@@ -265,7 +265,7 @@ class World:
             self.count("records lost")
         self.leader = Leader(self, old.coordinator_epoch + 1, batches, log.high_watermark)
         self.leaders.append(self.leader)
-        self.note("coordinator epoch", self.leader.coordinator_epoch, "after", log.log_end_offset, "cut at", cut)
+        self.note("coordinator epoch", self.leader.coordinator_epoch, "after", log.log_end_offset, "truncated at", cut)
         self.after(random.choice((0, 10, 1_000)), self.leader.load)
         if random.random() < 0.5:
             self.count("coordinator crashed")

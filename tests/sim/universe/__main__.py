@@ -21,7 +21,7 @@ DEAREST = 10
 
 def _tell(seed: int) -> int:
     life = next(lives(seed, 1, lines=2000))
-    print(f"{life.story}\n{life.failure or 'all is well'}")
+    print(f"{life.story}\n{life.failure or 'passed'}")
     print(f"{life.simulated_s:.1f} simulated seconds in {life.cpu_s:.1f} s, fingerprint {life.fingerprint}")
     return bool(life.failure)
 
@@ -31,7 +31,7 @@ def _find_plants() -> int:
     for plant in PLANTS:
         life = find(plant)
         missed += life is None
-        noticed = "not noticed" if life is None else f"seed {life.seed}: {life.failure.splitlines()[0]}"
+        noticed = "not detected" if life is None else f"seed {life.seed}: {life.failure.splitlines()[0]}"
         print(f"  {plant.__name__:<40} {noticed}", flush=True)
     return missed
 
@@ -51,12 +51,12 @@ def _run(first: int, count: int, workers: int) -> int:
         if life.failure:
             failed.append(life.seed)
             print(f"{life.story}\nseed {life.seed} failed: {life.failure}")
-            print(f"again: python -m tests.sim.universe --seed {life.seed}\n", flush=True)
-    print(f"{count} seeds, {simulated_s:.0f} simulated seconds in {cpu_s:.0f} s of processor time", end="")
-    print(f" ({cpu_s / count:.2f} s a seed); the dearest:")
+            print(f"replay: python -m tests.sim.universe --seed {life.seed}\n", flush=True)
+    print(f"{count} seeds, {simulated_s:.0f} simulated seconds in {cpu_s:.0f} s of CPU time", end="")
+    print(f" ({cpu_s / count:.2f} s per seed); most expensive seeds:")
     for life in dearest:
         faults = sum(times for what, times in life.counts.items() if what.startswith("fault: "))
-        cost = f"{life.cpu_s:5.2f} s for {life.simulated_s:5.1f} simulated ones"
+        cost = f"{life.cpu_s:5.2f} s for {life.simulated_s:5.1f} simulated seconds"
         each_ms = 1000 * life.cpu_s / life.simulated_s
         print(f"  seed {life.seed:<6} {cost} ({each_ms:2.0f} ms each), {life.events} events: ", end="")
         print(f"{life.nodes} nodes, {life.clients} clients, {faults} faults")
@@ -69,11 +69,11 @@ def _run(first: int, count: int, workers: int) -> int:
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.sim.universe", description=__doc__)
-    parser.add_argument("--seeds", type=int, default=100, help="how many seeds to run")
-    parser.add_argument("--first", type=int, default=0, help="the first seed")
-    parser.add_argument("--seed", type=int, help="run this one seed, and tell its story")
+    parser.add_argument("--seeds", type=int, default=100, help="Number of seeds to run")
+    parser.add_argument("--first", type=int, default=0, help="First seed")
+    parser.add_argument("--seed", type=int, help="Run only this seed and print its trace")
     parser.add_argument("--workers", type=int, default=1, help="processes")
-    parser.add_argument("--plants", action="store_true", help="look for planted bugs instead")
+    parser.add_argument("--plants", action="store_true", help="Find a seed that detects each planted bug")
     options = parser.parse_args()
     if options.plants:
         return _find_plants()

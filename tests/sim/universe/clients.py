@@ -207,7 +207,9 @@ class _Member(Client):
             place = ORDERS, record.partition
             self.world.history.is_at(place, record.offset, record.value, self.name)
             if record.offset < self._begins[place]:
-                raise Violation(f"{self.name} begins at {record.offset}, and {self._begins[place]} was committed")
+                raise Violation(
+                    f"{self.name} consumed offset {record.offset}, below the committed offset {self._begins[place]}"
+                )
 
 
 class ReadingMember(_Member):
@@ -280,7 +282,7 @@ class Copier(_Member):
         if self.world.random.random() < 0.1:
             await producer.end(committed=False)
             self.world.count("a transaction aborted")
-            raise ClientError("changed its mind")
+            raise ClientError("deliberate abort")
         await producer.end(committed=True)
         self.world.count("a transaction committed")
         for place, offset in positions.items():
