@@ -1,6 +1,6 @@
-"""Processes that share the seeds of a simulation, and end with the one that began them, whatever ends that.
+"""Provides a pool of worker processes for running simulation seeds.
 
-Invariant: no worker outlives its parent, nor the block in which it was wanted.
+Invariant: no worker outlives its parent process or the `with` block that created it.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from threading import Thread
 
 @contextmanager
 def workers(count: int, context: BaseContext | None = None) -> Iterator[ProcessPoolExecutor]:
-    """A pool for the length of a block. What leaves the block by an exception, Ctrl-C too, ends them at once."""
+    """Provide a process pool whose workers are killed if the block raises, including on Ctrl-C."""
     others = set(active_children())
     with ProcessPoolExecutor(count, mp_context=context, initializer=_begin) as pool:
         try:
@@ -29,12 +29,12 @@ def workers(count: int, context: BaseContext | None = None) -> Iterator[ProcessP
 
 
 def _begin() -> None:
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # a terminal sends it to all; the parent decides
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # The terminal sends SIGINT to the whole group; the parent handles it.
     Thread(target=_end_with_parent, daemon=True).start()
 
 
 def _end_with_parent() -> None:
-    """Whoever is killed tells nobody."""
+    """Exit when the parent process exits, even if it was killed."""
     parent = parent_process()
     assert parent is not None
     parent.join()

@@ -1,7 +1,7 @@
-"""Below `launch/`, only `env/` touches the world: clock, chance, files and sockets have one door.
+"""Tests that code below `launch/` reaches time, randomness, files and sockets only through `env/`.
 
-What may be imported there is listed, so that nothing gets in by a name nobody thought of; and of the modules that are
-listed, and of an event loop, what opens a file or a socket or reads a clock is not used.
+Imports are checked against an allowlist. Within the allowed modules and the event loop, the functions that open files
+or sockets or read a clock are forbidden.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ import pytest
 
 _PACKAGE = Path(__file__).parents[2] / "blumfeld"
 _FREE = {"env", "console", "launch", "testing", "cli", "__main__.py"}
-"""`env` is the door; the others run above the broker, in the user's process, or in one of their own."""
+"""The exempt packages: `env` itself, and those that run above the broker or in another process."""
 
 _PURE = {
     "__future__",
@@ -44,7 +44,7 @@ _PURE = {
     "typing",
     "unicodedata",
 }
-"""Modules that only compute. What else there is of Python's own has rules: see `_SHARED`."""
+"""Standard modules without I/O. `_SHARED` lists the partly allowed ones."""
 
 _LIBRARIES = {"blumfeld", "construct", "cramjam", "crc32c", "cryptography", "jwt", "xxhash"}
 
@@ -69,10 +69,10 @@ _SHARED = {
     "threading": {"Event", "Lock"},
     "urllib.parse": {"parse_qsl"},
 }
-"""Of these modules, what is used: the rest of them opens connections, starts threads and processes, or more."""
+"""The allowed names of modules that can also open connections or start threads and processes."""
 
 _NAMES = {"__builtins__", "__import__", "eval", "input", "open"}
-"""Built-in functions that are not even mentioned."""
+"""The forbidden built-in names."""
 
 _METHODS = {
     *("add_reader", "add_writer", "connect_read_pipe", "connect_write_pipe", "sendfile", "subprocess_exec"),
@@ -80,10 +80,10 @@ _METHODS = {
     *("getaddrinfo", "getnameinfo", "sock_accept", "sock_connect", "sock_recv", "sock_sendall", "subprocess_shell"),
     *("time", "FileHandler"),
 }
-"""What an event loop can, or `logging`; `.time` reads a clock whatever it is read from."""
+"""The forbidden attributes of event loops and `logging`. `.time` is forbidden on every object."""
 
 _COMPUTED_IMPORTS = {"blumfeld.protocol.keys", "blumfeld.protocol.checksum"}
-"""Modules that import by a name that they compute, as others may only by a text that begins with our package."""
+"""The modules that may import a computed name. Others must use a name that starts with `blumfeld.`."""
 
 
 def _files() -> list[Path]:
@@ -95,7 +95,7 @@ def _module(path: Path) -> str:
 
 
 def _nodes(node: ast.AST) -> Iterator[ast.AST]:
-    """All nodes but those that only a type checker sees."""
+    """Yield all descendant nodes except those under `if TYPE_CHECKING`."""
     for child in ast.iter_child_nodes(node):
         if isinstance(child, ast.If) and isinstance(child.test, ast.Name) and child.test.id == "TYPE_CHECKING":
             for other in child.orelse:
@@ -111,7 +111,7 @@ def _may_import(name: str) -> bool:
 
 
 def trespasses(source: str, module: str = "") -> list[str]:
-    """What `source` does that only `env/` may: `line: what` each."""
+    """Return each use of I/O in `source` that only `env/` may have, as `line: description`."""
     return [
         f"{getattr(node, 'lineno', 0)}: {what}"
         for node in _nodes(ast.parse(source))
@@ -143,7 +143,7 @@ def _trespasses_of(node: ast.AST, module: str) -> Iterator[str]:
 
 
 def _is_of_our_package(argument: ast.expr) -> bool:
-    """A text, or a formatted one, that begins with the package's name."""
+    """Return whether the argument is a string or f-string that starts with `blumfeld.`."""
     first = argument.values[0] if isinstance(argument, ast.JoinedStr) else argument
     return isinstance(first, ast.Constant) and str(first.value).startswith("blumfeld.")
 

@@ -1,4 +1,4 @@
-"""Every module of the package says in its first sentence what it is."""
+"""Tests that every module has a docstring whose first line is a sentence."""
 
 from __future__ import annotations
 

@@ -14,8 +14,8 @@ _ROOT = Path(__file__).parents[2]
 def test_the_package_has_no_import_cycles() -> None:
     graph = grimp.build_graph("blumfeld", exclude_type_checking_imports=True, cache_dir=None)
     imports = {module: graph.find_modules_directly_imported_by(module) for module in graph.modules}
-    imports["blumfeld"].discard("blumfeld.testing")  # a lazy attribute of the package, for users only
-    TopologicalSorter(imports).prepare()  # raises CycleError, which lists the modules of a cycle
+    imports["blumfeld"].discard("blumfeld.testing")  # A lazy attribute of the package that only users access.
+    TopologicalSorter(imports).prepare()  # Raises CycleError, which lists the modules of a cycle.
 
 
 def test_benchmarks_do_not_import_tests() -> None:

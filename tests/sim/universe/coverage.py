@@ -1,6 +1,6 @@
-"""Where a seed has been: its cluster, its clients, the roles that nodes had, and how many epochs there were.
+"""Records what a seed covered: its cluster layout, client types, node roles and epoch counts.
 
-Looks once a simulated second and changes nothing. What is over sooner shows in some of many seeds.
+It samples once per simulated second and changes nothing. Shorter states appear only in some seeds.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 class Coverage:
-    """Counts what it sees into the counts of its world."""
+    """A sampler that adds its observations to the world's `counts`."""
 
     def __init__(self, world: World, brokers: int, controllers: int) -> None:
         self._counts = world.counts
@@ -26,12 +26,12 @@ class Coverage:
             self._counts[f"client: {client.kind}"] += 1
 
     def look(self, nodes: dict[int, SimulatedNode]) -> None:
-        """What all of them are now."""
+        """Sample the current state of all nodes."""
         for node in nodes.values():
             running = node.node
             if running is None:
                 continue
-            raft = getattr(running, "_raft", None)  # comes while it starts
+            raft = getattr(running, "_raft", None)  # Set during startup.
             if raft is not None:
                 self._counts[f"node: {raft.state} of the metadata quorum"] += 1
                 self._reach("the metadata quorum", 0, raft.leader_and_epoch.epoch)
@@ -49,7 +49,7 @@ class Coverage:
                         self._counts["partition: nobody leads"] += 1
 
     def _reach(self, what: str, index: int, epoch: int) -> None:
-        """There is an epoch of a partition; the highest counts."""
+        """Count the increase of a partition's highest epoch."""
         if epoch > self._epochs[what, index]:
             self._counts[f"epoch: of {what}"] += epoch - self._epochs[what, index]
             self._epochs[what, index] = epoch

@@ -1,7 +1,7 @@
-"""What happens to machines: a fault is a coroutine that begins something, waits, and ends it.
+"""Defines the faults of the full-cluster simulation as coroutines that inject a fault, wait and heal it.
 
-Two may be under way at once, on different nodes. None of them breaks what is promised (docs/reference/failover.md): the power
-goes where every replica is in sync, and until that is so again nobody else dies.
+Two faults may be active at once, on different nodes. No fault exceeds the documented durability guarantee: a node loses
+power only while all replicas are in sync, and no other node crashes until they are in sync again.
 """
 
 from __future__ import annotations
@@ -38,8 +38,8 @@ async def _rest(world: World, least_s: float, most_s: float) -> None:
 
 
 async def kill(world: World, node: SimulatedNode) -> None:
-    """SIGKILL."""
-    if not world.may_die():  # another's power went since this one was chosen
+    """Kill a node with SIGKILL and restart it later."""
+    if not world.may_die():  # Another node lost power after this fault was chosen.
         return
     node.kill()
     await _rest(world, 0.0, 8.0)
@@ -47,14 +47,14 @@ async def kill(world: World, node: SimulatedNode) -> None:
 
 
 async def stop(world: World, node: SimulatedNode) -> None:
-    """SIGTERM, and a start."""
+    """Stop a node with SIGTERM and restart it later."""
     await node.stop()
     await _rest(world, 0.0, 4.0)
     world.revive(node)
 
 
 async def cut_power(world: World, node: SimulatedNode) -> None:
-    """What was not flushed may be gone."""
+    """Cut a node's power, which may lose unflushed data."""
     if not await world.may_lose_a_cache(node):
         await kill(world, node)
         return
@@ -64,7 +64,7 @@ async def cut_power(world: World, node: SimulatedNode) -> None:
 
 
 async def cut_power_in_a_call(world: World, node: SimulatedNode) -> None:
-    """The same, while something is being written."""
+    """Cut a node's power in the middle of a disk operation."""
     if not await world.may_lose_a_cache(node):
         await kill(world, node)
         return
@@ -76,7 +76,7 @@ async def cut_power_in_a_call(world: World, node: SimulatedNode) -> None:
 
 
 async def kill_while_it_starts(world: World, node: SimulatedNode) -> None:
-    """Twice, the second time before it is up."""
+    """Kill a node, and kill it again while it restarts."""
     node.kill()
     await _rest(world, 0.0, 2.0)
     world.revive(node)
@@ -87,14 +87,14 @@ async def kill_while_it_starts(world: World, node: SimulatedNode) -> None:
 
 
 async def pause(world: World, node: SimulatedNode) -> None:
-    """SIGSTOP: it comes back and knows nothing of it."""
+    """Pause a node with SIGSTOP and resume it later."""
     node.host.pause()
     await _rest(world, 0.5, 8.0)
     node.host.resume()
 
 
 async def cut_off(world: World, node: SimulatedNode) -> None:
-    """From all other nodes; clients still reach it."""
+    """Partition a node from the other nodes, but not from clients."""
     for other in world.cluster.nodes.values():
         if other is not node:
             world.universe.network.cut(node.host.name, other.host.name)
@@ -103,7 +103,7 @@ async def cut_off(world: World, node: SimulatedNode) -> None:
 
 
 async def cut_one_way(world: World, node: SimulatedNode) -> None:
-    """It hears another node and is not heard by it."""
+    """Drop the traffic from a node to one other node, in that direction only."""
     others = [other for other in world.cluster.nodes.values() if other is not node]
     if others:
         other = world.random.choice(others)
@@ -113,7 +113,7 @@ async def cut_one_way(world: World, node: SimulatedNode) -> None:
 
 
 async def cut_off_clients(world: World, node: SimulatedNode) -> None:
-    """Clients do not reach it; other nodes do."""
+    """Partition a node from most clients, but not from the other nodes."""
     for client in world.clients:
         if world.random.random() < 0.7:
             world.universe.network.cut(node.host.name, client.name)
@@ -122,9 +122,9 @@ async def cut_off_clients(world: World, node: SimulatedNode) -> None:
 
 
 async def die_unheard(world: World, node: SimulatedNode) -> None:
-    """It hears clients, and they do not hear it; then its power goes, with all answers that its kernel still had.
+    """Drop a node's responses to clients, then cut its power so that they are never delivered.
 
-    What it has answered is asked of others again.
+    Clients then retry requests that the node has already processed.
     """
     for client in world.clients:
         world.universe.network.cut(node.host.name, client.name, one_way=True)
@@ -139,7 +139,7 @@ async def die_unheard(world: World, node: SimulatedNode) -> None:
 
 
 async def strand(world: World, node: SimulatedNode) -> None:
-    """Clients alone reach it, until others lead. What it took is cut off then, and who would send it again is dead."""
+    """Isolate a node until other leaders are elected, then kill clients so that its truncated writes are not retried."""
     for other in world.cluster.nodes.values():
         if other is not node:
             world.universe.network.cut(node.host.name, other.host.name)
@@ -231,7 +231,7 @@ async def diverge(world: World, node: SimulatedNode) -> None:
 
 
 async def slow_network(world: World, node: SimulatedNode) -> None:
-    """Each segment takes up to 200 ms."""
+    """Delay the traffic between a node and the other nodes by up to 200 ms."""
     for other in world.cluster.nodes.values():
         if other is not node:
             world.universe.network.slow(node.host.name, other.host.name, 0.2)
@@ -240,7 +240,7 @@ async def slow_network(world: World, node: SimulatedNode) -> None:
 
 
 async def slow_disk(world: World, node: SimulatedNode) -> None:
-    """Flushes take up to a second, and so may the rest."""
+    """Delay a node's flushes by up to a second, and sometimes its other disk operations too."""
     disk = node.host.disk
     healthy = disk.sync_s
     disk.sync_s = 1.0
@@ -250,26 +250,27 @@ async def slow_disk(world: World, node: SimulatedNode) -> None:
 
 
 async def broken_disk(world: World, node: SimulatedNode) -> None:
-    """A call fails; a node with one directory cannot go on. The disk is mended then."""
+    """Fail a disk operation, which stops a node with a single log directory, and then repair the disk."""
     fault = node.host.disk.inject(
         world.random.choice((errno.EIO, errno.ENOSPC)), world.random.choice(("append", "sync", "open"))
     )
     await _rest(world, 2.0, 6.0)
     node.host.disk.recover(fault)
-    if node.node is not None and (node.faults or len(world.directories) > 1):  # one that failed stays so until then
+    # A failed log directory stays offline until a restart.
+    if node.node is not None and (node.faults or len(world.directories) > 1):
         await node.stop()
     world.revive(node)
 
 
 async def jump_clock(world: World, node: SimulatedNode) -> None:
-    """The wall clock is set: to an hour before the truth at most, where records of today are still taken."""
+    """Move a node's wall clock by up to an hour from true time, within which current timestamps are still accepted."""
     clock = node.host.clock
     clock.jump(world.random.choice((-3600.0, -5.0, 5.0, 3600.0)) - clock.offset_s)
     await _rest(world, 0.0, 1.0)
 
 
 async def kill_a_client(world: World, node: SimulatedNode) -> None:
-    """It comes back as another process of the same name."""
+    """Kill a random client and restart it under the same name."""
     del node
     client = world.random.choice(world.clients)
     if client.is_alive:
@@ -279,7 +280,7 @@ async def kill_a_client(world: World, node: SimulatedNode) -> None:
 
 
 async def change_features(world: World, node: SimulatedNode) -> None:
-    """transaction.version goes from 2 to 0, or from 0 to 2."""
+    """Switch transaction.version between 0 and 2."""
     del node
     level = 2 - world.transaction_version
     update = UpdateFeaturesRequest.FeatureUpdate(
@@ -295,7 +296,7 @@ async def change_features(world: World, node: SimulatedNode) -> None:
 
 
 async def move_logs(world: World, node: SimulatedNode) -> None:
-    """Some of its replicas go to other log directories."""
+    """Move some of a node's replicas to other log directories."""
     dirs = []
     for path in world.directories:
         wanted = [(topic, index) for topic in (ORDERS, COPIES) for index in range(world.partitions)]
@@ -311,7 +312,7 @@ async def move_logs(world: World, node: SimulatedNode) -> None:
 
 
 async def change_voters(world: World, node: SimulatedNode) -> None:
-    """A controller leaves the quorum of three or more, observes it for a while, and joins again; one at a time."""
+    """Remove a controller from a quorum of at least three, and add it back later. Only one change runs at a time."""
     controllers = _controllers(world)
     if len(controllers) < 3 or world.voters_change or world.has_static_voters:
         return
@@ -332,7 +333,7 @@ async def change_voters(world: World, node: SimulatedNode) -> None:
 
 
 async def lose_disk(world: World, node: SimulatedNode) -> None:
-    """It gets an empty one, while the others have all that it had; for the quorum it is somebody else then."""
+    """Replace a node's disk with an empty one while all replicas are in sync. The node gets a new directory ID."""
     controllers = _controllers(world)
     is_spare = len(world.cluster.nodes) > 2 and (node not in controllers or len(controllers) > 2)
     if not is_spare or world.voters_change or node.config.log_dirs[0] != node.planned.directory:
@@ -346,7 +347,7 @@ async def lose_disk(world: World, node: SimulatedNode) -> None:
     node.kill()
     disk = node.host.disk
     disk.remove_tree(node.config.log_dirs[0])
-    for name in (PLAN_FILE, f"{node.id}{BEGUN}"):  # as `up --data` leaves them
+    for name in (PLAN_FILE, f"{node.id}{BEGUN}"):  # These files remain after `up --data`.
         disk.write_file_atomically(join(parent(node.config.log_dirs[0]), name), b"")
     world.count("a disk was lost")
     await _rest(world, 0.0, 4.0)
@@ -391,7 +392,7 @@ def _controllers(world: World) -> list[SimulatedNode]:
 
 
 async def _voters(world: World) -> dict[int, bytes]:
-    """The directories of the quorum's voters; none while nobody knows."""
+    """Return the directory ID of each voter, or an empty dict if DescribeQuorum fails."""
     topic = DescribeQuorumRequest.Topic
     asked = topic(topic_name="__cluster_metadata", partitions=[topic.Partition(partition_index=0)])
     with suppress(*TROUBLE):
@@ -440,6 +441,6 @@ FAULTS: tuple[Fault, ...] = (
 ENDING: frozenset[Fault] = frozenset(
     {kill, cut_power, cut_power_in_a_call, kill_while_it_starts, die_unheard, broken_disk, lose_disk}
 )
-"""A node ends without a farewell."""
+"""The faults that cause an unclean shutdown."""
 AIMED: tuple[Fault, ...] = (strand, strand, die_unheard, restart_quickly, starve_followers, diverge, compete_for_vote)
-"""They are more common than others: each is the one sequence that shows some kinds of bugs."""
+"""The faults that are chosen more often, because each is the only sequence that exposes certain bugs."""

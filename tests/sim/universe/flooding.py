@@ -16,7 +16,7 @@ CONFIGS = {"internal.segment.bytes": "1024", "retention.bytes": "2000"}
 
 
 class Flooder(Probe):
-    """Expects nothing of its records. The monitor checks what the replicas do with them."""
+    """A producer that makes no assertions itself; the monitor checks how the replicas handle its records."""
 
     async def live(self) -> None:
         while not await self.trying(self._create_topic):

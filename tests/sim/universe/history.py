@@ -1,7 +1,7 @@
-"""What clients were told and what they saw, and whether all of it can be true at once.
+"""Checks that the observations of all clients are consistent with each other.
 
-Owns no client and no cluster: told of each acknowledgement, record, assignment and commit, it raises `Violation` at the
-first that contradicts an earlier one.
+Clients report each acknowledgement, record, assignment and commit. The first report that contradicts an earlier one
+raises `Violation`.
 """
 
 from __future__ import annotations
@@ -13,11 +13,11 @@ Partition = tuple[str, int]
 
 
 class Violation(AssertionError):
-    """Something that must never be."""
+    """A violated invariant."""
 
 
 class Sent(NamedTuple):
-    """The value of a record: who sent it, and as which of its own."""
+    """A record value, made of the producer's name and a sequence number."""
 
     producer: str
     number: int
@@ -32,31 +32,31 @@ class Sent(NamedTuple):
 
 
 class History:
-    """Of one universe."""
+    """The client observations of one simulation."""
 
     def __init__(self, committed_value: Callable[[Partition, int], bytes | None]) -> None:
         """`committed_value` returns the value that is committed at an offset, or None."""
         self._committed_value = committed_value
         self._producer_ids: set[int] = set()
         self.records: dict[Partition, dict[int, bytes]] = {}
-        """What is known to be in the log, by offset: acknowledged, or read."""
+        """The acknowledged or consumed value at each offset of each partition."""
         self.acknowledged = 0
         self.deleted_below: dict[Partition, int] = {}
         """The highest offset that a client has sent in a DeleteRecords request."""
         self.refused: dict[bytes, str] = {}
         self.committed: dict[tuple[str, Partition], int] = {}
-        """The highest position that a group was told to be committed."""
+        """The highest acknowledged offset commit of each group and partition."""
         self.copied: dict[tuple[Partition, int], int] = {}
-        """Where readers of committed records saw the copy of a record."""
+        """The offset at which read_committed consumers saw the copy of each input record."""
         self._done: dict[tuple[Partition, int], int] = {}
-        """Records that a share group was told to be done with, and the number of that delivery."""
+        """The delivery count of each share group record at the time its acceptance was confirmed."""
         self._places: dict[bytes, tuple[Partition, int]] = {}
         self._owners: dict[tuple[str, int, Partition], str] = {}
 
-    # --- records ------------------------------------------------------------------------------------------------
+    # Records
 
     def is_at(self, place: Partition, offset: int, value: bytes, who: str) -> None:
-        """Somebody was told that a record is there, or has read it."""
+        """Record that a value was acknowledged or consumed at an offset, and check it against the history."""
         if self._committed_value(place, offset) != value:
             raise Violation(f"{who} has {value!r} at {_name(place)}@{offset}, where it is not committed")
         known = self.records.setdefault(place, {}).setdefault(offset, value)
@@ -71,7 +71,7 @@ class History:
             raise Violation(f"{value!r} was refused ({self.refused[value]}), and {who} has it")
 
     def was_refused(self, value: bytes, why: str) -> None:
-        """A producer was told that a record is not in the log, and never will be."""
+        """Record that a produce failed definitively, so that the value must never appear in the log."""
         self.refused[value] = why
         if value in self._places:
             raise Violation(f"{value!r} is refused ({why}), and was seen")
@@ -83,51 +83,51 @@ class History:
         self._producer_ids.add(producer_id)
 
     def is_copied(self, source: Partition, offset: int, at: int, who: str) -> None:
-        """A reader of committed records has read the copy of a record."""
+        """Record that a read_committed consumer read the copy of a record, and check that there is only one copy."""
         first = self.copied.setdefault((source, offset), at)
         if first != at:
             raise Violation(f"{who} reads the copy of {_name(source)}@{offset} at {at}, and it was at {first}")
 
-    # --- share groups -------------------------------------------------------------------------------------------
+    # Share groups
 
     def is_taken(self, place: Partition, offset: int, deliveries: int, who: str) -> None:
-        """A member of the share group was given a record."""
+        """Check that a delivered share group record was not already accepted."""
         done = self._done.get((place, offset))
         if done is not None and deliveries > done:
             raise Violation(f"{who} is given {_name(place)}@{offset} again ({deliveries}), which is done with ({done})")
 
     def is_done(self, place: Partition, offset: int, deliveries: int) -> None:
-        """A member was told that its acceptance counts."""
+        """Record that the broker confirmed a record's acceptance."""
         self._done[place, offset] = deliveries
 
-    # --- groups -------------------------------------------------------------------------------------------------
+    # Groups
 
     def is_assigned(self, group: str, generation: int, place: Partition, member: str) -> None:
-        """A member was given a partition."""
+        """Record an assignment, and check that the partition has no other owner in the generation."""
         if not any(name == group for name, _ in self.committed):
-            return  # an empty group without offsets is deleted, and its generations then start again
+            return  # An empty group without offsets is deleted, and its generations then restart.
         owner = self._owners.setdefault((group, generation, place), member)
         if owner != member:
             raise Violation(f"{_name(place)} belongs to {owner} and {member} in generation {generation} of {group}")
 
     def has_committed(self, group: str, place: Partition, offset: int) -> None:
-        """A member was told that a position is committed."""
+        """Record an acknowledged offset commit."""
         self.committed[group, place] = max(offset, self.committed.get((group, place), 0))
 
     def check_committed(self, group: str, since: dict[Partition, int], found: dict[Partition, int]) -> None:
-        """What a group's coordinator says, and what had been committed when it was asked."""
+        """Check that the fetched offsets `found` are not below the commits `since` that preceded the fetch."""
         for place, offset in since.items():
             if found.get(place, 0) < offset:
                 raise Violation(f"{group} had committed {offset} of {_name(place)}, and now has {found.get(place)}")
 
     def committed_by(self, group: str) -> dict[Partition, int]:
-        """The positions that a group was told to have."""
+        """Return the acknowledged committed offsets of a group."""
         return {place: offset for (name, place), offset in self.committed.items() if name == group}
 
-    # --- the end ------------------------------------------------------------------------------------------------
+    # Final checks
 
     def check_log(self, place: Partition, log: dict[int, bytes]) -> None:
-        """All records of a partition in the end: nothing is lost or doubled, and each producer's are in order."""
+        """Check a partition's final log for lost, duplicated and reordered records."""
         for offset, value in self.records.get(place, {}).items():
             if log.get(offset) != value:
                 raise Violation(f"{value!r} was at {_name(place)}@{offset}, and now there is {log.get(offset)!r}")

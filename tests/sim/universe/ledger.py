@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class Ledger:
-    """Grows with the high watermark and is never truncated, trimmed or compacted."""
+    """The committed batches of one partition, which are never truncated, deleted or compacted."""
 
     def __init__(self) -> None:
         self.batches: list[Batch] = []

@@ -30,7 +30,8 @@ if TYPE_CHECKING:
 
 CACHED_BATCHES = 5
 READ_CHECK_CHANCE = 0.05
-"""After a change other than a rewrite. Reads load indexes, so checking every time would hide bugs in cold reads."""
+"""The probability of checking reads after an append. Reads load indexes, so always checking would hide cold read bugs.
+"""
 
 
 class CheckedLog(StoredLog):

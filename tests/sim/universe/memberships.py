@@ -1,8 +1,7 @@
-"""Members of consumer groups (KIP-848) and streams groups (KIP-1071), for the worlds' readers: one heartbeat after the
-other.
+"""Implements group membership for simulated consumer groups (KIP-848) and streams groups (KIP-1071).
 
-Owns what the coordinator wants the member to have. The owner changes what it reads in its own time; meanwhile the heart
-goes on beating, and says only what the owner has.
+A membership tracks the target assignment. The consumer applies it asynchronously, while heartbeats continue and report
+only the partitions that the consumer actually owns.
 """
 
 from __future__ import annotations
@@ -33,11 +32,11 @@ GONE_ON = {
     ErrorCode.STALE_MEMBER_EPOCH,
     ErrorCode.GROUP_ID_NOT_FOUND,
 }
-"""Answers to who was expelled; the last is a coordinator's that has not heard of the group, as one of the past."""
+"""The errors that mean the member was removed. A stale coordinator may return GROUP_ID_NOT_FOUND."""
 
 
 class ModernMembership:
-    """A member that subscribes to one topic."""
+    """The base class of heartbeat-based members that subscribe to one topic."""
 
     def __init__(self, cluster: ClusterClient, group_id: str, topic: str, *, rebalance_timeout_ms: int) -> None:
         self.member = Member(uuid_to_text(cluster.env.entropy.uuid()), 0)
@@ -47,23 +46,22 @@ class ModernMembership:
         self._interval_s = RETRY_S
         self._wanted: frozenset[Partition] = frozenset()
         self._said: frozenset[Partition] | None = None
-        """What it has said that it has; None: it has to say all."""
+        """The partitions last reported to the coordinator, or None if the next heartbeat must have all fields."""
 
     async def _request(self, partitions: list[int] | None) -> Any:
-        """A heartbeat, with the partitions that it has where these are to be said, and with all else where it joins or
-        an answer was lost."""
+        """Build a heartbeat that reports `partitions`, if given. It has all fields on joining or after a lost response."""
         raise NotImplementedError
 
     def _leaving(self) -> Any:
-        """The last heartbeat."""
+        """Build the heartbeat that leaves the group."""
         raise NotImplementedError
 
     def _given(self, answer: Any) -> Iterable[int] | None:
-        """The partitions that it is to have; None: as before."""
+        """Return the assigned partitions in a heartbeat response, or None if they are unchanged."""
         raise NotImplementedError
 
     async def run(self, owner: Owner) -> None:
-        """Be a member, until cancelled."""
+        """Send heartbeats and apply assignments until cancelled."""
         moving: asyncio.Task[None] | None = None
         try:
             while True:
@@ -92,7 +90,8 @@ class ModernMembership:
                 if moving is not None and moving.done():
                     moving.result()
                     moving = None
-                if moving is not None and self._wanted != wanted:  # what it was to take may be another's by now
+                # The previous target may now belong to another member.
+                if moving is not None and self._wanted != wanted:
                     moving.cancel()
                     moving = None
                 if moving is None and owner.owned != self._wanted:
@@ -106,7 +105,7 @@ class ModernMembership:
                 moving.cancel()
 
     async def _move(self, owner: Owner) -> None:
-        """Give up first, then take more; the next heartbeat says so."""
+        """Revoke surplus partitions, or take new ones if there is nothing to revoke."""
         if too_much := owner.owned - self._wanted:
             await owner.revoke(too_much)
         elif more := self._wanted - owner.owned:
@@ -123,11 +122,11 @@ class ModernMembership:
             self._wanted = frozenset((self._topic, partition) for partition in given)
 
     def refused(self, member: Member, code: ErrorCode) -> bool:
-        """A commit came too late; the next heartbeat tells what became of the group."""
+        """Return whether a commit error means that the member was fenced. The next heartbeat handles the rejoin."""
         return code in GONE_ON
 
     async def leave(self) -> None:
-        """For good."""
+        """Leave the group permanently."""
         if self.member.generation > 0:
             self._coordinator.forget()
             with suppress(ClientError):
@@ -136,7 +135,7 @@ class ModernMembership:
 
 
 class ConsumerMembership(ModernMembership):
-    """Of a consumer group."""
+    """A member of a consumer group."""
 
     _topic_id: bytes | None = None
 
@@ -168,7 +167,7 @@ class ConsumerMembership(ModernMembership):
 
 
 class StreamsMembership(ModernMembership):
-    """Of a streams group, whose tasks read the topic, and keep a state that has a changelog."""
+    """A member of a streams group whose tasks read the topic and have a changelog."""
 
     async def _request(self, partitions: list[int] | None) -> StreamsGroupHeartbeatRequest:
         request = self._heartbeat(self.member.generation)

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from tests.sim.universe.world import World
 
 COORDINATOR_CHECK_CHANCE = 0.05
-"""After a commit. A coordinator is always checked when it has finished loading."""
+"""The probability of checking a coordinator after a commit. It is always checked after loading."""
 
 
 class Monitor:

@@ -1,6 +1,6 @@
-"""Who runs a simulated cluster: moves partitions to other brokers and has others lead, while everybody works.
+"""Simulates an operator who reassigns partitions and elects preferred leaders under load.
 
-Also those of the coordinators. What fails is left as it is; another move comes soon.
+Internal topics are included. A failed operation is not retried.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from tests.sim.universe.clients import EVENTS, PAYMENTS, Client
 
 
 class Operator(Client):
-    """Reassigns one partition after the other, and elects the first of its new replicas."""
+    """A client that reassigns random partitions and elects their preferred leaders."""
 
     async def live(self) -> None:
         leaders = Leaders(self.cluster)

@@ -1,6 +1,6 @@
-"""Bugs between two rooms, made on purpose: if no seed notices, it is the simulation that is broken.
+"""Plants bugs that span several components to verify that the full-cluster simulation detects them.
 
-Each is a function that patches one decision, with pytest's monkeypatch (or anything with its `setattr`).
+Each function patches one decision through pytest's monkeypatch, or any object with the same `setattr`.
 """
 
 from __future__ import annotations
@@ -20,13 +20,13 @@ from blumfeld.storage.producer_state.state_manager import ProducerStates
 
 
 class Patcher(Protocol):
-    """pytest.MonkeyPatch, or whatever patches."""
+    """The part of pytest.MonkeyPatch that planted bugs use."""
 
     def setattr(self, target: Any, name: str, value: Any) -> None: ...
 
 
 def acknowledge_what_one_replica_has(patch: Patcher) -> None:
-    """Produce with acks=all is answered when the leader has written it."""
+    """Acknowledge an acks=all write as soon as the leader has appended it."""
 
     def commit_state(self: Partition, offset: int) -> ErrorCode | None:
         return ErrorCode.NONE if self.is_leader else ErrorCode.NOT_LEADER_OR_FOLLOWER
@@ -35,12 +35,12 @@ def acknowledge_what_one_replica_has(patch: Patcher) -> None:
 
 
 def answer_before_the_log_is_committed(patch: Patcher) -> None:
-    """Coordinators answer when they have written: a committed position may be gone with them."""
+    """Let coordinators respond before their records are committed."""
     patch.setattr(ReplicaLog, "high_watermark", property(lambda self: self._partition.log_end_offset))
 
 
 def coordinate_without_loading(patch: Patcher) -> None:
-    """A coordinator that is elected takes requests before it has read its log."""
+    """Let a newly elected coordinator serve requests without loading its log."""
 
     def elected(self: CoordinatorRuntime[Any], index: int, log: Any) -> None:
         if index not in self._shards:
@@ -51,7 +51,7 @@ def coordinate_without_loading(patch: Patcher) -> None:
 
 
 def show_what_may_be_truncated(patch: Patcher) -> None:
-    """Consumers are given what the leader has, not what is below the high watermark."""
+    """Serve consumers records above the high watermark."""
 
     def read(self: Partition, offset: int, max_bytes: int, upper: int | None, *rest: Any, **more: Any) -> Any:
         return original(self, offset, max_bytes, None, *rest, **more)
@@ -61,7 +61,7 @@ def show_what_may_be_truncated(patch: Patcher) -> None:
 
 
 def forget_producers_with_the_leader(patch: Patcher) -> None:
-    """Followers do not note who has written what: the next leader takes a repeated batch for a new one."""
+    """Skip producer state on followers, so that the next leader appends a retried batch again."""
 
     def stage(log: Any, batches: list[RecordBatch]) -> Any:
         staged = original(log, batches)
@@ -75,22 +75,22 @@ def forget_producers_with_the_leader(patch: Patcher) -> None:
 
 
 def take_open_transactions_for_committed(patch: Patcher) -> None:
-    """The last stable offset is the high watermark."""
+    """Ignore open transactions in the last stable offset."""
     patch.setattr(ProducerStates, "first_unstable_offset", property(lambda self: -1))
 
 
 def keep_producer_state_after_truncation(patch: Patcher) -> None:
-    """A follower that truncates keeps the producer state of the removed batches."""
+    """Keep the producer state of batches that a follower truncates."""
     patch.setattr(truncation, "rebuild_producers", lambda log, end: None)
 
 
 def forget_votes(patch: Patcher) -> None:
-    """A voter grants its vote without recording it, so it can vote again in the same epoch."""
+    """Grant a vote without recording it, which allows a second vote in the same epoch."""
     patch.setattr(election, "_vote_for", lambda core, candidate: None)
 
 
 def accept_commits_of_zombie_members(patch: Patcher) -> None:
-    """The group coordinator does not check the member or the generation of an offset commit."""
+    """Accept offset commits without checking the member ID or generation."""
     patch.setattr(Offsets, "_commit_refusal", lambda self, request, version: ErrorCode.NONE)
 
 
@@ -105,4 +105,4 @@ PLANTS: dict[Callable[[Patcher], None], int] = {
     forget_votes: 0,
     accept_commits_of_zombie_members: 0,
 }
-"""And the first seed that notices each. What changes the order of events may have another one do so."""
+"""Each planted bug and the first seed that detects it. A change in event order may change these seeds."""

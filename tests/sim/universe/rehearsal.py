@@ -21,7 +21,7 @@ class _Disk(FaultyDisk):
 
 
 def rehearse_recovery(original: CheckedLog, random: Random) -> None:
-    """Raises Violation. The original must be neither compacted nor trimmed, and is not changed."""
+    """Run the rehearsal on a copy of a log that is neither compacted nor trimmed. Raise Violation on a failure."""
     source, disk = original.log, _Disk(random.getrandbits(32))
     clock = source.home.clock
     make_durable_directories(disk, source.directory)

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     Commit = tuple[Partition, Batch, EndedTransaction | None]
 
 REHEARSAL_CHANCE = 0.005
-"""After each change of a log: about ten times per seed."""
+"""The probability of a recovery rehearsal after a log changes, which gives about ten per seed."""
 
 
 class _Replica:

@@ -1,4 +1,4 @@
-"""Seeds as results: one, many, and the first that notices a planted bug."""
+"""Runs seeds of the full-cluster simulation in worker processes, with or without a planted bug."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.sim.workers import workers
 
 
 class Life(NamedTuple):
-    """What became of a seed."""
+    """The result of one seed."""
 
     seed: int
     failure: str
@@ -30,15 +30,15 @@ class Life(NamedTuple):
     nodes: int
     clients: int
     events: int
-    """Of its universe: what it costs, whatever the machine does besides."""
+    """The number of simulated events, a measure of cost that is independent of machine load."""
     simulated_s: float
     cpu_s: float
-    """All that its process did for it, up to the last object that was freed."""
+    """The CPU time of the run, including the final garbage collection."""
     fingerprint: str
 
 
 def live(seed: int, lines: int = 80) -> Life:
-    """Run one seed; of its story, keep so many lines."""
+    """Run one seed, and keep the last `lines` lines of its trace."""
     began = time.process_time()
     life = _live(World(seed), lines)
     gc.collect()
@@ -68,9 +68,9 @@ def _live(world: World, lines: int) -> Life:
 
 @contextmanager
 def _processes(count: int) -> Iterator[ProcessPoolExecutor]:
-    """Which all have sets of texts in the same order: a seed is the same in each.
+    """Provide worker processes with a fixed hash seed, so that a simulation seed behaves the same in each.
 
-    They are forked from one that has lived through a short world, where all was imported and compiled that others need.
+    They are forked from a server that has already imported and compiled everything during short warm-up runs.
     """
     with pytest.MonkeyPatch.context() as environment:
         environment.setenv("PYTHONHASHSEED", "0")
@@ -81,13 +81,13 @@ def _processes(count: int) -> Iterator[ProcessPoolExecutor]:
 
 
 def lives(first: int, count: int, processes: int = 1, lines: int = 80) -> Iterator[Life]:
-    """Run seeds in processes of their own."""
+    """Run consecutive seeds in worker processes and yield their results."""
     with _processes(processes) as pool:
         yield from pool.map(partial(live, lines=lines), range(first, first + count))
 
 
 def find(plant: Callable[[Patcher], None], seeds: Iterable[int] = range(100)) -> Life | None:
-    """The first of some seeds that notices a planted bug."""
+    """Return the result of the first seed that detects a planted bug, or None."""
     with _processes(1) as pool:
         found = (pool.submit(_live_with, plant, seed).result() for seed in seeds)
         return next((life for life in found if life.failure), None)

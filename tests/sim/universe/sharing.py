@@ -1,7 +1,7 @@
-"""A member of a share group (KIP-932) in a simulated cluster: it takes orders, and says of each that it is done with.
+"""Simulates a share group member (KIP-932) that acquires and acknowledges records.
 
-Owns one share session with each leader. Whatever goes wrong, it begins anew as another member; what it had is given to
-others when its session or its locks end.
+It has one share session per leader. After any error it rejoins as a new member, and its records are redelivered when
+its session or locks expire.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ _AckBatch = ShareAcknowledgeRequest.Topic.Partition.AcknowledgementBatch
 
 
 async def begin_at_the_start(cluster: ClusterClient) -> None:
-    """The group is to have all orders, also those from before it."""
+    """Set the share group's share.auto.offset.reset to earliest."""
     reset = IncrementalAlterConfigsRequest.Resource.Config(
         name="share.auto.offset.reset", config_operation=SET, value="earliest"
     )
@@ -56,7 +56,7 @@ async def begin_at_the_start(cluster: ClusterClient) -> None:
 
 
 class Sharer(Client):
-    """Takes some orders at a time, gives a few back, and accepts the others."""
+    """A share consumer that releases a few records on first delivery and accepts the rest."""
 
     async def live(self) -> None:
         while not self.world.is_over:
@@ -66,7 +66,7 @@ class Sharer(Client):
         member_id, epoch = uuid_to_text(self.cluster.env.entropy.uuid()), 0
         coordinator = GroupCoordinator(self.cluster, SHARERS)
         sessions: dict[int, tuple[list[int], int]] = {}
-        """By leader: the partitions of the session, and its next epoch."""
+        """The partitions and next epoch of the share session with each leader."""
         assigned: set[int] = set()
         try:
             while not self.world.is_over:
@@ -96,7 +96,7 @@ class Sharer(Client):
         for leader, partitions in led.items():
             known, epoch = sessions.get(leader, ([], 0))
             if known != partitions:
-                epoch = 0  # another session in place of that one
+                epoch = 0  # Replaces the session with a new one.
             wanted = ShareFetchRequest.Topic(
                 topic_id=topic.topic_id,
                 partitions=[
@@ -130,7 +130,7 @@ class Sharer(Client):
                 sessions[leader] = partitions, epoch + 2
 
     def _look(self, part: ShareFetchResponse.Topic.Partition, *, is_sure: bool) -> list[tuple[int, int, int]]:
-        """What it has got: offsets, how often they were delivered, and what is to be said of them."""
+        """Check the acquired records, and return each one's offset, delivery count and acknowledgement type."""
         records = [r for batch in iterate_batches(bytes(part.records or b"")) for r in read_records(batch)]
         got = []
         for acquired in part.acquired_records:

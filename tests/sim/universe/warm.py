@@ -1,6 +1,6 @@
-"""To be imported by the process from which those are forked that run seeds: it imports and compiles what they need.
+"""Warms up the fork server by running short simulations, which import and compile everything that seeds need.
 
-That takes a second, which would be the first seed's in each of them.
+Otherwise the first seed in each worker would take a second longer.
 """
 
 from __future__ import annotations
@@ -11,12 +11,12 @@ from contextlib import suppress
 from tests.sim.universe.world import World
 
 SECONDS = 5.0
-"""Of faults; then all heals, and everything has been used once."""
+"""The duration of the fault phase, long enough to run each code path once."""
 SEEDS = (37, 1)
-"""One has a consumer group, a share group and an operator, the other a streams group."""
+"""One seed has a consumer group, a share group and an operator, and the other has a streams group."""
 
 for seed in SEEDS:
     with suppress(Exception):  # An error here would kill the fork server. The real seeds report it properly.
         World(seed, SECONDS).run()
 gc.collect()
-gc.freeze()  # what is there now is there for good
+gc.freeze()  # Keeps the collector from scanning the preloaded objects in every worker.

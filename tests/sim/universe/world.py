@@ -1,6 +1,6 @@
-"""One seed: a cluster of some shape, clients of every kind, a minute of faults; then all heals, and has to settle.
+"""Runs one seed: a random cluster layout and client mix under a minute of faults, followed by healing.
 
-Owns the order of things, and what must be so in the end. What must be so all the time is `history.py`'s.
+This module drives the phases and makes the final checks. `history.py` and `monitor.py` make the continuous ones.
 """
 
 from __future__ import annotations
@@ -59,13 +59,13 @@ if TYPE_CHECKING:
     from blumfeld.testing.simulation import SimulatedNode
 
 SECONDS = 60.0
-"""How long clients work before all heals."""
+"""The duration of the fault phase."""
 FEWEST_FAULTS = 4
-"""More befall a world that has not cost too much by then."""
+"""The minimum number of faults. More are injected only while the seed is within its event budget."""
 LAST_FAULT_S = 5.0
-"""How long before that the last fault begins, at the latest."""
+"""The minimum time between the start of the last fault and healing."""
 SETTLE_S = 90.0
-"""How long all may take to settle afterwards."""
+"""The timeout of each convergence step after healing."""
 PROPERTIES = {
     "broker.heartbeat.interval.ms": "1500",
     "broker.session.timeout.ms": "3000",
@@ -99,7 +99,7 @@ PROPERTIES = {
 OFFSETS = "__consumer_offsets"
 DEFECT = "closing connection from %s: request failed"
 MOST_EVENTS = 500_000
-"""A typical seed has 55,000."""
+"""The event limit of one seed. A typical seed has 55,000 events."""
 SMALL = {
     "log.roll.ms": "5000",
     "log.cleaner.backoff.ms": "3000",
@@ -108,24 +108,25 @@ SMALL = {
     "metadata.log.segment.ms": "4000",
     "metadata.max.retention.ms": "8000",
 }
-"""So that segments roll, logs are compacted, and metadata come as snapshots within a minute."""
+"""Properties that cause segment rolls, compaction and metadata snapshots within a minute."""
 BURST_BEFORE_S, BURST_AFTER_S = 0.4, 0.6
 """How long producers write faster before and after a fault begins."""
 DEPOSED_MEMORY_S = 8.0
-"""Longer than any request of a probing client takes."""
+"""How long a deposed leader excuses stale responses; longer than any request of a probing client."""
 SMALL_TOPIC = {"internal.segment.bytes": "2000"}
 SHAPES = ((3, 0), (3, 0), (3, 0), (3, 0), (3, 1), (3, 3), (1, 2), (5, 0))
-"""Brokers, and controllers that stand apart: three nodes or more."""
+"""The cluster layouts as (brokers, dedicated controllers), each with at least three nodes."""
 PARTITIONS = {3: 3, 4: 3, 5: 1, 6: 2}
-"""How many a topic has at most, by number of nodes: each has followers that ask all the time."""
+"""The maximum partition count by cluster size, which limits the cost of follower fetches."""
 PACES_S = (2.0, 3.0, 4.0)
-"""How long clients rest at most, in a world of three nodes and five clients."""
+"""The choices for a client's maximum sleep, given three nodes and five clients."""
 EVENTS_TO_BEGIN, EVENTS_PER_S, MOST_EVENTS_PER_S = 8000, 620, 900
-"""What has more costs over 2 s: its clients take a rest, and with the last no more faults befall it."""
+"""The event budget for about 2 s of CPU time. Above the first rate clients slow down, and above the second faults stop.
+"""
 
 
 class World:
-    """One seed, whose clients work for so many `seconds` before all heals. `counts` says what happened, how often."""
+    """The simulation of one seed, with faults for `seconds`. `counts` has the number of occurrences of each event."""
 
     def __init__(self, seed: int, seconds: float = SECONDS) -> None:
         self.seed = seed
@@ -136,7 +137,7 @@ class World:
         self.brokers = range(1, brokers + 1)
         self.replicas = min(3, brokers)
         self.shares = Random(f"shares {seed}").random() < 0.3
-        """Whether there is a share group, too."""
+        """Whether the seed includes a share group."""
         self.is_small = self.random.random() < 0.5
         small = SMALL if self.is_small else {}
         properties = {
@@ -157,25 +158,25 @@ class World:
             properties["controller.quorum.voters"] = ",".join(f"{n}@kafka-{n}:{CONTROLLER_PORT}" for n in voters)
         self._compacts_payments = self.is_small and variant.random() < 0.5
         self.directories = Random(f"disks {seed}").choice((("/data",), ("/data/a", "/data/b")))
-        """Where each broker has its logs."""
+        """The log directories of each broker."""
         properties["log.dirs"] = ",".join(self.directories)
         self.cluster = SimulatedCluster(self.universe, brokers=brokers, controllers=controllers, properties=properties)
         self.partitions = self.random.randint(1, PARTITIONS[brokers + controllers])
         self.protocol = Random(f"protocol {seed}").choice(("classic", "consumer", "streams"))
-        """Of the group of those who only read."""
+        """The group protocol of the consuming group."""
         self._pace_s = self.random.choice(PACES_S)
         self.history = History(lambda place, offset: self.monitor.committed_value(place, offset))
         self.monitor = Monitor(self, min(2, brokers))
         self.counts: Counter[str] = Counter()
         self._ends_s = 0.0
-        """When all heals."""
+        """The simulated time at which healing starts."""
         self.is_ending = False
-        """Producers finish."""
+        """Whether producers should finish."""
         self.is_over = False
-        """Readers have seen everything."""
+        """Whether consumers have read everything and should stop."""
         self.transaction_version = 2
         self.voters_change = False
-        """Whether a controller is on its way out of the quorum, and back."""
+        """Whether a fault that affects the voter set is in progress."""
         self.clients: list[Client] = [
             *(Orderer(self, f"orderer-{number}") for number in range(self.random.choice((1, 2)))),
             *(ReadingMember(self, f"reader-{number}") for number in range(self.random.choice((1, 2)))),
@@ -185,7 +186,7 @@ class World:
             *([Operator(self, "operator")] if brokers > 1 and Random(f"operator {seed}").random() < 0.4 else []),
         ]
         self.slowness = min(max(1.0, len(self.cluster.nodes) * len(self.clients) / 15), 3.0)
-        """The more there is of nodes and clients, the less each client does: no world is much dearer than others."""
+        """The factor by which clients slow down in larger setups, so that all seeds cost about the same."""
         self._pace_s *= self.slowness
         self.clients += [
             Retrier(self, "retrier"),
@@ -199,14 +200,14 @@ class World:
         self._failure: asyncio.Future[None]
         self._busy: set[int] = set()
         self._weakest: int | None = None
-        """Who lost its cache last, until all is in sync again."""
+        """The node that last lost its page cache, until all replicas are in sync again."""
         self._missing = ""
 
-    # --- what clients and faults use ----------------------------------------------------------------------------
+    # Services for clients and faults
 
     @property
     def pace_s(self) -> float:
-        """How long clients rest at most; much longer where more has happened than a world should cost."""
+        """The maximum sleep of a client, which grows when the seed exceeds its event budget."""
         return self._pace_s * (4 if self._costs_over(EVENTS_PER_S) else 1)
 
     def _costs_over(self, events_per_s: int) -> bool:
@@ -214,7 +215,7 @@ class World:
 
     @property
     def left_s(self) -> float:
-        """How long until all heals."""
+        """The time until healing starts."""
         return max(self._ends_s - self.universe.elapsed_s, 0.0)
 
     @property
@@ -255,21 +256,21 @@ class World:
         self.counts[what] += 1
 
     def has_failed(self, error: Exception) -> None:
-        """A client has seen what must not be, or has met an error that it does not know."""
+        """Fail the run with a violation or an unexpected client error."""
         self.tell(f"{type(error).__name__}: {error}")
         loop = self._failure.get_loop()
         loop.call_soon_threadsafe(lambda: self._failure.done() or self._failure.set_exception(error))
 
     @contextmanager
     def watching(self) -> Iterator[None]:
-        """Where nobody would hear of a violation."""
+        """Fail the run on a violation in a callback whose exceptions would otherwise be lost."""
         try:
             yield
         except Violation as error:
             self.has_failed(error)
 
     def revive(self, node: SimulatedNode) -> None:
-        """Have it run again."""
+        """Start a node if it is not running."""
         if node.node is None:
             node.start()
 
@@ -288,15 +289,15 @@ class World:
 
     @property
     def coordinators(self) -> int:
-        """How many nodes believe that they coordinate groups; one that is cut off learns late that it does not."""
+        """The number of nodes that consider themselves the group coordinator, including isolated former ones."""
         return sum(_leads(node, (OFFSETS, 0)) for node in self.cluster.nodes.values())
 
     def leaders_of(self, partitions: Iterable[int]) -> dict[int, list[int]]:
-        """The nodes that believe to lead each partition of the orders."""
+        """Return the nodes that consider themselves the leader of each partition of the orders topic."""
         return {p: [node.id for node in self.cluster.nodes.values() if _leads(node, (ORDERS, p))] for p in partitions}
 
     async def may_lose_a_cache(self, node: SimulatedNode) -> bool:
-        """Whether all is in sync: then the power of a node may go, and will."""
+        """Return whether all replicas are in sync. If so, register that the node is about to lose its page cache."""
         if not (await self.is_whole() and self.may_die() and self._is_at_full_strength()):
             return False
         self._weakest = node.id
@@ -304,13 +305,13 @@ class World:
         return True
 
     def may_die(self) -> bool:
-        """Whether a node may end without a farewell: not while another one that lost its cache is not in sync again."""
+        """Return whether a node may crash, which requires any node that lost its page cache to be in sync again."""
         if self._weakest is not None and self._weakest not in self._busy and self._is_at_full_strength():
             self._weakest = None
         return self._weakest is None
 
     def _is_at_full_strength(self) -> bool:
-        """Whether all nodes serve and all replicas are in sync, by the latest metadata that one of them has."""
+        """Return whether all nodes are up and all replicas are in sync, according to the newest metadata image."""
         if not all(node.is_up for node in self.cluster.nodes.values()):
             return False
         brokers = [node.node.broker.broker for node in self.cluster.nodes.values() if node.node and node.node.broker]
@@ -318,7 +319,7 @@ class World:
         return all(len(p.isr) == len(p.replicas) > 1 for topic in topics for p in topic.partitions.values())
 
     async def is_whole(self) -> bool:
-        """Whether all replicas of all partitions are in sync."""
+        """Return whether a Metadata response shows all replicas in sync."""
         try:
             found = await asyncio.wait_for(self.client.metadata(None), 2.0)
         except TROUBLE:
@@ -332,10 +333,10 @@ class World:
         self._missing = ", ".join(behind)
         return not behind
 
-    # --- the world's life ---------------------------------------------------------------------------------------
+    # Phases
 
     def run(self) -> World:
-        """Raises Violation, or whatever went wrong."""
+        """Run the simulation. Raise Violation or the unexpected error on a failure."""
         counting = _Counting(self.counts)
         logger = logging.getLogger("blumfeld")
         logger.addHandler(counting)
@@ -360,7 +361,7 @@ class World:
         living.result()
 
     def _watch(self) -> None:
-        """Somebody who asks again and again at once would take all of a real machine."""
+        """Sample coverage every second, and fail if the event count indicates a busy loop."""
         self._coverage.look(self.cluster.nodes)
         if self.universe.events > MOST_EVENTS:
             self.has_failed(
@@ -405,7 +406,7 @@ class World:
         await asyncio.sleep(self.left_s)
 
     async def _befall(self) -> None:
-        """One fault, on a node that has none; most times on one that leads what clients are about to use."""
+        """Inject one fault on a healthy node, usually one that leads a partition that clients use."""
         nodes = [n for n in self.cluster.nodes.values() if n.id not in self._busy and n.is_up]
         if not nodes:
             return
@@ -423,7 +424,7 @@ class World:
         self._busy.discard(node.id)
 
     async def _heal(self) -> None:
-        """Everything works again, and stays so."""
+        """Heal all faults, and restart all nodes and clients."""
         self.tell("ALL HEALS")
         self.heal_links()
         for node in self.cluster.nodes.values():
@@ -435,10 +436,10 @@ class World:
         for client in self.clients:
             client.revive()
 
-    # --- the end ------------------------------------------------------------------------------------------------
+    # Convergence and final checks
 
     async def _settle(self) -> None:
-        """Wait until all is as it should be."""
+        """Wait for the cluster and the clients to converge."""
         self.is_ending = True
         self.count("records acknowledged" if self.history.acknowledged else "nothing acknowledged")
         await self._until("all nodes are up", self._all_up)
@@ -532,7 +533,7 @@ class World:
         return contents(self._leader_log(place))
 
     async def _check(self) -> None:
-        """What must be so when all has settled."""
+        """Check the final logs and transactions, and that the nodes stop without leaking resources."""
         for partition in range(self.partitions):
             self.history.check_log((ORDERS, partition), self._log_of((ORDERS, partition)))
         self.monitor.check_settled()
@@ -559,7 +560,7 @@ def _leads(node: SimulatedNode, place: Partition) -> bool:
 
 
 def contents(log: Log) -> dict[int, bytes]:
-    """The values of a log's records by offset."""
+    """Return the values of a log's records by offset."""
     found: dict[int, bytes] = {}
     position = log.log_start_offset
     while position < log.log_end_offset:
@@ -575,7 +576,7 @@ def contents(log: Log) -> dict[int, bytes]:
 
 
 class _Counting(logging.Handler):
-    """Which of the product's messages were logged: a map of where a seed has been."""
+    """A log handler that counts the broker's log messages as a measure of coverage."""
 
     def __init__(self, counts: Counter[str]) -> None:
         super().__init__()
