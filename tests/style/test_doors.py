@@ -148,7 +148,7 @@ def _is_of_our_package(argument: ast.expr) -> bool:
     return isinstance(first, ast.Constant) and str(first.value).startswith("blumfeld.")
 
 
-def test_only_env_touches_the_world() -> None:
+def test_only_env_uses_time_randomness_files_and_sockets() -> None:
     assert [
         f"{path.relative_to(_PACKAGE)}:{trespass}"
         for path in _files()
@@ -193,11 +193,11 @@ def test_only_env_touches_the_world() -> None:
         "def later():\n    import random",
     ],
 )
-def test_a_trespass_would_be_seen(source: str) -> None:
+def test_checker_detects_direct_io(source: str) -> None:
     assert len(trespasses(source)) == 1
 
 
-def test_what_is_no_trespass() -> None:
+def test_checker_allows_env_calls_and_type_checking_imports() -> None:
     assert trespasses("if TYPE_CHECKING:\n    from random import Random\nimport asyncio\n") == []
     assert trespasses("self.disk.open('f')\nself.clock.now()\nasyncio.sleep(1)\n") == []
     assert trespasses("importlib.import_module(f'blumfeld.broker.api.{name}')\nfrom blumfeld.env import clock\n") == []

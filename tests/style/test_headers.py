@@ -8,7 +8,7 @@ from pathlib import Path
 _PACKAGE = Path(__file__).parents[2] / "blumfeld"
 
 
-def test_a_module_opens_with_what_it_is() -> None:
+def test_every_module_docstring_starts_with_a_sentence() -> None:
     complaints = []
     for path in sorted(_PACKAGE.rglob("*.py")):
         text = path.read_text()
