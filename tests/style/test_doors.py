@@ -139,7 +139,7 @@ def _trespasses_of(node: ast.AST, module: str) -> Iterator[str]:
             yield f"uses {name}"
         case ast.Call(ast.Name("import_module") | ast.Attribute(_, "import_module"), [argument, *_]):
             if module not in _COMPUTED_IMPORTS and not _is_of_our_package(argument):
-                yield "imports what it computes"
+                yield "imports a computed name"
 
 
 def _is_of_our_package(argument: ast.expr) -> bool:

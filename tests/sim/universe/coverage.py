@@ -44,9 +44,9 @@ class Coverage:
                     self._reach(topic.name, index, partition.leader_epoch)
                 for registration in topic.partitions.values():
                     if registration.elr:
-                        self._counts["partition: others than the in-sync replicas may lead"] += 1
+                        self._counts["partition: has eligible leader replicas"] += 1
                     if registration.leader < 0:
-                        self._counts["partition: nobody leads"] += 1
+                        self._counts["partition: has no leader"] += 1
 
     def _reach(self, what: str, index: int, epoch: int) -> None:
         """Count the increase of a partition's highest epoch."""

@@ -322,11 +322,11 @@ async def change_voters(world: World, node: SimulatedNode) -> None:
     who = {"cluster_id": None, "voter_id": node.id, "voter_directory_id": directory_id}
     end = AddRaftVoterRequest.Listener(name="CONTROLLER", host=node.planned.host, port=node.planned.controller_port)
     if await _voters_are_changed(world, RemoveRaftVoterRequest(**who)):
-        world.count("a controller went")
+        world.count("a voter removed")
     await _rest(world, 0.0, 6.0)
     for _ in range(30):
         if await _voters_are_changed(world, AddRaftVoterRequest(timeout_ms=10_000, listeners=[end], **who)):
-            world.count("a controller joined")
+            world.count("a voter added")
             break
         await _rest(world, 0.5, 1.5)
     world.voters_change = False

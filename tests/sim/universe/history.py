@@ -68,13 +68,13 @@ class History:
                 f"{who} has {value!r} at {_name(place)}@{offset}, and it is at {_name(first[0])}@{first[1]}"
             )
         if value in self.refused:
-            raise Violation(f"{value!r} was refused ({self.refused[value]}), and {who} has it")
+            raise Violation(f"{value!r} was rejected ({self.refused[value]}), but {who} has it")
 
     def was_refused(self, value: bytes, why: str) -> None:
         """Record that a produce failed definitively, so that the value must never appear in the log."""
         self.refused[value] = why
         if value in self._places:
-            raise Violation(f"{value!r} is refused ({why}), and was seen")
+            raise Violation(f"{value!r} was rejected ({why}) after it had been seen in the log")
 
     def was_allocated(self, producer_id: int, who: str) -> None:
         """Record a new producer ID from InitProducerId."""
@@ -94,7 +94,10 @@ class History:
         """Check that a delivered share group record was not already accepted."""
         done = self._done.get((place, offset))
         if done is not None and deliveries > done:
-            raise Violation(f"{who} is given {_name(place)}@{offset} again ({deliveries}), which is done with ({done})")
+            raise Violation(
+                f"{who} received {_name(place)}@{offset} in delivery {deliveries}, after it was accepted in "
+                f"delivery {done}"
+            )
 
     def is_done(self, place: Partition, offset: int, deliveries: int) -> None:
         """Record that the broker confirmed a record's acceptance."""
@@ -136,7 +139,9 @@ class History:
             self.is_at(place, offset, log[offset], "the log")
             sent = Sent.read(log[offset])
             if sent.number <= last.get(sent.producer, -1):
-                raise Violation(f"{log[offset]!r} at {_name(place)}@{offset} comes behind {last[sent.producer]}")
+                raise Violation(
+                    f"{log[offset]!r} at {_name(place)}@{offset} is out of order after number {last[sent.producer]}"
+                )
             last[sent.producer] = sent.number
 
 

@@ -75,7 +75,7 @@ class Sharer(Client):
                     group_id=SHARERS, member_id=member_id, member_epoch=epoch, subscribed_topic_names=names
                 )
                 answer = await coordinator.ask(beat, timeout_ms=1_000 * TIMEOUT_S)
-                check(answer.error_code, "a sharer's heartbeat", answer.error_message)
+                check(answer.error_code, "a share group heartbeat", answer.error_message)
                 epoch = answer.member_epoch
                 if answer.assignment is not None:
                     assigned = {p for topic in answer.assignment.topic_partitions for p in topic.partitions}

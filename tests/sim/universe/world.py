@@ -343,9 +343,9 @@ class World:
         try:
             self.universe.run(self._main(), limit_s=SECONDS + 3 * SETTLE_S)
             if self.counts[f"log: {DEFECT}"]:
-                raise Violation("a broker could not handle a request: see its error in the story")
+                raise Violation("a broker failed to handle a request; see its error in the trace")
             if self.universe.failures:
-                raise Violation(f"errors that nobody handled: {self.universe.failures}")
+                raise Violation(f"unhandled errors: {self.universe.failures}")
         finally:
             logger.removeHandler(counting)
             self.universe.close()
@@ -365,7 +365,7 @@ class World:
         self._coverage.look(self.cluster.nodes)
         if self.universe.events > MOST_EVENTS:
             self.has_failed(
-                Violation(f"{MOST_EVENTS} events after {self.universe.elapsed_s:.0f} s: somebody never rests")
+                Violation(f"{MOST_EVENTS} events after {self.universe.elapsed_s:.0f} s, probably a busy loop")
             )
         else:
             asyncio.get_running_loop().call_later(1.0, self._watch)
@@ -425,7 +425,7 @@ class World:
 
     async def _heal(self) -> None:
         """Heal all faults, and restart all nodes and clients."""
-        self.tell("ALL HEALS")
+        self.tell("HEALING")
         self.heal_links()
         for node in self.cluster.nodes.values():
             node.host.disk.recover()
@@ -447,17 +447,17 @@ class World:
         await self._until("producers are done", self._producers_done)
         await self._until("all orders are read and copied", self._all_read)
         if self.shares:
-            await self._until("the share group is done with all orders", self._all_shared)
+            await self._until("the share group has acknowledged all orders", self._all_shared)
         self.is_over = True
         await self._until("clients are done", self._clients_done)
         await self._until("no transaction is open", self._none_open)
-        await self._until("all replicas have the same", self._all_same)
+        await self._until("all replicas are identical", self._all_same)
 
     async def _until(self, what: str, is_so: object) -> None:
         ends = self.universe.elapsed_s + SETTLE_S
         while not await is_so():  # type: ignore[operator]
             if self.universe.elapsed_s > ends:
-                raise Violation(f"not within {SETTLE_S:g} s after all has healed: {what} ({self._missing})")
+                raise Violation(f"Timed out {SETTLE_S:g} s after healing while waiting until {what} ({self._missing})")
             await asyncio.sleep(0.5)
         self.tell(f"settled: {what}")
 
@@ -476,7 +476,7 @@ class World:
     async def _all_read(self) -> bool:
         places = [(ORDERS, p) for p in range(self.partitions)]
         if not all(any(replica.is_leader for replica in self._replicas_of(place)) for place in places):
-            self._missing = "another leader is just being elected"
+            self._missing = "a leader election is in progress"
             return False
         ends = {place: self._end_of(place) for place in places}
         try:
@@ -545,7 +545,7 @@ class World:
             with suppress(ProcessEnded):
                 await node.stop()
             if node.left:
-                raise Violation(f"{node.host.name} has left {node.left}")
+                raise Violation(f"{node.host.name} leaked {node.left}")
 
 
 def _replica_on(node: SimulatedNode, place: Partition) -> ClusterPartition | None:
