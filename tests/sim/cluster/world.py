@@ -37,13 +37,13 @@ FAULTS = (
     "link cut",
     "one way cut",
     "message lost",
-    "message doubled",
+    "message duplicated",
     "message late",
-    "message overtaken",
+    "message reordered",
     "clock skewed",
     "controlled shutdown",
     "controller failed over",
-    "refusal told",
+    "connection refused",
     "reassignment",
     "preferred election",
     "records deleted",
@@ -137,11 +137,11 @@ class World:
             delay += random.uniform(0.05, 0.5)
         arrival = self.now + delay
         if not self.is_healing and arrival < self._last_arrival.get((source, target), 0.0):
-            self.counts["message overtaken"] += 1
+            self.counts["message reordered"] += 1
         self._last_arrival[source, target] = arrival
         self.after(delay, act, at=to)
         if not self.is_healing and random.random() < self._doubling:
-            self.counts["message doubled"] += 1
+            self.counts["message duplicated"] += 1
             self.after(delay + random.uniform(0.0, 0.1), act, at=to)
 
     def metadata_committed(self) -> None:
@@ -363,7 +363,7 @@ class World:
 
             def refuse() -> None:
                 if not broker.is_up and broker.incarnation == incarnation:
-                    self.counts["refusal told"] += 1
+                    self.counts["connection refused"] += 1
                     self.controller.broker_refuses(broker.node_id)
 
             self.after(self.random.uniform(0.0, 0.05), refuse)

@@ -131,7 +131,7 @@ class Thread(Reader):
     def _make(self, name: str, partitions: int) -> None:
         """Create a missing internal topic, as the broker does."""
         if self.world.topics.topic(name) is None:
-            self.world.count("internal topic made")
+            self.world.count("internal topic created")
             self.world.topics.put(name, partitions)
 
     def _move_to(self, active: frozenset[Task], standby: frozenset[Task]) -> None:

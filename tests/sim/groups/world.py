@@ -46,21 +46,21 @@ STORY = 100
 
 STRIKES = {
     "request lost": 0.02,
-    "answer lost": 0.02,
+    "response lost": 0.02,
     "append failed": 0.03,
     "slow revocation": 0.05,
 }
-FAULTS = (*STRIKES, "coordinator moved", "coordinator crashed", "records lost", "consumer died", "consumer slept")
+FAULTS = (*STRIKES, "coordinator moved", "coordinator crashed", "records lost", "consumer died", "consumer stalled")
 HAPPENINGS = (
     "fenced",
     "subscription changed",
-    "topic made",
+    "topic created",
     "topic grew",
     "topic deleted",
     "upgraded",
     "downgraded",
     "left",
-    "internal topic made",
+    "internal topic created",
 )
 
 NAMES = ("orders", "users", "others")
@@ -192,7 +192,7 @@ class World:
                 resume(answer)
 
         def reply(answer: Any) -> None:
-            if not self.strikes("answer lost"):
+            if not self.strikes("response lost"):
                 self.after(self._delay_ms(), partial(hear, answer))
 
         self.after(timeout_ms, partial(hear, None))
@@ -313,7 +313,7 @@ class World:
         """Delay a member's requests, possibly beyond its session timeout."""
         consumer = self._one(alive=True)
         if consumer is not None:
-            self.count("consumer slept")
+            self.count("consumer stalled")
             self.note(consumer, "sleeps")
             consumer.last_arrival = max(consumer.last_arrival, self.now + self.random.randrange(2 * SESSION_MS))
 
@@ -330,7 +330,7 @@ class World:
         name = self.random.choice(NAMES)
         topic = self.topics.topic(name)
         if topic is None:
-            self.count("topic made")
+            self.count("topic created")
             self.note(name, "is created")
             self.topics.put(name, self.random.randint(1, 6))
         elif self.random.random() < 0.5:

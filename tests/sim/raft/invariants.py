@@ -82,14 +82,14 @@ class Invariants:
         if batch.kraft_version is not None and {key.id for key in here} == {key.id for key in there}:
             return "quorum upgraded"
         if here == there:
-            return "voter elsewhere"
+            return "voter endpoint changed"
         if len(here ^ there) > 1:
             self.fail(replica, f"changes the voters from {sorted(there)} to {sorted(here)} in one step")
         if earlier and earlier[-1].base_offset >= len(self.ledger):
             self.fail(replica, f"changes the voters before {earlier[-1]} is committed")
         if here > there:
-            return "voter joins"
-        return "leader goes" if replica.key not in here else "voter goes"
+            return "voter added"
+        return "leader removed" if replica.key not in here else "voter removed"
 
     # Log
 

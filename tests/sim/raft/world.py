@@ -63,20 +63,20 @@ FAULTS = (
     "shutdown",
     "skew",
     "stall noticed",
-    "unreachable, falsely",
-    "unreachable, truly",
+    "peer falsely unreachable",
+    "peer unreachable",
 )
 HAPPENINGS = (
     "election",
-    "leader goes",
+    "leader removed",
     "log cleaned",
     "quorum upgraded",
     "snapshot installed",
     "snapshot taken",
     "truncation",
-    "voter elsewhere",
-    "voter goes",
-    "voter joins",
+    "voter endpoint changed",
+    "voter removed",
+    "voter added",
 )
 
 
@@ -238,7 +238,7 @@ class World:
         asker = token.asker
         if asker.incarnation == token.incarnation:
             if isinstance(token.request, FetchRequest):
-                self.count("unreachable, truly")
+                self.count("peer unreachable")
                 asker.step(PeerUnreachable(target.id, "refused"))
             if asker.incarnation == token.incarnation:
                 asker.step(Failed(token.correlation_id, Failure.REFUSED))
@@ -419,7 +419,7 @@ class World:
     def _accuse(self, replica: Replica) -> None:
         """Falsely report a peer as unreachable, which may affect only liveness."""
         if replica.up:
-            self.count("unreachable, falsely")
+            self.count("peer falsely unreachable")
             replica.step(PeerUnreachable(self.random.choice(self.replicas).id, "hearsay"))
 
     def _change_weather(self, replica: Replica) -> None:

@@ -123,7 +123,7 @@ class Leader:
         if self.deliveries is None:
             return
         if self.deliveries.expire(self.world.limits, self.world.now):
-            self.world.count("lock over")
+            self.world.count("lock expired")
             self._write()
         self._look_at_locks()
 
@@ -173,7 +173,7 @@ class Leader:
                 world.after(_SOON_MS, lambda: self._send(change, then, attempts - 1))
             else:
                 if error:
-                    world.count("write given up")
+                    world.count("state write failed")
                 then(error)
 
         world.ask_keeper(lambda machine, ticket, now: machine.write(world.key, asked, ticket, now), heard)

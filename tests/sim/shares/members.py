@@ -44,7 +44,7 @@ class Member:
                 world.after(random.randrange(500), lambda member=self.id: leader.release(member))
             self._lives += 1
             world.after(random.randrange(2_000), self.begin)
-        elif world.strikes("answer lost"):
+        elif world.strikes("response lost"):
             world.after(random.randrange(2_000), self.begin)
         else:
             slow = world.strikes("member slow")

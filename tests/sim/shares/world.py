@@ -35,14 +35,14 @@ TIMEOUT_MS = 1_000
 
 STRIKES = {
     "request lost": 0.04,
-    "answer lost": 0.04,
-    "request doubled": 0.08,
+    "response lost": 0.04,
+    "request duplicated": 0.08,
     "append failed": 0.04,
     "member died": 0.05,
     "member slow": 0.08,
 }
-FAULTS = (*STRIKES, "keeper moved", "records lost", "leader moved", "beginning lost", "begun again")
-HAPPENINGS = ("confirmed", "renewed", "lock over", "write given up", "log pruned")
+FAULTS = (*STRIKES, "coordinator moved", "records lost", "leader moved", "log start advanced", "state reinitialized")
+HAPPENINGS = ("confirmed", "renewed", "lock expired", "state write failed", "log pruned")
 
 
 class World:
@@ -158,13 +158,13 @@ class World:
             (self.random.choice(others) if others else self.keeper).ask(decide, reply)
 
         def reply(answer: Any) -> None:
-            if not self.strikes("answer lost"):
+            if not self.strikes("response lost"):
                 self.after(self.delay_ms(), partial(hear, answer))
 
         self.after(TIMEOUT_MS, partial(hear, None))
         if self.strikes("request lost"):
             return
-        if self.strikes("request doubled"):
+        if self.strikes("request duplicated"):
             self.after(self.random.randrange(3_000), partial(ask, lambda answer: None))
         self.after(self.delay_ms(), partial(ask, reply))
 
@@ -201,7 +201,7 @@ class World:
         self.after(self.random.randrange(self._quiet_ms), self._mishap)
 
     def _move_keeper(self) -> None:
-        self.count("keeper moved")
+        self.count("coordinator moved")
         old, log = self.keeper, self.keeper.log
         log.is_fenced = True
         cut = self.random.randint(log.high_watermark, log.log_end_offset)
@@ -224,11 +224,11 @@ class World:
 
     def _lose_the_beginning(self) -> None:
         if self.random.random() < 0.2:
-            self.count("beginning lost")
+            self.count("log start advanced")
             self.topic.lose_the_beginning()
             self.note("the log starts at", self.topic.start)
 
     def _begin_again(self) -> None:
         """Initialize the share state again, as a group coordinator does after a failover."""
-        self.count("begun again")
+        self.count("state reinitialized")
         self._begin_group()

@@ -58,7 +58,7 @@ WEIGHTS = {
     "crash": 6,
     "crash_within": 10,
 }
-MUST_HAPPEN = ("moved", "kill", "crash", "power cut within a step", "two logs of one name", "truncate")
+MUST_HAPPEN = ("moved", "kill", "crash", "power cut within a step", "duplicate log directories", "truncate")
 
 
 class Inline(Executor):
@@ -147,7 +147,9 @@ class World:
         self.manager = manager = LogManager(self.config, self.disk, self.clock, entropy, executor=Inline())
         manager.open("cluster", 1)
         if manager.has_futures:
-            self.counts["two logs of one name"] += any(not f.directory.endswith(FUTURE) for f in manager.futures.all())
+            self.counts["duplicate log directories"] += any(
+                not f.directory.endswith(FUTURE) for f in manager.futures.all()
+            )
             manager.futures.choose("t", 0, TOPIC_ID, self.assigned)
         log = manager.create("t", 0, TOPIC_ID, directory_id=self.assigned, holds_data=bool(self.records))
         self.partition = SimpleNamespace(topic="t", topic_id=TOPIC_ID, index=0, log=log)

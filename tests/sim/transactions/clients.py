@@ -137,7 +137,7 @@ class Client:
         if (producer_id, epoch) != (self.producer_id, self.epoch):
             self._sequences.clear()
             if self.producer_id not in (-1, producer_id) and self.epoch > 32_000:
-                self.world.count("epochs used up")
+                self.world.count("epochs exhausted")
         self.producer_id, self.epoch = producer_id, epoch
         self.world.checks.granted(self, producer_id, epoch)
 

@@ -204,7 +204,7 @@ class _Sending:
         if world.strikes("marker lost"):
             world.after(delay + RETRY_MS, partial(self._try, place))
             return
-        if self.raises_epoch and world.strikes("marker doubled"):
+        if self.raises_epoch and world.strikes("marker duplicated"):
             world.after(
                 delay + world.random.randrange(5_000), partial(self._arrive, place, world.partitions.get(place))
             )
@@ -216,7 +216,7 @@ class _Sending:
         if partition is not meant and not self.raises_epoch:
             partition = None  # A recreated topic would apply the marker to the producer's next transaction.
         error = ErrorCode.NONE if partition is None else partition.mark(self.markers)
-        if world.strikes("marker's answer lost"):
+        if world.strikes("marker response lost"):
             error = ErrorCode.REQUEST_TIMED_OUT
         if not self.leader.is_sending(self) or place not in self.left:
             return

@@ -40,12 +40,12 @@ STORY = 80
 
 STRIKES = {
     "request lost": 0.03,
-    "answer lost": 0.03,
-    "request doubled": 0.05,
+    "response lost": 0.03,
+    "request duplicated": 0.05,
     "marker lost": 0.1,
     "marker late": 0.05,
-    "marker doubled": 0.15,
-    "marker's answer lost": 0.1,
+    "marker duplicated": 0.15,
+    "marker response lost": 0.1,
     "append failed": 0.03,
     "no producer id": 0.1,
 }
@@ -55,9 +55,9 @@ FAULTS = (
     *STRIKES,
     "coordinator moved",
     "coordinator crashed",
-    "coordinator led on",
+    "coordinator missed an epoch",
     "records lost",
-    "partition away",
+    "partition unavailable",
     "partition deleted",
 )
 HAPPENINGS = (
@@ -68,9 +68,9 @@ HAPPENINGS = (
     "zombie",
     "old protocol",
     "new protocol",
-    "epochs used up",
+    "epochs exhausted",
     "id expired",
-    "level changed",
+    "transaction.version changed",
 )
 
 
@@ -207,13 +207,13 @@ class World:
                 resume(answer)
 
         def reply(answer: Any) -> None:
-            if not self.strikes("answer lost"):
+            if not self.strikes("response lost"):
                 self.after(self.delay_ms(), partial(hear, answer))
 
         self.after(timeout_ms, partial(hear, None))
         if self.strikes("request lost"):
             return
-        if may_repeat and self.strikes("request doubled"):
+        if may_repeat and self.strikes("request duplicated"):
             self.after(self.random.randrange(5_000), partial(request, lambda answer: None))
         self.after(self.delay_ms(), partial(request, reply))
 
@@ -279,7 +279,7 @@ class World:
         old, log = self.leader, self.leader.log
         if old.shard.state is not State.ACTIVE or log.is_fenced:
             return
-        self.count("coordinator led on")
+        self.count("coordinator missed an epoch")
         log.is_fenced = True
         batches = log.inherited(self.random.randint(log.high_watermark, log.log_end_offset), compacted=False)
         between = self.leader = Leader(self, old.coordinator_epoch + 1, batches, log.high_watermark)
@@ -299,7 +299,7 @@ class World:
             old.close()
 
     def _hide(self) -> None:
-        self.count("partition away")
+        self.count("partition unavailable")
         partition = self.partitions[self.random.choice(sorted(self.partitions))]
         partition.away_until = self.now + self.random.randrange(3_000)
 
@@ -321,7 +321,7 @@ class World:
         self.all_partitions.append(partition)
 
     def _change_level(self) -> None:
-        self.count("level changed")
+        self.count("transaction.version changed")
         self.transaction_version = self.random.choice((0, 1, 2))
 
     def _history(self) -> list[Written]:

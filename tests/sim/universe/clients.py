@@ -125,7 +125,7 @@ class Client:
         try:
             await attempt()
         except TROUBLE as error:
-            self.world.count("a client in trouble")
+            self.world.count("a client error")
             self.world.tell(f"{type(error).__name__}: {error}")
             await asyncio.sleep(0.2)
             return False
