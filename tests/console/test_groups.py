@@ -157,7 +157,7 @@ async def test_a_group_is_moved_as_it_was_shown_and_ended(surfer: Surfer, kafka:
         ({"to": "offset", "value": "x"}, "expected an integer"),
         ({"to": "datetime", "value": "soon"}, "is not a valid timestamp"),
         ({"to": "earliest", "places": f"{topic}:9"}, "has no partition 9"),
-        ({"to": "shift", "value": "1", "places": f"{topic}:1"}, "nothing to shift"),
+        ({"to": "shift", "value": "1", "places": f"{topic}:1"}, "cannot shift"),
     ):
         refused = await surfer.send(form, "Preview", **fields)
         assert refused.status >= 400
@@ -202,7 +202,7 @@ async def test_who_only_reads_sees_groups_and_moves_none(kafka_broker: Cluster, 
         ("datetime", "1970-01-01T00:00:01", AtTime(1000)),
         ("duration", "1s", AtTime(9000)),
         ("offset", "-1", "expected an integer"),
-        ("duration", "", "is not a valid duration"),
+        ("duration", "", "is not a duration"),
         ("", "", "unknown reset strategy"),
     ],
 )
@@ -249,5 +249,5 @@ def test_a_member_is_removed_by_the_command_line(kafka: Kafka) -> None:
         assert f"bob is not a member of group {group}. Members: ada" in refused.stderr
     assert kafka.members(group)  # a static member may come back
     done = blumfeld("groups", group, "--remove-member", "ada", bootstrap=kafka.bootstrap_servers)
-    assert done.stdout == "removed ada\n", done.stderr
+    assert done.stdout == "Removed member ada\n", done.stderr
     assert not kafka.members(group)

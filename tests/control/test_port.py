@@ -69,7 +69,7 @@ def test_every_verb_is_described(kafka_broker: Cluster) -> None:
         paths = json.load(answer)["paths"]
     assert paths["/verbs"]["get"]["summary"] == "Return this OpenAPI description of the control port."
     assert [each["name"] for each in paths["/requests"]["get"]["parameters"]] == ["client_id", "api", "topic", "last"]
-    assert f"tests control it at  {url}" in kafka_broker.logs
+    assert f"control port  {url}" in kafka_broker.logs
     assert all(operation["summary"] for path in paths.values() for operation in path.values())
 
 

@@ -92,7 +92,11 @@ def test_a_member_that_is_not_heard_of_is_gone_and_comes_back(
 @pytest.mark.parametrize(
     ("verb", "asked", "words"),
     [
-        ("assigned", {"group": "nobody's", "timeout": 0.05}, "waiting until group nobody's has 1 .*; there is no such"),
+        (
+            "assigned",
+            {"group": "nobody's", "timeout": 0.05},
+            "waiting until group nobody's has 1 .*; the group does not exist",
+        ),
         ("assigned", {"group": "nobody's", "timeout": -1}, "timeout must be between"),
         ("consumed", {"group": "nobody's", "topic": "nowhere"}, "UNKNOWN_TOPIC_OR_PARTITION"),
     ],

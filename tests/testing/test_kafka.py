@@ -68,9 +68,9 @@ def test_what_brokers_have_is_named_where_somebody_looks_for_it_here(kafka: Kafk
 def test_waiting_in_vain_says_what_was_seen(kafka: Kafka) -> None:
     topic = kafka.topic()
     kafka.produce(topic, "value")
-    with pytest.raises(TimeoutError, match=r"waiting until group g has committed .*; it has committed nothing"):
+    with pytest.raises(TimeoutError, match=r"waiting until group g has committed .*; the group has committed nothing"):
         kafka.wait_until_consumed("g", topic, timeout=0.1)
-    with pytest.raises(TimeoutError, match=r"group g has 1 assigned member\(s\); there is no such group"):
+    with pytest.raises(TimeoutError, match=r"group g has 1 assigned member\(s\); the group does not exist"):
         kafka.wait_for_assignment("g", timeout=0.1)
 
 
