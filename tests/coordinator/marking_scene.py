@@ -1,4 +1,4 @@
-"""A broker that ends transactions: some partitions are led here, others by peers at real sockets."""
+"""A harness for sending transaction markers to local partitions and to fake leaders on real sockets."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ PATIENCE_S = 60
 
 
 class Offsets:
-    """A group coordinator, as far as markers ask it."""
+    """A fake group coordinator that records transaction markers."""
 
     def __init__(self) -> None:
         self.ended: list[tuple[int, int, bool]] = []
@@ -37,7 +37,7 @@ class Offsets:
 
 
 def register(world: World, node_id: int, port: int) -> None:
-    """Broker `node_id` listens on this machine."""
+    """Register a broker with a loopback listener."""
     end_point = RegisterBrokerRecord.Endpoint(name="PLAINTEXT", host="127.0.0.1", port=port, security_protocol=0)
     world.commit(
         RegisterBrokerRecord(
@@ -53,7 +53,7 @@ def register(world: World, node_id: int, port: int) -> None:
 
 
 def markers(*partitions: TopicPartition, transactional_id: str = "app", **fields: Any) -> Markers:
-    """A committed transaction of producer 7 that wrote with epoch 0."""
+    """Return the commit markers of producer 7, whose data has epoch 0."""
     told = {
         "producer_id": 7,
         "producer_epoch": 1,
@@ -66,7 +66,7 @@ def markers(*partitions: TopicPartition, transactional_id: str = "app", **fields
 
 
 def told(error: ErrorCode = ErrorCode.NONE) -> Answer:
-    """A leader that says so of every partition."""
+    """Return a WriteTxnMarkers handler that responds with this error for every partition."""
 
     def answer(request: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse:
         topic, partition = WriteTxnMarkersResponse.Marker.Topic, WriteTxnMarkersResponse.Marker.Topic.Partition
@@ -92,7 +92,7 @@ def told(error: ErrorCode = ErrorCode.NONE) -> Answer:
 
 
 class MarkingScene:
-    """Broker 1 of a world of three, with its sender."""
+    """Broker 1 of a three-broker cluster, with its marker sender."""
 
     def __init__(self) -> None:
         self.world = World(3)
@@ -110,7 +110,7 @@ class MarkingScene:
             apply(image, delta)
             self.sender.apply(delta)
 
-        member.apply = apply_to_both  # type: ignore[method-assign]  # as the node composes them
+        member.apply = apply_to_both  # type: ignore[method-assign]  # as a real node does
 
     async def __aenter__(self) -> Self:
         return self
@@ -120,7 +120,7 @@ class MarkingScene:
         await self._stack.aclose()
 
     async def peer(self, node_id: int, answer: Answer, versions: tuple[int, int] = (1, 2)) -> Peer:
-        """Broker `node_id` listens."""
+        """Start and register a fake broker with this WriteTxnMarkers handler."""
         peer = Peer({ApiKey.WRITE_TXN_MARKERS: versions}, {ApiKey.WRITE_TXN_MARKERS: answer})
         await self._stack.enter_async_context(listening(peer))
         register(self.world, node_id, peer.port)
@@ -135,13 +135,13 @@ class MarkingScene:
                 await asyncio.sleep(0.002)
 
     async def ended(self, *transactional_ids: str) -> None:
-        """Wait until these have ended, in this order."""
+        """Wait until these transactions have completed, and assert their order."""
         await self.until(lambda: len(self.done) >= len(transactional_ids))
         assert self.done == list(transactional_ids)
 
 
 def asked_for(peer: Peer) -> list[set[TopicPartition]]:
-    """The partitions that a peer was told of, request by request."""
+    """Return the partitions in each request that a peer received."""
     return [set(_partitions(request)) for request in peer.requests]
 
 

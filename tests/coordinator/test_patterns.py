@@ -1,4 +1,4 @@
-"""Patterns of clients: right, and never slow."""
+"""Client-supplied regular expressions match correctly and in linear time."""
 
 from __future__ import annotations
 

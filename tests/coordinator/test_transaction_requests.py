@@ -25,7 +25,7 @@ Make = Callable[..., Brokers]
 
 @pytest.fixture
 async def brokers(make_brokers: Make) -> Brokers:
-    """One broker with a topic, where transactions have been asked for."""
+    """One broker with a topic and a running transaction coordinator."""
     made = make_brokers()
     made.world.create_topic([1])
     await made.call(1, FindCoordinatorRequest(key="ada", key_type=1), 3)

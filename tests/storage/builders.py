@@ -1,4 +1,4 @@
-"""Builders with verbs: batches as clients make them, a log that is opened, killed and reopened, and what to assert."""
+"""Record batch builders and a harness that opens, kills and reopens a log."""
 
 from __future__ import annotations
 
@@ -29,14 +29,14 @@ def batch(
     base_offset: int = 0,
     **options: Any,
 ) -> bytearray:
-    """A batch as a client sends it: `values`, or `count` records of their own number."""
+    """Build a producer's batch from `values`, or from `count` records whose values are their indexes."""
     contents = values or tuple(b"%d" % number for number in range(count))
     records = [Record(base_offset + i, timestamp, key, value) for i, value in enumerate(contents)]
     return bytearray(build_batch(records, base_offset=base_offset, **options))
 
 
 def sized_batch(size: int, **options: Any) -> bytearray:
-    """A batch of one record that has exactly `size` bytes."""
+    """Build a one-record batch of exactly `size` bytes."""
     value = size - len(batch(b"", **options))
     while True:
         data = batch(bytes(value), **options)
@@ -46,7 +46,7 @@ def sized_batch(size: int, **options: Any) -> bytearray:
 
 
 def far_future() -> bytearray:
-    """A batch whose header says that it is of now, and whose record's time 64 bits do not hold."""
+    """Build a batch with a current header timestamp and a record timestamp that overflows 64 bits."""
     data = bytearray(build_batch([Record(0, NOW, b"k", None)]))
     payload = data[HEADER_SIZE:]
     body = payload[1:2] + encode_varint(2**63 - 1) + payload[3:]
@@ -59,7 +59,7 @@ def far_future() -> bytearray:
 def marker(
     *, commit: bool, producer_id: int, producer_epoch: int = 0, coordinator_epoch: int = 0, timestamp: int = NOW
 ) -> bytearray:
-    """The marker that ends a transaction."""
+    """Build a transaction marker batch."""
     return bytearray(
         end_transaction_batch(
             commit=commit,
@@ -74,17 +74,17 @@ def marker(
 
 
 def offsets(records: Buffer) -> list[int]:
-    """The offsets of all records in whole batches."""
+    """Return the offsets of all records in the complete batches."""
     return [record.offset for batch in iterate_batches(records) for record in read_records(batch)]
 
 
 def ranges(records: Buffer) -> list[tuple[int, int]]:
-    """(first, last offset) of each batch."""
+    """Return the first and last offset of each batch."""
     return [(batch.base_offset, batch.last_offset) for batch in iterate_batches(records)]
 
 
 def look_up(log: Log, timestamp: int | None) -> TimestampOffset | None:
-    """The first record at or after a time (None: the one with the largest), waiting for the device where needed."""
+    """Return the first record at or after `timestamp`, or for None the one with the largest. May block on the disk."""
     result = log.offset_of_max_timestamp() if timestamp is None else log.offset_for_timestamp(timestamp)
     if result.cold is not None:
         result = result.cold()
@@ -94,12 +94,12 @@ def look_up(log: Log, timestamp: int | None) -> TimestampOffset | None:
 
 
 def keeps_deleted_files(disk: Disk) -> bool:
-    """Whether deleted files wait for file.delete.delay.ms; where they are memory, the room is wanted at once."""
+    """Return whether deleted files wait for file.delete.delay.ms. A memory disk frees them immediately."""
     return not getattr(disk, "volatile", False)
 
 
 class LogBench:
-    """One log on one disk, and what happens to it."""
+    """A harness for one log on one disk."""
 
     def __init__(self, disk: Disk, clock: ManualClock, root: str) -> None:
         self.disk = disk
@@ -112,14 +112,14 @@ class LogBench:
 
     @property
     def log(self) -> Log:
-        """The log, opened when first asked for."""
+        """The log, opened on first use."""
         if self._log is None:
             self.open()
         assert self._log is not None
         return self._log
 
     def configure(self, **settings: Any) -> LogBench:
-        """Settings of the log, from now on."""
+        """Change the log's config."""
         self.config = replace(self.config, **settings)
         if self._log is not None:
             self._log.update_config(self.config)
@@ -133,76 +133,76 @@ class LogBench:
         return self._log
 
     def begin(self, topic_id: bytes) -> Log:
-        """A new log, of which nothing is on the disk."""
+        """Create a new log that has no files on disk yet."""
         home = LogDirectory(self.root, self.disk, self.clock)
         self._homes.append(home)
         self._log = Log.begin(self.directory, self.config, topic_id, home)
         return self._log
 
     def kill(self) -> None:
-        """The process is gone; what was written to the files stays."""
+        """Abandon the log as a killed process would; written data stays in the files."""
         if self._log is not None:
             self._log.abandon()
         self._log = None
 
     def reopen(self, **options: Any) -> Log:
-        """After `kill -9`."""
+        """Reopen the log as after `kill -9`."""
         self.kill()
         return self.open(**options)
 
     def restart(self, **options: Any) -> Log:
-        """After a clean stop."""
+        """Close the log cleanly and reopen it."""
         high_watermark = self.log.high_watermark
         start = self.log.log_start_offset
         self.log.close()
         return self.open(**{"clean": True, "high_watermark": high_watermark, "log_start_offset": start, **options})
 
     def stop(self) -> None:
-        """Give every handle back, and check that there was none too many."""
+        """Abandon the log and assert that no data file is left open."""
         self.kill()
         for home in self._homes:
             assert len(home.open_files) == 0, "data files are still open"
 
-    # Verbs.
+    # Actions.
     def append(
         self, data: Buffer | None = None, *, epoch: int = 0, origin: Any = "client", **options: Any
     ) -> AppendResult:
-        """Append as leader; fails the test where it is refused."""
+        """Append as leader and assert success."""
         result = self.try_append(batch() if data is None else data, epoch=epoch, origin=origin, **options)
         assert result.error is ErrorCode.NONE, result
         return result
 
     def try_append(self, data: Buffer, *, epoch: int = 0, origin: Any = "client", **options: Any) -> AppendResult:
-        """Append as leader."""
+        """Append as leader and return the result, even if it is an error."""
         return self.log.append_as_leader(data, epoch, now_ms=self.clock.time_ms(), origin=origin, **options)
 
     def fill(self, batches: int, *, size: int = 1000, epoch: int = 0) -> None:
-        """Append that many batches of one record each."""
+        """Append `batches` one-record batches of `size` bytes each."""
         data = bytes(sized_batch(size, timestamp=self.clock.time_ms()))
         for _ in range(batches):
             self.append(bytearray(data), epoch=epoch)
 
     def follow(self, data: Buffer) -> AppendResult:
-        """Append as follower; fails the test where it is refused."""
+        """Append as follower and assert success."""
         result = self.log.append_as_follower(data)
         assert result.error is ErrorCode.NONE, result
         return result
 
     def commit(self) -> None:
-        """Everything is replicated."""
+        """Advance the high watermark to the log end."""
         self.log.update_high_watermark(self.log.log_end_offset)
 
     def read(self, offset: int, max_bytes: int = 1 << 20, **options: Any) -> ReadResult:
-        """Read, waiting for the device where needed."""
+        """Read from the log, blocking on the disk if needed."""
         result = self.log.read(offset, max_bytes, **options)
         return result.cold() if result.cold is not None else result
 
     def look_up(self, timestamp: int | None) -> TimestampOffset | None:
-        """`look_up` here."""
+        """Look up an offset by timestamp in this log."""
         return look_up(self.log, timestamp)
 
     def read_all(self, start: int | None = None, max_bytes: int = 1 << 20) -> list[int]:
-        """The offsets of everything from `start` (default: the log's start) on."""
+        """Return all record offsets from `start`, by default the log start offset."""
         offset = self.log.log_start_offset if start is None else start
         found: list[int] = []
         while True:
@@ -215,30 +215,29 @@ class LogBench:
             offset = result.next_offset
 
     def names(self) -> list[str]:
-        """The files of the log's directory."""
+        """List the files in the log's directory."""
         return self.disk.list(self.directory)
 
     def bytes_of(self, name: str) -> bytes:
-        """A file's contents."""
+        """Return the contents of a file in the log's directory."""
         return self.disk.read_file(f"{self.directory}/{name}")
 
     def overwrite(self, name: str, position: int, data: bytes) -> None:
-        """Damage a file."""
+        """Overwrite bytes of a file in the log's directory."""
         file = self.disk.open(f"{self.directory}/{name}")
         file.write_at(position, data)
         file.close()
 
     def cut(self, name: str, size: int) -> None:
-        """Cut a file short."""
+        """Truncate a file in the log's directory."""
         file = self.disk.open(f"{self.directory}/{name}")
         file.truncate(size)
         file.close()
 
     def write(self, name: str, data: bytes) -> None:
-        """Put a file there."""
+        """Create or replace a file in the log's directory."""
         self.disk.write_file_atomically(f"{self.directory}/{name}", data)
 
 
 def first_batch(data: Buffer) -> RecordBatch:
-    """The first batch in `data`."""
     return RecordBatch(data)

@@ -1,4 +1,4 @@
-"""Fixtures of the storage tests: every story runs on a real disk and in memory."""
+"""Fixtures of the storage tests. The `disk` fixture runs a test on a real disk and in memory."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def clock() -> ManualClock:
 
 @pytest.fixture
 def bench(disk: Disk, clock: ManualClock, tmp_path: Path) -> Iterator[LogBench]:
-    """A place to open, kill and reopen one log."""
+    """A harness that opens, kills and reopens one log."""
     root = str(tmp_path)
     disk.make_directories(root)
     bench = LogBench(disk, clock, root)

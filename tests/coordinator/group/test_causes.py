@@ -1,4 +1,4 @@
-"""What is remembered of rebalances."""
+"""The bounded history of rebalance causes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The sweep: what is forgotten, and when (KIP-211)."""
+"""Expiration of offsets and groups (KIP-211)."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def test_offsets_of_a_group_that_was_left_expire_after_that() -> None:
 
 def test_a_living_consumer_group_keeps_what_it_reads() -> None:
     world = world_with_retention()
-    (ada,) = world.stable("g", "ada")  # reads orders
+    (ada,) = world.stable("g", "ada")  # subscribes to orders
     ada.commit({T0: 1, ("users", 0): 2})
     for _ in range(2 * RETENTION // SESSION_MS):
         world.advance(SESSION_MS - 1)
@@ -66,7 +66,7 @@ def test_a_living_group_of_another_kind_keeps_everything() -> None:
 
 
 def test_a_client_may_say_how_long() -> None:
-    """OffsetCommit up to version 4; it is kept as version 1 of the record."""
+    """OffsetCommit up to version 4 allows this. The offset is stored in record version 1."""
     world = world_with_retention()
     world.commit({T0: 1}, retention_ms=2 * CHECK, version=4)
     assert world.log[-1].value_bytes is not None

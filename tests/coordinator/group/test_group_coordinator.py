@@ -122,7 +122,7 @@ async def test_a_replica_that_goes_while_it_is_loaded_leaves_the_others_to_be_lo
             return await read(log, offset, max_bytes)
         going.append(log._index)
         brokers.world.change(log._index, OFFSETS_TOPIC, leader=1, isr=[1], replicas=[1])
-        return b""  # what was to be read in a thread is gone
+        return b""  # the data vanished during the read
 
     read = ReplicaLog.read
     monkeypatch.setattr(ReplicaLog, "read", read_and_go)

@@ -1,4 +1,4 @@
-"""JoinGroup: entering a group, ids, votes, limits."""
+"""JoinGroup: member IDs, protocol selection and size limits."""
 
 from __future__ import annotations
 

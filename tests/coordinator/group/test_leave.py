@@ -1,4 +1,4 @@
-"""LeaveGroup: one member, several, static ones by instance."""
+"""LeaveGroup for single, batched and static members."""
 
 from __future__ import annotations
 

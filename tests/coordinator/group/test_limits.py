@@ -1,4 +1,4 @@
-"""Hostile and enormous input: refused early, and never more than linear work."""
+"""Oversized group requests are rejected early, and work is linear in the group size."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.coordinator.group.world import SESSION_MS, World
 
 
 def joined(world: World, count: int) -> list[str]:
-    """So many members of one generation, all synced; their ids, the leader's first."""
+    """Join and sync `count` members and return their IDs, the leader's first."""
     ids = [world.join().response.member_id for _ in range(count)]
     joins = [world.join(member_id=member_id) for member_id in ids]
     world.settle()
@@ -102,7 +102,7 @@ def test_thousands_of_members_go_through_everything() -> None:
 
 
 def costs(work: Callable[[int], object], size: int) -> int:
-    """Function calls, Python's and C's: a measure that no other load of the machine changes."""
+    """Count Python and C function calls, a cost measure that is independent of machine load."""
     calls = 0
 
     def count(frame: FrameType, event: str, argument: object) -> None:

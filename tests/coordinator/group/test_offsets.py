@@ -1,4 +1,4 @@
-"""Offsets: who may commit, what is read, what transactions hide, what may be forgotten."""
+"""Offset commit, fetch and deletion, including transactional offsets."""
 
 from __future__ import annotations
 
@@ -170,7 +170,7 @@ def deleted(world: World, wanted: dict[str, list[int]]) -> list[ErrorCode]:
 
 def test_offsets_of_topics_that_nobody_reads_can_be_deleted() -> None:
     world = World()
-    (ada,) = world.stable("g", "ada")  # reads orders
+    (ada,) = world.stable("g", "ada")  # subscribes to orders
     ada.commit({T0: 1, ("users", 0): 2})
     assert deleted(world, {"orders": [0], "users": [0, 1]}) == [
         ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC,

@@ -1,4 +1,4 @@
-"""Phases and their deadlines: who is waited for, how long, and what follows."""
+"""Rebalance phases of a classic group and their timeouts."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def test_the_first_rebalance_gives_others_time_to_come() -> None:
     world.advance(2_999)
     bob.join().assert_parked()
     world.advance(1)
-    ada.joining.assert_parked()  # somebody came, so there is more time
+    ada.joining.assert_parked()  # bob's join extended the delay
     world.advance(2_998)
     ada.joining.assert_parked()
     world.advance(1)
@@ -232,7 +232,7 @@ def test_a_static_member_whose_connection_closed_keeps_its_session() -> None:
 
 
 def about_to_be_told(world: World) -> tuple[Any, Any, Decision]:
-    """Two members of a generation that is taken, and the decision that will tell them so."""
+    """Return two members of a new generation and the withheld decision that carries their JoinGroup responses."""
     ada, bob = world.stable("g", "ada", "bob")
     ada.join().assert_parked()
     held: list[Decision] = []
@@ -243,7 +243,7 @@ def about_to_be_told(world: World) -> tuple[Any, Any, Decision]:
 
 
 def test_a_session_starts_when_the_member_is_told() -> None:
-    """A large group is told in turns: a deadline that comes due meanwhile expels nobody."""
+    """A large group's responses are sent in batches. A timeout that fires in between must not remove a member."""
     world = World()
     ada, bob, decision = about_to_be_told(world)
     world.advance(SESSION_MS + 1)

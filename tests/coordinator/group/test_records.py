@@ -1,7 +1,6 @@
-"""The records of `__consumer_offsets`, byte for byte as Apache Kafka 4.3.1 writes them.
+"""The records of `__consumer_offsets` match Apache Kafka 4.3.1 byte for byte.
 
-The bytes below were printed by Kafka's own classes (`java/GroupRecords.java`). Where Java is present they are printed
-again.
+`java/GroupRecords.java` prints the expected bytes with Kafka's classes. It runs again where Java is available.
 """
 
 from __future__ import annotations

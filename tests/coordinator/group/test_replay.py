@@ -1,6 +1,6 @@
-"""The law of replay, and the invariants of groups, under random walks.
+"""Random operations keep the group invariants, and replaying the log reproduces the live state.
 
-A failing walk prints its seed; `Walk(seed).run(steps)` repeats it.
+`Walk(seed).run(steps)` repeats a failing seed.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ FAILURES = (ErrorCode.NONE, ErrorCode.NONE, ErrorCode.NONE, ErrorCode.NOT_ENOUGH
 
 
 class Walk:
-    """Clients that do anything at any time, on a log that fails now and then."""
+    """Clients that send random requests to a coordinator whose log appends sometimes fail."""
 
     def __init__(self, seed: int) -> None:
         self.random = Random(seed)
@@ -96,7 +96,7 @@ class Walk:
             self._transact()
 
     def _keep_up(self) -> None:
-        """Most clients do what a client should, or groups would hardly ever come to rest."""
+        """Let most clients follow the protocol, because groups would otherwise rarely become stable."""
         for client in self.clients:
             group = self.world.machine.groups.get(client.group_id)
             waits = group is not None and any(m.join_ticket is client.joining for m in group.members.values())
@@ -135,7 +135,7 @@ class Walk:
             world.carry_out(world.machine.forget_topics([("users", bytes(16))]))
 
     def _transact(self) -> None:
-        """Offsets are committed in transactions, by members, strangers and anybody, and these end either way."""
+        """Commit an offset in a transaction, with or without membership, or end an open transaction."""
         producer_id = self.random.randrange(3)
         if producer_id in self.open and self.random.random() < 0.5:
             self.open.remove(producer_id)
@@ -152,10 +152,10 @@ class Walk:
 
     transactional: dict[int, int]
     ends: list[tuple[int, int, bool]]
-    """The markers: before which offset, of which producer, and whether it committed."""
+    """The transaction markers, as (next log offset, producer ID, committed)."""
 
     def compare(self) -> None:
-        """Loading the log gives the same state."""
+        """Assert that replaying the log gives the live state."""
         loaded = World(seed=99)
         ends = list(self.ends)
         for offset, record in enumerate(self.world.log):
@@ -173,7 +173,7 @@ class Walk:
 
 
 def check(group: ClassicGroup, world: World) -> None:
-    """The invariants that `classic.py` and `rebalance.py` state."""
+    """Assert the invariants stated in `classic.py` and `rebalance.py`."""
     members = group.members.values()
     assert group.awaiting_join == sum(m.join_ticket is not None for m in members)
     assert group.static_members == {m.instance_id: m.member_id for m in members if m.instance_id}
@@ -182,7 +182,7 @@ def check(group: ClassicGroup, world: World) -> None:
     assert set(group.pending_syncs) <= set(group.members)
     assert not set(group.pending_joins) & set(group.members)
     assert (group.leader in group.members) == bool(group.members)
-    if group.state is not GroupState.PREPARING_REBALANCE:  # static members that are away keep their place besides
+    if group.state is not GroupState.PREPARING_REBALANCE:  # absent static members may exceed the limit
         assert len(members) <= world.config.max_size + len(group.static_members)
     for member in members:
         assert member.is_parked or world.timers.left("session", group.group_id, member.member_id) is not None

@@ -1,4 +1,4 @@
-"""Every request in every state of a group: what it is answered, as Apache Kafka answers it."""
+"""The response to every classic group request in every group state matches Apache Kafka."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ STATES = ("Dead", "Empty", "PreparingRebalance", "CompletingRebalance", "Stable"
 
 
 class Scene:
-    """A group in one state, with a follower `ada` (static, instance "ada") that is not parked, and a leader."""
+    """A group in a given state, with a leader and a static follower `ada` that has no pending request."""
 
     def __init__(self, state: str) -> None:
         self.world = world = World()

@@ -1,4 +1,4 @@
-"""Share groups as a whole: where they begin when members come, and when administrators move them."""
+"""Share group start offsets: initialization on join, and AlterShareGroupOffsets."""
 
 from __future__ import annotations
 
@@ -21,17 +21,17 @@ from tests.coordinator.group.world import Answered, World
 
 
 class Scene:
-    """A coordinator of groups over one machine, and share coordinators that note what they are asked."""
+    """A share group service with a fake coordinator runtime and a fake state persister."""
 
     def __init__(self) -> None:
         self.world = World(settings=AT_ONCE)
         self.runtime = self
         self.is_replicated = False
         self.starts: dict[int, int] = {}
-        """Where the group begins, by partition."""
+        """The group's start offset per partition."""
         self.error = ErrorCode.NONE
         self.error_afterwards = ErrorCode.NONE
-        """Why the group cannot write what the share coordinators have done."""
+        """The error of group log appends after the share state has been initialized."""
         topics = {
             name: SimpleNamespace(name=name, id=topic.id, partitions=range(topic.partition_count))
             for name, topic in self.world.topics.topics.items()
@@ -39,7 +39,7 @@ class Scene:
         replicas = SimpleNamespace(image=SimpleNamespace(topics=topics))
         self.groups = ShareGroupCoordinator(cast(Any, self), cast(Any, self), cast(Any, replicas))
 
-    # --- the runtime, and the states -------------------------------------------------------------------------------
+    # Fake runtime and persister.
 
     def partition_for(self, group_id: str) -> int:
         return 0
@@ -64,7 +64,7 @@ class Scene:
             self.starts.update((key.partition, start) for key, start in starts.items())
         return {key: refused(Initialized, key.partition, self.error) for key in starts}
 
-    # --- members and administrators --------------------------------------------------------------------------------
+    # Requests.
 
     async def beat(self, member: str, epoch: int = 0) -> ShareGroupHeartbeatResponse:
         names = ["orders"] if epoch == 0 else None
@@ -77,7 +77,7 @@ class Scene:
         return response
 
     async def move(self, start: int) -> tuple[int, int]:
-        """Partition 1 is to begin elsewhere. Returns the errors of the whole and of the partition."""
+        """Alter the start offset of partition 1 and return the top-level and partition error codes."""
         topic = AlterShareGroupOffsetsRequest.Topic
         asked = topic(topic_name="orders", partitions=[topic.Partition(partition_index=1, start_offset=start)])
         response = await self.groups.alter_offsets(AlterShareGroupOffsetsRequest(group_id="g", topics=[asked]))

@@ -1,4 +1,4 @@
-"""Static members (KIP-345): a place in the group that outlives the process which takes it."""
+"""Static membership in classic groups (KIP-345)."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.coordinator.group.world import RANGE, REBALANCE_MS, SESSION_MS, Consu
 
 
 def statics(world: World, *names: str) -> list[Consumer]:
-    """A stable group of static members, each named by its instance id."""
+    """Create a stable group of static members whose instance IDs are their names."""
     consumers = [world.consumer(name, instance_id=name) for name in names]
     world.rebalance(*consumers)
     return consumers
@@ -55,7 +55,7 @@ def test_a_leader_that_comes_back_leads_and_skips_the_assignment() -> None:
 
 
 def test_before_version_9_a_leader_that_comes_back_is_told_of_its_old_id() -> None:
-    """It could not skip the assignment, so it must not take itself for the leader."""
+    """Such a client cannot skip the assignment, so it must not consider itself the leader."""
     world = World()
     ada, bob = statics(world, "ada", "bob")
     leader = ada if ada.leads else bob
@@ -190,7 +190,7 @@ def test_the_size_limit_holds_for_static_members_too() -> None:
 
 
 def test_the_group_forgets_the_old_id_for_good() -> None:
-    """A member that had not synced when it came back does not pull the group down later."""
+    """Otherwise the sync timeout of the old member ID would start a rebalance later."""
     world = World()
     ada, bob = statics(world, "ada", "bob")
     leader, follower = (ada, bob) if ada.leads else (bob, ada)

@@ -1,4 +1,4 @@
-"""SyncGroup and Heartbeat: the assignment becomes durable, then known."""
+"""SyncGroup and Heartbeat. An assignment is persisted before it is returned."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from tests.coordinator.group.world import SESSION_MS, Consumer, World
 
 
 def joined(world: World, *names: str) -> tuple[Consumer, list[Consumer]]:
-    """Consumers that have joined one generation and not synced yet: the leader and the others."""
+    """Return the leader and the followers of a generation that has joined but not synced."""
     consumers = world.stable("g", *names)
     first = consumers[0]
     leader = next(c for c in consumers if c.leads)
@@ -105,7 +105,7 @@ def test_a_sync_that_does_not_fit_is_refused(said: dict[str, str], error: ErrorC
     world = World()
     leader, _ = joined(world, "ada")
     arguments = {"member_id": leader.member_id, "generation": leader.generation, **said}
-    world.sync(**arguments).assert_error(error)  # type: ignore[arg-type]  # a table of keywords
+    world.sync(**arguments).assert_error(error)  # type: ignore[arg-type]  # parametrized keywords
 
 
 def test_a_rebalance_sends_those_who_wait_for_the_assignment_back() -> None:

@@ -1,9 +1,10 @@
-"""A machine in a small world: a log that is a list, time that is moved by hand, requests with verbs.
+"""A harness for the group state machine, with an in-memory log, a manual clock and request helpers.
 
-world = World()
-ada, bob = world.stable("g", "ada", "bob")       # two members of one generation
-world.advance(10_001)
-bob.heartbeat().assert_error(ErrorCode.UNKNOWN_MEMBER_ID)
+Example:
+    world = World()
+    ada, bob = world.stable("g", "ada", "bob")
+    world.advance(10_001)
+    bob.heartbeat().assert_error(ErrorCode.UNKNOWN_MEMBER_ID)
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ REBALANCE_MS = 60_000
 
 
 def subscription(*topics: str) -> bytes:
-    """What a consumer says when it joins: ConsumerProtocolSubscription, version 0."""
+    """Encode a ConsumerProtocolSubscription, version 0."""
     names = b"".join(len(t).to_bytes(2, "big") + t.encode() for t in topics)
     return b"\0\0" + len(topics).to_bytes(4, "big") + names + b"\xff\xff\xff\xff"
 
@@ -44,7 +45,7 @@ RANGE: Protocols = (("range", subscription("orders")),)
 
 
 class Answered(Ticket):
-    """A ticket: the request's answer, once there is one."""
+    """A ticket that captures the response to a request."""
 
     def __init__(self) -> None:
         self.response: Any = None
@@ -68,13 +69,13 @@ class Answered(Ticket):
         return self
 
     def ok(self) -> Any:
-        """The response, which reports no error."""
+        """Assert that the response has no error and return it."""
         self.assert_error(ErrorCode.NONE)
         return self.response
 
 
 class MachineTimers:
-    """Deadlines by a clock that the world moves."""
+    """Timers on a manual clock."""
 
     def __init__(self) -> None:
         self.now_ms = 0
@@ -87,13 +88,13 @@ class MachineTimers:
         self.queue.cancel(key)
 
     def left(self, *key: str) -> int | None:
-        """Milliseconds until the deadline of `key`; None if there is none."""
+        """Return the milliseconds until the deadline of `key`, or None if it is not scheduled."""
         due = self.queue.due(key)
         return None if due is None else due - self.now_ms
 
 
 class Topics:
-    """The cluster's metadata, changed by hand."""
+    """Fake cluster metadata that the test changes."""
 
     def __init__(self, **partition_counts: int) -> None:
         self.version = 0
@@ -104,7 +105,7 @@ class Topics:
             self.put(name, count)
 
     def put(self, name: str, partition_count: int) -> Topic:
-        """Make a topic, or let it grow."""
+        """Create a topic or change its partition count."""
         known = self.topics.get(name)
         self.version += 1
         topic_id = self.version.to_bytes(16, "big") if known is None else known.id
@@ -164,17 +165,17 @@ class World:
             self.write(record)
         self.carry_out(self.machine.on_loaded(now_ms))
 
-    # --- the runtime's part ----------------------------------------------------------------------------------------
+    # Fake runtime.
 
     def write(self, record: LogRecord, producer_id: int = -1) -> None:
-        """The record reaches the machine as bytes, as it does when it is loaded."""
+        """Append a record and replay it from its bytes, as loading does."""
         decoded = self.machine.decode(record.key_bytes, record.value_bytes)
         self.log.append(record)
         if decoded is not None:
             self.machine.replay(decoded, len(self.log) - 1, producer_id)
 
     def carry_out(self, decision: Decision, ticket: Answered | None = None, producer_id: int = -1) -> None:
-        """As `Shard.carry_out`, on a log that commits at once."""
+        """Apply a decision as `Shard.carry_out` does, on a log that commits immediately."""
         answers = list(decision.answers)
         if decision.records and self.append_error is not ErrorCode.NONE:
             concerned = [answer.ticket for answer in answers] + ([ticket] if ticket else [])
@@ -195,7 +196,7 @@ class World:
             answer.ticket.response = answer.response
 
     def advance(self, ms: int) -> None:
-        """Time passes; what falls due happens, in order."""
+        """Advance the clock and fire due timers in order."""
         end = self.timers.now_ms + ms
         while (due := self.timers.queue.next_due()) is not None and due <= end:
             self._set_time(max(due, self.timers.now_ms))
@@ -209,11 +210,11 @@ class World:
         self.timers.now_ms = timer_ms
 
     def settle(self) -> None:
-        """Let deadlines happen that are due already (the initial rebalance, where its delay is 0)."""
+        """Fire the timers that are already due, such as an initial rebalance delay of 0."""
         self.advance(0)
 
     def restarted(self, **config: Any) -> World:
-        """Another broker's machine, loaded from this one's log."""
+        """Return a new harness loaded from this one's log, as after coordinator failover."""
         values = {**self.config._asdict(), **config}
         return World(self.log, seed=self.seed + 1, now_ms=self.now_ms, topics=self.topics, **values)
 
@@ -307,7 +308,7 @@ class World:
         version: int = 9,
         producer_id: int = -1,
     ) -> Answered:
-        """Commit positions; with a producer id within its transaction."""
+        """Commit offsets, transactionally if a producer ID is given."""
         ticket = Answered()
         request = OffsetCommitRequest(
             group_id=group_id,
@@ -336,7 +337,7 @@ class World:
         return ticket
 
     def commit_error(self, *args: Any, **kwargs: Any) -> ErrorCode:
-        """The error of the first partition of a commit."""
+        """Commit offsets and return the error code of the first partition."""
         return ErrorCode(self.commit(*args, **kwargs).response.topics[0].partitions[0].error_code)
 
     def fetch(
@@ -360,7 +361,7 @@ class World:
         return group
 
     def offsets(self, group_id: str = "g", **kwargs: Any) -> dict[tuple[str, int], int]:
-        """All that the group has committed."""
+        """Return all committed offsets of the group."""
         answer = self.fetch(None, group_id=group_id, **kwargs)
         return {(t.name, p.partition_index): p.committed_offset for t in answer.topics for p in t.partitions}
 
@@ -384,7 +385,7 @@ class World:
         self.carry_out(self.machine.delete(group_ids, ticket), ticket)
         return [ErrorCode(result.error_code) for result in ticket.response.results]
 
-    # --- stories ---------------------------------------------------------------------------------------------------
+    # Scenarios.
 
     def group(self, group_id: str = "g") -> ClassicGroup:
         return self.machine.groups[group_id]
@@ -396,13 +397,13 @@ class World:
         return Consumer(self, name, group_id, **join)
 
     def stable(self, group_id: str, *names: str, **join: Any) -> list[Consumer]:
-        """A group with these members, in their first generation together."""
+        """Create a stable group with these members and return them."""
         consumers = [self.consumer(name, group_id, **join) for name in names]
         self.rebalance(*consumers)
         return consumers
 
     def rebalance(self, *consumers: Consumer) -> None:
-        """Everybody joins and syncs."""
+        """Join and sync all the consumers."""
         for consumer in consumers:
             consumer.join()
         self.settle()
@@ -418,7 +419,7 @@ class World:
 
 
 class Consumer:
-    """One client of a group, which remembers what it was told."""
+    """A fake classic consumer that tracks its member ID and generation."""
 
     def __init__(self, world: World, name: str, group_id: str, **join: Any) -> None:
         self.world = world
@@ -434,7 +435,7 @@ class Consumer:
         self.syncing = Answered()
 
     def join(self) -> Answered:
-        """Join, with the id that is given first if one is."""
+        """Send JoinGroup, and repeat it after MEMBER_ID_REQUIRED."""
         self.joining = self.world.join(self.group_id, self.member_id, client_id=self.name, **self.join_arguments)
         if not self.joining.is_parked and self.joining.response.error_code == ErrorCode.MEMBER_ID_REQUIRED:
             self.member_id = self.joining.response.member_id
@@ -442,7 +443,7 @@ class Consumer:
         return self.joining
 
     def take_join(self) -> JoinGroupResponse:
-        """What the join was answered."""
+        """Apply and return the JoinGroup response."""
         response: JoinGroupResponse = self.joining.ok()
         self.member_id = response.member_id
         self.generation = response.generation_id
@@ -451,7 +452,7 @@ class Consumer:
         return response
 
     def sync(self, assignments: dict[str, bytes] | None = None) -> Answered:
-        """Sync; the leader assigns everybody its own id unless told otherwise."""
+        """Send SyncGroup. By default the leader assigns each member its own ID as bytes."""
         if self.leads and assignments is None:
             assignments = {member.member_id: member.member_id.encode() for member in self.members}
         self.syncing = self.world.sync(self.member_id, self.generation, assignments, group_id=self.group_id)
@@ -470,5 +471,5 @@ class Consumer:
 
     @property
     def expects(self) -> bytes:
-        """The assignment that `sync` hands out to it."""
+        """The assignment that this member gets from the default `sync`."""
         return self.member_id.encode()

@@ -1,4 +1,4 @@
-"""The runtime: answers wait for the high watermark, loading lets the loop go on, leadership comes and goes."""
+"""CoordinatorRuntime: responses wait for the high watermark; loading, leadership changes and timers."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ WRITE_TIMEOUT_MS = 5_000
 
 
 class Words:
-    """A machine that keeps what it is told."""
+    """A state machine that records the words replayed into it."""
 
     def __init__(self, timers: Timers) -> None:
         self.timers = timers
@@ -179,7 +179,7 @@ async def test_what_goes_on_after_the_append_may_answer_others(setup: Setup) -> 
 
 
 class SwiftClock(ManualClock):
-    """Each look at it takes a millisecond."""
+    """A clock that advances one millisecond on every read."""
 
     def monotonic(self) -> float:
         self.advance(ms=1)
@@ -187,7 +187,7 @@ class SwiftClock(ManualClock):
 
 
 async def tell_all(setup: Setup, count: int) -> tuple[list[asyncio.Future[HeartbeatResponse]], list[int]]:
-    """So many wait, and are told something together; their answers, and who was told when this returns."""
+    """Complete `count` pending requests in one decision. Return their futures and the indexes completed so far."""
     setup.runtime = CoordinatorRuntime("__words", SwiftClock(), lambda _log, timers: Words(timers))
     setup.lead()
     tickets: list[Ticket] = []
@@ -618,7 +618,7 @@ def test_a_deadline_is_what_was_said_last(actions: list[tuple[str, int, int]]) -
         setup.lead()
         machine = setup.machine()
         for action, name, eighths in actions:
-            key, ms = (str(name),), 125 * eighths  # of a second: clocks show them exactly
+            key, ms = (str(name),), 125 * eighths  # eighths of a second are exact as floats
             if action == "schedule":
                 machine.timers.schedule(key, ms)
                 due[key] = now + ms
@@ -652,7 +652,7 @@ async def test_the_timer_runs_by_itself() -> None:
 
 
 async def test_a_stalled_loop_reads_what_has_arrived_first(setup: Setup) -> None:
-    """The process was stopped for a while: heartbeats lie in the socket's buffer."""
+    """After the process was paused, heartbeats are waiting in the socket buffer and must be read first."""
     setup.lead()
     setup.machine().timers.schedule(("session",), 1_000)
     setup.clock.advance(ms=60_000)

@@ -1,4 +1,4 @@
-"""An internal topic that cannot be created: who asks is answered each time, the log says why once."""
+"""When an internal topic cannot be created, every caller fails and each cause is logged once."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from blumfeld.protocol.messages.create_topics import CreateTopicsRequest, Create
 
 
 class Refusing:
-    """A controller that creates nothing."""
+    """A fake controller that rejects every CreateTopics request."""
 
     def __init__(self) -> None:
         self.asked = 0

@@ -1,4 +1,4 @@
-"""A shard's log on a real replica: cold reads, flushes, a replica that is gone."""
+"""A coordinator's log on a real replica: blocking reads, flushes and replica removal."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ async def test_a_read_that_would_block_happens_in_a_thread(make_brokers: Make, m
         threads.append(threading.current_thread())
         return warm
 
-    monkeypatch.setattr(Log, "read", lambda *_: ReadResult(cold=cold))  # nothing is cold in memory
+    monkeypatch.setattr(Log, "read", lambda *_: ReadResult(cold=cold))  # memory disks never block
     assert bytes(await log.read(0, 1_000)) == bytes(warm.records)
     assert threads != [threading.main_thread()]
 

@@ -1,4 +1,4 @@
-"""What the share coordinator keeps, and for how long."""
+"""Cleanup of share partition state in the share coordinator."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ HERE, GONE = b"h" * 16, b"g" * 16
 
 
 class Cluster:
-    """It has one topic."""
+    """Fake cluster metadata with one topic."""
 
     def has_partition(self, topic_id: bytes, partition: int) -> bool:
         return topic_id == HERE and partition < 4

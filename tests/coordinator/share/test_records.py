@@ -1,6 +1,6 @@
-"""Records of share states exactly as Apache Kafka 4.3.1 writes them, and newer runs laid over older ones as it does.
+"""Share state records and state batch merging match Apache Kafka 4.3.1.
 
-What it writes was printed by Kafka's own classes (`java/ShareRecords.java`). Where Java is present it is printed again.
+`java/ShareRecords.java` prints the expected bytes with Kafka's classes. It runs again where Java is available.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Markers on their way to whoever leads: here, elsewhere, later, never."""
+"""Sending transaction markers to local and remote partition leaders, with retries."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ async def test_a_leader_that_dies_with_the_request_leaves_it_to_the_next() -> No
         scene.send(markers(THERE))
         await scene.until(lambda: dying.requests)
         scene.world.change(topic=THERE[0], leader=3)
-        scene.world.fence(2)  # its silence is not waited for
+        scene.world.fence(2)  # no request timeout is needed
         await scene.ended("app")
         assert asked_for(new) == [{THERE}]
 

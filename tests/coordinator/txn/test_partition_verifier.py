@@ -1,4 +1,4 @@
-"""Asking a transaction's coordinator, wherever it is."""
+"""Verifying a transaction's partitions with a local or remote transaction coordinator."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ PLACES = [("t", 0), ("t", 1)]
 
 
 class Here:
-    """The coordinator of this broker."""
+    """A fake local transaction coordinator."""
 
     def __init__(self, *answers: Any) -> None:
         self.answers = list(answers)
@@ -58,7 +58,7 @@ async def ask(asked: TransactionVerifier, name: str = "app", *, add: bool = True
 
 
 def answer(request: AddPartitionsToTxnRequest) -> AddPartitionsToTxnResponse:
-    """Only partition 0 belongs to transactions."""
+    """Respond that only partition 0 is part of the transaction."""
     result = AddPartitionsToTxnTopicResult
     return AddPartitionsToTxnResponse(
         results_by_transaction=[

@@ -1,7 +1,7 @@
-"""The records of `__transaction_state`, byte for byte as Apache Kafka 4.3.1 writes them.
+"""The records of `__transaction_state` match Apache Kafka 4.3.1 byte for byte.
 
-The bytes below were printed by Kafka's own classes (`java/TransactionRecords.java`), each with the transaction.version
-that it is written at. Where Java is present they are printed again.
+`java/TransactionRecords.java` prints the expected bytes for each transaction.version with Kafka's classes. It runs
+again where Java is available.
 """
 
 from __future__ import annotations

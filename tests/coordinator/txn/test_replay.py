@@ -1,6 +1,6 @@
-"""The law of replay under random walks: another coordinator, loaded from the log, knows what this one knows.
+"""After random operations, a coordinator loaded from the log has the live coordinator's state.
 
-A failing walk prints its seed; `Walk(seed).run(steps)` repeats it.
+`Walk(seed).run(steps)` repeats a failing seed.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ FAILURES = (ErrorCode.NONE, ErrorCode.NONE, ErrorCode.NONE, ErrorCode.NOT_ENOUGH
 
 
 class Walk:
-    """Producers of both generations that do anything at any time, on a log that fails now and then."""
+    """Old and new producers that send random requests to a coordinator whose log appends sometimes fail."""
 
     def __init__(self, seed: int) -> None:
         self.random = Random(seed)

@@ -1,4 +1,4 @@
-"""The transaction coordinator of a broker, where leadership of its topic moves."""
+"""The transaction coordinator across leader changes of `__transaction_state`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What producers with transactional ids live through, in both generations of the protocol."""
+"""The transaction state machine, with clients from before and after KIP-890."""
 
 from __future__ import annotations
 
@@ -254,7 +254,7 @@ def test_partitions_are_verified_for_clients_that_add_them_themselves() -> None:
     world.producer("nobody").verify("orders-0").assert_error(ErrorCode.INVALID_PRODUCER_ID_MAPPING)
 
 
-# --- another coordinator ---------------------------------------------------------------------------------------------
+# Coordinator failover and retries.
 
 
 @pytest.mark.parametrize("committed", [True, False])

@@ -1,10 +1,10 @@
-"""A machine of transactions in a small world: a log that is a list, time moved by hand, producers with verbs.
+"""A harness for the transaction state machine, with an in-memory log, a manual clock and fake producers.
 
-world = World()
-ada = world.producer("ada").ready()     # initialized
-ada.add("orders-0").ok()
-ada.commit().ok()                       # markers are written at once, unless world.marks_at_once is False
-world.advance(60_001)
+Example:
+    world = World()
+    ada = world.producer("ada").ready()
+    ada.add("orders-0").ok()
+    ada.commit().ok()  # writes the markers immediately by default
 """
 
 from __future__ import annotations
@@ -25,13 +25,13 @@ TIMEOUT_MS = 60_000
 
 
 def partition(name: str) -> TopicPartition:
-    """`orders-3` as it is in a transaction."""
+    """Parse a name such as `orders-3` into a topic and partition."""
     topic, index = name.rsplit("-", 1)
     return topic, int(index)
 
 
 class World:
-    """One partition of `__transaction_state`, and what is around it."""
+    """The state machine of one `__transaction_state` partition and its environment."""
 
     def __init__(
         self,
@@ -63,7 +63,7 @@ class World:
             self.machine.replay(decoded, len(self.log) - 1)
         self.carry_out(self.machine.on_loaded(now_ms))
 
-    # --- as the machine's surroundings -----------------------------------------------------------------------------
+    # Callbacks of the state machine.
 
     def take_producer_id(self) -> int | None:
         taken = self.next_producer_id
@@ -77,13 +77,13 @@ class World:
             self.mark(markers)
 
     def mark(self, markers: Markers | None = None) -> None:
-        """All partitions have their markers."""
+        """Report that the markers have been written to all partitions."""
         self.carry_out(self.machine.marked(markers or self.sent[-1], self.now_ms))
 
-    # --- the runtime's part ----------------------------------------------------------------------------------------
+    # Fake runtime.
 
     def carry_out(self, decision: Decision, ticket: Answered | None = None) -> None:
-        """As `Shard.carry_out`."""
+        """Apply a decision as `Shard.carry_out` does."""
         if decision.records and self.append_error is not ErrorCode.NONE:
             if ticket is not None:
                 ticket.refused = self.append_error
@@ -100,7 +100,7 @@ class World:
             self.commit()
 
     def commit(self) -> None:
-        """Everything that was written is committed."""
+        """Commit all appended records and send the waiting responses."""
         while self._waiting:
             decision = self._waiting.pop(0)
             if decision.committed is not None:
@@ -111,7 +111,7 @@ class World:
                 answer.ticket.response = answer.response
 
     def advance(self, ms: int) -> None:
-        """Time passes; what falls due happens, in order."""
+        """Advance the clock and fire due timers in order."""
         end = self.timers.now_ms + ms
         while (due := self.timers.queue.next_due()) is not None and due <= end:
             self._set_time(max(due, self.timers.now_ms))
@@ -125,11 +125,11 @@ class World:
         self.timers.now_ms = timer_ms
 
     def restarted(self, **changes: Any) -> World:
-        """Another coordinator, loaded from this one's log."""
+        """Return a new harness loaded from this one's log, as after coordinator failover."""
         given = {"version": self.transaction_version, "next_producer_id": 5000, **self.config._asdict(), **changes}
         return World(self.log, now_ms=self.now_ms, **given)
 
-    # --- who is there ----------------------------------------------------------------------------------------------
+    # Producers and their state.
 
     def producer(self, transactional_id: str = "ada", *, client_version: int = 2) -> Producer:
         return Producer(self, transactional_id, client_version)
@@ -142,7 +142,7 @@ class World:
 
 
 class Producer:
-    """A client with a transactional id. `client_version` 2: the epoch rises with each end (KIP-890)."""
+    """A fake transactional producer. With `client_version` 2, every EndTxn bumps the epoch (KIP-890)."""
 
     def __init__(self, world: World, transactional_id: str, client_version: int) -> None:
         self.world = world
@@ -151,7 +151,7 @@ class Producer:
         self.producer_id = self.epoch = -1
 
     def initialize(self, *, goes_on: bool = False, timeout_ms: int = TIMEOUT_MS) -> Answered:
-        """InitProducerId; `goes_on`: with the present id and epoch, after an error."""
+        """Send InitProducerId, optionally with the current producer ID and epoch, as after an abortable error."""
         request = InitProducerIdRequest(transactional_id=self.transactional_id, transaction_timeout_ms=timeout_ms)
         if goes_on:
             request.producer_id, request.producer_epoch = self.producer_id, self.epoch
@@ -160,7 +160,7 @@ class Producer:
         return ticket
 
     def ready(self, **how: Any) -> Self:
-        """Initialized, however often it has to ask."""
+        """Initialize the producer, retrying once after CONCURRENT_TRANSACTIONS."""
         ticket = self.initialize(**how)
         if ticket.error is ErrorCode.CONCURRENT_TRANSACTIONS:
             ticket = self.initialize(**how)
@@ -210,7 +210,7 @@ class Producer:
 
 
 class Asked(Answered):
-    """An answer by partition."""
+    """A ticket that captures a response with one error code per partition."""
 
     @property
     def errors(self) -> list[ErrorCode]:

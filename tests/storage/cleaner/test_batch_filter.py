@@ -1,4 +1,4 @@
-"""Cleaning single batches: bytes in, bytes out."""
+"""Compaction of a single record batch."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _RETENTION_MS = 500
 
 
 def cleaning(newest: dict[bytes, int], latest: int = 1_000, **changes: int) -> Cleaning:
-    """A round that knows these newest offsets, up to `latest`."""
+    """Return a batch filter whose offset map has these offsets and ends at `latest`."""
     offsets = OffsetMap(1 << 20)
     for key, offset in newest.items():
         offsets.put(key, offset)
@@ -48,7 +48,7 @@ def test_a_batch_that_keeps_everything_is_not_touched() -> None:
 
 def test_what_is_beyond_the_map_is_not_opened() -> None:
     data = bytearray(build_batch([Record(50, 100, b"a", b"1")], base_offset=50))
-    data[-3:] = b"\xff\xff\xff"  # no record can be read here
+    data[-3:] = b"\xff\xff\xff"  # make the records unreadable
     assert cleaning({b"a": 900}, latest=49).clean(RecordBatch(data)) == data
 
 

@@ -1,4 +1,4 @@
-"""Which data were aborted, and which markers are still needed, as a pass over the log sees it."""
+"""Tracking of aborted batches and removable transaction markers during compaction."""
 
 from __future__ import annotations
 

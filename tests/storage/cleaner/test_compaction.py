@@ -1,4 +1,4 @@
-"""Compaction of whole logs: what is due, what a round leaves, what it never touches."""
+"""Log compaction: cleanable ranges, retained records and interrupted rounds."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ _DAY_MS = 86_400_000
 
 
 def full_history(**config: Any) -> History:
-    """Ten keys, written over and over; several segments."""
+    """Return a log of several segments with ten repeatedly overwritten keys."""
     history = History(**config)
     for number in range(200):
         history.put(f"k{number % 10}", f"v{number}")
     return history
 
 
-# What is due.
+# Cleanable ranges.
 def test_the_active_segment_is_never_cleaned() -> None:
     history = History()
     history.put("a", "1")
@@ -95,7 +95,7 @@ def test_a_record_that_waited_too_long_makes_the_log_due() -> None:
         assert (due.overdue, is_due(due)) == (expected, expected)
 
 
-# What a round leaves.
+# Retained records.
 def test_the_newest_value_of_each_key_is_left() -> None:
     history = full_history()
     before, size = history.state(), history.log.size
@@ -213,11 +213,11 @@ def test_aborted_data_go_and_their_marker_follows() -> None:
     history.compact()
     assert history.state() == {b"a": b"kept", b"c": b"1"}
     assert history.offsets() == [0, 5]
-    # the last data batch of the live producer stays empty, and so does its marker while that batch is there
+    # The active producer's last batch is kept empty, and its marker stays as long as that batch does.
     kinds = [(batch.base_offset, batch.is_control, batch.record_count) for batch in history.batches()]
     assert kinds == [(0, False, 1), (1, True, 1), (3, False, 0), (4, True, 1), (5, False, 1)]
     assert [aborted.first_offset for aborted in history.log.aborted_transactions(0, 6)] == [2]
-    # the producer is forgotten: nothing of the transaction is left, so its marker gets a horizon and goes
+    # After the producer expires, the empty batch is removed, and then the marker gets a delete horizon.
     history.log.producers.clear(history.log.log_end_offset)
     history.compact()
     assert [batch.base_offset for batch in history.batches()] == [0, 1, 4, 5]
@@ -338,7 +338,7 @@ def test_appends_and_reads_go_on_between_the_steps() -> None:
 
 
 def test_between_the_steps_no_file_is_touched() -> None:
-    """What is done there, appends wait for."""
+    """Appends have to wait for any work that is done between steps."""
     disk = FaultyDisk(1)
     history = full_history(disk=disk)
     for producer in (1, 2, 3):
@@ -375,7 +375,7 @@ def test_a_full_disk_stops_the_round_and_spares_the_log() -> None:
     assert history.offsets() == history.survivors(history.log.active.base_offset, tombstones=True)
 
 
-# Against the model, on any history.
+# Random histories against a model.
 _keys = st.sampled_from([b"a", b"b", b"c", b"d", b"long" * 20, b""])
 _values = st.one_of(st.none(), st.sampled_from([b"", b"x", b"y" * 200]))
 _action = st.one_of(
@@ -404,7 +404,7 @@ _action = st.one_of(
 
 
 def play(history: History, actions: list[tuple[object, ...]], checkpoint: list[int]) -> None:
-    """Let the actions happen, with what must hold after each compaction."""
+    """Apply the actions and check the invariants after each compaction."""
     for action in actions:
         match action:
             case ("write", records, int(producer_id), int(codec)):

@@ -1,4 +1,4 @@
-"""The cleaner: the dirtiest log first, one step a turn, checkpoints that tell the truth."""
+"""LogCleaner: log selection, stepwise rounds, checkpoints and failures."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.storage.history import History
 
 
 class Shop:
-    """A cleaner whose steps run when the test says so."""
+    """A log cleaner whose background steps the test runs."""
 
     def __init__(self, *histories: History, settings: tuple[str, ...] = ()) -> None:
         self.histories = histories
@@ -46,7 +46,7 @@ class Shop:
             future.set_exception(error)
 
     def run(self) -> int:
-        """Turns and steps until nothing is left to do; how many steps."""
+        """Run the cleaner until it is idle and return the number of steps."""
         steps = 0
         self.turn()
         while self.cleaner.busy:
@@ -173,7 +173,7 @@ def test_damaged_data_make_a_log_uncleanable_and_spare_the_others() -> None:
 
 
 def test_a_time_that_64_bits_do_not_hold_is_compacted() -> None:
-    """It came before the topic was compacted, or from another leader."""
+    """Such a record can predate the compact policy or come from another leader."""
     strange = History(cleanup_policy=("delete",))
     assert strange.log.append_as_leader(far_future(), 0, now_ms=NOW).error is ErrorCode.NONE
     strange.log.update_config(dirty().log.config)

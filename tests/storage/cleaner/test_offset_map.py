@@ -1,4 +1,4 @@
-"""The offset map: exact, bounded, and as large as it says."""
+"""The cleaner's offset map is exact and stays within its memory limit."""
 
 from __future__ import annotations
 

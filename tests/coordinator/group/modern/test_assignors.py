@@ -1,4 +1,4 @@
-"""The assignors: what they promise, and that Apache Kafka's make the same of the same groups."""
+"""The server-side range and uniform assignors: their guarantees, and agreement with Apache Kafka."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ Targets = dict[str, Assignment]
 
 
 def topic(number: int) -> bytes:
-    """Ids whose order is the same in Java's hash tables and here."""
+    """Return a topic ID that has the same order in Java's hash tables as here."""
     return number.to_bytes(16, "big")
 
 
 class Life:
-    """A group that lives on: members come, go and change their minds, topics grow, each time it is assigned anew."""
+    """A random group whose members join and leave and whose topics grow."""
 
     def __init__(self, seed: int, name: str) -> None:
         self.random = random = Random(seed)
@@ -68,7 +68,7 @@ class Life:
         return GroupSpec(members, {t: n for t, n in self.counts.items() if t in subscribed}, self.are_alike)
 
     def assign(self) -> tuple[str, str]:
-        """What Java is told, and what it is to answer."""
+        """Compute an assignment and return the Java program's input line and expected output line."""
         spec = self.spec()
         told = [
             self.name,
@@ -144,7 +144,7 @@ def test_kafkas_assignors_make_the_same_of_the_same() -> None:
 
 @pytest.mark.parametrize("others", [[topic(1)], [topic(2)]], ids=["alike", "mixed"])
 def test_what_was_two_members_is_one_members(others: list[bytes]) -> None:
-    """Of an assignment that was written in part."""
+    """A partly written target assignment can contain such duplicates."""
     members = {
         "ada": MemberSpec([topic(1)], {topic(1): (0, 1, 2)}),
         "bob": MemberSpec([topic(1)], {topic(1): (1, 2, 3)}),

@@ -1,4 +1,4 @@
-"""Members of share groups: what each heartbeat tells them, and which partitions may be assigned."""
+"""ShareGroupHeartbeat: membership, and assignment of partitions with initialized state."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def world() -> World:
 
 
 class Member:
-    """A member as clients behave: `beat()` with what it was told last."""
+    """A fake share consumer that tracks its epoch and assignment."""
 
     def __init__(self, world: World, name: str, *topics: str) -> None:
         self.world, self.name, self.topics = world, name, list(topics) or ["orders"]
@@ -54,7 +54,7 @@ class Member:
 
 
 def begin_states(world: World) -> None:
-    """The share coordinator has done what the group wants."""
+    """Report that the share coordinator has initialized the group's pending partitions."""
     group = world.machine.share.group("g")
     assert group is not None
     world.carry_out(world.machine.share.begun("g", dict(group.states.beginning)))

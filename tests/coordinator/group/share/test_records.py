@@ -1,7 +1,6 @@
-"""Records of share groups exactly as Apache Kafka 4.3.1 writes them.
+"""Share group records match Apache Kafka 4.3.1 byte for byte.
 
-What it writes was printed by Kafka's own classes (`java/ShareGroupRecords.java`). Where Java is present it is printed
-again.
+`java/ShareGroupRecords.java` prints the expected bytes with Kafka's classes. It runs again where Java is available.
 """
 
 from __future__ import annotations

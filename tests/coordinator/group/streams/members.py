@@ -1,4 +1,4 @@
-"""Threads of Kafka Streams applications, as they behave: they remember what they were told and say what they have."""
+"""Fake Kafka Streams threads that track their epoch and tasks."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def subtopology(
     joined: tuple[tuple[str, ...], ...] = (),
     counts: dict[str, int] | None = None,
 ) -> Topology.Subtopology:
-    """Part of a topology. `joined`: topics that must be as large as each other; `counts`: what it says of sizes."""
+    """Build a subtopology. `joined` lists co-partitioned topics; `counts` fixes internal topics' partition counts."""
 
     def infos(names: tuple[str, ...]) -> list[TopicInfo]:
         return [
@@ -66,7 +66,7 @@ STATELESS = topology(subtopology("0", "orders"))
 
 
 def beat(world: World, **fields: Any) -> Answered:
-    """One StreamsGroupHeartbeat; the response alone is kept as the answer, and what is missing beside it."""
+    """Send one StreamsGroupHeartbeat. The ticket's `missing` attribute lists the internal topics to create."""
     ticket = Answered()
     client = Client(fields.pop("client_id", "client"), fields.pop("host", "/127.0.0.1"))
     fields = {"group_id": "g", "member_epoch": 0, "endpoint_information_epoch": 0, **fields}
@@ -79,7 +79,7 @@ def beat(world: World, **fields: Any) -> Answered:
 
 
 class Member:
-    """A thread: `join()`, `beat()` until nothing changes, `leave()`."""
+    """A stream thread that is a member of a streams group."""
 
     def __init__(
         self,
@@ -108,7 +108,7 @@ class Member:
         self.error = ErrorCode.NONE
 
     def join(self) -> Answered:
-        """Say everything, as at the beginning or after having been fenced."""
+        """Send a full heartbeat with epoch 0, as at startup or after fencing."""
         self.epoch, self.tasks = 0, {role: {} for role in ROLES}
         host_and_port = self.endpoint
         return self._send(
@@ -121,7 +121,7 @@ class Member:
         )
 
     def beat(self, *, says_what_it_has: bool = True, **fields: Any) -> Answered:
-        """Go on; by default with what it has, as after a change."""
+        """Send a heartbeat, by default with the owned tasks."""
         if says_what_it_has:
             for role, tasks in self.tasks.items():
                 fields[f"{role}_tasks"] = [TaskIds(subtopology_id=n, partitions=p) for n, p in tasks.items()]
@@ -141,7 +141,7 @@ class Member:
         return answered
 
     def take(self, response: StreamsGroupHeartbeatResponse) -> None:
-        """Do as the coordinator says."""
+        """Apply a heartbeat response."""
         self.error = ErrorCode(response.error_code)
         if self.error is ErrorCode.NONE:
             self.epoch = response.member_epoch
@@ -170,20 +170,20 @@ class Member:
 
 
 def make_missing(world: World, *members: Member) -> None:
-    """Create the internal topics that members were told to wait for, as the broker does."""
+    """Create the missing internal topics, as the broker does."""
     answered = [beat_missing(member) for member in members]
     for name, count in {pair for some in answered for pair in some}:
         world.topics.put(name, count)
 
 
 def beat_missing(member: Member) -> list[tuple[str, int]]:
-    """What is to be created, with its number of partitions."""
+    """Send a heartbeat and return the missing internal topics with their partition counts."""
     answered = member.beat()
     return [(topic.name, topic.num_partitions) for topic in answered.missing]  # type: ignore[attr-defined]
 
 
 def settle(*members: Member, rounds: int = 10) -> None:
-    """Everybody sends heartbeats until nothing changes any more."""
+    """Send heartbeats from all members until the assignment is stable."""
     for _ in range(rounds):
         before = [(member.epoch, dict(member.tasks)) for member in members]
         for member in members:

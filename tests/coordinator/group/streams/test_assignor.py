@@ -1,4 +1,4 @@
-"""The sticky assignor: what it promises, and that Apache Kafka's does no better."""
+"""The sticky task assignor: its guarantees, and a comparison with Apache Kafka's."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ PROGRAM = Path(__file__).parent / "java" / "TaskAssignors.java"
 
 
 class Life:
-    """An application that lives on: threads and processes come and go, topics grow, each time it is assigned anew."""
+    """A random Streams application whose processes join and leave and whose topics grow."""
 
     def __init__(self, seed: int) -> None:
         self.random = random = Random(seed)
@@ -33,7 +33,7 @@ class Life:
             self.join()
 
     def join(self) -> None:
-        """A process with one to three threads."""
+        """Add a process with one to three threads."""
         self._number += 1
         for thread in range(self.random.randint(1, 3)):
             self.processes[f"p{self._number}-{thread}"] = f"p{self._number}"
@@ -122,7 +122,7 @@ def shown(tasks: Mapping[str, tuple[int, ...]]) -> str:
 
 
 def told(life: Life) -> str:
-    """The application as the Java program reads it."""
+    """Return the application as an input line for the Java program."""
     parts = ",".join(f"{name}:{count}:{int(name in life.stateful)}" for name, count in life.counts.items())
     threads = [
         f"{thread}|{process}|{shown(before.active)}|{shown(before.standby)}"
@@ -133,21 +133,21 @@ def told(life: Life) -> str:
 
 
 def kept(before: dict[str, Target], after: dict[str, Target]) -> int:
-    """How many active tasks stay where they were."""
+    """Count the active tasks that stay on their thread."""
     return sum(
         len(tasks(target, "active") & tasks(before.get(name, NOTHING), "active")) for name, target in after.items()
     )
 
 
 def spread(targets: dict[str, Target]) -> int:
-    """How many more active tasks the busiest thread has than the idlest."""
+    """Return the difference between the largest and smallest number of active tasks per thread."""
     loads = [len(tasks(target, "active")) for target in targets.values()]
     return max(loads) - min(loads)
 
 
 @pytest.mark.java
 def test_kafkas_assignor_keeps_no_more_tasks_and_spreads_them_no_better() -> None:
-    """Where threads are equal it goes by the order of its hash tables: the numbers are compared, not the names."""
+    """Apache Kafka breaks ties by hash order, so only the totals are compared."""
     lines, ours = [], []
     for seed in range(400):
         life = Life(seed)

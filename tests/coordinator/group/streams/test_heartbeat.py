@@ -1,4 +1,4 @@
-"""Members of streams groups: what each heartbeat tells them."""
+"""StreamsGroupHeartbeat: membership, task assignment and statuses."""
 
 from __future__ import annotations
 

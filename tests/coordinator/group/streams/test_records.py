@@ -1,7 +1,6 @@
-"""Records of streams groups exactly as Apache Kafka 4.3.1 writes them.
+"""Streams group records match Apache Kafka 4.3.1 byte for byte.
 
-What it writes was printed by Kafka's own classes (`java/StreamsGroupRecords.java`). Where Java is present it is printed
-again.
+`java/StreamsGroupRecords.java` prints the expected bytes with Kafka's classes. It runs again where Java is available.
 """
 
 from __future__ import annotations
@@ -83,7 +82,7 @@ BOB = StreamsMember("bob", member_epoch=1, client_id="client")
 
 
 def topology() -> Topology:
-    """With all that a topology can say."""
+    """Return a topology that uses every field."""
     second = subtopology(
         "1", "users", repartition=("again",), changelogs=("changes",), joined=(("users", "again"),), counts={"again": 5}
     )

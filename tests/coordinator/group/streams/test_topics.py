@@ -1,4 +1,4 @@
-"""What topologies make of the cluster's topics, and that Apache Kafka makes the same of the same."""
+"""Deriving task counts and internal topics from a topology, and agreement with Apache Kafka."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ def test_a_topology_that_no_topics_could_satisfy_is_refused(given: Given) -> Non
 
 
 def story(random: Random) -> tuple[str, Given, dict[str, int]]:
-    """A topology as Java is told it, and as we are; some make no sense."""
+    """Return a random, possibly invalid topology as Java input line and as request, with the topics' partition counts."""
     sizes = {f"t{n}": random.choice((1, 2, 3, 3, 3)) for n in range(random.randint(1, 4))}
     count = random.choice((1, 2, 3, 5, 14))
     internal = [f"r{n}" for n in range(random.randint(0, count))]
@@ -115,7 +115,7 @@ def story(random: Random) -> tuple[str, Given, dict[str, int]]:
 
 
 def answer(given: Given, sizes: dict[str, int]) -> str:
-    """What we make of it, in the words of the Java program."""
+    """Return Blumfeld's result in the output format of the Java program."""
     try:
         found = configured(given, **sizes)
     except Refused:
