@@ -24,11 +24,11 @@ def test_a_whole_text_is_matched() -> None:
     assert [matches(text) for text in ("app-12", "x", "app-", "an app-1")] == [True, True, False, False]
 
 
-def test_what_is_no_expression_is_none() -> None:
+def test_invalid_pattern_has_no_matcher() -> None:
     assert matcher("(") is None
 
 
-def test_a_pattern_that_python_would_never_finish() -> None:
+def test_pattern_with_catastrophic_backtracking_finishes() -> None:
     matches = matcher("(a+)+$")
     assert matches is not None
     assert not matches("a" * 10_000 + "!")

@@ -83,7 +83,7 @@ async def test_a_transaction_in_every_version(brokers: Brokers, version: int) ->
     assert await add(brokers, producer, version, epoch=int(version == 5)) is ErrorCode.NONE, "waits for the markers"
 
 
-async def test_older_clients_are_told_of_their_successor_in_their_words(brokers: Brokers) -> None:
+async def test_fencing_error_code_depends_on_the_request_version(brokers: Brokers) -> None:
     producer = await init(brokers)
     await init(brokers)
     for version, told in ((1, ErrorCode.INVALID_PRODUCER_EPOCH), (3, ErrorCode.PRODUCER_FENCED)):
@@ -107,11 +107,11 @@ async def test_older_clients_are_told_of_their_successor_in_their_words(brokers:
         ({"producer_id": 5}, ErrorCode.INVALID_REQUEST),
     ],
 )
-async def test_what_cannot_be_a_producer(brokers: Brokers, fields: dict[str, Any], error: ErrorCode) -> None:
+async def test_invalid_init_producer_id_is_rejected(brokers: Brokers, fields: dict[str, Any], error: ErrorCode) -> None:
     assert (await init(brokers, **fields)).error_code == error
 
 
-async def test_a_partition_that_is_not_there_is_refused_and_the_others_with_it(brokers: Brokers) -> None:
+async def test_adding_an_unknown_partition_is_rejected(brokers: Brokers) -> None:
     producer = await init(brokers)
     asked = asyncio.ensure_future(add(brokers, producer, topic="missing"))
     while not asked.done():
@@ -144,7 +144,7 @@ async def test_transactions_are_listed_with_filters(brokers: Brokers) -> None:
     assert (await brokers.call(1, bad, 2)).error_code == ErrorCode.INVALID_REGULAR_EXPRESSION
 
 
-async def test_one_broker_is_enough_without_a_setting(make_brokers: Make) -> None:
+async def test_transaction_topic_is_created_on_one_broker_by_default(make_brokers: Make) -> None:
     brokers = make_brokers()
     await brokers.call(1, FindCoordinatorRequest(key="ada", key_type=1), 3)
     (made,) = brokers.controller.asked[0].topics
@@ -160,7 +160,7 @@ async def test_one_broker_is_enough_without_a_setting(make_brokers: Make) -> Non
     }
 
 
-async def test_another_broker_knows_the_transactions_when_it_leads(make_brokers: Make) -> None:
+async def test_transactions_fail_over_to_another_broker(make_brokers: Make) -> None:
     brokers = make_brokers(2)
     brokers.world.create_topic([1])
     await brokers.call(1, FindCoordinatorRequest(key="ada", key_type=1), 3)

@@ -7,7 +7,7 @@ from itertools import count
 from blumfeld.coordinator.group.causes import LONGEST, MOST_CAUSES, MOST_GROUPS, Causes
 
 
-def test_the_last_causes_of_the_last_groups_are_known() -> None:
+def test_only_recent_causes_of_recent_groups_are_kept() -> None:
     causes = Causes(count().__next__)
     for number in range(MOST_CAUSES + 2):
         causes.note("kitchen", f"{number}" * 1000)

@@ -17,7 +17,7 @@ def world_with_retention() -> World:
     return World(offsets_retention_ms=RETENTION, retention_check_interval_ms=CHECK)
 
 
-def test_offsets_of_no_group_expire_after_their_commit_each() -> None:
+def test_simple_group_offsets_expire_by_their_commit_time() -> None:
     world = world_with_retention()
     world.commit({T0: 1})
     world.advance(RETENTION // 2)
@@ -30,7 +30,7 @@ def test_offsets_of_no_group_expire_after_their_commit_each() -> None:
     assert world.restarted().state() == "Dead"
 
 
-def test_offsets_of_a_group_that_was_left_expire_after_that() -> None:
+def test_offsets_expire_after_the_group_becomes_empty() -> None:
     world = world_with_retention()
     (ada,) = world.stable("g", "ada")
     ada.commit({T0: 1})
@@ -44,7 +44,7 @@ def test_offsets_of_a_group_that_was_left_expire_after_that() -> None:
     assert world.state() == "Dead"
 
 
-def test_a_living_consumer_group_keeps_what_it_reads() -> None:
+def test_active_group_keeps_offsets_of_subscribed_topics() -> None:
     world = world_with_retention()
     (ada,) = world.stable("g", "ada")  # subscribes to orders
     ada.commit({T0: 1, ("users", 0): 2})
@@ -55,7 +55,7 @@ def test_a_living_consumer_group_keeps_what_it_reads() -> None:
     assert world.state() == "Stable"
 
 
-def test_a_living_group_of_another_kind_keeps_everything() -> None:
+def test_active_group_of_another_protocol_type_keeps_all_offsets() -> None:
     world = world_with_retention()
     (ada,) = world.stable("g", "ada", protocol_type="connect")
     ada.commit({T0: 1})
@@ -65,7 +65,7 @@ def test_a_living_group_of_another_kind_keeps_everything() -> None:
     assert world.offsets() == {T0: 1}
 
 
-def test_a_client_may_say_how_long() -> None:
+def test_commit_can_set_its_own_retention_time() -> None:
     """OffsetCommit up to version 4 allows this. The offset is stored in record version 1."""
     world = world_with_retention()
     world.commit({T0: 1}, retention_ms=2 * CHECK, version=4)
@@ -77,14 +77,14 @@ def test_a_client_may_say_how_long() -> None:
     assert world.offsets() == {}
 
 
-def test_a_client_may_say_forever() -> None:
+def test_maximum_retention_time_never_expires() -> None:
     world = world_with_retention()
     world.commit({T0: 1}, retention_ms=2**63 - 1, version=4)
     world.advance(2 * RETENTION)
     assert world.restarted().offsets() == {T0: 1}
 
 
-def test_what_an_open_transaction_has_committed_stays() -> None:
+def test_offset_with_a_pending_transactional_commit_does_not_expire() -> None:
     world = world_with_retention()
     world.commit({T0: 1})
     world.write(records.offset_commit("g", "orders", 0, CommittedOffset(9, -1, "", START_MS)), producer_id=7)
@@ -95,21 +95,21 @@ def test_what_an_open_transaction_has_committed_stays() -> None:
     assert world.state() == "Dead"
 
 
-def test_a_group_somebody_is_about_to_join_stays() -> None:
+def test_group_with_a_pending_member_does_not_expire() -> None:
     world = world_with_retention()
     member_id = world.join(session_timeout_ms=2 * CHECK).response.member_id
     world.advance(CHECK)
     world.join(member_id=member_id).assert_parked()
 
 
-def test_an_empty_group_that_never_came_to_be_goes() -> None:
+def test_group_that_never_had_members_expires() -> None:
     world = world_with_retention()
     world.join()
     world.advance(SESSION_MS + CHECK)
     assert world.state() == "Dead"
 
 
-def test_a_sweep_is_done_in_turns() -> None:
+def test_expiration_writes_tombstones_in_batches() -> None:
     world = world_with_retention()
     count = 2 * budgets.EXPIRY_TOMBSTONES + 10
     world.commit({("orders", n): n for n in range(count)})
@@ -122,7 +122,7 @@ def test_a_sweep_is_done_in_turns() -> None:
     assert (world.state(), world.state("other")) == ("Dead", "Dead")
 
 
-def test_a_sweep_that_cannot_be_written_is_left_for_the_next_interval() -> None:
+def test_failed_expiration_is_retried_at_the_next_interval() -> None:
     world = world_with_retention()
     world.commit({T0: 1})
     world.append_error = ErrorCode.NOT_ENOUGH_REPLICAS
@@ -133,7 +133,7 @@ def test_a_sweep_that_cannot_be_written_is_left_for_the_next_interval() -> None:
     assert world.state() == "Dead"
 
 
-def test_offsets_of_a_deleted_topic_go_at_once() -> None:
+def test_offsets_of_a_deleted_topic_are_removed_immediately() -> None:
     world = world_with_retention()
     old, new = b"o" * 16, b"n" * 16
     world.commit({T0: 1}, topic_id=old)

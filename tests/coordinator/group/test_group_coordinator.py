@@ -40,7 +40,7 @@ async def offset_of(brokers: Brokers, node_id: int, group_id: str = "g") -> int:
     return int(response.groups[0].topics[0].partitions[0].committed_offset)
 
 
-async def test_a_single_broker_answers_at_once(make_brokers: Make) -> None:
+async def test_single_broker_responds_synchronously(make_brokers: Make) -> None:
     brokers = make_brokers()
     brokers.world.create_topic([1])
     reply = brokers.start(1, commit("g", 5), 8)
@@ -59,7 +59,7 @@ async def test_a_commit_waits_for_all_in_sync_replicas(make_brokers: Make) -> No
     assert error_of(await committing) is ErrorCode.NONE
 
 
-async def test_another_broker_takes_the_groups_over(make_brokers: Make) -> None:
+async def test_groups_fail_over_to_another_broker(make_brokers: Make) -> None:
     brokers = make_brokers(2, replicas=(1, 2))
     brokers.world.create_topic([1])
     joining = asyncio.ensure_future(brokers.joined("g"))
@@ -88,7 +88,7 @@ async def test_another_broker_takes_the_groups_over(make_brokers: Make) -> None:
     assert brokers.start(1, beat, 4).error_code == ErrorCode.NONE
 
 
-async def test_whoever_waits_is_sent_elsewhere_on_failover(make_brokers: Make) -> None:
+async def test_pending_commit_gets_not_coordinator_on_failover(make_brokers: Make) -> None:
     brokers = make_brokers(2, replicas=(1, 2))
     brokers.world.create_topic([1])
     committing = brokers.start(1, commit("g", 5), 8)
@@ -97,7 +97,7 @@ async def test_whoever_waits_is_sent_elsewhere_on_failover(make_brokers: Make) -
     assert error_of(await committing) is ErrorCode.NOT_COORDINATOR
 
 
-async def test_whoever_waits_is_refused_when_the_replica_goes(make_brokers: Make) -> None:
+async def test_pending_commit_gets_not_coordinator_when_the_replica_is_removed(make_brokers: Make) -> None:
     brokers = make_brokers(2, replicas=(1, 2))
     brokers.world.create_topic([1])
     committing = brokers.start(1, commit("g", 5), 8)
@@ -107,7 +107,7 @@ async def test_whoever_waits_is_refused_when_the_replica_goes(make_brokers: Make
     assert error_of(await committing) is ErrorCode.NOT_COORDINATOR
 
 
-async def test_a_replica_that_goes_while_it_is_loaded_leaves_the_others_to_be_loaded(
+async def test_replica_removed_during_loading_does_not_block_other_partitions(
     make_brokers: Make, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     brokers = make_brokers(2, replicas=(1, 2))
@@ -141,7 +141,7 @@ async def test_a_new_epoch_of_the_same_leader_changes_nothing(make_brokers: Make
     assert await offset_of(brokers, 1) == 5
 
 
-async def test_too_few_replicas_refuse_a_commit(make_brokers: Make) -> None:
+async def test_commit_is_rejected_below_min_isr(make_brokers: Make) -> None:
     brokers = make_brokers(2, with_topic=False)
     brokers.world.create_topic([1, 2], partitions=3, name=OFFSETS_TOPIC, min_isr=2)
     brokers.world.create_topic([1])
@@ -150,7 +150,7 @@ async def test_too_few_replicas_refuse_a_commit(make_brokers: Make) -> None:
     assert await offset_of(brokers, 1) == -1
 
 
-async def test_offsets_of_a_deleted_topic_are_forgotten(make_brokers: Make) -> None:
+async def test_offsets_of_a_deleted_topic_are_removed(make_brokers: Make) -> None:
     brokers = make_brokers()
     brokers.world.create_topic([1])
     await brokers.call(1, commit("g", 5), 8)
@@ -159,7 +159,7 @@ async def test_offsets_of_a_deleted_topic_are_forgotten(make_brokers: Make) -> N
     assert await offset_of(brokers, 1) == -1
 
 
-async def test_when_the_topic_itself_is_deleted_its_groups_are_gone(make_brokers: Make) -> None:
+async def test_deleting_the_offsets_topic_removes_its_groups(make_brokers: Make) -> None:
     brokers = make_brokers()
     brokers.world.create_topic([1])
     await brokers.call(1, commit("g", 5), 8)
@@ -170,7 +170,7 @@ async def test_when_the_topic_itself_is_deleted_its_groups_are_gone(make_brokers
     assert await offset_of(brokers, 1) == -1
 
 
-async def test_a_member_whose_connection_closed_is_gone_early(make_brokers: Make) -> None:
+async def test_dynamic_member_expires_early_after_its_connection_closes(make_brokers: Make) -> None:
     brokers = make_brokers()
     left = await brokers.joined("g")
     kept = await brokers.joined("h", instance_id="i")
@@ -184,7 +184,7 @@ async def test_a_member_whose_connection_closed_is_gone_early(make_brokers: Make
     groups.connection_closed(99)
 
 
-async def test_a_clock_that_is_moved_ends_sessions(make_brokers: Make) -> None:
+async def test_advancing_the_clock_expires_sessions(make_brokers: Make) -> None:
     brokers = make_brokers()
     member = await brokers.joined("g")
     brokers.world.clock.advance(ms=10_000)
@@ -199,7 +199,7 @@ async def test_a_clock_that_is_moved_ends_sessions(make_brokers: Make) -> None:
 # --- the internal topic ----------------------------------------------------------------------------------------------
 
 
-async def test_the_topic_is_made_when_it_is_needed_once(make_brokers: Make) -> None:
+async def test_offsets_topic_is_created_once_on_demand(make_brokers: Make) -> None:
     brokers = make_brokers(with_topic=False)
     topic = brokers.groups[1].topic
     assert not topic.exists
@@ -215,7 +215,9 @@ async def test_the_topic_is_made_when_it_is_needed_once(make_brokers: Make) -> N
     }
 
 
-async def test_a_refused_creation_is_told_and_tried_again(make_brokers: Make, caplog: pytest.LogCaptureFixture) -> None:
+async def test_failed_topic_creation_is_logged_and_retried(
+    make_brokers: Make, caplog: pytest.LogCaptureFixture
+) -> None:
     brokers = make_brokers(with_topic=False)
     topic = brokers.groups[1].topic
     brokers.controller.refusal = ErrorCode.INVALID_REPLICATION_FACTOR
@@ -225,7 +227,7 @@ async def test_a_refused_creation_is_told_and_tried_again(make_brokers: Make, ca
     assert await topic.ensure(5_000)
 
 
-async def test_somebody_elses_creation_is_as_good(make_brokers: Make) -> None:
+async def test_concurrent_topic_creation_by_another_broker_is_accepted(make_brokers: Make) -> None:
     brokers = make_brokers(with_topic=False)
     topic = brokers.groups[1].topic
     brokers.controller.refusal = ErrorCode.TOPIC_ALREADY_EXISTS
@@ -237,7 +239,7 @@ async def test_somebody_elses_creation_is_as_good(make_brokers: Make) -> None:
     assert await waiting
 
 
-async def test_metadata_that_does_not_arrive_is_not_waited_for_forever(make_brokers: Make) -> None:
+async def test_waiting_for_the_topic_metadata_times_out(make_brokers: Make) -> None:
     brokers = make_brokers(with_topic=False)
     brokers.controller.refusal = ErrorCode.TOPIC_ALREADY_EXISTS
     assert not await brokers.groups[1].topic.ensure(20)

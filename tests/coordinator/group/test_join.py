@@ -27,21 +27,21 @@ def test_a_new_member_is_given_an_id_first_and_joins_with_it() -> None:
 
 
 @pytest.mark.parametrize("version", [0, 1, 2, 3])
-def test_before_version_4_a_new_member_is_taken_at_once(version: int) -> None:
+def test_new_member_needs_no_member_id_before_version_4(version: int) -> None:
     world = World()
     joining = world.join(version=version).assert_parked()
     world.settle()
     assert joining.ok().member_id
 
 
-def test_the_first_request_writes_that_the_group_exists() -> None:
+def test_first_join_persists_an_empty_group() -> None:
     world = World()
     world.join()
     assert world.state() == "Empty"
     assert world.restarted().state() == "Empty"
 
 
-def test_a_group_that_cannot_be_written_does_not_come_to_be() -> None:
+def test_group_is_not_created_if_the_write_fails() -> None:
     world = World()
     world.append_error = ErrorCode.NOT_ENOUGH_REPLICAS
     assert world.join().refused is ErrorCode.NOT_ENOUGH_REPLICAS
@@ -50,7 +50,7 @@ def test_a_group_that_cannot_be_written_does_not_come_to_be() -> None:
     world.join().assert_error(ErrorCode.MEMBER_ID_REQUIRED)
 
 
-def test_an_unknown_id_is_told_so_and_makes_no_group() -> None:
+def test_unknown_member_id_is_rejected_and_creates_no_group() -> None:
     world = World()
     response = world.join(member_id="ghost").assert_error(ErrorCode.UNKNOWN_MEMBER_ID).response
     assert response.member_id == "ghost"
@@ -58,7 +58,9 @@ def test_an_unknown_id_is_told_so_and_makes_no_group() -> None:
 
 
 @pytest.mark.parametrize(("protocol_type", "protocols"), [("", RANGE), ("consumer", ())])
-def test_who_names_no_protocol_is_refused(protocol_type: str, protocols: tuple[tuple[str, bytes], ...]) -> None:
+def test_join_without_protocol_type_or_protocols_is_rejected(
+    protocol_type: str, protocols: tuple[tuple[str, bytes], ...]
+) -> None:
     world = World()
     world.join(protocol_type=protocol_type, protocols=protocols).assert_error(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
     assert world.state() == "Dead"
@@ -82,7 +84,7 @@ def test_the_protocol_with_most_votes_wins() -> None:
     assert world.group().protocol_name == "b"
 
 
-def test_only_protocols_that_all_can_do_are_voted_on() -> None:
+def test_only_protocols_supported_by_all_members_are_candidates() -> None:
     world = World()
     ada = world.consumer("ada", protocols=(("new", b""), ("old", b"")))
     bob = world.consumer("bob", protocols=(("newest", b""), ("old", b"")))
@@ -98,7 +100,7 @@ def test_a_protocol_named_twice_counts_once() -> None:
     assert [m.metadata for m in (ada if ada.leads else bob).members] == [b"1", b"4"]
 
 
-def test_only_the_leader_is_told_who_else_is_there() -> None:
+def test_only_the_leader_receives_the_member_list() -> None:
     world = World()
     ada, bob = world.stable("g", "ada", "bob")
     leader, follower = (ada, bob) if ada.leads else (bob, ada)
@@ -106,7 +108,7 @@ def test_only_the_leader_is_told_who_else_is_there() -> None:
     assert follower.members == []
 
 
-def test_the_group_is_limited_to_its_size() -> None:
+def test_full_group_rejects_new_members() -> None:
     world = World(max_size=2)
     ada, _ = world.stable("g", "ada", "bob")
     response = world.join().assert_error(ErrorCode.GROUP_MAX_SIZE_REACHED).response
@@ -126,7 +128,7 @@ def test_a_rebalance_sheds_the_last_members_of_a_group_above_its_limit() -> None
     assert len(smaller.group().members) == 2
 
 
-def test_a_follower_that_joins_again_unchanged_is_told_the_generation() -> None:
+def test_unchanged_follower_rejoin_returns_the_current_generation() -> None:
     world = World()
     ada, bob = world.stable("g", "ada", "bob")
     follower = bob if ada.leads else ada
@@ -144,13 +146,13 @@ def test_a_follower_with_another_subscription_starts_a_rebalance() -> None:
     assert world.state() == "PreparingRebalance"
 
 
-def test_a_leader_that_joins_again_wants_a_rebalance() -> None:
+def test_leader_rejoin_starts_a_rebalance() -> None:
     world = World()
     (ada,) = world.stable("g", "ada")
     assert ada.join().ok().generation_id == 2
 
 
-def test_a_member_that_missed_the_answer_to_its_join_gets_it_again() -> None:
+def test_retried_join_gets_the_same_response() -> None:
     world = World()
     ada = world.consumer("ada")
     ada.join()
@@ -161,7 +163,7 @@ def test_a_member_that_missed_the_answer_to_its_join_gets_it_again() -> None:
     assert world.state() == "CompletingRebalance"
 
 
-def test_a_changed_subscription_while_the_assignment_is_awaited_starts_anew() -> None:
+def test_changed_subscription_while_completing_restarts_the_rebalance() -> None:
     world = World()
     ada = world.consumer("ada")
     ada.join()
@@ -171,7 +173,7 @@ def test_a_changed_subscription_while_the_assignment_is_awaited_starts_anew() ->
     assert ada.join().ok().generation_id == 2
 
 
-def test_a_join_that_is_sent_twice_is_answered_twice() -> None:
+def test_duplicate_join_completes_the_earlier_request() -> None:
     world = World()
     ada, _ = world.stable("g", "ada", "bob")
     world.consumer("cyd").join()
@@ -182,13 +184,13 @@ def test_a_join_that_is_sent_twice_is_answered_twice() -> None:
     assert second.is_parked
 
 
-def test_a_pending_member_is_no_static_member() -> None:
+def test_pending_member_id_cannot_be_used_with_an_instance_id() -> None:
     world = World()
     member_id = world.join().response.member_id
     world.join(member_id=member_id, instance_id="i").assert_error(ErrorCode.UNKNOWN_MEMBER_ID)
 
 
-def test_a_member_of_an_empty_group_starts_anew() -> None:
+def test_former_member_of_an_empty_group_is_unknown() -> None:
     world = World()
     (ada,) = world.stable("g", "ada")
     ada.leave()
@@ -197,7 +199,7 @@ def test_a_member_of_an_empty_group_starts_anew() -> None:
     ada.joining.assert_error(ErrorCode.UNKNOWN_MEMBER_ID)
 
 
-def test_version_0_has_one_timeout_for_both() -> None:
+def test_version_0_uses_the_session_timeout_as_rebalance_timeout() -> None:
     world = World()
     world.join(version=0, session_timeout_ms=7_000, rebalance_timeout_ms=-1)
     world.settle()
@@ -205,7 +207,7 @@ def test_version_0_has_one_timeout_for_both() -> None:
     assert (member.session_timeout_ms, member.rebalance_timeout_ms) == (7_000, 7_000)
 
 
-def test_a_pending_member_that_does_not_come_back_is_forgotten() -> None:
+def test_pending_member_expires() -> None:
     world = World()
     told = world.join().response
     world.advance(SESSION_MS)

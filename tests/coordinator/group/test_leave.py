@@ -26,14 +26,14 @@ def test_a_member_that_leaves_starts_a_rebalance() -> None:
     assert ada.join().ok().generation_id == 2
 
 
-def test_a_leaver_without_any_name_is_nobody() -> None:
+def test_leave_without_member_id_or_instance_id_is_unknown() -> None:
     world = World()
     world.rebalance(world.consumer("ada", instance_id=""))
     assert errors(world.leave(("", None)).ok()) == [ErrorCode.UNKNOWN_MEMBER_ID]
     assert errors(world.leave(("", "")).ok()) == [ErrorCode.NONE]
 
 
-def test_the_rebalance_does_not_wait_for_one_that_leaves() -> None:
+def test_rebalance_does_not_wait_for_a_member_that_left() -> None:
     world = World()
     ada, bob = world.stable("g", "ada", "bob")
     leader, follower = (ada, bob) if ada.leads else (bob, ada)
@@ -42,7 +42,7 @@ def test_the_rebalance_does_not_wait_for_one_that_leaves() -> None:
     assert len(leader.joining.ok().members) == 1
 
 
-def test_a_parked_member_that_leaves_is_answered() -> None:
+def test_leave_completes_the_members_pending_join() -> None:
     world = World()
     ada, bob = world.stable("g", "ada", "bob")
     leader = ada if ada.leads else bob
@@ -51,7 +51,7 @@ def test_a_parked_member_that_leaves_is_answered() -> None:
     assert parked.assert_error(ErrorCode.UNKNOWN_MEMBER_ID).response.member_id == ""
 
 
-def test_a_member_that_leaves_while_it_waits_for_its_assignment_is_answered() -> None:
+def test_leave_completes_the_members_pending_sync() -> None:
     world = World()
     ada, bob = world.stable("g", "ada", "bob")
     leader, follower = (ada, bob) if ada.leads else (bob, ada)
@@ -63,7 +63,7 @@ def test_a_member_that_leaves_while_it_waits_for_its_assignment_is_answered() ->
     parked.assert_error(ErrorCode.UNKNOWN_MEMBER_ID)
 
 
-def test_several_leave_at_once_each_with_its_own_answer() -> None:
+def test_batch_leave_returns_an_error_per_member() -> None:
     world = World()
     ada = world.consumer("ada")
     bob = world.consumer("bob", instance_id="bob")
@@ -81,7 +81,7 @@ def test_several_leave_at_once_each_with_its_own_answer() -> None:
     assert set(world.group().members) == {cyd.member_id}
 
 
-def test_an_instance_id_of_somebody_else_is_fenced() -> None:
+def test_instance_id_of_another_member_is_fenced() -> None:
     world = World()
     bob = world.consumer("bob", instance_id="bob")
     cyd = world.consumer("cyd")
@@ -90,7 +90,7 @@ def test_an_instance_id_of_somebody_else_is_fenced() -> None:
     assert errors(world.leave((bob.member_id, "bob")).ok()) == [ErrorCode.NONE]
 
 
-def test_a_pending_member_leaves_without_disturbing_anybody() -> None:
+def test_pending_member_leaves_without_a_rebalance() -> None:
     world = World()
     world.stable("g", "ada")
     pending = world.join().response.member_id
@@ -108,7 +108,7 @@ def test_a_pending_member_that_leaves_is_not_waited_for() -> None:
     ada.joining.ok()
 
 
-def test_who_leaves_an_unknown_or_empty_group_is_unknown() -> None:
+def test_leaving_an_unknown_or_empty_group_gives_unknown_member_id() -> None:
     world = World()
     assert errors(world.leave("ghost").ok()) == [ErrorCode.UNKNOWN_MEMBER_ID]
     (ada,) = world.stable("g", "ada")
@@ -116,7 +116,7 @@ def test_who_leaves_an_unknown_or_empty_group_is_unknown() -> None:
     assert errors(ada.leave().ok()) == [ErrorCode.UNKNOWN_MEMBER_ID]
 
 
-def test_a_leave_that_cannot_be_written_is_refused_and_made_good_later() -> None:
+def test_failed_leave_write_returns_an_error_and_is_retried() -> None:
     world = World()
     (ada,) = world.stable("g", "ada")
     world.append_error = ErrorCode.NOT_ENOUGH_REPLICAS

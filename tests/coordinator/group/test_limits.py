@@ -29,7 +29,7 @@ def joined(world: World, count: int) -> list[str]:
     return ids
 
 
-def test_members_whose_record_could_not_be_written_are_not_let_in() -> None:
+def test_member_is_rejected_if_the_group_record_would_be_too_large() -> None:
     world = World()
     world.max_record_bytes = 1_000
     (ada,) = world.stable("g", "ada", protocols=(("range", b"x" * 600),))
@@ -43,7 +43,7 @@ def test_members_whose_record_could_not_be_written_are_not_let_in() -> None:
     assert world.state() == "PreparingRebalance"
 
 
-def test_a_static_member_that_comes_back_takes_the_room_that_it_had() -> None:
+def test_rejoining_static_member_is_not_counted_twice_for_record_size() -> None:
     world = World()
     world.max_record_bytes = 1_000
     world.rebalance(world.consumer("ada", instance_id="ada", protocols=(("range", b"x" * 600),)))
@@ -52,7 +52,7 @@ def test_a_static_member_that_comes_back_takes_the_room_that_it_had() -> None:
     world.join(instance_id="bob").assert_error(ErrorCode.GROUP_MAX_SIZE_REACHED)
 
 
-def test_ids_that_are_never_used_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_number_of_pending_members_is_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(join_module, "MAX_PENDING_JOINS", 3)
     world = World()
     first = [world.join() for _ in range(3)]
@@ -64,7 +64,7 @@ def test_ids_that_are_never_used_are_limited(monkeypatch: pytest.MonkeyPatch) ->
 
 
 @pytest.mark.parametrize("longest", ["x" * 32_767, "\N{GRINNING FACE}" * 8_191], ids=["letters", "signs"])
-def test_a_member_with_the_longest_of_names_does_not_keep_its_group_from_being_written(longest: str) -> None:
+def test_maximum_length_ids_do_not_break_the_group_record(longest: str) -> None:
     world = World()
     (bob,) = world.stable("g", "bob")
     static = world.join(instance_id=longest)
@@ -78,7 +78,7 @@ def test_a_member_with_the_longest_of_names_does_not_keep_its_group_from_being_w
     assert set(world.restarted().group().members) == set(world.group().members)
 
 
-def test_an_enormous_commit_is_refused_before_it_is_built() -> None:
+def test_oversized_commit_is_rejected_before_its_records_are_built() -> None:
     world = World()
     world.max_record_bytes = 10_000
     many = world.commit({("t", n): n for n in range(251)})
@@ -87,7 +87,7 @@ def test_an_enormous_commit_is_refused_before_it_is_built() -> None:
     assert world.commit_error({("t", n): n for n in range(250)}) is ErrorCode.NONE
 
 
-def test_thousands_of_members_go_through_everything() -> None:
+def test_group_with_thousands_of_members() -> None:
     world = World()
     ids = joined(world, 3_000)
     generation = world.group().generation

@@ -11,7 +11,7 @@ T0 = ("orders", 0)
 T1 = ("orders", 1)
 
 
-def test_a_member_commits_and_reads_its_positions() -> None:
+def test_member_commits_and_fetches_offsets() -> None:
     world = World()
     (ada,) = world.stable("g", "ada")
     assert ada.commit({T0: 5, T1: 7}) is ErrorCode.NONE
@@ -19,7 +19,7 @@ def test_a_member_commits_and_reads_its_positions() -> None:
     assert world.restarted().offsets() == {T0: 5, T1: 7}
 
 
-def test_everything_that_was_committed_comes_back() -> None:
+def test_fetch_returns_offset_metadata_and_leader_epoch() -> None:
     world = World()
     world.commit({T0: 5}, metadata="héllo")
     (topic,) = world.fetch({"orders": [0, 3]}).topics
@@ -28,7 +28,7 @@ def test_everything_that_was_committed_comes_back() -> None:
     assert (missing.committed_offset, missing.metadata, missing.error_code) == (-1, "", ErrorCode.NONE)
 
 
-def test_a_group_nobody_knows_has_no_offsets_and_no_error() -> None:
+def test_unknown_group_has_no_offsets_and_no_error() -> None:
     world = World()
     answer = world.fetch({"orders": [0]}, group_id="ghost")
     assert (answer.error_code, answer.topics[0].partitions[0].committed_offset) == (0, -1)
@@ -36,7 +36,7 @@ def test_a_group_nobody_knows_has_no_offsets_and_no_error() -> None:
     assert world.state("ghost") == "Dead"
 
 
-def test_a_commit_from_outside_makes_a_group_of_offsets_alone() -> None:
+def test_commit_without_membership_creates_a_simple_group() -> None:
     world = World()
     assert world.commit_error({T0: 1}) is ErrorCode.NONE
     assert (world.state(), world.group().protocol_type) == ("Empty", None)
@@ -44,11 +44,11 @@ def test_a_commit_from_outside_makes_a_group_of_offsets_alone() -> None:
 
 
 @pytest.mark.parametrize(("version", "error"), [(9, ErrorCode.GROUP_ID_NOT_FOUND), (8, ErrorCode.ILLEGAL_GENERATION)])
-def test_a_generation_of_an_unknown_group_is_refused(version: int, error: ErrorCode) -> None:
+def test_commit_with_a_generation_for_an_unknown_group_is_rejected(version: int, error: ErrorCode) -> None:
     assert World().commit_error({T0: 1}, generation=1, member_id="m", version=version) is error
 
 
-def test_while_there_are_members_only_they_commit() -> None:
+def test_only_members_can_commit_to_an_active_group() -> None:
     world = World()
     (ada,) = world.stable("g", "ada")
     assert world.commit_error({T0: 1}) is ErrorCode.UNKNOWN_MEMBER_ID
@@ -58,7 +58,7 @@ def test_while_there_are_members_only_they_commit() -> None:
     assert world.offsets() == {}
 
 
-def test_a_commit_is_too_early_before_the_assignment_and_fine_before_the_next_generation() -> None:
+def test_commit_succeeds_while_preparing_but_not_while_completing() -> None:
     world = World()
     ada, bob = world.stable("g", "ada", "bob")
     leader, follower = (ada, bob) if ada.leads else (bob, ada)
@@ -69,7 +69,7 @@ def test_a_commit_is_too_early_before_the_assignment_and_fine_before_the_next_ge
     assert follower.commit({T0: 2}) is ErrorCode.REBALANCE_IN_PROGRESS
 
 
-def test_a_commit_keeps_the_session() -> None:
+def test_commit_renews_the_session() -> None:
     world = World()
     (ada,) = world.stable("g", "ada")
     for n in range(3):
@@ -78,21 +78,21 @@ def test_a_commit_keeps_the_session() -> None:
     assert world.state() == "Stable"
 
 
-def test_a_commit_that_cannot_be_written_is_not_read() -> None:
+def test_failed_commit_is_not_visible() -> None:
     world = World()
     world.append_error = ErrorCode.NOT_ENOUGH_REPLICAS
     assert world.commit({T0: 1}).refused is ErrorCode.NOT_ENOUGH_REPLICAS
     assert world.offsets() == {}
 
 
-def test_metadata_is_limited_partition_by_partition() -> None:
+def test_offset_metadata_size_is_limited() -> None:
     world = World(offset_metadata_max_bytes=4)
     assert world.commit_error({T0: 1}, metadata="1234") is ErrorCode.NONE
     assert world.commit_error({T1: 1}, metadata="12345") is ErrorCode.OFFSET_METADATA_TOO_LARGE
     assert world.offsets() == {T0: 1}
 
 
-def test_offsets_of_a_topic_made_anew_are_not_those_of_the_old_one() -> None:
+def test_recreated_topic_does_not_inherit_offsets() -> None:
     world = World()
     old, new = b"o" * 16, b"n" * 16
     world.commit({T0: 5}, topic_id=old)
@@ -108,7 +108,7 @@ def committed_in_transaction(world: World, partition: int, offset: int, producer
     assert world.commit_error({("orders", partition): offset}, producer_id=producer_id) is ErrorCode.NONE
 
 
-def test_an_offset_of_a_transaction_counts_when_it_is_committed() -> None:
+def test_transactional_offset_is_visible_after_the_commit_marker() -> None:
     world = World()
     world.commit({T0: 1})
     committed_in_transaction(world, 0, 9, producer_id=7)
@@ -119,7 +119,7 @@ def test_an_offset_of_a_transaction_counts_when_it_is_committed() -> None:
     assert world.offsets(require_stable=True) == {T0: 9}
 
 
-def test_an_offset_of_an_aborted_transaction_never_counts() -> None:
+def test_offset_of_an_aborted_transaction_is_discarded() -> None:
     world = World()
     committed_in_transaction(world, 0, 9, producer_id=7)
     world.machine.replay_end_transaction(7, committed=False)
@@ -127,7 +127,7 @@ def test_an_offset_of_an_aborted_transaction_never_counts() -> None:
     world.machine.replay_end_transaction(7, committed=True)  # a marker without a transaction
 
 
-def test_a_later_commit_overtakes_that_of_a_transaction() -> None:
+def test_later_commit_overrides_a_transactional_offset() -> None:
     world = World()
     committed_in_transaction(world, 0, 9, producer_id=7)
     world.commit({T0: 11})
@@ -146,7 +146,7 @@ def test_a_deleted_offset_is_deleted_from_open_transactions_too() -> None:
     assert world.machine.offsets.snapshot() == ({}, {}, {})
 
 
-def test_an_offset_of_a_topic_that_was_deleted_does_not_come_back_with_the_marker() -> None:
+def test_commit_marker_does_not_restore_an_offset_of_a_deleted_topic() -> None:
     world = World()
     committed_in_transaction(world, 0, 9, producer_id=7)
     world.carry_out(world.machine.forget_topics([("users", b"u" * 16), ("orders", b"o" * 16)]))
@@ -168,7 +168,7 @@ def deleted(world: World, wanted: dict[str, list[int]]) -> list[ErrorCode]:
     return [ErrorCode(p.error_code) for topic in response.topics for p in topic.partitions]
 
 
-def test_offsets_of_topics_that_nobody_reads_can_be_deleted() -> None:
+def test_offsets_of_unsubscribed_topics_can_be_deleted() -> None:
     world = World()
     (ada,) = world.stable("g", "ada")  # subscribes to orders
     ada.commit({T0: 1, ("users", 0): 2})
@@ -182,7 +182,7 @@ def test_offsets_of_topics_that_nobody_reads_can_be_deleted() -> None:
 
 
 @pytest.mark.parametrize("was_asked_before", [False, True])
-def test_during_a_rebalance_what_members_ask_for_now_counts(was_asked_before: bool) -> None:
+def test_offset_delete_uses_the_latest_subscriptions_during_a_rebalance(was_asked_before: bool) -> None:
     world = World()
     ada, _ = world.stable("g", "ada", "bob")
     if was_asked_before:
@@ -201,7 +201,7 @@ def test_offsets_of_a_group_without_members_can_be_deleted() -> None:
     assert world.offsets() == {}
 
 
-def test_a_group_that_is_no_consumers_keeps_its_offsets_while_it_lives() -> None:
+def test_offset_delete_rejects_an_active_non_consumer_group() -> None:
     world = World()
     world.stable("g", "ada", protocol_type="connect")
     world.delete_offsets({"orders": [0]}).assert_error(ErrorCode.NON_EMPTY_GROUP)
@@ -211,13 +211,13 @@ def test_a_group_that_is_no_consumers_keeps_its_offsets_while_it_lives() -> None
 @pytest.mark.parametrize(
     "metadata", [b"", b"\0", b"\0\0\x7f\xff\xff\xff", b"\0\0\0\0\0\1\0\x09ord", b"\xff\xff" + b"\0" * 9]
 )
-def test_a_subscription_that_cannot_be_read_counts_for_all_topics(metadata: bytes) -> None:
+def test_unreadable_subscription_protects_all_topics(metadata: bytes) -> None:
     world = World()
     world.stable("g", "ada", protocols=(("range", metadata),))
     assert deleted(world, {"anything": [0]}) == [ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC]
 
 
-def test_newer_subscriptions_are_read_as_far_as_they_are_known() -> None:
+def test_newer_subscription_version_is_parsed_by_its_known_prefix() -> None:
     world = World()
     world.stable("g", "ada", protocols=(("range", b"\0\x09" + RANGE[0][1][2:] + b"future"),))
     assert deleted(world, {"orders": [0], "users": [0]}) == [ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC, ErrorCode.NONE]

@@ -59,7 +59,7 @@ def test_groups_are_listed_by_state_and_type(states: list[str], types: list[str]
     assert {group.group_id for group in world.machine.list(states, types)} == found
 
 
-def test_what_is_listed_of_a_group() -> None:
+def test_listing_has_protocol_type_state_and_group_type() -> None:
     world = World()
     world.stable("g", "ada")
     (group,) = world.machine.list([], [])

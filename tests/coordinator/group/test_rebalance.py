@@ -10,7 +10,7 @@ from blumfeld.protocol.errors import ErrorCode
 from tests.coordinator.group.world import REBALANCE_MS, SESSION_MS, World
 
 
-def test_the_first_rebalance_gives_others_time_to_come() -> None:
+def test_new_member_extends_the_initial_rebalance_delay() -> None:
     world = World(initial_rebalance_delay_ms=3_000)
     ada, bob = world.consumer("ada"), world.consumer("bob")
     ada.join().assert_parked()
@@ -26,7 +26,7 @@ def test_the_first_rebalance_gives_others_time_to_come() -> None:
     assert world.group().generation == 1
 
 
-def test_who_comes_at_once_waits_for_one_delay() -> None:
+def test_initial_delay_is_measured_from_the_last_join() -> None:
     world = World(initial_rebalance_delay_ms=3_000)
     ada, bob = world.consumer("ada"), world.consumer("bob")
     ada.join()
@@ -51,7 +51,7 @@ def test_the_first_rebalance_ends_at_the_rebalance_timeout() -> None:
     first.joining.ok()
 
 
-def test_nobody_new_means_the_first_rebalance_takes_one_delay() -> None:
+def test_initial_delay_is_not_extended_without_new_members() -> None:
     world = World(initial_rebalance_delay_ms=3_000)
     ada = world.consumer("ada")
     ada.join()
@@ -61,7 +61,7 @@ def test_nobody_new_means_the_first_rebalance_takes_one_delay() -> None:
     ada.joining.ok()
 
 
-def test_members_have_the_rebalance_timeout_to_come_back() -> None:
+def test_member_that_does_not_rejoin_within_the_rebalance_timeout_is_removed() -> None:
     world = World()
     ada, bob = world.stable("g", "ada", "bob")
     cyd = world.consumer("cyd")
@@ -77,7 +77,7 @@ def test_members_have_the_rebalance_timeout_to_come_back() -> None:
     ada.heartbeat().assert_error(ErrorCode.UNKNOWN_MEMBER_ID)
 
 
-def test_the_slowest_member_sets_the_time() -> None:
+def test_largest_rebalance_timeout_applies() -> None:
     world = World()
     ada = world.consumer("ada", rebalance_timeout_ms=20_000)
     bob = world.consumer("bob", rebalance_timeout_ms=90_000)
@@ -86,7 +86,7 @@ def test_the_slowest_member_sets_the_time() -> None:
     assert world.timers.left("join", "g") == 90_000
 
 
-def test_the_leader_that_does_not_come_back_is_replaced() -> None:
+def test_leader_that_does_not_rejoin_is_replaced() -> None:
     world = World()
     ada, bob = world.stable("g", "ada", "bob")
     leader, follower = (ada, bob) if ada.leads else (bob, ada)
@@ -96,7 +96,7 @@ def test_the_leader_that_does_not_come_back_is_replaced() -> None:
     assert follower.joining.ok().leader != leader.member_id
 
 
-def test_a_member_that_fails_starts_a_rebalance() -> None:
+def test_session_expiry_starts_a_rebalance() -> None:
     world = World()
     ada, bob = world.stable("g", "ada", "bob")
     world.advance(SESSION_MS - 1)
@@ -108,7 +108,7 @@ def test_a_member_that_fails_starts_a_rebalance() -> None:
     assert ada.join().ok().generation_id == 2
 
 
-def test_a_group_whose_members_all_fail_is_empty_and_the_log_says_so() -> None:
+def test_group_is_persisted_as_empty_when_all_sessions_expire() -> None:
     world = World()
     world.stable("g", "ada", "bob")
     world.advance(SESSION_MS + REBALANCE_MS)
@@ -117,7 +117,7 @@ def test_a_group_whose_members_all_fail_is_empty_and_the_log_says_so() -> None:
     assert world.restarted().state() == "Empty"
 
 
-def test_that_a_group_is_empty_is_written_in_the_end() -> None:
+def test_failed_write_of_the_empty_group_is_retried() -> None:
     world = World()
     world.stable("g", "ada")
     world.append_error = ErrorCode.NOT_ENOUGH_REPLICAS
@@ -130,7 +130,7 @@ def test_that_a_group_is_empty_is_written_in_the_end() -> None:
     assert world.timers.left("join", "g") is None
 
 
-def test_a_parked_member_does_not_fail() -> None:
+def test_member_with_a_pending_join_does_not_expire() -> None:
     world = World()
     ada, bob = world.stable("g", "ada", "bob")
     leader, follower = (ada, bob) if ada.leads else (bob, ada)
@@ -143,7 +143,7 @@ def test_a_parked_member_does_not_fail() -> None:
     leader.joining.ok()
 
 
-def test_a_new_member_that_is_never_answered_is_given_up() -> None:
+def test_new_member_expires_after_the_new_member_join_timeout() -> None:
     world = World()
     ada = world.stable("g", "ada")[0]
     new = world.consumer("new", rebalance_timeout_ms=2 * NEW_MEMBER_JOIN_TIMEOUT_MS)
@@ -166,7 +166,7 @@ def test_a_pending_member_holds_the_rebalance_up_until_it_expires() -> None:
     follower.joining.ok()
 
 
-def test_after_a_restart_members_go_on_in_their_generation() -> None:
+def test_members_keep_their_generation_after_coordinator_failover() -> None:
     world = World()
     ada, bob = world.stable("g", "ada", "bob")
     again = world.restarted()
@@ -177,7 +177,7 @@ def test_after_a_restart_members_go_on_in_their_generation() -> None:
         assert consumer.commit({("orders", 0): 1}) is ErrorCode.NONE
 
 
-def test_after_a_restart_silence_counts_from_then() -> None:
+def test_sessions_restart_after_coordinator_failover() -> None:
     world = World()
     (ada,) = world.stable("g", "ada")
     world.advance(SESSION_MS - 1)
@@ -198,7 +198,7 @@ def test_a_restart_during_a_rebalance_brings_the_last_generation_back() -> None:
     assert set(again.group().members) == {ada.member_id, bob.member_id}
 
 
-def test_absurd_rebalance_timeouts_are_no_trouble() -> None:
+def test_extreme_rebalance_timeouts_are_handled() -> None:
     world = World()
     for timeout in (-(2**31), -1, 0, 2**31 - 1):
         consumer = world.consumer(f"c{timeout}", rebalance_timeout_ms=timeout)
@@ -208,7 +208,7 @@ def test_absurd_rebalance_timeouts_are_no_trouble() -> None:
     assert world.state() == "Dead", "everybody has failed, and the sweep has passed"
 
 
-def test_a_member_whose_connection_closed_is_given_less_time() -> None:
+def test_closed_connection_shortens_the_session() -> None:
     world = World()
     (ada,) = world.stable("g", "ada")
     world.machine.hurry("g", ada.member_id, 500)
@@ -242,7 +242,7 @@ def about_to_be_told(world: World) -> tuple[Any, Any, Decision]:
     return ada, bob, held[0]
 
 
-def test_a_session_starts_when_the_member_is_told() -> None:
+def test_session_starts_when_the_join_response_is_sent() -> None:
     """A large group's responses are sent in batches. A timeout that fires in between must not remove a member."""
     world = World()
     ada, bob, decision = about_to_be_told(world)
@@ -257,7 +257,7 @@ def test_a_session_starts_when_the_member_is_told() -> None:
     assert not world.group().members
 
 
-def test_who_is_told_too_late_joins_again() -> None:
+def test_delayed_join_response_for_an_old_generation_is_rebalance_in_progress() -> None:
     world = World()
     ada, bob, decision = about_to_be_told(world)
     world.group().generation += 1

@@ -77,14 +77,14 @@ OURS = {
 
 
 @pytest.mark.parametrize("name", KAFKAS)
-def test_our_records_are_kafkas(name: str) -> None:
+def test_encoded_records_match_apache_kafka(name: str) -> None:
     record = OURS[name]
     value = "-" if record.value_bytes is None else record.value_bytes.hex()
     assert (record.key_bytes.hex(), value) == KAFKAS[name]
 
 
 @pytest.mark.parametrize("name", KAFKAS)
-def test_kafkas_records_are_read(name: str) -> None:
+def test_apache_kafka_records_are_decoded(name: str) -> None:
     key, value = KAFKAS[name]
     assert records.decode(bytes.fromhex(key), None if value == "-" else bytes.fromhex(value)) == OURS[name]
 
@@ -98,7 +98,7 @@ def test_kafka_still_writes_these_bytes() -> None:
     assert {name: (key, value) for name, key, value in printed} == KAFKAS
 
 
-def test_a_generation_tells_what_each_member_said_last() -> None:
+def test_group_record_has_each_members_latest_metadata() -> None:
     made = group(4, "range")
     said = {"protocols": (MemberProtocol("range", b"old"), MemberProtocol("sticky", b"other")), "session_timeout_ms": 1}
     for name in ("ada", "bob"):

@@ -204,13 +204,13 @@ def check(group: ClassicGroup, world: World) -> None:
 
 
 @pytest.mark.parametrize("seed", range(40))
-def test_walks_keep_the_invariants_and_the_law(seed: int) -> None:
+def test_random_operations_keep_invariants_and_replay_equally(seed: int) -> None:
     walk = Walk(seed)
     walk.transactional, walk.ends = {}, []
     walk.run(STEPS)
 
 
-def test_a_member_that_came_again_with_other_timeouts_is_loaded_with_these() -> None:
+def test_timeouts_changed_on_rejoin_are_persisted() -> None:
     world = World()
     (ada,) = world.stable("g", "ada", session_timeout_ms=10_000, rebalance_timeout_ms=60_000)
     ada.join_arguments.update(session_timeout_ms=20_000, rebalance_timeout_ms=30_000)
@@ -219,14 +219,14 @@ def test_a_member_that_came_again_with_other_timeouts_is_loaded_with_these() -> 
     assert (member.session_timeout_ms, member.rebalance_timeout_ms) == (20_000, 30_000)
 
 
-def test_record_types_that_nobody_knows_are_skipped() -> None:
+def test_unknown_record_types_are_skipped() -> None:
     from blumfeld.coordinator.runtime.decision import LogRecord
 
     world = World([LogRecord(None, None, b"\0\x63whatever", b"\0\0x"), LogRecord(None, None, b"\0\x63", None)])
     assert world.machine.durable_state() == World().machine.durable_state()
 
 
-def test_very_old_records_are_read() -> None:
+def test_legacy_offset_records_are_read() -> None:
     from blumfeld.coordinator.runtime.decision import LogRecord
     from blumfeld.protocol.messages.coordinator_log import encode_key, encode_value
     from blumfeld.protocol.messages.offsets_log import LegacyOffsetCommitKey, LegacyOffsetCommitValue

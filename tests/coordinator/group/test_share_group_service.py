@@ -93,7 +93,7 @@ async def test_a_member_has_partitions_with_its_first_heartbeat(*, is_replicated
     assert [list(topic.partitions) for topic in response.assignment.topic_partitions] == [[0, 1, 2, 3]]
 
 
-async def test_a_group_that_could_not_be_moved_goes_on_where_it_was() -> None:
+async def test_failed_offset_alteration_keeps_the_previous_start_offset() -> None:
     scene = Scene()
     await scene.beat("ada")
     await scene.beat("ada", -1)
@@ -108,7 +108,7 @@ async def test_a_group_that_could_not_be_moved_goes_on_where_it_was() -> None:
     assert not group.states.beginning
 
 
-async def test_a_move_that_the_group_cannot_note_has_failed() -> None:
+async def test_offset_alteration_fails_if_the_group_record_cannot_be_written() -> None:
     scene = Scene()
     scene.error_afterwards = ErrorCode.NOT_COORDINATOR
     assert await scene.move(50) == (ErrorCode.NOT_COORDINATOR, 0)

@@ -16,14 +16,14 @@ def statics(world: World, *names: str) -> list[Consumer]:
     return consumers
 
 
-def test_a_static_member_is_taken_at_once_under_an_id_of_its_own() -> None:
+def test_static_member_joins_without_member_id_required() -> None:
     world = World()
     (ada,) = statics(world, "ada")
     assert ada.member_id.startswith("ada-")
     assert world.group().static_members == {"ada": ada.member_id}
 
 
-def test_it_comes_back_without_a_rebalance() -> None:
+def test_static_member_rejoins_without_a_rebalance() -> None:
     world = World()
     ada, bob = statics(world, "ada", "bob")
     leader, follower = (ada, bob) if ada.leads else (bob, ada)
@@ -43,7 +43,7 @@ def test_it_comes_back_without_a_rebalance() -> None:
     assert world.restarted().group().static_members[follower.name] == follower.member_id
 
 
-def test_a_leader_that_comes_back_leads_and_skips_the_assignment() -> None:
+def test_rejoining_static_leader_skips_the_assignment() -> None:
     world = World()
     ada, bob = statics(world, "ada", "bob")
     leader = ada if ada.leads else bob
@@ -54,7 +54,7 @@ def test_a_leader_that_comes_back_leads_and_skips_the_assignment() -> None:
     assert len(response.members) == 2
 
 
-def test_before_version_9_a_leader_that_comes_back_is_told_of_its_old_id() -> None:
+def test_rejoining_static_leader_gets_the_old_leader_id_before_version_9() -> None:
     """Such a client cannot skip the assignment, so it must not consider itself the leader."""
     world = World()
     ada, bob = statics(world, "ada", "bob")
@@ -64,7 +64,7 @@ def test_before_version_9_a_leader_that_comes_back_is_told_of_its_old_id() -> No
     assert (response.skip_assignment, response.members) == (False, [])
 
 
-def test_if_its_return_cannot_be_written_nothing_has_changed() -> None:
+def test_failed_rejoin_write_changes_nothing() -> None:
     world = World()
     ada, _ = statics(world, "ada", "bob")
     world.append_error = ErrorCode.NOT_ENOUGH_REPLICAS
@@ -73,7 +73,7 @@ def test_if_its_return_cannot_be_written_nothing_has_changed() -> None:
     ada.heartbeat().ok()
 
 
-def test_it_comes_back_with_another_choice_of_protocol() -> None:
+def test_rejoin_that_changes_the_selected_protocol_starts_a_rebalance() -> None:
     world = World()
     both = (("range", b""), ("sticky", b""))
     consumers = [world.consumer(name, instance_id=name, protocols=both) for name in ("ada", "bob", "cyd")]
@@ -83,7 +83,7 @@ def test_it_comes_back_with_another_choice_of_protocol() -> None:
     assert world.state() == "PreparingRebalance", "sticky has two votes of three"
 
 
-def test_its_other_protocols_are_remembered_when_it_came_back() -> None:
+def test_rejoin_keeps_all_supported_protocols() -> None:
     world = World()
     both = (("range", b""), ("sticky", b""))
     consumers = [world.consumer(name, instance_id=name, protocols=both) for name in ("ada", "bob")]
@@ -93,7 +93,7 @@ def test_its_other_protocols_are_remembered_when_it_came_back() -> None:
     dynamic.assert_error(ErrorCode.MEMBER_ID_REQUIRED)
 
 
-def test_it_comes_back_while_the_group_prepares() -> None:
+def test_rejoin_while_preparing_fences_the_pending_join() -> None:
     world = World()
     ada, bob = statics(world, "ada", "bob")
     world.consumer("cyd").join()
@@ -105,7 +105,7 @@ def test_it_comes_back_while_the_group_prepares() -> None:
     assert len(world.group().members) == 3
 
 
-def test_it_comes_back_before_its_first_join_was_answered_and_may_wait_as_long_as_others() -> None:
+def test_rejoin_during_the_first_join_does_not_expire_early() -> None:
     world = World()
     (bob,) = world.stable("g", "bob", session_timeout_ms=REBALANCE_MS)
     world.join(instance_id="ada").assert_parked()
@@ -116,7 +116,7 @@ def test_it_comes_back_before_its_first_join_was_answered_and_may_wait_as_long_a
     assert back.ok().generation_id == 2
 
 
-def test_it_comes_back_while_the_assignment_is_awaited() -> None:
+def test_rejoin_while_completing_fences_the_pending_sync() -> None:
     world = World()
     ada, bob = statics(world, "ada", "bob")
     leader, follower = (ada, bob) if ada.leads else (bob, ada)
@@ -129,7 +129,7 @@ def test_it_comes_back_while_the_assignment_is_awaited() -> None:
     assert world.state() == "PreparingRebalance"
 
 
-def test_it_keeps_its_place_while_it_is_away_until_its_session_ends() -> None:
+def test_absent_static_member_survives_a_rebalance() -> None:
     world = World()
     ada = world.consumer("ada", instance_id="ada", session_timeout_ms=2 * REBALANCE_MS)
     bob = world.consumer("bob", session_timeout_ms=2 * REBALANCE_MS)
@@ -141,7 +141,7 @@ def test_it_keeps_its_place_while_it_is_away_until_its_session_ends() -> None:
     assert ada.member_id in world.group().members
 
 
-def test_a_group_of_static_members_that_are_all_away_waits_for_their_sessions() -> None:
+def test_group_of_absent_static_members_waits_for_their_sessions() -> None:
     world = World()
     consumers = [world.consumer(name, instance_id=name, session_timeout_ms=4 * REBALANCE_MS) for name in ("ada", "bob")]
     world.rebalance(*consumers)
@@ -152,7 +152,7 @@ def test_a_group_of_static_members_that_are_all_away_waits_for_their_sessions() 
     assert world.state() == "Empty"
 
 
-def test_waiting_for_members_that_are_away_costs_nothing_even_where_they_gave_no_time() -> None:
+def test_zero_rebalance_timeout_does_not_cause_a_busy_timer() -> None:
     world = World()
     statics(world, "ada", "bob")
     for name in ("ada", "bob"):
@@ -171,7 +171,7 @@ def test_waiting_for_members_that_are_away_costs_nothing_even_where_they_gave_no
     assert world.state() == "Empty"
 
 
-def test_an_instance_that_joins_under_the_id_of_another_is_fenced() -> None:
+def test_member_id_of_another_instance_is_fenced() -> None:
     world = World()
     ada, _ = statics(world, "ada", "bob")
     world.join(member_id=ada.member_id, instance_id="bob").assert_error(ErrorCode.FENCED_INSTANCE_ID)
@@ -189,7 +189,7 @@ def test_the_size_limit_holds_for_static_members_too() -> None:
     world.join(instance_id="bob").assert_error(ErrorCode.GROUP_MAX_SIZE_REACHED)
 
 
-def test_the_group_forgets_the_old_id_for_good() -> None:
+def test_rejoin_removes_the_old_member_id_from_pending_syncs() -> None:
     """Otherwise the sync timeout of the old member ID would start a rebalance later."""
     world = World()
     ada, bob = statics(world, "ada", "bob")

@@ -24,7 +24,7 @@ def joined(world: World, *names: str) -> tuple[Consumer, list[Consumer]]:
     return leader, [c for c in consumers if c is not leader]
 
 
-def test_everybody_gets_its_own_assignment_and_the_log_has_them() -> None:
+def test_each_member_gets_its_persisted_assignment() -> None:
     world = World()
     ada, bob = world.stable("g", "ada", "bob")
     assert ada.syncing.ok().assignment == ada.expects
@@ -52,14 +52,14 @@ def test_a_follower_that_comes_later_finds_its_assignment() -> None:
     assert follower.sync().ok().assignment == follower.expects
 
 
-def test_the_answer_names_type_and_protocol() -> None:
+def test_response_has_protocol_type_and_name() -> None:
     world = World()
     (ada,) = world.stable("g", "ada")
     response = ada.syncing.ok()
     assert (response.protocol_type, response.protocol_name) == ("consumer", "range")
 
 
-def test_members_that_the_leader_forgot_get_an_empty_assignment() -> None:
+def test_member_omitted_by_the_leader_gets_an_empty_assignment() -> None:
     world = World()
     leader, (follower,) = joined(world, "ada", "bob")
     follower.sync()
@@ -67,14 +67,14 @@ def test_members_that_the_leader_forgot_get_an_empty_assignment() -> None:
     assert follower.syncing.ok().assignment == b""
 
 
-def test_an_assignment_for_a_stranger_is_ignored() -> None:
+def test_assignment_for_an_unknown_member_is_ignored() -> None:
     world = World()
     leader, _ = joined(world, "ada")
     leader.sync({"stranger": b"x", leader.member_id: b"mine"})
     assert leader.syncing.ok().assignment == b"mine"
 
 
-def test_an_assignment_that_cannot_be_written_is_told_to_nobody() -> None:
+def test_assignment_is_not_returned_if_the_write_fails() -> None:
     world = World()
     leader, (follower,) = joined(world, "ada", "bob")
     follower.sync().assert_parked()
@@ -101,14 +101,14 @@ def test_an_assignment_that_cannot_be_written_is_told_to_nobody() -> None:
         ({"protocol_type": "consumer", "protocol_name": "range"}, ErrorCode.NONE),
     ],
 )
-def test_a_sync_that_does_not_fit_is_refused(said: dict[str, str], error: ErrorCode) -> None:
+def test_invalid_sync_is_rejected(said: dict[str, str], error: ErrorCode) -> None:
     world = World()
     leader, _ = joined(world, "ada")
     arguments = {"member_id": leader.member_id, "generation": leader.generation, **said}
     world.sync(**arguments).assert_error(error)  # type: ignore[arg-type]  # parametrized keywords
 
 
-def test_a_rebalance_sends_those_who_wait_for_the_assignment_back() -> None:
+def test_rebalance_fails_pending_syncs() -> None:
     world = World()
     _, (follower,) = joined(world, "ada", "bob")
     follower.sync().assert_parked()
@@ -117,7 +117,7 @@ def test_a_rebalance_sends_those_who_wait_for_the_assignment_back() -> None:
     follower.sync().assert_error(ErrorCode.REBALANCE_IN_PROGRESS)
 
 
-def test_who_does_not_sync_in_time_is_out() -> None:
+def test_member_that_does_not_sync_in_time_is_removed() -> None:
     world = World()
     leader, (follower,) = joined(world, "ada", "bob")
     leader.sync().ok()
@@ -129,7 +129,7 @@ def test_who_does_not_sync_in_time_is_out() -> None:
     assert leader.join().ok().generation_id == leader.generation + 1
 
 
-def test_a_sync_sent_twice_is_answered_twice() -> None:
+def test_duplicate_sync_completes_the_earlier_request() -> None:
     world = World()
     leader, (follower,) = joined(world, "ada", "bob")
     first = follower.sync().assert_parked()
@@ -142,7 +142,7 @@ def test_a_sync_sent_twice_is_answered_twice() -> None:
 # --- Heartbeat -------------------------------------------------------------------------------------------------------
 
 
-def test_heartbeats_keep_a_session_and_silence_ends_it() -> None:
+def test_session_expires_without_heartbeats() -> None:
     world = World()
     ada, bob = world.stable("g", "ada", "bob")
     for _ in range(5):
@@ -156,20 +156,20 @@ def test_heartbeats_keep_a_session_and_silence_ends_it() -> None:
     bob.heartbeat().assert_error(ErrorCode.UNKNOWN_MEMBER_ID)
 
 
-def test_a_heartbeat_tells_of_a_rebalance() -> None:
+def test_heartbeat_reports_a_rebalance() -> None:
     world = World()
     ada, _ = world.stable("g", "ada", "bob")
     world.consumer("cyd").join()
     ada.heartbeat().assert_error(ErrorCode.REBALANCE_IN_PROGRESS)
 
 
-def test_a_heartbeat_is_fine_while_the_assignment_is_awaited() -> None:
+def test_heartbeat_succeeds_while_completing_the_rebalance() -> None:
     world = World()
     leader, _ = joined(world, "ada")
     leader.heartbeat().ok()
 
 
-def test_a_heartbeat_of_an_old_generation_is_refused() -> None:
+def test_heartbeat_with_a_wrong_generation_or_member_is_rejected() -> None:
     world = World()
     (ada,) = world.stable("g", "ada")
     world.heartbeat(ada.member_id, 0).assert_error(ErrorCode.ILLEGAL_GENERATION)

@@ -115,14 +115,14 @@ async def until(condition: Callable[[], bool]) -> None:
 # --- requests --------------------------------------------------------------------------------------------------------
 
 
-async def test_on_a_single_broker_the_answer_is_there_at_once(setup: Setup) -> None:
+async def test_single_broker_responds_synchronously(setup: Setup) -> None:
     log = setup.lead()
     assert setup.say("hello").error_code == ErrorCode.NONE
     assert [(r.key, r.value) for r in log.records()] == [(b"hello", b"hello")]
     assert setup.machine().words == ["hello"]
 
 
-async def test_an_answer_waits_for_its_records(setup: Setup) -> None:
+async def test_response_waits_until_its_records_commit(setup: Setup) -> None:
     log = setup.lead(FakeLog(commits_at_once=False))
     first, second = setup.say("one", "two"), setup.say("three")
     assert setup.machine().words == ["one", "two", "three"], "applied, but not yet told"
@@ -136,7 +136,7 @@ async def test_an_answer_waits_for_its_records(setup: Setup) -> None:
     assert setup.machine().offsets == [0, 1, 2]
 
 
-async def test_answers_without_records_do_not_wait_unless_they_show_what_was_written(setup: Setup) -> None:
+async def test_read_waits_only_if_it_needs_committed_state(setup: Setup) -> None:
     log = setup.lead(FakeLog(commits_at_once=False))
     writing = setup.say("one")
     assert setup.ask(lambda _, t: Decision(answers=[Answer(t, answer())])).error_code == 0
@@ -148,7 +148,7 @@ async def test_answers_without_records_do_not_wait_unless_they_show_what_was_wri
     assert setup.ask(lambda _, t: Decision(answers=[Answer(t, answer())], settled=True)).error_code == 0
 
 
-async def test_a_glance_shows_only_what_is_committed(setup: Setup) -> None:
+async def test_synchronous_read_sees_only_committed_state(setup: Setup) -> None:
     assert setup.runtime.glance(0, lambda machine: machine.words) is None, "not led here"
     log = setup.lead(FakeLog(commits_at_once=False))
     assert setup.runtime.glance(0, lambda machine: machine.words) == []
@@ -158,7 +158,7 @@ async def test_a_glance_shows_only_what_is_committed(setup: Setup) -> None:
     assert setup.runtime.glance(0, lambda machine: machine.words) == ["one"]
 
 
-async def test_what_goes_on_after_the_append_may_answer_others(setup: Setup) -> None:
+async def test_post_append_callback_can_complete_other_requests(setup: Setup) -> None:
     log = setup.lead(FakeLog(commits_at_once=False))
     parked: list[Ticket] = []
 
@@ -207,14 +207,14 @@ async def tell_all(setup: Setup, count: int) -> tuple[list[asyncio.Future[Heartb
     return replies, told
 
 
-async def test_a_whole_group_is_told_in_turns(setup: Setup) -> None:
+async def test_many_responses_are_sent_across_loop_iterations(setup: Setup) -> None:
     replies, told = await tell_all(setup, 200)
     assert 0 < len(told) < 100
     await until(lambda: all(reply.done() for reply in replies))
     assert told == list(range(200))
 
 
-async def test_who_has_not_been_told_when_leadership_goes_is_refused(setup: Setup) -> None:
+async def test_unsent_responses_become_not_coordinator_on_resignation(setup: Setup) -> None:
     replies, told = await tell_all(setup, 200)
     setup.runtime.resigned(0)
     before = len(told)
@@ -225,7 +225,7 @@ async def test_who_has_not_been_told_when_leadership_goes_is_refused(setup: Setu
     assert errors == [ErrorCode.NONE] * before + [ErrorCode.NOT_COORDINATOR] * (200 - before)
 
 
-async def test_what_has_to_wait_for_the_commit_is_called_then_and_never_after_leadership_is_lost(setup: Setup) -> None:
+async def test_commit_callback_runs_on_commit_and_never_after_resignation(setup: Setup) -> None:
     log = setup.lead(FakeLog(commits_at_once=False))
     called: list[str] = []
     for word in ("one", "two"):
@@ -246,7 +246,7 @@ async def test_what_has_to_wait_for_the_commit_is_called_then_and_never_after_le
 # --- transactions ----------------------------------------------------------------------------------------------------
 
 
-async def test_what_is_written_in_a_transaction_ends_with_its_marker_live_and_when_loaded(setup: Setup) -> None:
+async def test_transactional_records_and_markers_replay_equally_live_and_on_load(setup: Setup) -> None:
     log = setup.lead(FakeLog(commits_at_once=False))
     written = setup.runtime.request(
         0, lambda machine, ticket, _: machine.say("one", "two", ticket=ticket), answer, Transaction(7, 3)
@@ -294,7 +294,7 @@ async def test_a_marker_that_is_not_written_changes_nothing(setup: Setup) -> Non
     assert await waits is ErrorCode.COORDINATOR_NOT_AVAILABLE
 
 
-async def test_a_failed_append_changes_nothing_and_refuses_those_concerned(setup: Setup) -> None:
+async def test_failed_append_changes_nothing_and_fails_the_request(setup: Setup) -> None:
     log = setup.lead()
     log.error = ErrorCode.NOT_ENOUGH_REPLICAS
     gone_on: list[int] = []
@@ -323,12 +323,12 @@ async def test_a_failed_append_changes_nothing_and_refuses_those_concerned(setup
         (ErrorCode.INVALID_RECORD, ErrorCode.INVALID_RECORD),
     ],
 )
-async def test_clients_are_told_what_they_understand(setup: Setup, failure: ErrorCode, told: ErrorCode) -> None:
+async def test_append_errors_map_to_coordinator_errors(setup: Setup, failure: ErrorCode, told: ErrorCode) -> None:
     setup.lead().error = failure
     assert setup.refusal() is told
 
 
-async def test_what_is_not_committed_in_time_is_refused_and_stays(setup: Setup) -> None:
+async def test_commit_timeout_fails_the_request_but_keeps_its_records(setup: Setup) -> None:
     log = setup.lead(FakeLog(commits_at_once=False))
     early = setup.say("early")
     setup.advance(WRITE_TIMEOUT_MS - 1)
@@ -341,7 +341,7 @@ async def test_what_is_not_committed_in_time_is_refused_and_stays(setup: Setup) 
     assert setup.machine().words == ["early", "late"]
 
 
-async def test_a_long_list_of_records_goes_into_several_batches_where_it_may(setup: Setup) -> None:
+async def test_non_atomic_records_are_split_into_batches(setup: Setup) -> None:
     log = setup.lead()
     log.max_batch_bytes = 500
     words = [f"word-{n:03}" for n in range(100)]
@@ -353,7 +353,7 @@ async def test_a_long_list_of_records_goes_into_several_batches_where_it_may(set
     assert setup.machine().offsets == list(range(100))
 
 
-async def test_what_was_written_before_a_part_that_failed_is_not_left_unsettled(setup: Setup) -> None:
+async def test_batches_before_a_failed_one_are_committed(setup: Setup) -> None:
     log = setup.lead()
     log.max_batch_bytes = 500
     assert setup.say("small", "x" * 500, atomic=False).error_code == ErrorCode.UNKNOWN_SERVER_ERROR
@@ -361,7 +361,7 @@ async def test_what_was_written_before_a_part_that_failed_is_not_left_unsettled(
     assert log.high_watermark == log.log_end_offset == 1
 
 
-async def test_a_request_whose_connection_closed_is_no_trouble(setup: Setup) -> None:
+async def test_cancelled_request_is_ignored_on_commit(setup: Setup) -> None:
     log = setup.lead(FakeLog(commits_at_once=False))
     waiting = setup.say("one")
     waiting.cancel()
@@ -370,7 +370,7 @@ async def test_a_request_whose_connection_closed_is_no_trouble(setup: Setup) -> 
     assert waiting.cancelled()
 
 
-async def test_nobody_waits_for_what_concerns_everybody(setup: Setup) -> None:
+async def test_operation_can_be_applied_to_all_partitions(setup: Setup) -> None:
     for index in range(3):
         setup.lead(index=index)
     setup.runtime.tell_all(lambda machine, now_ms: machine.say(f"at {now_ms}"))
@@ -380,12 +380,12 @@ async def test_nobody_waits_for_what_concerns_everybody(setup: Setup) -> None:
 # --- leadership ------------------------------------------------------------------------------------------------------
 
 
-async def test_a_partition_led_elsewhere_is_not_ours(setup: Setup) -> None:
+async def test_partition_led_elsewhere_gives_not_coordinator(setup: Setup) -> None:
     assert setup.refusal() is ErrorCode.NOT_COORDINATOR
     assert setup.runtime.look(0, lambda _: ErrorCode.NONE, lambda error: error) is ErrorCode.NOT_COORDINATOR
 
 
-async def test_whoever_waits_is_refused_when_leadership_goes(setup: Setup) -> None:
+async def test_pending_requests_fail_on_resignation(setup: Setup) -> None:
     log = setup.lead(FakeLog(commits_at_once=False))
     writing = setup.say("one")
     parked = setup.ask(lambda _, __: NOTHING)
@@ -398,7 +398,7 @@ async def test_whoever_waits_is_refused_when_leadership_goes(setup: Setup) -> No
     setup.runtime.resigned(0)
 
 
-async def test_the_next_leader_goes_on(setup: Setup) -> None:
+async def test_new_leader_loads_the_log_and_continues(setup: Setup) -> None:
     log = setup.lead()
     setup.say("one", "two")
     other = Setup()
@@ -421,7 +421,7 @@ async def test_a_new_epoch_of_the_same_leader_keeps_the_state(setup: Setup) -> N
     assert (await writing).error_code == ErrorCode.NONE
 
 
-async def test_after_the_stop_nothing_is_led(setup: Setup) -> None:
+async def test_stopped_runtime_leads_nothing(setup: Setup) -> None:
     setup.lead(FakeLog(commits_at_once=False))
     waiting = setup.say("one")
     await setup.runtime.stop()
@@ -448,7 +448,7 @@ async def test_an_empty_log_is_served_at_once(setup: Setup) -> None:
     assert setup.machine().offsets == [17]
 
 
-async def test_a_long_log_does_not_hold_up_the_loop(setup: Setup, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_loading_a_long_log_yields_to_the_event_loop(setup: Setup, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(budgets, "COORDINATOR_LOAD_SLICE_S", 0.0)
     monkeypatch.setattr(budgets, "COORDINATOR_LOAD_RECORDS", 1)
     setup.lead(filled(500))
@@ -460,7 +460,7 @@ async def test_a_long_log_does_not_hold_up_the_loop(setup: Setup, monkeypatch: p
     assert setup.machine().words == [f"w{n}" for n in range(500)]
 
 
-async def test_who_is_asked_for_is_loaded_first(setup: Setup) -> None:
+async def test_requested_partition_is_loaded_first(setup: Setup) -> None:
     logs = [filled(3) for _ in range(4)]
     for log in logs:
         log.gate = asyncio.Event()
@@ -476,7 +476,7 @@ async def test_who_is_asked_for_is_loaded_first(setup: Setup) -> None:
     assert {shard.index for _, shard in setup.runtime.machines()} == {0, 3}
 
 
-async def test_leadership_that_goes_while_loading_is_no_trouble(setup: Setup) -> None:
+async def test_resignation_during_loading_is_handled(setup: Setup) -> None:
     log = filled(3)
     log.gate = asyncio.Event()
     setup.lead(log)
@@ -490,9 +490,7 @@ async def test_leadership_that_goes_while_loading_is_no_trouble(setup: Setup) ->
     assert setup.machine().words == ["w0", "w1", "w2"]
 
 
-async def test_a_log_that_cannot_be_read_is_not_served_and_others_are(
-    setup: Setup, caplog: pytest.LogCaptureFixture
-) -> None:
+async def test_unreadable_log_does_not_block_other_partitions(setup: Setup, caplog: pytest.LogCaptureFixture) -> None:
     broken = filled(3)
     broken.read_error = OSError("the disk is on fire")
     corrupt = FakeLog()
@@ -510,7 +508,7 @@ async def test_a_log_that_cannot_be_read_is_not_served_and_others_are(
     setup.runtime.resigned(0)
 
 
-async def test_a_defect_that_one_log_brings_to_light_does_not_keep_others_from_being_loaded(
+async def test_exception_while_loading_does_not_block_other_partitions(
     setup: Setup, caplog: pytest.LogCaptureFixture
 ) -> None:
     log = FakeLog()
@@ -522,9 +520,7 @@ async def test_a_defect_that_one_log_brings_to_light_does_not_keep_others_from_b
     assert "UnicodeDecodeError" in caplog.text
 
 
-async def test_a_defect_at_the_end_of_loading_leaves_no_deadlines(
-    setup: Setup, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_exception_in_on_loaded_leaves_no_timers(setup: Setup, monkeypatch: pytest.MonkeyPatch) -> None:
     def fail(machine: Words, _: int) -> Decision:
         machine.timers.schedule(("write",), 1)
         raise ZeroDivisionError
@@ -550,7 +546,7 @@ async def test_a_log_that_could_not_be_read_is_tried_again_in_the_next_epoch(set
     assert setup.refusal() is ErrorCode.NONE
 
 
-async def test_transactions_and_strange_records_are_told_apart(setup: Setup) -> None:
+async def test_loading_replays_transactions_and_skips_unknown_records(setup: Setup) -> None:
     log = FakeLog()
     log.append(build_batch([Record(0, 0, b"a", b""), Record(1, 0, None, b"x"), Record(2, 0, b"unknown", b"")]), 0)
     log.append(
@@ -575,7 +571,7 @@ async def test_transactions_and_strange_records_are_told_apart(setup: Setup) -> 
     assert machine.ended == [(9, True), (9, False)]
 
 
-async def test_answers_that_show_the_log_wait_for_what_the_last_leader_left_uncommitted(setup: Setup) -> None:
+async def test_read_waits_for_the_previous_leaders_uncommitted_records(setup: Setup) -> None:
     log = filled(10)
     log.high_watermark = 4
     log.commits_at_once = False
@@ -591,7 +587,7 @@ async def test_answers_that_show_the_log_wait_for_what_the_last_leader_left_unco
 # --- deadlines -------------------------------------------------------------------------------------------------------
 
 
-async def test_deadlines_come_by_the_clock(setup: Setup) -> None:
+async def test_timers_fire_at_their_deadlines(setup: Setup) -> None:
     setup.lead()
     timers = setup.machine().timers
     timers.schedule(("a",), 10)
@@ -612,7 +608,7 @@ async def test_deadlines_come_by_the_clock(setup: Setup) -> None:
         st.tuples(st.sampled_from(["schedule", "schedule", "cancel", "advance"]), st.integers(0, 2), st.integers(0, 30))
     )
 )
-def test_a_deadline_is_what_was_said_last(actions: list[tuple[str, int, int]]) -> None:
+def test_latest_schedule_or_cancel_wins(actions: list[tuple[str, int, int]]) -> None:
     async def compare() -> None:
         setup, now, due = Setup(), 0, dict[tuple[str, ...], int]()
         setup.lead()
@@ -638,7 +634,7 @@ def test_a_deadline_is_what_was_said_last(actions: list[tuple[str, int, int]]) -
     asyncio.run(compare())
 
 
-async def test_the_timer_runs_by_itself() -> None:
+async def test_timers_fire_with_the_system_clock() -> None:
     from blumfeld.env.clock import SystemClock
 
     runtime = CoordinatorRuntime("__words", SystemClock(), lambda _log, timers: Words(timers))
@@ -651,7 +647,7 @@ async def test_the_timer_runs_by_itself() -> None:
     await runtime.stop()
 
 
-async def test_a_stalled_loop_reads_what_has_arrived_first(setup: Setup) -> None:
+async def test_timers_are_deferred_after_an_event_loop_stall(setup: Setup) -> None:
     """After the process was paused, heartbeats are waiting in the socket buffer and must be read first."""
     setup.lead()
     setup.machine().timers.schedule(("session",), 1_000)
@@ -667,7 +663,7 @@ async def test_a_stalled_loop_reads_what_has_arrived_first(setup: Setup) -> None
     assert setup.machine().expired == [("session",)]
 
 
-async def test_what_falls_due_at_once_does_not_cut_that_reading_short(setup: Setup) -> None:
+async def test_immediate_timer_does_not_shorten_the_deferral_after_a_stall(setup: Setup) -> None:
     setup.lead()
     setup.machine().timers.schedule(("session",), 1_000)
     setup.clock.advance(ms=60_000)
@@ -681,7 +677,7 @@ async def test_what_falls_due_at_once_does_not_cut_that_reading_short(setup: Set
     assert setup.machine().expired == [("session",), ("join",)]
 
 
-async def test_a_clock_that_is_moved_is_noticed(setup: Setup) -> None:
+async def test_clock_adjustment_fires_due_timers(setup: Setup) -> None:
     setup.runtime.clock_moved()
     setup.lead()
     setup.machine().timers.schedule(("session",), 45_000)
@@ -690,7 +686,7 @@ async def test_a_clock_that_is_moved_is_noticed(setup: Setup) -> None:
     await until(lambda: setup.machine().expired == [("session",)])
 
 
-async def test_a_deadline_that_fails_does_not_hold_up_the_others(setup: Setup, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_failing_timer_does_not_block_the_others(setup: Setup, monkeypatch: pytest.MonkeyPatch) -> None:
     setup.lead()
     machine = setup.machine()
     machine.timers.schedule(("broken",), 1)
@@ -710,7 +706,7 @@ async def test_a_deadline_that_fails_does_not_hold_up_the_others(setup: Setup, m
     assert [type(failure) for failure in failures] == [ZeroDivisionError]
 
 
-async def test_thousands_that_are_due_do_not_hold_up_the_loop(setup: Setup, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_many_due_timers_fire_across_loop_iterations(setup: Setup, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(budgets, "COORDINATOR_TIMEOUTS", 10)
     setup.lead()
     for n in range(25):

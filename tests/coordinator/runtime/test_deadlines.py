@@ -15,7 +15,7 @@ def popped(queue: DeadlineQueue, now: int) -> list[object]:
     return found
 
 
-def test_keys_come_when_they_are_due_and_once() -> None:
+def test_keys_are_popped_once_when_due() -> None:
     queue = DeadlineQueue()
     queue.schedule("b", 20)
     queue.schedule("a", 10)
@@ -38,7 +38,7 @@ def test_a_deadline_moves_later_and_earlier() -> None:
     assert popped(queue, 99) == []
 
 
-def test_a_cancelled_deadline_never_comes() -> None:
+def test_cancelled_deadline_never_fires() -> None:
     queue = DeadlineQueue()
     queue.schedule("a", 10)
     queue.cancel("a")
@@ -50,14 +50,14 @@ def test_a_cancelled_deadline_never_comes() -> None:
     assert popped(queue, 20) == ["a"]
 
 
-def test_heartbeats_cost_no_memory() -> None:
+def test_postponing_a_deadline_does_not_grow_the_heap() -> None:
     queue = DeadlineQueue()
     for beat in range(10_000):
         queue.schedule("member", 45_000 + beat * 3_000)
     assert len(queue._heap) == 1
 
 
-def test_heartbeats_wake_nobody_for_each_member() -> None:
+def test_postponed_deadlines_need_only_one_wakeup() -> None:
     queue = DeadlineQueue()
     for later in (0, 5_000):
         for member in range(900):
@@ -66,7 +66,7 @@ def test_heartbeats_wake_nobody_for_each_member() -> None:
     assert queue.next_due() == 15_000
 
 
-def test_members_that_come_and_go_cost_no_memory() -> None:
+def test_cancelled_and_replaced_deadlines_do_not_grow_the_heap() -> None:
     queue = DeadlineQueue()
     for n in range(10_000):
         queue.schedule(n, 1_800_000 + n)
@@ -79,7 +79,7 @@ def test_members_that_come_and_go_cost_no_memory() -> None:
 
 @settings(max_examples=200, deadline=None)
 @given(st.lists(st.tuples(st.sampled_from(["schedule", "cancel", "pop"]), st.integers(0, 5), st.integers(0, 50))))
-def test_it_is_a_dictionary_of_deadlines(actions: list[tuple[str, int, int]]) -> None:
+def test_queue_matches_a_dictionary_model(actions: list[tuple[str, int, int]]) -> None:
     queue, model = DeadlineQueue(), dict[int, int]()
     for action, key, time in actions:
         if action == "schedule":

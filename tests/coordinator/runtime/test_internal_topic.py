@@ -28,7 +28,7 @@ class Refusing:
         return CreateTopicsResponse(topics=[result])
 
 
-async def test_what_keeps_it_from_being_is_said_once(caplog: pytest.LogCaptureFixture) -> None:
+async def test_each_creation_error_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
     controller = Refusing()
     topic = InternalTopic(
         "__it", partitions=1, replication=lambda: Replication(3, {}), configs={}, controller=cast("Any", controller)

@@ -27,7 +27,7 @@ def log_of(brokers: Brokers) -> ReplicaLog:
     return ReplicaLog(brokers.world[1].replicas, brokers.world[1].partition(0, OFFSETS_TOPIC), brokers.world.clock)
 
 
-async def test_what_was_appended_is_read(make_brokers: Make) -> None:
+async def test_appended_batch_is_read_back(make_brokers: Make) -> None:
     log = log_of(make_brokers())
     assert log.append(BATCH, 7) == (ErrorCode.NONE, 0)
     log.settle()
@@ -55,9 +55,7 @@ async def test_a_read_that_would_block_happens_in_a_thread(make_brokers: Make, m
     assert threads != [threading.main_thread()]
 
 
-async def test_a_topic_that_is_flushed_with_each_message_is(
-    make_brokers: Make, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_flush_policy_is_applied(make_brokers: Make, monkeypatch: pytest.MonkeyPatch) -> None:
     append = Partition.append_as_leader
     flushed: list[int] = []
 
@@ -72,7 +70,7 @@ async def test_a_topic_that_is_flushed_with_each_message_is(
     assert flushed == [1]
 
 
-async def test_a_flush_that_fails_is_a_refusal(make_brokers: Make, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_failed_flush_gives_a_storage_error(make_brokers: Make, monkeypatch: pytest.MonkeyPatch) -> None:
     def fail(log: Log, up_to: int) -> int:
         raise OSError(5, "Input/output error")
 
@@ -83,7 +81,7 @@ async def test_a_flush_that_fails_is_a_refusal(make_brokers: Make, monkeypatch: 
     assert log_of(brokers).append(BATCH, 7).error is ErrorCode.KAFKA_STORAGE_ERROR
 
 
-async def test_a_replica_that_is_gone(make_brokers: Make) -> None:
+async def test_removed_replica_rejects_appends_and_reads(make_brokers: Make) -> None:
     brokers = make_brokers()
     log = log_of(brokers)
     log.watch(lambda: None)

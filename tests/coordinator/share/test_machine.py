@@ -20,7 +20,7 @@ class Cluster:
     def delete_before(self, offset: int) -> None: ...
 
 
-def test_states_of_topics_that_were_deleted_while_the_log_had_no_leader_are_forgotten() -> None:
+def test_state_of_deleted_topics_is_removed_on_load() -> None:
     machine = ShareMachine(MachineTimers(), ShareStateConfig(), Cluster())
     for offset, topic_id in enumerate((HERE, GONE)):
         machine.replay(records.snapshot(ShareKey("g", topic_id, 3), ShareState(0, 1)), offset)

@@ -58,14 +58,14 @@ CASES = 1_000
 
 
 @pytest.mark.parametrize("name", KAFKAS)
-def test_our_records_are_kafkas(name: str) -> None:
+def test_encoded_records_match_apache_kafka(name: str) -> None:
     record = OURS[name]
     value = "-" if record.value_bytes is None else record.value_bytes.hex()
     assert (record.key_bytes.hex(), value) == KAFKAS[name]
 
 
 @pytest.mark.parametrize("name", KAFKAS)
-def test_kafkas_records_are_read(name: str) -> None:
+def test_apache_kafka_records_are_decoded(name: str) -> None:
     key, value = KAFKAS[name]
     assert records.decode(bytes.fromhex(key), None if value == "-" else bytes.fromhex(value)) == OURS[name]
 
@@ -84,7 +84,7 @@ def by_offset(runs: Sequence[StateBatch]) -> dict[int, tuple[int, int]]:
     return {offset: run.rank for run in runs for offset in range(run.first, run.last + 1)}
 
 
-def test_what_was_said_last_of_a_record_counts() -> None:
+def test_merge_keeps_the_higher_ranked_state_of_each_offset() -> None:
     random = Random(1)
     for _ in range(CASES):
         older, newer = overlay((), some_runs(random, 0, 4), -1), some_runs(random, random.randrange(9), 3)
@@ -98,7 +98,7 @@ def test_what_was_said_last_of_a_record_counts() -> None:
 
 
 @pytest.mark.java
-def test_kafka_still_does_the_same() -> None:
+def test_records_and_merging_match_apache_kafka() -> None:
     random = Random(2)
     cases = []
     for _ in range(CASES):

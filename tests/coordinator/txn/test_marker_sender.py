@@ -15,7 +15,7 @@ from tests.coordinator.marking_scene import MarkingScene, asked_for, markers, to
 HERE, THERE = (TOPIC, 0), ("elsewhere", 0)
 
 
-async def test_a_transaction_ends_here_without_a_wire() -> None:
+async def test_local_markers_are_written_without_a_request() -> None:
     async with MarkingScene() as scene:
         scene.world.create_topic([1])
         scene.member.produce("a", transactional=True, producer_id=7, producer_epoch=0, base_sequence=0)
@@ -26,7 +26,7 @@ async def test_a_transaction_ends_here_without_a_wire() -> None:
         assert (scene.member.partition().last_stable_offset, scene.done) == (2, ["app"]), "all in the next turn"
 
 
-async def test_leaders_elsewhere_are_told_together() -> None:
+async def test_markers_for_one_leader_share_a_request() -> None:
     async with MarkingScene() as scene:
         peer = await scene.peer(2, told())
         scene.world.create_topic([2], name=THERE[0], partitions=2)
@@ -40,7 +40,7 @@ async def test_leaders_elsewhere_are_told_together() -> None:
         ]
 
 
-async def test_a_peer_that_knows_no_transaction_versions_is_told_in_its_own() -> None:
+async def test_older_broker_gets_write_txn_markers_version_1() -> None:
     async with MarkingScene() as scene:
         peer = await scene.peer(2, told(), versions=(1, 1))
         scene.world.create_topic([2], name=THERE[0])
@@ -49,7 +49,7 @@ async def test_a_peer_that_knows_no_transaction_versions_is_told_in_its_own() ->
         assert (ApiKey.WRITE_TXN_MARKERS, 1) in peer.seen
 
 
-async def test_whoever_leads_by_then_is_told() -> None:
+async def test_marker_is_retried_on_the_new_leader() -> None:
     async with MarkingScene() as scene:
         old = await scene.peer(2, told(ErrorCode.NOT_LEADER_OR_FOLLOWER))
         new = await scene.peer(3, told())
@@ -61,7 +61,7 @@ async def test_whoever_leads_by_then_is_told() -> None:
         assert asked_for(new) == [{THERE}]
 
 
-async def test_a_leader_that_dies_with_the_request_leaves_it_to_the_next() -> None:
+async def test_in_flight_marker_is_resent_when_its_leader_is_fenced() -> None:
     async with MarkingScene() as scene:
         dying = await scene.peer(2, lambda _: None)
         new = await scene.peer(3, told())
@@ -74,7 +74,7 @@ async def test_a_leader_that_dies_with_the_request_leaves_it_to_the_next() -> No
         assert asked_for(new) == [{THERE}]
 
 
-async def test_a_broken_connection_is_made_again() -> None:
+async def test_marker_is_retried_after_a_broken_connection() -> None:
     answers: list[Any] = [lambda _: CUT, lambda _: CUT, told()]
     async with MarkingScene() as scene:
         peer = await scene.peer(2, lambda request: answers.pop(0)(request))
@@ -108,7 +108,7 @@ async def test_deleted_partitions_need_no_marker() -> None:
         await scene.ended("app")
 
 
-async def test_a_partition_that_has_seen_a_later_epoch_is_settled() -> None:
+async def test_invalid_producer_epoch_completes_the_partition() -> None:
     async with MarkingScene() as scene:
         await scene.peer(2, told(ErrorCode.INVALID_PRODUCER_EPOCH))
         scene.world.create_topic([2], name=THERE[0])
@@ -116,7 +116,7 @@ async def test_a_partition_that_has_seen_a_later_epoch_is_settled() -> None:
         await scene.ended("app")
 
 
-async def test_a_coordinator_that_was_replaced_says_nothing_more() -> None:
+async def test_fenced_coordinator_stops_sending() -> None:
     async with MarkingScene() as scene:
         peer = await scene.peer(2, told(ErrorCode.TRANSACTION_COORDINATOR_FENCED))
         scene.world.create_topic([2], name=THERE[0])
@@ -125,7 +125,7 @@ async def test_a_coordinator_that_was_replaced_says_nothing_more() -> None:
         assert (len(peer.requests), scene.done) == (1, [])
 
 
-async def test_what_is_forgotten_is_sent_no_more() -> None:
+async def test_markers_of_a_resigned_coordinator_partition_are_dropped() -> None:
     async with MarkingScene() as scene:
         peer = await scene.peer(2, told(ErrorCode.NOT_LEADER_OR_FOLLOWER))
         scene.world.create_topic([1])
@@ -141,7 +141,7 @@ async def test_what_is_forgotten_is_sent_no_more() -> None:
         assert "gone!" not in scene.done
 
 
-async def test_a_later_end_takes_the_place_of_an_earlier_one() -> None:
+async def test_newer_markers_replace_pending_ones() -> None:
     async with MarkingScene() as scene:
         peer = await scene.peer(2, told(ErrorCode.NOT_LEADER_OR_FOLLOWER))
         scene.world.create_topic([2], name=THERE[0])
@@ -154,7 +154,7 @@ async def test_a_later_end_takes_the_place_of_an_earlier_one() -> None:
         assert last.markers[0].coordinator_epoch == 4
 
 
-async def test_here_all_in_sync_replicas_are_waited_for() -> None:
+async def test_local_marker_waits_for_the_isr() -> None:
     async with MarkingScene() as scene:
         scene.world.create_topic([1, 2])
         scene.send(markers(HERE))
@@ -164,7 +164,7 @@ async def test_here_all_in_sync_replicas_are_waited_for() -> None:
         await scene.ended("app")
 
 
-async def test_offsets_are_their_group_coordinators_matter() -> None:
+async def test_offsets_topic_markers_go_through_the_group_coordinator() -> None:
     async with MarkingScene() as scene:
         scene.world.create_topic([1], name="__consumer_offsets")
         loading: asyncio.Future[ErrorCode] = asyncio.get_running_loop().create_future()

@@ -83,7 +83,7 @@ def answer(request: AddPartitionsToTxnRequest) -> AddPartitionsToTxnResponse:
     )
 
 
-async def test_a_coordinator_here_answers_at_once() -> None:
+async def test_local_coordinator_responds_synchronously() -> None:
     world = World(1)
     world.create_topic([1], name="__transaction_state")
     here = Here(ErrorCode.NONE, ErrorCode.PRODUCER_FENCED)
@@ -93,7 +93,7 @@ async def test_a_coordinator_here_answers_at_once() -> None:
     assert here.asked == [("app", 7, 0, False, 5), ("app", 7, 0, True, 5)]
 
 
-async def test_a_transaction_that_is_still_ending_is_waited_for() -> None:
+async def test_concurrent_transactions_is_retried_only_when_adding() -> None:
     world = World(1)
     world.create_topic([1], name="__transaction_state")
     here = Here(ErrorCode.CONCURRENT_TRANSACTIONS, ErrorCode.NONE, ErrorCode.CONCURRENT_TRANSACTIONS)
@@ -102,7 +102,7 @@ async def test_a_transaction_that_is_still_ending_is_waited_for() -> None:
     assert await ask(asked, add=False) == dict.fromkeys(PLACES, ErrorCode.CONCURRENT_TRANSACTIONS)
 
 
-async def test_one_elsewhere_is_asked_for_all_who_wait() -> None:
+async def test_remote_verifications_are_batched() -> None:
     world = World(2)
     held: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
     answers = [lambda _: held, answer, answer]
@@ -126,7 +126,7 @@ async def test_one_elsewhere_is_asked_for_all_who_wait() -> None:
         await asked.stop()
 
 
-async def test_a_coordinator_that_is_away_says_so() -> None:
+async def test_unavailable_coordinator_gives_an_error() -> None:
     world = World(2)
     asked = verifier(world, Here())
     assert await ask(asked) == dict.fromkeys(PLACES, ErrorCode.COORDINATOR_NOT_AVAILABLE)
@@ -139,7 +139,7 @@ async def test_a_coordinator_that_is_away_says_so() -> None:
     await asked.stop()
 
 
-async def test_who_comes_after_the_end_leaves_no_task_behind() -> None:
+async def test_verification_after_stop_leaves_no_task() -> None:
     world = World(2)
     world.create_topic([2], name="__transaction_state")
     asked = verifier(world, Here())

@@ -50,7 +50,7 @@ OURS = {"begun": BEGUN, "open": OPEN, "exhausted": EXHAUSTED, "complete": EXHAUS
 
 
 @pytest.mark.parametrize("name", KAFKAS)
-def test_our_records_are_kafkas(name: str) -> None:
+def test_encoded_records_match_apache_kafka(name: str) -> None:
     what, version = name.split()
     record = records.transaction_record("ada", OURS[what], int(version))
     assert record.value_bytes is not None
@@ -58,7 +58,7 @@ def test_our_records_are_kafkas(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", KAFKAS)
-def test_kafkas_records_are_read(name: str) -> None:
+def test_apache_kafka_records_are_decoded(name: str) -> None:
     what, version = name.split()
     decoded = records.decode(bytes.fromhex(KEY), bytes.fromhex(KAFKAS[name]))
     assert decoded is not None

@@ -68,5 +68,5 @@ class Walk:
 
 
 @pytest.mark.parametrize("seed", range(30))
-def test_what_is_loaded_is_what_was_known(seed: int) -> None:
+def test_reloaded_state_equals_the_live_state(seed: int) -> None:
     Walk(seed).run(STEPS)

@@ -22,7 +22,7 @@ async def until(condition: Callable[[], bool]) -> None:
             await asyncio.sleep(0.002)
 
 
-async def test_who_leads_on_and_never_heard_of_a_coordinator_in_between_completes_what_is_decided(
+async def test_coordinator_that_missed_a_leader_epoch_completes_prepared_transactions(
     make_brokers: Callable[..., Brokers],
 ) -> None:
     brokers = make_brokers()

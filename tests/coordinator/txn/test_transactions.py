@@ -33,7 +33,7 @@ def test_a_producer_commits_and_aborts(version: int, client_version: int) -> Non
     assert not world.sent[-1].committed
 
 
-def test_the_outcome_is_told_when_it_is_committed_and_markers_go_out_then() -> None:
+def test_end_txn_response_and_markers_wait_for_the_log_commit() -> None:
     world = World()
     ada = world.producer().ready()
     ada.add("orders-0").ok()
@@ -46,7 +46,7 @@ def test_the_outcome_is_told_when_it_is_committed_and_markers_go_out_then() -> N
 
 
 @CLIENTS
-def test_while_markers_are_under_way_a_producer_has_to_wait(client_version: int) -> None:
+def test_pending_markers_give_concurrent_transactions(client_version: int) -> None:
     world = World(marks_at_once=False)
     ada = world.producer(client_version=client_version).ready()
     ada.add("orders-0").ok()
@@ -58,7 +58,7 @@ def test_while_markers_are_under_way_a_producer_has_to_wait(client_version: int)
     ada.add("orders-0").ok()
 
 
-def test_a_successor_fences_and_aborts_what_is_open() -> None:
+def test_new_producer_fences_the_old_one_and_aborts_its_transaction() -> None:
     world = World()
     ada = world.producer().ready()
     ada.add("orders-0").ok()
@@ -72,7 +72,7 @@ def test_a_successor_fences_and_aborts_what_is_open() -> None:
     successor.add("orders-0").ok()
 
 
-def test_a_producer_goes_on_after_an_error_with_the_next_epoch_and_may_ask_twice() -> None:
+def test_epoch_bump_through_init_producer_id_is_idempotent() -> None:
     world = World()
     ada = world.producer().ready()
     first = ada.initialize(goes_on=True).ok()
@@ -82,7 +82,7 @@ def test_a_producer_goes_on_after_an_error_with_the_next_epoch_and_may_ask_twice
     ada.initialize(goes_on=True).assert_error(ErrorCode.PRODUCER_FENCED)
 
 
-def test_who_did_not_hear_of_the_epoch_that_an_end_brought_may_go_on_even_elsewhere() -> None:
+def test_producer_that_missed_the_end_txn_response_recovers_after_failover() -> None:
     world = World()
     ada = world.producer().ready()
     ada.add("orders-0").ok()
@@ -93,7 +93,7 @@ def test_who_did_not_hear_of_the_epoch_that_an_end_brought_may_go_on_even_elsewh
     assert ada.initialize(goes_on=True).ok().producer_epoch == 1
 
 
-def test_a_repeated_end_is_recognised() -> None:
+def test_retried_end_txn_is_idempotent() -> None:
     world = World()
     ada = world.producer().ready()
     ada.add("orders-0").ok()
@@ -104,7 +104,7 @@ def test_a_repeated_end_is_recognised() -> None:
     assert len(world.sent) == 1
 
 
-def test_who_was_fenced_does_not_get_the_epoch_of_an_older_client_by_ending_too_late() -> None:
+def test_fenced_producers_late_abort_is_not_taken_for_a_retry() -> None:
     world = World()
     fenced = world.producer().ready()
     older = world.producer(client_version=0).ready()
@@ -113,7 +113,7 @@ def test_who_was_fenced_does_not_get_the_epoch_of_an_older_client_by_ending_too_
     fenced.abort().assert_error(ErrorCode.PRODUCER_FENCED)
 
 
-def test_an_old_client_repeats_an_end_by_the_state_alone() -> None:
+def test_old_clients_end_txn_retry_is_recognised_by_state() -> None:
     ada = World().producer(client_version=0).ready()
     ada.commit().assert_error(ErrorCode.INVALID_TXN_STATE)
     ada.add("orders-0").ok()
@@ -122,7 +122,7 @@ def test_an_old_client_repeats_an_end_by_the_state_alone() -> None:
     ada.commit().assert_error(ErrorCode.INVALID_TXN_STATE)
 
 
-def test_nothing_can_be_aborted_but_not_committed() -> None:
+def test_empty_transaction_can_be_aborted_but_not_committed() -> None:
     world = World()
     ada = world.producer().ready()
     ada.commit().assert_error(ErrorCode.INVALID_TXN_STATE)
@@ -134,7 +134,7 @@ def test_nothing_can_be_aborted_but_not_committed() -> None:
 
 
 @pytest.mark.parametrize("committed", [True, False])
-def test_a_new_producer_id_comes_when_the_epochs_are_used_up(committed: bool) -> None:
+def test_epoch_exhaustion_on_end_txn_gives_a_new_producer_id(committed: bool) -> None:
     world = World()
     ada = world.producer().ready()
     _raise_epoch(world, LAST_GIVEN_EPOCH)
@@ -147,7 +147,7 @@ def test_a_new_producer_id_comes_when_the_epochs_are_used_up(committed: bool) ->
     ada.add("orders-0").ok()
 
 
-def test_the_next_producer_id_may_be_used_as_soon_as_it_is_told() -> None:
+def test_new_producer_id_is_accepted_while_markers_are_pending() -> None:
     world = World(marks_at_once=False)
     ada = world.producer().ready()
     _raise_epoch(world, LAST_GIVEN_EPOCH)
@@ -159,7 +159,7 @@ def test_the_next_producer_id_may_be_used_as_soon_as_it_is_told() -> None:
     ada.add("orders-0").ok()
 
 
-def test_an_initialization_with_exhausted_epochs_brings_a_new_id() -> None:
+def test_epoch_exhaustion_on_init_gives_a_new_producer_id() -> None:
     world = World()
     ada = world.producer(client_version=0).ready()
     _raise_epoch(world, LAST_GIVEN_EPOCH)
@@ -170,7 +170,7 @@ def test_an_initialization_with_exhausted_epochs_brings_a_new_id() -> None:
     assert (ada.producer_id, ada.epoch) == (1001, 1)
 
 
-def test_without_a_producer_id_at_hand_clients_try_again() -> None:
+def test_init_is_retriable_while_no_producer_id_block_is_available() -> None:
     world = World()
     world.next_producer_id = None
     world.producer().initialize().assert_error(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
@@ -192,7 +192,7 @@ def test_an_abandoned_transaction_is_aborted_and_its_producer_fenced(version: in
     assert world.producer().ready().epoch == 2
 
 
-def test_who_takes_over_aborts_at_once_what_is_too_old() -> None:
+def test_new_coordinator_aborts_timed_out_transactions_immediately() -> None:
     world = World()
     world.producer("old").ready(timeout_ms=5_000).add("orders-0").ok()
     world.producer("young").ready().add("orders-0").ok()
@@ -203,7 +203,7 @@ def test_who_takes_over_aborts_at_once_what_is_too_old() -> None:
     assert other.state("young") is TransactionState.ONGOING
 
 
-def test_who_aborts_what_was_aborted_for_its_age_may_go_on() -> None:
+def test_producer_can_continue_by_aborting_its_timed_out_transaction() -> None:
     world = World()
     ada = world.producer().ready()
     ada.add("orders-0").ok()
@@ -212,14 +212,14 @@ def test_who_aborts_what_was_aborted_for_its_age_may_go_on() -> None:
     ada.add("orders-0").ok()
 
 
-def test_a_transaction_that_another_system_decides_about_is_never_too_old() -> None:
+def test_two_phase_commit_transaction_never_times_out() -> None:
     world = World()
     world.producer().ready(timeout_ms=2**31 - 1).add("orders-0").ok()
     world.advance(2**31)
     assert world.state() is TransactionState.ONGOING
 
 
-def test_old_ids_are_forgotten_unless_their_transaction_is_open() -> None:
+def test_transactional_ids_expire_unless_their_transaction_is_open() -> None:
     world = World(id_expiration_ms=100_000, expiration_interval_ms=50_000)
     world.producer("old").ready()
     world.producer("open").ready(timeout_ms=2**31 - 1).add("orders-0").ok()
@@ -232,7 +232,7 @@ def test_old_ids_are_forgotten_unless_their_transaction_is_open() -> None:
     assert world.restarted().machine.transactions == world.machine.transactions
 
 
-def test_a_long_list_of_old_ids_goes_in_turns() -> None:
+def test_transactional_ids_expire_in_batches() -> None:
     world = World(id_expiration_ms=100, expiration_interval_ms=1_000)
     for n in range(2_500):
         world.producer(f"p{n}").ready()
@@ -268,7 +268,7 @@ def test_the_next_coordinator_sends_the_markers_again(committed: bool) -> None:
     assert successor.known() == world.known().completed(world.now_ms)
 
 
-def test_markers_of_an_earlier_end_complete_nothing() -> None:
+def test_markers_of_an_earlier_transaction_do_not_complete_a_later_one() -> None:
     world = World(marks_at_once=False)
     ada = world.producer(client_version=0).ready()
     for _ in range(2):
@@ -295,7 +295,7 @@ def test_a_completion_that_cannot_be_written_is_tried_again() -> None:
     assert world.state() is TransactionState.COMPLETE_COMMIT
 
 
-def test_an_end_that_cannot_be_written_is_not_decided() -> None:
+def test_failed_end_txn_write_leaves_the_transaction_ongoing() -> None:
     world = World()
     ada = world.producer().ready()
     ada.add("orders-0").ok()
@@ -306,7 +306,7 @@ def test_an_end_that_cannot_be_written_is_not_decided() -> None:
     ada.abort().ok()
 
 
-def test_the_level_is_lowered_and_raised_while_a_transaction_is_open() -> None:
+def test_transaction_version_can_change_during_a_transaction() -> None:
     world = World()
     ada = world.producer().ready()
     ada.add("orders-0").ok()

@@ -39,20 +39,20 @@ def clean(round_: Cleaning, data: bytes) -> RecordBatch | None:
     return None if left is None else RecordBatch(left)
 
 
-def test_a_batch_that_keeps_everything_is_not_touched() -> None:
+def test_fully_retained_batch_is_not_copied() -> None:
     data = build_batch([Record(5, 100, b"a", b"1"), Record(6, 90, b"b", b"2")], base_offset=5, leader_epoch=3)
     left = cleaning({b"a": 5, b"b": 6}).clean(RecordBatch(data))
     assert isinstance(left, memoryview)
     assert left == data
 
 
-def test_what_is_beyond_the_map_is_not_opened() -> None:
+def test_batch_beyond_the_offset_map_is_not_decoded() -> None:
     data = bytearray(build_batch([Record(50, 100, b"a", b"1")], base_offset=50))
     data[-3:] = b"\xff\xff\xff"  # make the records unreadable
     assert cleaning({b"a": 900}, latest=49).clean(RecordBatch(data)) == data
 
 
-def test_a_rebuilt_batch_keeps_its_identity_and_corrects_its_largest_time() -> None:
+def test_rebuilt_batch_keeps_its_header_and_recomputes_max_timestamp() -> None:
     headers = (Header("h", b"v"), Header("n", None))
     records = [Record(7, 500, b"a", b"1"), Record(8, 100, b"b", b"2", headers), Record(9, 300, b"c", b"3")]
     data = build_batch(
@@ -66,7 +66,7 @@ def test_a_rebuilt_batch_keeps_its_identity_and_corrects_its_largest_time() -> N
     assert (left.max_timestamp, left.is_valid_crc()) == (300, True)
 
 
-def test_the_brokers_time_stays() -> None:
+def test_log_append_time_is_preserved() -> None:
     records = [Record(0, 1, b"a", b"1"), Record(1, 2, b"b", b"2")]
     data = build_batch(records, timestamp_type=1, max_timestamp=777)
     left = clean(cleaning({b"a": 99}), data)
@@ -79,7 +79,7 @@ def as_java(timestamp: int) -> int:
 
 
 @pytest.mark.parametrize("extreme", [2**63 - 1, 2**63 + 99, 100 - 2**63])
-def test_times_at_the_edge_of_64_bits_stay_what_they_are_to_java(extreme: int) -> None:
+def test_extreme_timestamps_keep_their_64_bit_value(extreme: int) -> None:
     records = [Record(0, 100, b"a", None), Record(1, extreme, b"b", None), Record(2, 200, b"c", None)]
     data = build_batch(records, max_timestamp=200)
     for newest in ({b"a": 0}, {b"a": 99}):
@@ -93,7 +93,7 @@ def test_times_at_the_edge_of_64_bits_stay_what_they_are_to_java(extreme: int) -
         data = bytes(left.view)
 
 
-def test_a_tombstones_batch_gets_its_horizon_once() -> None:
+def test_delete_horizon_is_set_once() -> None:
     data = build_batch([Record(0, 40, b"a", None), Record(1, 50, b"b", b"2")])
     left = clean(cleaning({b"a": 0, b"b": 1}), data)
     assert left is not None
@@ -107,7 +107,7 @@ def test_a_tombstones_batch_gets_its_horizon_once() -> None:
         assert [record.key for record in read_records(again)] == keys
 
 
-def test_an_emptied_batch_is_kept_only_where_it_says_more_than_its_records() -> None:
+def test_empty_batch_is_kept_only_at_the_end_or_for_an_active_producer() -> None:
     data = build_batch([Record(4, 60, b"a", b"1")], base_offset=4, producer_id=8, producer_epoch=0, base_sequence=0)
     assert clean(cleaning({b"a": 99}), data) is None
     at_the_end = clean(cleaning({b"a": 99}, upper=5), data)
@@ -122,7 +122,7 @@ def test_an_emptied_batch_is_kept_only_where_it_says_more_than_its_records() -> 
     assert clean(other, data) is None
 
 
-def test_keys_are_noted_from_where_the_dirty_part_begins() -> None:
+def test_offset_map_is_filled_from_the_first_dirty_offset() -> None:
     offsets, none = OffsetMap(1 << 20), CleanedTransactions([])
     data = build_batch([Record(3, 0, b"a", b""), Record(4, 0, b"b", b""), Record(5, 0, None, b"")], base_offset=3)
     assert fill(offsets, RecordBatch(data), 4, none)
@@ -140,7 +140,7 @@ _texts = st.one_of(st.none(), st.binary(max_size=200))
         st.tuples(st.integers(0, 200), st.integers(-(1 << 40), 1 << 40), _texts, _texts, st.booleans()), max_size=20
     )
 )
-def test_slices_are_what_the_reader_of_records_reads(parts: list[tuple[int, int, bytes, bytes, bool]]) -> None:
+def test_record_slices_agree_with_the_record_reader(parts: list[tuple[int, int, bytes, bytes, bool]]) -> None:
     records, offset = [], 0
     for gap, timestamp, key, value, has_header in parts:
         offset += gap
@@ -161,13 +161,13 @@ def test_slices_are_what_the_reader_of_records_reads(parts: list[tuple[int, int,
 
 
 @pytest.mark.parametrize("count", [1, 3])
-def test_a_wrong_count_is_damage(count: int) -> None:
+def test_wrong_record_count_is_corruption(count: int) -> None:
     payload = bytes(RecordBatch(build_batch([Record(0, 0, b"a", b"1"), Record(1, 0, b"b", b"2")])).payload)
     with pytest.raises(CorruptBatch):
         read_slices(payload, count)
 
 
 @given(st.binary(max_size=60), st.integers(1, 5))
-def test_garbage_is_damage_or_records_but_nothing_else(payload: bytes, count: int) -> None:
+def test_random_bytes_raise_only_corrupt_batch(payload: bytes, count: int) -> None:
     with suppress(CorruptBatch):
         read_slices(payload, count)

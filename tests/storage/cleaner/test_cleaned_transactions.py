@@ -47,14 +47,14 @@ def test_an_aborted_transaction_among_others() -> None:
     assert transactions.kept == [aborted]
 
 
-def test_markers_whose_data_are_gone_are_not_needed() -> None:
+def test_markers_without_data_are_removable() -> None:
     transactions = CleanedTransactions([AbortedTransaction(1, 0, 5, 6)])
     assert transactions.meet_control(marker(4, 2, commit=True))
     assert transactions.meet_control(marker(5, 1, commit=False))
     assert transactions.kept == []
 
 
-def test_one_producers_transactions_one_after_the_other() -> None:
+def test_consecutive_transactions_of_one_producer() -> None:
     second = AbortedTransaction(1, 2, 3, 4)
     transactions = CleanedTransactions([second])
     assert not transactions.meet_data(data(0, 1))
@@ -66,13 +66,13 @@ def test_one_producers_transactions_one_after_the_other() -> None:
     assert transactions.kept == [second]
 
 
-def test_an_emptied_marker_is_not_needed() -> None:
+def test_empty_marker_batch_is_removable() -> None:
     batch = marker(5, 1, commit=True)
     batch.record_count = 0
     assert CleanedTransactions([]).meet_control(batch)
 
 
-def test_a_transaction_whose_marker_is_not_met_ends_all_the_same() -> None:
+def test_aborted_transaction_ends_even_if_its_marker_is_missing() -> None:
     later = AbortedTransaction(1, 8, 9, 10)
     transactions = CleanedTransactions([AbortedTransaction(1, 0, 3, 4), later])
     assert transactions.meet_data(data(2, 1))

@@ -38,7 +38,7 @@ def test_the_active_segment_is_never_cleaned() -> None:
     assert (due.upper, due.dirty_bytes, due.ratio) == (2, history.log.size, 1.0)
 
 
-def test_only_what_every_replica_has_and_no_transaction_holds_up_is_cleaned() -> None:
+def test_cleaning_stops_at_the_high_watermark_and_last_stable_offset() -> None:
     history = full_history()
     third = history.log.segments[2].base_offset
     history.log.high_watermark = third + 1
@@ -55,7 +55,7 @@ def test_only_what_every_replica_has_and_no_transaction_holds_up_is_cleaned() ->
     assert due.upper <= first_unstable
 
 
-def test_a_log_is_due_when_enough_of_it_is_dirty() -> None:
+def test_log_is_cleanable_above_the_min_dirty_ratio() -> None:
     history = full_history(min_cleanable_dirty_ratio=0.5)
     segments = history.log.segments
     for first_dirty, dirty in [(0, True), (segments[1].base_offset, True), (segments[-2].base_offset, False)]:
@@ -65,7 +65,7 @@ def test_a_log_is_due_when_enough_of_it_is_dirty() -> None:
     assert assess(history.log, segments[-1].base_offset, history.clock.time_ms()) is None
 
 
-def test_a_checkpoint_outside_the_log_means_all_of_it() -> None:
+def test_out_of_range_checkpoint_makes_the_whole_log_dirty() -> None:
     history = full_history()
     for first_dirty in (-1, 10_000):
         due = assess(history.log, first_dirty, history.clock.time_ms())
@@ -73,7 +73,7 @@ def test_a_checkpoint_outside_the_log_means_all_of_it() -> None:
         assert due.first_dirty == 0
 
 
-def test_young_records_are_left_alone() -> None:
+def test_min_compaction_lag_protects_recent_segments() -> None:
     history = History(min_compaction_lag_ms=1_000)
     for number in range(100):
         history.put("k", str(number))
@@ -86,7 +86,7 @@ def test_young_records_are_left_alone() -> None:
     assert len([segment for segment in history.log.segments if segment.base_offset < due.upper]) > 1
 
 
-def test_a_record_that_waited_too_long_makes_the_log_due() -> None:
+def test_max_compaction_lag_makes_the_log_cleanable() -> None:
     history = full_history(max_compaction_lag_ms=5_000, min_cleanable_dirty_ratio=1.0)
     for wait_ms, expected in [(5_000, False), (1, True)]:
         history.clock.advance(ms=wait_ms)
@@ -96,7 +96,7 @@ def test_a_record_that_waited_too_long_makes_the_log_due() -> None:
 
 
 # Retained records.
-def test_the_newest_value_of_each_key_is_left() -> None:
+def test_latest_value_of_each_key_is_retained() -> None:
     history = full_history()
     before, size = history.state(), history.log.size
     result = history.compact()
@@ -109,7 +109,7 @@ def test_the_newest_value_of_each_key_is_left() -> None:
     assert_indexes_agree(history.log)
 
 
-def test_a_second_round_merges_what_the_first_left_small() -> None:
+def test_second_round_merges_small_segments() -> None:
     history = full_history()
     history.compact()
     segments = len(history.log.segments)
@@ -121,7 +121,7 @@ def test_a_second_round_merges_what_the_first_left_small() -> None:
     assert_indexes_agree(history.log)
 
 
-def test_the_end_of_the_round_survives_without_its_records() -> None:
+def test_overwritten_batches_are_removed_across_segments() -> None:
     history = History()
     history.put("a", "1")
     history.put("b", "1")
@@ -149,7 +149,7 @@ def test_a_clean_segment_keeps_its_file() -> None:
     assert not [name for name in history.disk.list(DIRECTORY) if "clean" in name or "swap" in name]
 
 
-def test_tombstones_are_dropped_when_they_have_been_seen_for_long_enough() -> None:
+def test_tombstones_are_removed_after_delete_retention() -> None:
     history = History(delete_retention_ms=1_000)
     history.put("a", "1")
     history.put("a", None)
@@ -180,7 +180,7 @@ def test_a_delete_horizon_does_not_change_the_records_times() -> None:
     assert history.batches()[0].max_timestamp == times[-1]
 
 
-def test_records_without_keys_go() -> None:
+def test_records_without_keys_are_removed() -> None:
     history = History(cleanup_policy=("delete",))
     history.write((None, b"1"), (b"a", b"1"))
     history.roll()
@@ -201,7 +201,7 @@ def test_compressed_batches_stay_compressed(codec: int) -> None:
 
 
 # Transactions and producers.
-def test_aborted_data_go_and_their_marker_follows() -> None:
+def test_aborted_records_are_removed_and_then_their_marker() -> None:
     history = History(delete_retention_ms=1_000)
     history.put("a", "kept", producer_id=1, transactional=True)
     history.end(1, commit=True)
@@ -231,7 +231,7 @@ def test_aborted_data_go_and_their_marker_follows() -> None:
     assert history.state() == {b"a": b"kept", b"c": b"1"}
 
 
-def test_a_commit_marker_goes_when_all_its_data_are_gone() -> None:
+def test_commit_marker_is_removed_after_all_its_records() -> None:
     history = History(delete_retention_ms=1_000)
     history.put("a", "old", producer_id=1, transactional=True)
     history.end(1, commit=True)
@@ -280,7 +280,7 @@ def test_a_live_producer_without_data_in_its_epoch_keeps_its_marker() -> None:
 
 
 # Bounds and interruptions.
-def test_a_map_that_is_too_small_leaves_the_rest_for_the_next_round() -> None:
+def test_full_offset_map_leaves_the_rest_for_the_next_round() -> None:
     history = History()
     for number in range(300):
         history.put(f"k{number % 60:02}", f"v{number}")
@@ -312,7 +312,7 @@ def test_a_truncated_log_interrupts_the_round_and_leaves_nothing_behind() -> Non
     assert history.offsets() == list(range(history.log.log_end_offset))
 
 
-def test_a_round_that_is_given_up_leaves_nothing_behind() -> None:
+def test_cancelled_round_leaves_no_files() -> None:
     history = full_history()
     before = history.offsets()
     due = assess(history.log, 0, history.clock.time_ms())
@@ -325,7 +325,7 @@ def test_a_round_that_is_given_up_leaves_nothing_behind() -> None:
     assert history.offsets() == before
 
 
-def test_appends_and_reads_go_on_between_the_steps() -> None:
+def test_appends_and_reads_continue_between_steps() -> None:
     history = full_history()
     due = assess(history.log, 0, history.clock.time_ms())
     assert due is not None
@@ -433,7 +433,7 @@ def play(history: History, actions: list[tuple[object, ...]], checkpoint: list[i
 
 @settings(max_examples=150, deadline=None)
 @given(st.lists(_action, max_size=40))
-def test_any_history_is_left_as_the_plain_rule_says(actions: list[tuple[object, ...]]) -> None:
+def test_compaction_matches_the_model_for_any_history(actions: list[tuple[object, ...]]) -> None:
     history = History(delete_retention_ms=1_000, segment_bytes=1_500)
     checkpoint = [0]
     play(history, actions, checkpoint)

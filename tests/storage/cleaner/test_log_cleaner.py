@@ -75,7 +75,7 @@ def test_a_round_takes_one_step_at_a_time() -> None:
     assert shop.cleaner.last_result.bytes_written < shop.cleaner.last_result.bytes_read
 
 
-def test_a_turn_without_a_finished_step_does_nothing() -> None:
+def test_polling_during_an_unfinished_step_does_nothing() -> None:
     shop = Shop(dirty())
     shop.turn()
     shop.turn()
@@ -94,7 +94,7 @@ def test_the_dirtiest_log_goes_first() -> None:
     assert shop.cleaner.checkpoints[("topic", 0)] == little.log.active.base_offset
 
 
-def test_a_clean_log_is_left_alone_for_a_while() -> None:
+def test_cleaner_backs_off_when_nothing_is_cleanable() -> None:
     shop = Shop(dirty(), settings=("log.cleaner.backoff.ms=15000",))
     shop.run()
     assert shop.run() == 0
@@ -105,7 +105,7 @@ def test_a_clean_log_is_left_alone_for_a_while() -> None:
     assert shop.run() > 0
 
 
-def test_logs_that_are_not_compacted_and_a_cleaner_that_is_off() -> None:
+def test_nothing_is_cleaned_without_compaction_or_with_the_cleaner_disabled() -> None:
     history = History(cleanup_policy=("delete",))
     for _ in range(100):
         history.put("k", "v" * 50)
@@ -124,7 +124,7 @@ def test_a_truncation_lowers_the_checkpoint() -> None:
     assert shop.cleaner.checkpoints == {}
 
 
-def test_a_log_cut_during_a_round_is_tried_again() -> None:
+def test_log_truncated_during_a_round_is_retried() -> None:
     shop = Shop(dirty())
     log = shop.histories[0].log
     shop.turn()
@@ -138,7 +138,7 @@ def test_a_log_cut_during_a_round_is_tried_again() -> None:
 
 
 @pytest.mark.parametrize("steps", [0, 1, 2])
-def test_segments_that_retention_takes_during_a_round_are_no_disk_error(steps: int) -> None:
+def test_segment_deleted_by_retention_during_a_round_is_not_a_disk_error(steps: int) -> None:
     shop = Shop(dirty())
     log = shop.histories[0].log
     shop.turn()
@@ -159,7 +159,7 @@ def test_segments_that_retention_takes_during_a_round_are_no_disk_error(steps: i
     assert shop.cleaner.checkpoints[("topic", 0)] == log.active.base_offset
 
 
-def test_damaged_data_make_a_log_uncleanable_and_spare_the_others() -> None:
+def test_corrupt_log_is_marked_uncleanable_and_others_are_cleaned() -> None:
     damaged, good = dirty(), dirty()
     damaged.log.topic = "damaged"
     segment = damaged.log.segments[0]
@@ -172,7 +172,7 @@ def test_damaged_data_make_a_log_uncleanable_and_spare_the_others() -> None:
     assert damaged.log.home.error is None
 
 
-def test_a_time_that_64_bits_do_not_hold_is_compacted() -> None:
+def test_record_with_an_overflowing_timestamp_is_compacted() -> None:
     """Such a record can predate the compact policy or come from another leader."""
     strange = History(cleanup_policy=("delete",))
     assert strange.log.append_as_leader(far_future(), 0, now_ms=NOW).error is ErrorCode.NONE
@@ -184,7 +184,7 @@ def test_a_time_that_64_bits_do_not_hold_is_compacted() -> None:
     assert shop.cleaner.checkpoints == {("topic", 0): strange.log.active.base_offset}
 
 
-def test_a_defect_that_one_log_meets_spares_the_others(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_exception_in_one_log_does_not_affect_the_others(monkeypatch: pytest.MonkeyPatch) -> None:
     strange, sound = dirty(), dirty()
     strange.log.topic = "strange"
     note = Round._note_keys
@@ -228,7 +228,7 @@ def test_closing_stops_the_round() -> None:
     assert history.offsets() == list(range(200))
 
 
-def test_the_rate_is_kept() -> None:
+def test_throttler_limits_the_rate() -> None:
     pace = Pace(SystemClock(), 100_000.0, dirty().log.home)
     started = monotonic()
     for _ in range(10):
@@ -236,7 +236,7 @@ def test_the_rate_is_kept() -> None:
     assert 0.08 < monotonic() - started < 10
 
 
-def test_a_pace_makes_room_for_an_append_and_can_be_stopped() -> None:
+def test_throttler_yields_to_appends_and_can_be_stopped() -> None:
     home = dirty().log.home
     pace = Pace(SystemClock(), float("inf"), home)
     home.appending = True

@@ -15,7 +15,7 @@ def test_the_newest_offset_of_each_key() -> None:
     assert (offsets.get(b"a"), offsets.get(b"b"), offsets.get(b"c"), len(offsets)) == (3, 2, -1, 2)
 
 
-def test_long_keys_are_told_apart_and_never_taken_for_short_ones() -> None:
+def test_hashed_long_keys_do_not_collide_with_short_keys() -> None:
     offsets = OffsetMap(10_000)
     long, other = b"x" * 5_000, b"x" * 4_999 + b"y"
     offsets.put(long, 1)
@@ -29,7 +29,7 @@ def test_long_keys_are_told_apart_and_never_taken_for_short_ones() -> None:
     assert [offsets.get(b"k" * size) for size in (39, 40, 41)] == [39, 40, 41]
 
 
-def test_a_full_map_refuses_new_keys_and_takes_known_ones() -> None:
+def test_full_map_rejects_new_keys_but_updates_existing_ones() -> None:
     offsets = OffsetMap(500)
     taken = [key for key in (b"a", b"b", b"c", b"d") if offsets.put(key, 1)]
     assert taken == [b"a", b"b", b"c"]
@@ -37,7 +37,7 @@ def test_a_full_map_refuses_new_keys_and_takes_known_ones() -> None:
     assert (offsets.get(b"a"), offsets.get(b"d")) == (9, -1)
 
 
-def test_the_memory_is_what_was_allowed() -> None:
+def test_memory_stays_within_the_limit() -> None:
     allowed = 4 << 20
     tracemalloc.start()
     offsets = OffsetMap(allowed)

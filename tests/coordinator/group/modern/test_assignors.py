@@ -92,7 +92,7 @@ def _shown(own: Assignment) -> str:
 
 @pytest.mark.parametrize("name", ASSIGNORS)
 @pytest.mark.parametrize("seed", range(60))
-def test_every_partition_has_one_subscriber_and_all_have_equally_many(name: str, seed: int) -> None:
+def test_every_partition_has_one_owner_and_the_load_is_balanced(name: str, seed: int) -> None:
     life = Life(seed, name)
     for _ in range(8):
         life.assign()
@@ -106,7 +106,7 @@ def test_every_partition_has_one_subscriber_and_all_have_equally_many(name: str,
         life.change()
 
 
-def test_a_member_that_leaves_moves_only_what_it_had() -> None:
+def test_leaving_member_moves_only_its_own_partitions() -> None:
     life = Life(3, "uniform")
     life.are_alike, life.subscriptions = True, {}
     for _ in range(4):
@@ -121,7 +121,7 @@ def test_a_member_that_leaves_moves_only_what_it_had() -> None:
 
 
 @pytest.mark.java
-def test_kafkas_assignors_make_the_same_of_the_same() -> None:
+def test_assignments_match_apache_kafka() -> None:
     jars = require_java()
     told, expected = [], []
     for seed in range(300):
@@ -143,7 +143,7 @@ def test_kafkas_assignors_make_the_same_of_the_same() -> None:
 
 
 @pytest.mark.parametrize("others", [[topic(1)], [topic(2)]], ids=["alike", "mixed"])
-def test_what_was_two_members_is_one_members(others: list[bytes]) -> None:
+def test_partition_in_two_targets_ends_up_with_one_member(others: list[bytes]) -> None:
     """A partly written target assignment can contain such duplicates."""
     members = {
         "ada": MemberSpec([topic(1)], {topic(1): (0, 1, 2)}),

@@ -60,7 +60,7 @@ def begin_states(world: World) -> None:
     world.carry_out(world.machine.share.begun("g", dict(group.states.beginning)))
 
 
-def test_a_clock_that_was_ahead_keeps_nobody_waiting() -> None:
+def test_clock_moving_backwards_does_not_delay_the_assignment() -> None:
     world = World(settings={**AT_ONCE, "share.assignment.interval.ms": 1_000})
     ada, bob = Member(world, "ada"), Member(world, "bob")
     ada.beat().ok()
@@ -72,7 +72,7 @@ def test_a_clock_that_was_ahead_keeps_nobody_waiting() -> None:
     assert bob.has == {"orders": [2, 3]}
 
 
-def test_only_partitions_whose_state_is_begun_are_assigned(world: World) -> None:
+def test_only_initialized_partitions_are_assigned(world: World) -> None:
     ada = Member(world, "ada", "orders", "users")
     ada.beat().ok()
     assert (ada.epoch > 0, ada.has) == (True, {})
@@ -85,7 +85,7 @@ def test_only_partitions_whose_state_is_begun_are_assigned(world: World) -> None
     assert ada.has == {"orders": [0, 1, 2, 3], "users": [0, 1]}
 
 
-def test_a_topic_that_grows_is_given_out_when_its_new_partitions_are_begun(world: World) -> None:
+def test_new_partitions_are_assigned_once_initialized(world: World) -> None:
     ada = Member(world, "ada")
     ada.beat()
     begin_states(world)
@@ -121,7 +121,7 @@ def test_members_share_partitions(world: World) -> None:
     assert all(member.has["orders"] for member in members)
 
 
-def test_a_settled_member_writes_nothing(world: World) -> None:
+def test_stable_member_writes_no_records(world: World) -> None:
     ada = Member(world, "ada")
     ada.beat()
     begin_states(world)
@@ -131,7 +131,7 @@ def test_a_settled_member_writes_nothing(world: World) -> None:
     assert len(world.log) == written
 
 
-def test_who_is_not_heard_of_is_out(world: World) -> None:
+def test_member_is_removed_after_its_session_timeout(world: World) -> None:
     ada, bob = Member(world, "ada"), Member(world, "bob")
     ada.beat()
     bob.beat()
@@ -142,7 +142,7 @@ def test_who_is_not_heard_of_is_out(world: World) -> None:
     bob.beat().ok()
 
 
-def test_who_leaves_is_out_at_once_and_the_group_stays(world: World) -> None:
+def test_group_keeps_its_state_when_the_last_member_leaves(world: World) -> None:
     ada = Member(world, "ada")
     ada.beat()
     begin_states(world)
@@ -159,18 +159,18 @@ def test_wrong_epochs_are_fenced(world: World) -> None:
     Member(world, "bob").beat(member_epoch=1).assert_error(ErrorCode.UNKNOWN_MEMBER_ID)
 
 
-def test_a_full_group_takes_nobody(world: World) -> None:
+def test_full_group_rejects_new_members(world: World) -> None:
     world = World(settings=AT_ONCE, share_max_size=1)
     Member(world, "ada").beat().ok()
     Member(world, "bob").beat().assert_error(ErrorCode.GROUP_MAX_SIZE_REACHED)
 
 
-def test_other_groups_are_not_joined(world: World) -> None:
+def test_group_of_another_type_cannot_be_joined(world: World) -> None:
     world.stable("g", "classic")
     Member(world, "ada").beat().assert_error(ErrorCode.GROUP_ID_NOT_FOUND)
 
 
-def test_deleted_topics_are_forgotten(world: World) -> None:
+def test_deleted_topic_is_removed_from_the_group(world: World) -> None:
     ada = Member(world, "ada")
     ada.beat()
     begin_states(world)
@@ -185,7 +185,7 @@ def test_deleted_topics_are_forgotten(world: World) -> None:
     assert ada.owned == {}
 
 
-def test_the_log_gives_the_same_group_again(world: World) -> None:
+def test_reloaded_state_equals_the_live_state(world: World) -> None:
     ada, bob = Member(world, "ada"), Member(world, "bob", "users")
     for _ in range(2):
         ada.beat()
@@ -195,7 +195,7 @@ def test_the_log_gives_the_same_group_again(world: World) -> None:
     assert again.machine.durable_state() == world.machine.durable_state()
 
 
-def test_topics_that_were_deleted_while_nobody_coordinated_the_group_are_forgotten(world: World) -> None:
+def test_topic_deleted_while_the_group_had_no_coordinator_is_removed(world: World) -> None:
     ada = Member(world, "ada")
     ada.beat()
     begin_states(world)

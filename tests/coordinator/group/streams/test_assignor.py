@@ -63,7 +63,7 @@ def tasks(target: Target, role: str) -> set[tuple[str, int]]:
 
 
 @pytest.mark.parametrize("seed", range(100))
-def test_every_task_has_one_thread_and_its_copies_are_in_other_processes(seed: int) -> None:
+def test_every_task_has_one_active_owner_and_standbys_in_other_processes(seed: int) -> None:
     life = Life(seed)
     for _ in range(8):
         targets = life.assign()
@@ -82,7 +82,7 @@ def test_every_task_has_one_thread_and_its_copies_are_in_other_processes(seed: i
 
 
 @pytest.mark.parametrize("seed", range(40))
-def test_nothing_moves_where_nothing_has_changed(seed: int) -> None:
+def test_assignment_is_stable_without_changes(seed: int) -> None:
     life = Life(seed)
     life.assign()
     life.change()
@@ -92,7 +92,7 @@ def test_nothing_moves_where_nothing_has_changed(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(40))
-def test_threads_have_as_much_to_do_as_each_other(seed: int) -> None:
+def test_active_tasks_are_balanced(seed: int) -> None:
     life = Life(seed)
     life.standbys = 0
     for _ in range(5):
@@ -101,7 +101,7 @@ def test_threads_have_as_much_to_do_as_each_other(seed: int) -> None:
         life.change()
 
 
-def test_who_leaves_moves_only_what_it_had() -> None:
+def test_leaving_process_moves_only_its_own_tasks() -> None:
     life = Life(3)
     life.counts, life.stateful, life.standbys, life.processes = {"0": 12}, frozenset("0"), 1, {}
     for _ in range(4):
@@ -146,7 +146,7 @@ def spread(targets: dict[str, Target]) -> int:
 
 
 @pytest.mark.java
-def test_kafkas_assignor_keeps_no_more_tasks_and_spreads_them_no_better() -> None:
+def test_stickiness_and_balance_are_as_good_as_apache_kafkas() -> None:
     """Apache Kafka breaks ties by hash order, so only the totals are compared."""
     lines, ours = [], []
     for seed in range(400):

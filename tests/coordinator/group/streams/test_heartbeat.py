@@ -33,7 +33,7 @@ def state(world: World) -> str:
     return str(world.machine.streams.describe("g").group_state)
 
 
-def test_the_first_member_has_every_task_with_its_first_heartbeat(world: World) -> None:
+def test_first_member_gets_all_tasks_in_its_first_heartbeat(world: World) -> None:
     ada = Member(world, "ada")
     response = ada.join().ok()
     assert (response.member_id, response.member_epoch, response.heartbeat_interval_ms) == ("ada", 2, 5_000)
@@ -41,7 +41,7 @@ def test_the_first_member_has_every_task_with_its_first_heartbeat(world: World) 
     assert state(world) == "Stable"
 
 
-def test_a_settled_member_is_told_nothing_new(world: World) -> None:
+def test_stable_member_gets_no_tasks_and_writes_no_records(world: World) -> None:
     ada = Member(world, "ada")
     ada.join()
     ada.beat()
@@ -50,7 +50,7 @@ def test_a_settled_member_is_told_nothing_new(world: World) -> None:
     assert (response.member_epoch, response.active_tasks, len(world.log)) == (2, None, written)
 
 
-def test_a_second_member_gets_its_half_when_the_first_has_given_it_up(world: World) -> None:
+def test_second_member_gets_tasks_after_the_first_revokes_them(world: World) -> None:
     ada, bob = Member(world, "ada"), Member(world, "bob")
     ada.join()
     bob.join()
@@ -67,7 +67,7 @@ def test_a_second_member_gets_its_half_when_the_first_has_given_it_up(world: Wor
     assert state(world) == "Stable"
 
 
-def test_a_clock_that_was_ahead_keeps_nobody_waiting() -> None:
+def test_clock_moving_backwards_does_not_delay_the_assignment() -> None:
     world = world_with(assignment_interval_ms=1_000)
     ada, bob = Member(world, "ada"), Member(world, "bob")
     ada.join()
@@ -77,7 +77,7 @@ def test_a_clock_that_was_ahead_keeps_nobody_waiting() -> None:
     assert (ada.active, bob.active) == ({"0": [0, 1]}, {"0": [2, 3]})
 
 
-def test_internal_topics_are_asked_for_before_anything_is_assigned(world: World) -> None:
+def test_internal_topics_are_created_before_any_assignment(world: World) -> None:
     ada = Member(world, "ada", COUNTING)
     ada.join()
     assert ada.missing == ["g-by-word", "g-counts"]
@@ -107,7 +107,7 @@ def test_nothing_is_assigned_while_a_source_topic_is_missing(world: World) -> No
     assert (ada.statuses, ada.active) == ([StatusCode.MISSING_SOURCE_TOPICS], {})
 
 
-def test_topics_that_grow_bring_tasks(world: World) -> None:
+def test_new_partitions_add_tasks(world: World) -> None:
     ada = Member(world, "ada")
     ada.join()
     world.topics.put("orders", 6)
@@ -115,9 +115,7 @@ def test_topics_that_grow_bring_tasks(world: World) -> None:
     assert ada.active == {"0": [0, 1, 2, 3, 4, 5]}
 
 
-def test_a_group_that_is_too_large_for_one_request_is_assigned_soon(
-    world: World, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_large_assignment_is_computed_in_the_background(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(budgets, "INLINE_ASSIGNMENT_PARTITIONS", 0)
     ada = Member(world, "ada")
     ada.join()
@@ -127,7 +125,7 @@ def test_a_group_that_is_too_large_for_one_request_is_assigned_soon(
     assert ada.active == {"0": [0, 1, 2, 3]}
 
 
-def test_a_target_that_is_made_while_first_members_are_awaited_is_theirs(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_background_assignment_during_the_initial_delay_goes_to_the_new_member(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(budgets, "INLINE_ASSIGNMENT_PARTITIONS", 0)
     world = world_with(initial_rebalance_delay_ms=3_000)
     ada, bob = Member(world, "ada"), Member(world, "bob")
@@ -144,7 +142,7 @@ def test_a_target_that_is_made_while_first_members_are_awaited_is_theirs(monkeyp
     assert bob.active == {"0": [0, 1, 2, 3, 4, 5]}
 
 
-def test_a_new_group_waits_for_its_first_members() -> None:
+def test_initial_rebalance_delay_postpones_the_first_assignment() -> None:
     world = world_with(initial_rebalance_delay_ms=3_000)
     ada, bob = Member(world, "ada"), Member(world, "bob")
     ada.join()
@@ -158,7 +156,7 @@ def test_a_new_group_waits_for_its_first_members() -> None:
     assert (ada.active, bob.active) == ({"0": [0, 2]}, {"0": [1, 3]}), "nobody has to give anything up"
 
 
-def test_copies_are_in_other_processes() -> None:
+def test_standby_tasks_go_to_other_processes() -> None:
     world = world_with(num_standby_replicas=1)
     world.topics.put("g-counts", 4)
     ada, bob = Member(world, "ada", STATEFUL), Member(world, "bob", STATEFUL)
@@ -183,7 +181,7 @@ def test_threads_of_one_process_share_no_task() -> None:
     assert (one.standby, two.standby) == ({}, {}), "a copy in the same process would save nobody"
 
 
-def test_more_copies_are_made_when_the_group_is_configured_so(world: World) -> None:
+def test_group_config_changes_the_number_of_standbys(world: World) -> None:
     world.topics.put("g-counts", 4)
     ada, bob = Member(world, "ada", STATEFUL), Member(world, "bob", STATEFUL)
     ada.join()
@@ -195,7 +193,7 @@ def test_more_copies_are_made_when_the_group_is_configured_so(world: World) -> N
     assert (ada.standby, bob.standby) == (bob.active, ada.active)
 
 
-def test_who_leaves_makes_room(world: World) -> None:
+def test_tasks_of_a_leaving_member_are_reassigned(world: World) -> None:
     ada, bob = Member(world, "ada"), Member(world, "bob")
     ada.join()
     bob.join()
@@ -209,7 +207,7 @@ def test_who_leaves_makes_room(world: World) -> None:
     assert "g" not in world.machine.modern
 
 
-def test_a_silent_member_is_out_after_its_session(world: World) -> None:
+def test_member_is_removed_after_its_session_timeout(world: World) -> None:
     ada, bob = Member(world, "ada"), Member(world, "bob")
     ada.join()
     bob.join()
@@ -222,7 +220,7 @@ def test_a_silent_member_is_out_after_its_session(world: World) -> None:
     assert ada.active == {"0": [0, 1, 2, 3]}
 
 
-def test_a_member_that_does_not_give_up_its_tasks_is_out(world: World) -> None:
+def test_member_is_removed_if_it_does_not_revoke_in_time(world: World) -> None:
     ada, bob = Member(world, "ada", rebalance_timeout_ms=10_000), Member(world, "bob")
     ada.join()
     bob.join()
@@ -233,7 +231,7 @@ def test_a_member_that_does_not_give_up_its_tasks_is_out(world: World) -> None:
     assert bob.active == {"0": [0, 1, 2, 3]}
 
 
-def test_a_member_whose_last_answer_was_lost_goes_on(world: World) -> None:
+def test_previous_epoch_is_accepted_after_a_lost_response(world: World) -> None:
     ada, bob = Member(world, "ada"), Member(world, "bob")
     ada.join()
     bob.join()
@@ -247,7 +245,7 @@ def test_a_member_whose_last_answer_was_lost_goes_on(world: World) -> None:
     assert ada.beat(member_epoch=epoch - 1).error is ErrorCode.FENCED_MEMBER_EPOCH
 
 
-def test_all_end_when_one_asks_for_it(world: World) -> None:
+def test_shutdown_request_reaches_all_members(world: World) -> None:
     ada, bob = Member(world, "ada"), Member(world, "bob")
     ada.join()
     bob.join()
@@ -261,7 +259,7 @@ def test_all_end_when_one_asks_for_it(world: World) -> None:
     assert ada.statuses == [], "the application may be started again"
 
 
-def test_members_that_run_something_else_are_refused_or_told(world: World) -> None:
+def test_different_topology_is_rejected_or_reported_as_stale(world: World) -> None:
     ada = Member(world, "ada", topology(subtopology("0", "orders"), epoch=1))
     ada.join()
     other = Member(world, "bob", topology(subtopology("0", "users"), epoch=1))
@@ -271,7 +269,7 @@ def test_members_that_run_something_else_are_refused_or_told(world: World) -> No
     assert older.statuses == [StatusCode.STALE_TOPOLOGY]
 
 
-def test_applications_that_answer_queries_know_of_each_other(world: World) -> None:
+def test_members_receive_the_partitions_of_each_user_endpoint(world: World) -> None:
     ada = Member(world, "ada", endpoint=("ada.example", 7070))
     bob = Member(world, "bob", endpoint=("bob.example", 7070))
     ada.join()
@@ -282,7 +280,7 @@ def test_applications_that_answer_queries_know_of_each_other(world: World) -> No
     assert (ada.partitions, bob.partitions) == (everywhere, everywhere)
 
 
-def test_who_began_a_group_hears_of_the_next_to_answer_queries(world: World) -> None:
+def test_first_member_learns_the_endpoint_of_a_member_without_tasks(world: World) -> None:
     world.topics.put("single", 1)
     runs = topology(subtopology("0", "single"))
     ada, bob = (Member(world, name, runs, endpoint=(f"{name}.example", 7070)) for name in ("ada", "bob"))
@@ -292,7 +290,7 @@ def test_who_began_a_group_hears_of_the_next_to_answer_queries(world: World) -> 
     assert set(ada.partitions) == {("ada.example", 7070), ("bob.example", 7070)}
 
 
-def test_a_group_goes_on_where_its_log_is_loaded(world: World) -> None:
+def test_group_continues_after_coordinator_failover(world: World) -> None:
     ada, bob = Member(world, "ada"), Member(world, "bob")
     ada.join()
     bob.join()
@@ -306,7 +304,7 @@ def test_a_group_goes_on_where_its_log_is_loaded(world: World) -> None:
     assert state(again) == "Empty"
 
 
-def test_offsets_are_committed_by_who_has_the_task(world: World) -> None:
+def test_offset_commit_validates_the_task_owner_and_epoch(world: World) -> None:
     ada, bob = Member(world, "ada"), Member(world, "bob")
     ada.join()
     bob.join()
@@ -323,7 +321,7 @@ def test_offsets_are_committed_by_who_has_the_task(world: World) -> None:
     assert world.delete("g") == [ErrorCode.NON_EMPTY_GROUP]
 
 
-def test_a_group_of_another_kind_is_not_taken_over(world: World) -> None:
+def test_group_of_another_type_cannot_be_joined(world: World) -> None:
     ada = Member(world, "ada")
     ada.join()
     assert world.join("g").error is ErrorCode.INCONSISTENT_GROUP_PROTOCOL

@@ -112,14 +112,14 @@ OURS = {
 
 
 @pytest.mark.parametrize("name", KAFKAS)
-def test_our_records_are_kafkas(name: str) -> None:
+def test_encoded_records_match_apache_kafka(name: str) -> None:
     record = OURS[name]
     value = "-" if record.value_bytes is None else record.value_bytes.hex()
     assert (record.key_bytes.hex(), value) == KAFKAS[name]
 
 
 @pytest.mark.parametrize("name", KAFKAS)
-def test_kafkas_records_are_read(name: str) -> None:
+def test_apache_kafka_records_are_decoded(name: str) -> None:
     key, value = KAFKAS[name]
     assert decode(bytes.fromhex(key), None if value == "-" else bytes.fromhex(value)) == OURS[name]
 

@@ -29,7 +29,7 @@ def missing(found: Configured) -> dict[str, int]:
     return {topic.name: topic.num_partitions for topic in found.missing}
 
 
-def test_internal_topics_are_as_large_as_what_is_read() -> None:
+def test_internal_topics_take_the_largest_source_partition_count() -> None:
     given = topology(
         subtopology("0", "orders", "users", sinks=("again",)),
         subtopology("1", repartition=("again",), changelogs=("c",)),
@@ -40,7 +40,7 @@ def test_internal_topics_are_as_large_as_what_is_read() -> None:
     assert configured(given, orders=4, users=2, again=4, c=4).is_ready
 
 
-def test_topics_that_are_joined_have_to_be_as_large_as_each_other() -> None:
+def test_copartitioned_topics_need_equal_partition_counts() -> None:
     joined = topology(subtopology("0", "orders", "users", joined=(("orders", "users"),)))
     problem = configured(joined, orders=4, users=2).problem
     assert problem is not None
@@ -53,7 +53,7 @@ def test_topics_that_are_joined_have_to_be_as_large_as_each_other() -> None:
     assert missing(configured(adapting, orders=4, users=2)) == {"again": 2}
 
 
-def test_an_internal_topic_of_another_size_is_told_of() -> None:
+def test_internal_topic_with_a_wrong_partition_count_is_reported() -> None:
     problem = configured(topology(subtopology("0", "orders", changelogs=("c",))), orders=4, c=3).problem
     assert problem is not None
     assert problem.detail == "Topic c has 3 partitions, but the topology requires 4."
@@ -69,7 +69,7 @@ def test_an_internal_topic_of_another_size_is_told_of() -> None:
     ],
     ids=["a circle", "nobody writes it", "reads nothing", "fewer than none"],
 )
-def test_a_topology_that_no_topics_could_satisfy_is_refused(given: Given) -> None:
+def test_unsatisfiable_topology_is_rejected(given: Given) -> None:
     with pytest.raises(Refused) as refused:
         configured(given, orders=4)
     assert refused.value.error is ErrorCode.STREAMS_INVALID_TOPOLOGY
@@ -129,7 +129,7 @@ def answer(given: Given, sizes: dict[str, int]) -> str:
 
 
 @pytest.mark.java
-def test_kafka_makes_the_same_of_the_same() -> None:
+def test_results_match_apache_kafka() -> None:
     stories = [story(Random(seed)) for seed in range(5_000)]
     ours = [answer(given, sizes) for _, given, sizes in stories]
     assert len({text[0] for text in ours}) == 5, "all statuses occur"
