@@ -141,5 +141,5 @@ def test_offsets_of_a_deleted_topic_are_removed_immediately() -> None:
     world.commit({("orders", 2): 3})
     world.commit({("users", 0): 4}, topic_id=old, group_id="h")
     world.carry_out(world.machine.forget_topics([("orders", old), ("users", new)]))
-    assert world.offsets() == {("orders", 1): 2}, "one without an id counts as the old one's"
+    assert world.offsets() == {("orders", 1): 2}, "an offset without a topic ID belongs to the deleted topic"
     assert world.offsets("h") == {("users", 0): 4}

@@ -44,7 +44,7 @@ async def test_single_broker_responds_synchronously(make_brokers: Make) -> None:
     brokers = make_brokers()
     brokers.world.create_topic([1])
     reply = brokers.start(1, commit("g", 5), 8)
-    assert isinstance(reply, OffsetCommitResponse), "no future is made"
+    assert isinstance(reply, OffsetCommitResponse), "the response must not be a future"
     assert error_of(reply) is ErrorCode.NONE
     assert await offset_of(brokers, 1) == 5
 
@@ -74,7 +74,7 @@ async def test_groups_fail_over_to_another_broker(make_brokers: Make) -> None:
     brokers.fail_over(2, [2])
     beat = HeartbeatRequest(group_id="g", generation_id=1, member_id=member.member_id)
     assert brokers.start(1, beat, 4).error_code == ErrorCode.NOT_COORDINATOR
-    assert brokers.start(2, beat, 4).error_code == ErrorCode.NONE, "while it is loaded every member is alive"
+    assert brokers.start(2, beat, 4).error_code == ErrorCode.NONE, "heartbeats succeed during loading"
     assert brokers.start(2, ListGroupsRequest(), 5).error_code == ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
     await brokers.loaded(2)
     assert brokers.start(2, beat, 4).error_code == ErrorCode.NONE

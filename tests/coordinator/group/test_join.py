@@ -124,7 +124,7 @@ def test_a_rebalance_sheds_the_last_members_of_a_group_above_its_limit() -> None
     assert smaller.state() == "PreparingRebalance"
     answers = [smaller.join(member_id=c.member_id) for c in consumers]
     answers[2].assert_error(ErrorCode.GROUP_MAX_SIZE_REACHED)
-    assert [a.ok().generation_id for a in answers[:2]] == [2, 2], "nobody else is waited for"
+    assert [a.ok().generation_id for a in answers[:2]] == [2, 2], "the rebalance must not wait for the removed member"
     assert len(smaller.group().members) == 2
 
 

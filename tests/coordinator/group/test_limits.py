@@ -38,7 +38,7 @@ def test_member_is_rejected_if_the_group_record_would_be_too_large() -> None:
     ada.join_arguments["protocols"] = (("range", b"x" * 1_001),)
     ada.join().assert_error(ErrorCode.GROUP_MAX_SIZE_REACHED)
     ada.join_arguments["protocols"] = (("range", b"x" * 1_000),)
-    assert world.state() == "Stable", "nobody else was disturbed"
+    assert world.state() == "Stable", "a rejected join must not start a rebalance"
     ada.join()
     assert world.state() == "PreparingRebalance"
 

@@ -63,7 +63,7 @@ def test_commit_succeeds_while_preparing_but_not_while_completing() -> None:
     ada, bob = world.stable("g", "ada", "bob")
     leader, follower = (ada, bob) if ada.leads else (bob, ada)
     leader.join()
-    assert follower.commit({T0: 1}) is ErrorCode.NONE, "of the generation that ends"
+    assert follower.commit({T0: 1}) is ErrorCode.NONE, "the old generation is still valid"
     follower.join()
     follower.take_join()
     assert follower.commit({T0: 2}) is ErrorCode.REBALANCE_IN_PROGRESS
@@ -98,7 +98,9 @@ def test_recreated_topic_does_not_inherit_offsets() -> None:
     world.commit({T0: 5}, topic_id=old)
     assert world.fetch({"orders": [0]}, topic_id=old).topics[0].partitions[0].committed_offset == 5
     assert world.fetch({"orders": [0]}, topic_id=new).topics[0].partitions[0].committed_offset == -1
-    assert world.fetch({"orders": [0]}).topics[0].partitions[0].committed_offset == 5, "asked by name alone"
+    assert world.fetch({"orders": [0]}).topics[0].partitions[0].committed_offset == 5, (
+        "a fetch by name ignores the topic ID"
+    )
 
 
 # --- transactions (KIP-98, KIP-447) ----------------------------------------------------------------------------------

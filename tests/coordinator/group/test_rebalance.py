@@ -205,7 +205,7 @@ def test_extreme_rebalance_timeouts_are_handled() -> None:
         consumer.join()
         world.advance(REBALANCE_MS)
     world.advance(2**31)
-    assert world.state() == "Dead", "everybody has failed, and the sweep has passed"
+    assert world.state() == "Dead", "all members and then the group must have expired"
 
 
 def test_closed_connection_shortens_the_session() -> None:
@@ -215,7 +215,7 @@ def test_closed_connection_shortens_the_session() -> None:
     world.advance(499)
     ada.heartbeat().ok()
     world.advance(500)
-    assert world.state() == "Stable", "it is alive after all"
+    assert world.state() == "Stable", "a heartbeat restores the full session"
     world.machine.hurry("g", ada.member_id, 500)
     world.advance(500)
     assert world.state() == "Empty"

@@ -64,84 +64,82 @@ class Scene:
 
 
 REQUESTS: dict[str, Callable[[World, Consumer], Answered]] = {
-    "a newcomer joins": lambda world, _: world.join(),
-    "an old newcomer joins": lambda world, _: world.join(version=3),
-    "a static newcomer joins": lambda world, _: world.join(instance_id="new"),
-    "a stranger joins with an id": lambda world, _: world.join(member_id="stranger"),
+    "new member joins": lambda world, _: world.join(),
+    "new member joins with v3": lambda world, _: world.join(version=3),
+    "new static member joins": lambda world, _: world.join(instance_id="new"),
+    "unknown member joins": lambda world, _: world.join(member_id="stranger"),
     "ada joins again": lambda world, ada: world.join(member_id=ada.member_id, instance_id="ada"),
-    "ada's next process joins": lambda world, _: world.join(instance_id="ada"),
-    "ada's double joins": lambda world, _: world.join(member_id="double", instance_id="ada"),
+    "restarted ada joins": lambda world, _: world.join(instance_id="ada"),
+    "duplicate ada joins": lambda world, _: world.join(member_id="double", instance_id="ada"),
     "ada syncs": lambda world, ada: world.sync(ada.member_id, ada.generation, instance_id="ada"),
-    "ada syncs too late": lambda world, ada: world.sync(ada.member_id, ada.generation - 1),
-    "a stranger syncs": lambda world, ada: world.sync("stranger", ada.generation),
-    "ada's double syncs": lambda world, ada: world.sync("double", ada.generation, instance_id="ada"),
-    "ada beats": lambda world, ada: world.heartbeat(ada.member_id, ada.generation, instance_id="ada"),
-    "ada beats too late": lambda world, ada: world.heartbeat(ada.member_id, ada.generation - 1),
-    "a stranger beats": lambda world, ada: world.heartbeat("stranger", ada.generation),
-    "ada's double beats": lambda world, ada: world.heartbeat("double", ada.generation, instance_id="ada"),
+    "stale ada syncs": lambda world, ada: world.sync(ada.member_id, ada.generation - 1),
+    "unknown member syncs": lambda world, ada: world.sync("stranger", ada.generation),
+    "duplicate ada syncs": lambda world, ada: world.sync("double", ada.generation, instance_id="ada"),
+    "ada heartbeats": lambda world, ada: world.heartbeat(ada.member_id, ada.generation, instance_id="ada"),
+    "stale ada heartbeats": lambda world, ada: world.heartbeat(ada.member_id, ada.generation - 1),
+    "unknown member heartbeats": lambda world, ada: world.heartbeat("stranger", ada.generation),
+    "duplicate ada heartbeats": lambda world, ada: world.heartbeat("double", ada.generation, instance_id="ada"),
     "ada leaves": lambda world, ada: world.leave(ada.member_id),
     "ada is removed": lambda world, _: world.leave(("", "ada")),
-    "ada's double leaves": lambda world, _: world.leave(("double", "ada")),
-    "a stranger leaves": lambda world, _: world.leave("stranger"),
+    "duplicate ada leaves": lambda world, _: world.leave(("double", "ada")),
+    "unknown member leaves": lambda world, _: world.leave("stranger"),
     "ada commits": lambda world, ada: world.commit({("t", 0): 1}, member_id=ada.member_id, generation=ada.generation),
-    "ada commits too late": lambda world, ada: world.commit(
+    "stale ada commits": lambda world, ada: world.commit(
         {("t", 0): 1}, member_id=ada.member_id, generation=ada.generation - 1
     ),
-    "a stranger commits": lambda world, ada: world.commit(
+    "unknown member commits": lambda world, ada: world.commit(
         {("t", 0): 1}, member_id="stranger", generation=ada.generation
     ),
-    "ada's double commits": lambda world, ada: world.commit(
+    "duplicate ada commits": lambda world, ada: world.commit(
         {("t", 0): 1}, member_id="double", generation=ada.generation, instance_id="ada"
     ),
-    "somebody commits from outside": lambda world, _: world.commit({("t", 0): 1}),
-    "ada commits in a transaction": lambda world, ada: world.commit(
+    "non-member commits": lambda world, _: world.commit({("t", 0): 1}),
+    "ada txn-commits": lambda world, ada: world.commit(
         {("t", 0): 1}, member_id=ada.member_id, generation=ada.generation, producer_id=7
     ),
-    "ada does so too late": lambda world, ada: world.commit(
+    "stale ada txn-commits": lambda world, ada: world.commit(
         {("t", 0): 1}, member_id=ada.member_id, generation=ada.generation - 1, producer_id=7
     ),
-    "ada's double does so": lambda world, ada: world.commit(
+    "duplicate ada txn-commits": lambda world, ada: world.commit(
         {("t", 0): 1}, member_id="double", generation=ada.generation, instance_id="ada", producer_id=7
     ),
-    "a member without a generation does so": lambda world, ada: world.commit(
-        {("t", 0): 1}, member_id=ada.member_id, producer_id=7
-    ),
-    "an old producer does so": lambda world, _: world.commit({("t", 0): 1}, producer_id=7),
+    "no-generation txn commit": lambda world, ada: world.commit({("t", 0): 1}, member_id=ada.member_id, producer_id=7),
+    "non-member txn-commits": lambda world, _: world.commit({("t", 0): 1}, producer_id=7),
     "offsets in use are deleted": lambda world, _: world.delete_offsets({"orders": [0]}),
     "other offsets are deleted": lambda world, _: world.delete_offsets({"other": [0]}),
 }
 
 #                                    Dead       Empty      Preparing  Completing  Stable
 EXPECTED: dict[str, tuple[ErrorCode | None, ...]] = {
-    "a newcomer joins":              (NEEDS_ID,  NEEDS_ID,  NEEDS_ID,  NEEDS_ID,   NEEDS_ID),
-    "an old newcomer joins":         (PARKED,    PARKED,    PARKED,    PARKED,     PARKED),
-    "a static newcomer joins":       (PARKED,    PARKED,    PARKED,    PARKED,     PARKED),
-    "a stranger joins with an id":   (UNKNOWN,   UNKNOWN,   UNKNOWN,   UNKNOWN,    UNKNOWN),
+    "new member joins":              (NEEDS_ID,  NEEDS_ID,  NEEDS_ID,  NEEDS_ID,   NEEDS_ID),
+    "new member joins with v3":         (PARKED,    PARKED,    PARKED,    PARKED,     PARKED),
+    "new static member joins":       (PARKED,    PARKED,    PARKED,    PARKED,     PARKED),
+    "unknown member joins":   (UNKNOWN,   UNKNOWN,   UNKNOWN,   UNKNOWN,    UNKNOWN),
     "ada joins again":               (UNKNOWN,   UNKNOWN,   NONE,      NONE,       NONE),
-    "ada's next process joins":      (PARKED,    PARKED,    NONE,      PARKED,     NONE),
-    "ada's double joins":            (UNKNOWN,   UNKNOWN,   FENCED,    FENCED,     FENCED),
+    "restarted ada joins":      (PARKED,    PARKED,    NONE,      PARKED,     NONE),
+    "duplicate ada joins":            (UNKNOWN,   UNKNOWN,   FENCED,    FENCED,     FENCED),
     "ada syncs":                     (UNKNOWN,   UNKNOWN,   MOVING,    PARKED,     NONE),
-    "ada syncs too late":            (UNKNOWN,   UNKNOWN,   OLD,       OLD,        OLD),
-    "a stranger syncs":              (UNKNOWN,   UNKNOWN,   UNKNOWN,   UNKNOWN,    UNKNOWN),
-    "ada's double syncs":            (UNKNOWN,   UNKNOWN,   FENCED,    FENCED,     FENCED),
-    "ada beats":                     (UNKNOWN,   UNKNOWN,   MOVING,    NONE,       NONE),
-    "ada beats too late":            (UNKNOWN,   UNKNOWN,   OLD,       OLD,        OLD),
-    "a stranger beats":              (UNKNOWN,   UNKNOWN,   UNKNOWN,   UNKNOWN,    UNKNOWN),
-    "ada's double beats":            (UNKNOWN,   UNKNOWN,   FENCED,    FENCED,     FENCED),
+    "stale ada syncs":            (UNKNOWN,   UNKNOWN,   OLD,       OLD,        OLD),
+    "unknown member syncs":              (UNKNOWN,   UNKNOWN,   UNKNOWN,   UNKNOWN,    UNKNOWN),
+    "duplicate ada syncs":            (UNKNOWN,   UNKNOWN,   FENCED,    FENCED,     FENCED),
+    "ada heartbeats":                     (UNKNOWN,   UNKNOWN,   MOVING,    NONE,       NONE),
+    "stale ada heartbeats":            (UNKNOWN,   UNKNOWN,   OLD,       OLD,        OLD),
+    "unknown member heartbeats":              (UNKNOWN,   UNKNOWN,   UNKNOWN,   UNKNOWN,    UNKNOWN),
+    "duplicate ada heartbeats":            (UNKNOWN,   UNKNOWN,   FENCED,    FENCED,     FENCED),
     "ada leaves":                    (UNKNOWN,   UNKNOWN,   NONE,      NONE,       NONE),
     "ada is removed":                (UNKNOWN,   UNKNOWN,   NONE,      NONE,       NONE),
-    "ada's double leaves":           (UNKNOWN,   UNKNOWN,   FENCED,    FENCED,     FENCED),
-    "a stranger leaves":             (UNKNOWN,   UNKNOWN,   UNKNOWN,   UNKNOWN,    UNKNOWN),
+    "duplicate ada leaves":           (UNKNOWN,   UNKNOWN,   FENCED,    FENCED,     FENCED),
+    "unknown member leaves":             (UNKNOWN,   UNKNOWN,   UNKNOWN,   UNKNOWN,    UNKNOWN),
     "ada commits":                   (NOT_FOUND, UNKNOWN,   NONE,      MOVING,     NONE),
-    "ada commits too late":          (NOT_FOUND, UNKNOWN,   OLD,       OLD,        OLD),
-    "a stranger commits":            (NOT_FOUND, UNKNOWN,   UNKNOWN,   UNKNOWN,    UNKNOWN),
-    "ada's double commits":          (NOT_FOUND, UNKNOWN,   FENCED,    FENCED,     FENCED),
-    "somebody commits from outside": (NONE,      NONE,      UNKNOWN,   UNKNOWN,    UNKNOWN),
-    "ada commits in a transaction":  (OLD,       UNKNOWN,   NONE,      NONE,       NONE),
-    "ada does so too late":          (OLD,       UNKNOWN,   OLD,       OLD,        OLD),
-    "ada's double does so":          (OLD,       UNKNOWN,   FENCED,    FENCED,     FENCED),
-    "a member without a generation does so": (NONE, NONE,   OLD,       OLD,        OLD),
-    "an old producer does so":       (NONE,      NONE,      NONE,      NONE,       NONE),
+    "stale ada commits":          (NOT_FOUND, UNKNOWN,   OLD,       OLD,        OLD),
+    "unknown member commits":            (NOT_FOUND, UNKNOWN,   UNKNOWN,   UNKNOWN,    UNKNOWN),
+    "duplicate ada commits":          (NOT_FOUND, UNKNOWN,   FENCED,    FENCED,     FENCED),
+    "non-member commits": (NONE,      NONE,      UNKNOWN,   UNKNOWN,    UNKNOWN),
+    "ada txn-commits":  (OLD,       UNKNOWN,   NONE,      NONE,       NONE),
+    "stale ada txn-commits":          (OLD,       UNKNOWN,   OLD,       OLD,        OLD),
+    "duplicate ada txn-commits":          (OLD,       UNKNOWN,   FENCED,    FENCED,     FENCED),
+    "no-generation txn commit": (NONE, NONE,   OLD,       OLD,        OLD),
+    "non-member txn-commits":       (NONE,      NONE,      NONE,      NONE,       NONE),
     "offsets in use are deleted":    (NOT_FOUND, NONE,      SUBSCRIBED, SUBSCRIBED, SUBSCRIBED),
     "other offsets are deleted":     (NOT_FOUND, NONE,      NONE,      NONE,       NONE),
 }  # fmt: skip

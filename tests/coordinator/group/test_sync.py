@@ -84,7 +84,7 @@ def test_assignment_is_not_returned_if_the_write_fails() -> None:
     assert world.state() == "CompletingRebalance"
 
     world.append_error = ErrorCode.NONE
-    assert leader.join().ok().generation_id == leader.generation, "nothing has changed for it"
+    assert leader.join().ok().generation_id == leader.generation, "the generation must be unchanged"
     leader.sync().ok()
     follower.syncing.ok()
 

@@ -57,7 +57,7 @@ class Answered(Ticket):
 
     @property
     def error(self) -> ErrorCode:
-        assert self.response is not None, "not answered"
+        assert self.response is not None, "the request has no response"
         return ErrorCode(self.response.error_code)
 
     def assert_error(self, error: ErrorCode) -> Answered:
@@ -65,7 +65,7 @@ class Answered(Ticket):
         return self
 
     def assert_parked(self) -> Answered:
-        assert self.is_parked, f"answered: {self.response}"
+        assert self.is_parked, f"expected a pending request, got {self.response}"
         return self
 
     def ok(self) -> Any:
@@ -192,7 +192,7 @@ class World:
             answers += further.answers
         for answer in answers:
             assert isinstance(answer.ticket, Answered)
-            assert answer.ticket.response is None, "answered twice"
+            assert answer.ticket.response is None, "the request got two responses"
             answer.ticket.response = answer.response
 
     def advance(self, ms: int) -> None:

@@ -125,7 +125,7 @@ async def test_single_broker_responds_synchronously(setup: Setup) -> None:
 async def test_response_waits_until_its_records_commit(setup: Setup) -> None:
     log = setup.lead(FakeLog(commits_at_once=False))
     first, second = setup.say("one", "two"), setup.say("three")
-    assert setup.machine().words == ["one", "two", "three"], "applied, but not yet told"
+    assert setup.machine().words == ["one", "two", "three"], "records are applied before they commit"
     log.commit(1)
     assert not first.done()
     log.commit(2)
@@ -149,7 +149,7 @@ async def test_read_waits_only_if_it_needs_committed_state(setup: Setup) -> None
 
 
 async def test_synchronous_read_sees_only_committed_state(setup: Setup) -> None:
-    assert setup.runtime.glance(0, lambda machine: machine.words) is None, "not led here"
+    assert setup.runtime.glance(0, lambda machine: machine.words) is None, "this broker is not the leader"
     log = setup.lead(FakeLog(commits_at_once=False))
     assert setup.runtime.glance(0, lambda machine: machine.words) == []
     setup.say("one")

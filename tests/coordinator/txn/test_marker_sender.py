@@ -21,9 +21,11 @@ async def test_local_markers_are_written_without_a_request() -> None:
         scene.member.produce("a", transactional=True, producer_id=7, producer_epoch=0, base_sequence=0)
         assert scene.member.partition().last_stable_offset == 0
         scene.send(markers(HERE))
-        assert scene.member.partition().last_stable_offset == 0, "the producer is answered first"
+        assert scene.member.partition().last_stable_offset == 0, "the EndTxn response goes out first"
         await asyncio.sleep(0)
-        assert (scene.member.partition().last_stable_offset, scene.done) == (2, ["app"]), "all in the next turn"
+        assert (scene.member.partition().last_stable_offset, scene.done) == (2, ["app"]), (
+            "markers are written in the next loop iteration"
+        )
 
 
 async def test_markers_for_one_leader_share_a_request() -> None:

@@ -121,7 +121,7 @@ async def test_remote_verifications_are_batched() -> None:
         expected = {PLACES[0]: ErrorCode.NONE, PLACES[1]: ErrorCode.TRANSACTION_ABORTABLE}
         assert await asyncio.gather(first, *others) == [expected] * 4
         names = [[t.transactional_id for t in request.transactions] for request in peer.requests]
-        assert names == [["first"], ["a", "b"], ["a"]], "none is in a request twice"
+        assert names == [["first"], ["a", "b"], ["a"]], "a transactional ID appears once per request"
         assert not peer.requests[0].transactions[0].verify_only
         await asked.stop()
 

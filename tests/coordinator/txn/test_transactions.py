@@ -143,7 +143,7 @@ def test_epoch_exhaustion_on_end_txn_gives_a_new_producer_id(committed: bool) ->
     response = ada.end(committed=committed, hears=False).ok()
     assert (response.producer_id, response.producer_epoch) == (1001, 0)
     assert (world.sent[-1].producer_id, world.sent[-1].producer_epoch) == (1000, LAST_EPOCH)
-    assert ada.end(committed=committed).ok().producer_id == 1001, "and a retry is recognised"
+    assert ada.end(committed=committed).ok().producer_id == 1001, "a retry must get the same producer ID"
     ada.add("orders-0").ok()
 
 
@@ -165,7 +165,7 @@ def test_epoch_exhaustion_on_init_gives_a_new_producer_id() -> None:
     _raise_epoch(world, LAST_GIVEN_EPOCH)
     ada.epoch = LAST_GIVEN_EPOCH
     assert ada.initialize(goes_on=True).ok().producer_id == 1001
-    assert ada.initialize(goes_on=True).ok().producer_id == 1001, "a retry"
+    assert ada.initialize(goes_on=True).ok().producer_id == 1001, "a retry must get the same producer ID"
     ada.ready()
     assert (ada.producer_id, ada.epoch) == (1001, 1)
 

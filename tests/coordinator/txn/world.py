@@ -107,7 +107,7 @@ class World:
                 decision.committed()
             for answer in decision.answers:
                 assert isinstance(answer.ticket, Answered)
-                assert answer.ticket.response is None, "answered twice"
+                assert answer.ticket.response is None, "the request got two responses"
                 answer.ticket.response = answer.response
 
     def advance(self, ms: int) -> None:

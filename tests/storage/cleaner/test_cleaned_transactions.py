@@ -42,8 +42,8 @@ def test_an_aborted_transaction_among_others() -> None:
     assert not transactions.meet_data(data(1, 2))
     assert not transactions.meet_data(data(2, 1, transactional=False))
     assert transactions.meet_data(data(3, 1))
-    assert not transactions.meet_control(marker(4, 2, commit=True)), "data of it was met"
-    assert not transactions.meet_control(marker(5, 1, commit=False)), "data of it was met"
+    assert not transactions.meet_control(marker(4, 2, commit=True)), "the transaction still has data"
+    assert not transactions.meet_control(marker(5, 1, commit=False)), "the transaction still has data"
     assert transactions.kept == [aborted]
 
 
@@ -76,7 +76,7 @@ def test_aborted_transaction_ends_even_if_its_marker_is_missing() -> None:
     later = AbortedTransaction(1, 8, 9, 10)
     transactions = CleanedTransactions([AbortedTransaction(1, 0, 3, 4), later])
     assert transactions.meet_data(data(2, 1))
-    assert not transactions.meet_data(data(5, 1)), "of a committed transaction"
+    assert not transactions.meet_data(data(5, 1)), "this batch belongs to a committed transaction"
     assert not transactions.meet_control(marker(6, 1, commit=True))
     assert transactions.meet_data(data(8, 1))
     assert not transactions.meet_control(marker(9, 1, commit=False))

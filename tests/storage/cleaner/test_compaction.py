@@ -221,7 +221,7 @@ def test_aborted_records_are_removed_and_then_their_marker() -> None:
     history.log.producers.clear(history.log.log_end_offset)
     history.compact()
     assert [batch.base_offset for batch in history.batches()] == [0, 1, 4, 5]
-    assert history.batches()[2].delete_horizon is None, "a batch of the transaction was met in this round"
+    assert history.batches()[2].delete_horizon is None, "this round still saw a batch of the transaction"
     history.compact()
     assert history.batches()[2].delete_horizon == history.clock.time_ms() + 1_000
     assert history.log.aborted_transactions(0, 6) == []
@@ -446,8 +446,8 @@ def test_compaction_matches_the_model_for_any_history(actions: list[tuple[object
     left = history.offsets()
     with_tombstones = history.survivors(upper, tombstones=True)
     without = set(history.survivors(upper, tombstones=False))
-    assert set(left) <= set(with_tombstones), "something is left that had to go"
-    assert without <= set(left), "something went that had to stay"
+    assert set(left) <= set(with_tombstones), "an obsolete record was retained"
+    assert without <= set(left), "a live record was removed"
     assert left == sorted(left)
     again = [bytes(batch.view) for batch in history.batches()]
     history.compact(first_dirty=0)

@@ -211,4 +211,4 @@ def test_topic_deleted_while_the_group_had_no_coordinator_is_removed(world: Worl
     assert ada.has == {"orders": [0, 1]}
     written = len(again.log)
     ada.beat().ok()
-    assert len(again.log) == written, "the group is at rest"
+    assert len(again.log) == written, "the group must be stable"

@@ -191,4 +191,4 @@ def settle(*members: Member, rounds: int = 10) -> None:
         members[0].world.advance(0)
         if before == [(member.epoch, member.tasks) for member in members]:
             return
-    raise AssertionError(f"no end after {rounds} rounds")
+    raise AssertionError(f"the assignment is not stable after {rounds} rounds")

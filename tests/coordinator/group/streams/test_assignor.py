@@ -114,7 +114,7 @@ def test_leaving_process_moves_only_its_own_tasks() -> None:
     lost = [task for thread, target in before.items() if thread not in after for task in tasks(target, "active")]
     heirs = [thread for thread, target in after.items() for task in lost if task in tasks(target, "active")]
     with_copy = [t for t in heirs if tasks(before[t], "standby") & set(lost)]
-    assert len(with_copy) >= len(heirs) / 2, "most go to who has their state"
+    assert len(with_copy) >= len(heirs) / 2, "most tasks must move to a thread with their standby"
 
 
 def shown(tasks: Mapping[str, tuple[int, ...]]) -> str:
@@ -170,7 +170,7 @@ def test_stickiness_and_balance_are_as_good_as_apache_kafkas() -> None:
         spread_there += spread(theirs)
         kept_here += kept(before, after)
         kept_there += kept(before, theirs)
-    found = f"kept {kept_here} here, {kept_there} there; spread {spread_here} here, {spread_there} there"
+    found = f"kept {kept_here} (Kafka: {kept_there}); imbalance {spread_here} (Kafka: {spread_there})"
     assert kept_here >= 0.99 * kept_there, found
     assert spread_here <= 1.01 * spread_there, found
 

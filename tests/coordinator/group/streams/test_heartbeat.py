@@ -56,7 +56,7 @@ def test_second_member_gets_tasks_after_the_first_revokes_them(world: World) -> 
     bob.join()
     assert (bob.epoch, bob.active) == (3, {})
     ada.beat(says_what_it_has=False)
-    assert (ada.epoch, ada.active) == (2, {"0": [0, 1]}), "it stays in its epoch until it has given up the rest"
+    assert (ada.epoch, ada.active) == (2, {"0": [0, 1]}), "the epoch must not change before revocation"
     bob.beat(says_what_it_has=False)
     assert bob.active == {}
     assert state(world) == "Reconciling"
@@ -153,7 +153,7 @@ def test_initial_rebalance_delay_postpones_the_first_assignment() -> None:
     world.advance(1_000)
     ada.beat(says_what_it_has=False)
     bob.beat(says_what_it_has=False)
-    assert (ada.active, bob.active) == ({"0": [0, 2]}, {"0": [1, 3]}), "nobody has to give anything up"
+    assert (ada.active, bob.active) == ({"0": [0, 2]}, {"0": [1, 3]}), "no task must need revocation"
 
 
 def test_standby_tasks_go_to_other_processes() -> None:
@@ -178,7 +178,7 @@ def test_threads_of_one_process_share_no_task() -> None:
     two.join()
     settle(one, two)
     assert (one.active, two.active) == ({"0": [0, 1]}, {"0": [2, 3]})
-    assert (one.standby, two.standby) == ({}, {}), "a copy in the same process would save nobody"
+    assert (one.standby, two.standby) == ({}, {}), "a standby in the same process adds no redundancy"
 
 
 def test_group_config_changes_the_number_of_standbys(world: World) -> None:
@@ -314,7 +314,7 @@ def test_offset_commit_validates_the_task_owner_and_epoch(world: World) -> None:
 
     assert commit(ada, 2, 3) is ErrorCode.NONE
     settle(ada, bob)
-    assert commit(ada, 2, 0) is ErrorCode.NONE, "it has had the task since"
+    assert commit(ada, 2, 0) is ErrorCode.NONE, "ada has owned the task since epoch 2"
     assert commit(ada, 2, 3) is ErrorCode.STALE_MEMBER_EPOCH
     assert commit(bob, 3, 3) is ErrorCode.NONE
     assert commit(bob, 4, 3) is ErrorCode.STALE_MEMBER_EPOCH

@@ -67,7 +67,7 @@ def test_internal_topic_with_a_wrong_partition_count_is_reported() -> None:
         topology(subtopology("0")),
         topology(subtopology("0", "orders", repartition=("a",), sinks=("a",), counts={"a": -1})),
     ],
-    ids=["a circle", "nobody writes it", "reads nothing", "fewer than none"],
+    ids=["cycle", "repartition topic without a writer", "no sources", "negative partition count"],
 )
 def test_unsatisfiable_topology_is_rejected(given: Given) -> None:
     with pytest.raises(Refused) as refused:
