@@ -1,4 +1,4 @@
-"""Access control as it stands in configurations."""
+"""Tests for the authorizer properties."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What DescribeConfigs answers of brokers and topics."""
+"""Tests for the broker and topic config entries that DescribeConfigs returns."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ def test_values_are_written_as_apache_kafka_writes_them() -> None:
     values = {entry.name: entry.value for entry in describe_topic(Config(), overrides)}
     assert values["cleanup.policy"] == "compact,delete"
     assert values["min.cleanable.dirty.ratio"] == "1.0"
-    assert values["retention.ms"] == "later"  # by a newer node, perhaps: shown as it is
+    assert values["retention.ms"] == "later"  # An invalid value, perhaps from a newer node, is shown unchanged.
     assert (values["preallocate"], values["compression.type"]) == ("false", "producer")
     assert "internal.segment.bytes" not in values
 

@@ -1,4 +1,4 @@
-"""The documentation is what the table says."""
+"""Tests that the configuration reference matches the option tables."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Durations as Java reads them."""
+"""Tests for parsing ISO 8601 durations and their short forms."""
 
 from __future__ import annotations
 

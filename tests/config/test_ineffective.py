@@ -1,4 +1,4 @@
-"""Warnings about settings without effect."""
+"""Tests for the warnings about settings that have no effect."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from blumfeld.config.sources import load
 from blumfeld.config.values import Type, format_value
 
 ONE_VALUE = "group.share.assignors"
-"""Only its default is allowed."""
+"""An option whose only valid value is its default."""
 
 
 def warnings(*settings: str) -> list[str]:

@@ -1,4 +1,4 @@
-"""Java's regular expressions, as mapping rules and allow-lists use them."""
+"""Tests for the Java regular expressions used in mapping rules and allow-lists."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ CASES = [
     (r"\h\x41\x{42}\u0043\0104\,\/", " ABCD,/", "ABCD,/"),
     (r"(a)\1{2}\R", "aaa\r\n", "aa\n"),
 ]
-"""A pattern, a text that Java matches, and one that it does not."""
+"""Tuples of a pattern, a string that matches in Java, and a string that does not."""
 
 
 @pytest.mark.parametrize(("pattern", "matching", "other"), CASES)

@@ -1,4 +1,4 @@
-"""Listeners: what is bound, what is advertised, and which contradictions are refused."""
+"""Tests for parsing and validating listener properties."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The table itself: rows that agree with one another and, where it runs here, with Apache Kafka."""
+"""Tests that the option tables are consistent and match Apache Kafka."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def test_texts_are_sentences_and_of_one_line() -> None:
 
 def test_an_option_with_effect_is_read_somewhere_and_one_without_nowhere() -> None:
     package = Path(__file__).parents[2] / "blumfeld"
-    skipped = ("rules.py", "client_config.py")  # the second names client properties, not the broker's
+    skipped = ("rules.py", "client_config.py")  # client_config.py names client properties.
     sources = [path for path in package.rglob("*.py") if path.parent.name != "tables" and path.name not in skipped]
     text = "\n".join(path.read_text() for path in sources)
     defaults = {name for row in TOPIC_OPTIONS.values() if row.effect for name, _ in row.synonyms}

@@ -1,4 +1,4 @@
-"""Properties files: what each line means, and files as people save them."""
+"""Tests for the syntax and encodings of properties files."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ LINES: dict[bytes, dict[str, str]] = {
     b"a=1\x852": {"a": "1\x852"},
     b"a=\xe9": {"a": "\u00e9"},
 }
-"""Files and what Java reads from them."""
+"""File contents and the properties that Java parses from them."""
 
 COMMENT = "# Broker der Pr\u00fcfstelle, Gr\u00f6\u00dfe der Segmente wie im B\u00fcro \u00fcblich"
 TEXT = f"log.dirs=/data/b\u00fccher\n{COMMENT}\nnum.partitions=7\n"

@@ -1,4 +1,4 @@
-"""Rules between properties: what Apache Kafka refuses is refused, and the property that broke the rule is named."""
+"""Tests for the validation rules that span several properties, which match Apache Kafka's."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ REFUSED: list[tuple[dict[str, str], str]] = [
     ({"broker.id": "2"}, r"broker\.id: '2' .*the same as node\.id, 1"),
     ({"early.start.listeners": "OTHER"}, "of the names in listeners: CONTROLLER, PLAINTEXT"),
 ]
-"""Properties of a broker that are each allowed, but not together, and the complaint."""
+"""Invalid combinations of broker properties, each with a pattern for the expected error."""
 
 ACCEPTED: list[dict[str, str]] = [
     {"log.retention.ms": "-1", "log.retention.hours": "0"},
@@ -67,7 +67,7 @@ NODE = {
     "controller.listener.names": "CONTROLLER",
     "controller.quorum.voters": "1@127.0.0.1:9093",
 }
-"""What Apache Kafka wants to be told of every node."""
+"""The properties that Apache Kafka requires on every node."""
 
 
 @pytest.mark.parametrize(("properties", "complaint"), REFUSED, ids=lambda part: str(part)[:60])

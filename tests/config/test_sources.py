@@ -1,4 +1,4 @@
-"""Sources of configuration: which wins, where a value comes from, how each is written."""
+"""Tests for the syntax and precedence of configuration sources."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Configuration of topics: overrides over the broker's, contradictions refused, topics made at the start."""
+"""Tests for topic configs, topic names and the topics created at startup."""
 
 from __future__ import annotations
 

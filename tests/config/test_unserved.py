@@ -1,4 +1,4 @@
-"""What is asked for and not there: refused with what to do."""
+"""Tests for the errors and warnings about unsupported configuration."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Values: parsed from text, checked, written back as Apache Kafka writes them."""
+"""Tests for parsing, validating and formatting property values."""
 
 from __future__ import annotations
 

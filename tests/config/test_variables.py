@@ -1,4 +1,4 @@
-"""Variables that are properties, and those that name a node."""
+"""Tests for the environment variables that set properties or identify a node."""
 
 from __future__ import annotations
 

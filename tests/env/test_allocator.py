@@ -1,4 +1,4 @@
-"""What a large block took goes back to the system, also after larger ones have been freed."""
+"""Tests that large freed memory blocks are returned to the operating system."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Clocks: the manual one stands still, the adjustable one runs and jumps, the system's is the machine's."""
+"""Tests for the system, manual and adjustable clocks."""
 
 from __future__ import annotations
 

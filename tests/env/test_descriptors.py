@@ -1,4 +1,4 @@
-"""The last descriptors are kept for files."""
+"""Tests that the last file descriptors are reserved for files."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The socket below a transport: there is one, or the transport has to do."""
+"""Tests for direct access to the socket underneath an asyncio transport."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What every disk promises, told once and held by the real, the memory and the faulty one."""
+"""Contract tests that every `Disk` implementation must pass."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Chance: UUIDs that Kafka accepts, bounds that hold, seeds that repeat."""
+"""Tests for the system and seeded sources of randomness."""
 
 from __future__ import annotations
 

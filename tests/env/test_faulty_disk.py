@@ -1,4 +1,4 @@
-"""The faulty disk: what a crash may take and what it may not, faults on command, leaks seen."""
+"""Tests for the crash model, fault injection and handle tracking of `FaultyDisk`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _SEEDS = range(300)
 
 
 def outcomes(story: Callable[[FaultyDisk], None], path: str) -> set[bytes | None]:
-    """What `path` may hold after the story and a crash, over many seeds; None where it is gone."""
+    """Return the contents of `path` after the scenario and a crash, for many seeds; None means the file is lost."""
     found: set[bytes | None] = set()
     for seed in _SEEDS:
         disk = FaultyDisk(seed)
@@ -24,7 +24,7 @@ def outcomes(story: Callable[[FaultyDisk], None], path: str) -> set[bytes | None
 
 
 def durable_file(disk: FaultyDisk, data: bytes = b"") -> None:
-    """A file `f` whose name and contents are on the device."""
+    """Create the file `f` and sync both its contents and its directory entry."""
     file = disk.open("f", create=True)
     file.append(data)
     file.sync()
@@ -117,7 +117,7 @@ def test_a_rename_happens_wholly_or_not_at_all() -> None:
     assert (b"new", False) in kinds
     assert (b"old", True) in kinds
     assert not any(content not in (b"old", b"new", b"", bytes(3)) for content, _ in kinds)
-    assert (b"", False) in kinds  # the name became durable before the contents: why atomic files are synced first
+    assert (b"", False) in kinds  # The rename persisted before the data, which is why atomic writes sync first.
 
 
 def test_a_synced_atomic_file_is_there_after_every_crash() -> None:

@@ -1,4 +1,4 @@
-"""Keys that are lent to libraries as files."""
+"""Tests for the temporary files that pass private keys to libraries."""
 
 from __future__ import annotations
 

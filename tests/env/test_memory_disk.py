@@ -1,4 +1,4 @@
-"""The memory disk: views that stay what they were, files that cost nothing, a bound that holds."""
+"""Tests for the zero-copy reads and size limit of `MemoryDisk`."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def test_the_bytes_of_all_files_are_bounded() -> None:
     second.append(bytes(10))
     disk.remove("b")
     assert (disk.used_bytes, disk.free_bytes(""), disk.total_bytes("")) == (50, 50, 100)
-    second.append(bytes(1_000))  # a file without a name is nobody's any more
+    second.append(bytes(1_000))  # A removed file no longer counts toward the limit.
     disk.rename("a", "c")
     disk.open("d", create=True).append(bytes(50))
     disk.rename("d", "c")
@@ -89,7 +89,7 @@ def test_thousands_of_preallocated_files_cost_next_to_nothing() -> None:
         file.write_at(0, bytes(8))
     cost = tracemalloc.get_traced_memory()[0] - before
     tracemalloc.stop()
-    assert cost < 2_000 * 1_000  # bytes for a thousand files
+    assert cost < 2_000 * 1_000  # 2,000 bytes per file
 
 
 def test_files_know_when_they_were_last_written() -> None:

@@ -1,4 +1,4 @@
-"""The network: bytes go both ways, a refusal is not a silence."""
+"""Tests for listening, connecting and name resolution with `RealNetwork`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from blumfeld.env.net import ACCEPTED_AT_ONCE, RealNetwork
 
 
 class Recorder(asyncio.Protocol):
-    """Remembers what happened to one connection."""
+    """A protocol that records the events of one connection."""
 
     def __init__(self, answer: bytes = b"") -> None:
         self.answer = answer
@@ -86,7 +86,7 @@ async def test_a_silent_peer_is_a_timeout() -> None:
     full.listen(0)
     fillers = []
     try:
-        for _ in range(4):  # until the backlog takes no more, further connections hang
+        for _ in range(4):  # Fill the backlog so that further connections hang.
             filler = socket.socket()
             filler.setblocking(False)
             filler.connect_ex(full.getsockname())
@@ -124,10 +124,10 @@ def test_the_real_environment_and_the_one_in_memory() -> None:
 
 
 class Guest(Recorder):
-    """Is only there."""
+    """A recorder that does not keep its transport."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """uvloop's transports are none by name."""
+        """Skip the type check, because uvloop's transports do not subclass `asyncio.Transport`."""
 
 
 def test_a_busy_loop_accepts_several_connections_in_a_turn() -> None:

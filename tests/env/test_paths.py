@@ -1,4 +1,4 @@
-"""Paths are joined and split alike on every disk."""
+"""Tests for joining and splitting paths."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the system says of this process."""
+"""Tests for the CPU, memory and file descriptor statistics of the process."""
 
 from __future__ import annotations
 

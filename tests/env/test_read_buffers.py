@@ -1,4 +1,4 @@
-"""Memory for reads: used again, never while somebody looks at it."""
+"""Tests that read buffers are reused, but never while a view of them exists."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Threads of the operating system."""
+"""Tests for `RealThreads`."""
 
 from __future__ import annotations
 

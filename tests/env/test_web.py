@@ -1,4 +1,4 @@
-"""Answers of web servers."""
+"""Tests for the minimal HTTP client."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
-"""The series that dashboards and alerts in use ask for, as selectors, without the labels that a scrape job adds.
+"""Selectors for the series that popular dashboards and alerts query, without the labels that a scrape job adds.
 
-Facts about Strimzi's examples for Grafana and Prometheus, Grafana's kafka-observ-lib, kafka_exporter's board (7589) and
-awesome-prometheus-alerts; not their text. Panels about Java, containers and single network channels are left out.
+The series names come from Strimzi's Grafana and Prometheus examples, Grafana's kafka-observ-lib, the kafka_exporter
+dashboard (7589) and awesome-prometheus-alerts; none of their text is copied. Panels about the JVM, containers and
+individual network channels are omitted.
 """
 
 from __future__ import annotations

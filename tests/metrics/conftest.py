@@ -1,4 +1,4 @@
-"""One cluster of three brokers with metrics ports, which clients of every kind have written to and read from."""
+"""A shared three-broker cluster with metrics ports and one group of each type."""
 
 from __future__ import annotations
 
@@ -23,15 +23,15 @@ TOPIC = "orders"
 PARTITIONS = 3
 RECORDS = 30
 READ = 12
-"""What each group but the share group has committed, the same of each partition; the rest is its lag."""
+"""The number of records that each non-share group has committed, spread evenly over the partitions."""
 
 
 @pytest.fixture(scope="package")
 def cluster() -> Iterator[Cluster]:
-    """Groups are called as their protocols: classic, consumer, share, streams. One member of each is there."""
+    """Yield a cluster with the one-member groups classic, consumer, share and streams, named after their types."""
     session = {
         f"group.streams.{which}session.timeout.ms": 600_000 for which in ("", "max.")
-    }  # that member says no more
+    }  # The streams member sends only one heartbeat.
     config = {"blumfeld.metrics.port": 0, "min.insync.replicas": 2, **session}
     with ExitStack() as stack:
         cluster = stack.enter_context(Cluster(brokers=3, config=config, timeout_s=60))
@@ -47,7 +47,7 @@ def cluster() -> Iterator[Cluster]:
 
 
 def _classic(cluster: Cluster) -> KafkaConsumer:
-    """kafka-python's."""
+    """Join a classic group with kafka-python and commit offsets."""
     consumer = KafkaConsumer(
         TOPIC,
         bootstrap_servers=cluster.bootstrap_servers,
@@ -64,7 +64,7 @@ def _classic(cluster: Cluster) -> KafkaConsumer:
 
 
 def _consumer(cluster: Cluster) -> Any:
-    """librdkafka's, by KIP-848."""
+    """Join a KIP-848 consumer group with librdkafka and commit offsets."""
     consumer = Consumer(
         {
             "bootstrap.servers": cluster.bootstrap_servers,
@@ -86,7 +86,7 @@ def _consumer(cluster: Cluster) -> Any:
 
 
 def _share(cluster: Cluster) -> ConfluentMember:
-    """librdkafka's again, of a share group: it does all but the last record of each partition."""
+    """Join a share group with librdkafka and accept all but the last record of each partition."""
     configs = {"share_auto_offset_reset": "earliest", "share_delivery_count_limit": 10}
     set_group_config(cluster.bootstrap_servers, "share", **configs)
     explicit: dict[str, object] = {"share_acknowledgement_mode": "explicit"}
@@ -102,7 +102,7 @@ def _share(cluster: Cluster) -> ConfluentMember:
 
 
 def _streams(cluster: Cluster) -> None:
-    """By its requests: no library for Python has that protocol."""
+    """Join a streams group and commit offsets with raw requests, because no Python client supports the protocol."""
     joining = StreamsGroupHeartbeatRequest(
         group_id="streams",
         member_id="ada",

@@ -1,4 +1,4 @@
-"""A node's metrics as Prometheus' own parser reads them, and selectors as they stand in queries."""
+"""Helpers that scrape a node with Prometheus' parser and evaluate PromQL selectors."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class Sample(NamedTuple):
 
 
 class Scrape:
-    """What one node answered."""
+    """The metrics scraped from one node."""
 
     def __init__(self, url: str | None) -> None:
         assert url is not None
@@ -43,7 +43,7 @@ class Scrape:
         assert len(set(series)) == len(series), "a series is there twice"
 
     def find(self, selector: str) -> list[Sample]:
-        """The series that a selector of PromQL finds; labels of the scrape may be anything."""
+        """Return the samples that match a PromQL selector, ignoring the job and instance labels."""
         found = _SELECTOR.fullmatch(selector)
         assert found is not None, selector
         matchers = [m for m in _MATCHER.findall(found[2] or "") if m[0] not in OF_THE_SCRAPE]
@@ -55,18 +55,18 @@ class Scrape:
         ]
 
     def value(self, selector: str) -> float:
-        """That of the only series there is."""
+        """Return the value of the single series that matches `selector`."""
         (sample,) = self.find(selector)
         return sample.value
 
 
 def scrapes(cluster: Cluster) -> list[Scrape]:
-    """Of all brokers that run."""
+    """Scrape every running broker."""
     return [Scrape(broker.metrics) for broker in cluster.brokers.values() if broker.is_running]
 
 
 def selectors(query: str) -> Iterator[str]:
-    """The selectors of our series in a query of PromQL."""
+    """Yield the selectors of Kafka and process series in a PromQL query."""
     without_texts = re.sub(r"\$\w+|\[[^]]*\]", "", query)
     for found in _SELECTOR.finditer(without_texts):
         if found[1].startswith(("kafka_", "process_")):
@@ -74,6 +74,6 @@ def selectors(query: str) -> Iterator[str]:
 
 
 def grouped_by(query: str) -> set[str]:
-    """The labels by which a query groups or joins."""
+    """Return the labels by which a query groups or joins."""
     names = ",".join(_GROUPING.findall(query)).split(",")
     return {name.strip() for name in names if name.strip()} - set(OF_THE_SCRAPE)

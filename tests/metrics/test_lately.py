@@ -1,4 +1,4 @@
-"""What has been of late."""
+"""Tests for rates and quantiles over a recent time window."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Consumer lag stays complete when a broker comes back on another port."""
+"""Tests that consumer lag stays complete when a broker restarts on another port."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What is noted for metrics while it happens."""
+"""Tests for the metrics that a node counts from metadata changes."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from blumfeld.metrics.node import UncleanElections
 
 
 def change(before: int, now: int) -> Any:
-    """A delta in which one partition got a leader."""
+    """Return a metadata delta that elects a leader and changes the recovery state from `before` to `now`."""
     was, is_now = (SimpleNamespace(leader_recovery_state=state) for state in (before, now))
     was.leader_epoch, is_now.leader_epoch, is_now.has_leader = 1, 2, True
     topic = SimpleNamespace(previous_partition=lambda index: was)

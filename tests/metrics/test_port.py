@@ -1,4 +1,4 @@
-"""The metrics port: whoever asks wrongly is told so, or cut off, and harms nobody."""
+"""Tests for the HTTP handling and connection limit of the metrics port."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def connect(cluster: Cluster) -> socket.socket:
 
 
 def answer_to(cluster: Cluster, request: bytes) -> bytes:
-    """All that is answered to these bytes."""
+    """Send `request` and return the complete response."""
     with connect(cluster) as connection, connection.makefile("rb") as answer:
         connection.sendall(request)
         return answer.read()

@@ -1,4 +1,4 @@
-"""What a cluster's metrics say, as Prometheus reads them, and that boards and alerts find what they ask for."""
+"""Tests for the values of a cluster's metrics and for the series that dashboards and alerts query."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def test_boards_in_use_find_their_series(cluster: Cluster) -> None:
 
 
 def _expressions(found: Any) -> list[str]:
-    """All queries in a file, however deep."""
+    """Return all PromQL queries in a parsed JSON or YAML document."""
     if isinstance(found, dict):
         own = [value for name, value in found.items() if name in ("expr", "definition") and isinstance(value, str)]
         return own + [each for value in found.values() for each in _expressions(value)]

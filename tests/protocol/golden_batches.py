@@ -1,4 +1,4 @@
-"""Batches as Apache Kafka's own classes write them (4.3.1, `MemoryRecords.withRecords` at offset 10)."""
+"""Record batches written by Apache Kafka 4.3.1 (`MemoryRecords.withRecords` at offset 10)."""
 
 from __future__ import annotations
 

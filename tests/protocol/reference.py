@@ -1,7 +1,7 @@
-"""A slow, plain reading of Kafka's serialization rules: the witness for the generated encoders.
+"""A slow, simple implementation of Kafka's serialization rules, used to check the generated encoders.
 
-Walks a declaration field by field, the way the protocol guide puts it. Shares with the compiler only what a
-declaration says (`fields.py`), none of its code.
+It walks a declaration field by field, as the protocol guide describes. It shares only the field declarations
+(`fields.py`) with the compiler.
 """
 
 from __future__ import annotations

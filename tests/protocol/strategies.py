@@ -1,4 +1,4 @@
-"""Hypothesis strategies: declarations made up at random, and messages of them."""
+"""Hypothesis strategies for random message declarations and their instances."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ VALUES: dict[str, st.SearchStrategy[Any]] = {
     "Uuid": st.binary(min_size=16, max_size=16),
     "Records": st.binary(max_size=6) | st.sampled_from([bytes(4095), bytes(4096), bytes(20_000)]),
 }
-"""Values of every primitive, with the sizes at which a length needs another byte."""
+"""Values of every primitive type, including the sizes at which a length prefix grows by a byte."""
 
 NULLABLE = {"String", "Bytes", "Records"}
 
@@ -38,12 +38,12 @@ def _ranges(draw: DrawFn) -> str:
 
 @st.composite
 def declarations(draw: DrawFn) -> type[Message]:
-    """A message of versions 0 to 4 with any kind of field, structs nested up to two deep."""
+    """Draw a declaration with versions 0 to 4, any field types and up to two levels of nested structs."""
     flexible = draw(st.sampled_from(["none", "0+", "2+"]))
     namespace = _fields(draw, depth=2, flexible=flexible)
     keywords: dict[str, Any] = {"versions": f"0-{HIGHEST}", "flexible": flexible}
     made: Any = StructMeta("Made", (Data,), namespace, **keywords)
-    return made  # type: ignore[no-any-return]  # a metaclass called by hand says only that it makes a type
+    return made  # type: ignore[no-any-return]  # Calling the metaclass directly returns an untyped class.
 
 
 def _fields(draw: DrawFn, depth: int, flexible: str) -> dict[str, Any]:
@@ -77,7 +77,7 @@ def _fields(draw: DrawFn, depth: int, flexible: str) -> dict[str, Any]:
 
 @st.composite
 def messages(draw: DrawFn) -> tuple[Message, int]:
-    """A message that one of its versions can express, and that version."""
+    """Draw a message and a version in which it is valid."""
     declaration = draw(declarations())
     version = draw(st.integers(0, HIGHEST))
     flexible = declaration.FLEXIBLE is not None and version >= declaration.FLEXIBLE

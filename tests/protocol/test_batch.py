@@ -1,4 +1,4 @@
-"""Batches as views: headers read, walked, patched; garbage refused."""
+"""Tests for reading, iterating over and patching record batch headers."""
 
 from __future__ import annotations
 

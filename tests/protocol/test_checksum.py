@@ -1,4 +1,4 @@
-"""CRC-32C by its published check values, loaded without the package around it."""
+"""Tests for the CRC-32C function and its lightweight import."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The compiler against the plain rules: any declaration, any version, any bytes."""
+"""Tests for the compiled encoders and decoders, partly against the reference encoder."""
 
 from __future__ import annotations
 
@@ -245,8 +245,8 @@ class Compact(Data, versions="0", flexible="0+"):
         "01 00",  # null items
         "01 01 ffffffff0f",  # 2³²−1 tagged fields
         "01 01 01 05 ffffffff0f",  # a tagged field of 4 GiB
-        "01 01 01 05 02 aa",  # one that is cut off
-        "01 02 07 01 00",  # the same inside an item
+        "01 01 01 05 02 aa",  # a truncated tagged field
+        "01 02 07 01 00",  # a truncated tagged field inside an item
     ],
 )
 def test_compact_lengths_are_bounded_too(data: str) -> None:
@@ -291,7 +291,7 @@ class TaggedNull(Data, versions="0", flexible="0+"):
 
 
 def test_a_tagged_struct_that_is_null_is_marked_by_zero() -> None:
-    """Apache Kafka writes ConsumerGroupMemberMetadataValue so; elsewhere its marker of null is -1."""
+    """Apache Kafka writes ConsumerGroupMemberMetadataValue this way; elsewhere the null marker is -1."""
     assert TaggedNull(cursor=None).encode(0) == bytes.fromhex("01 00 01 00")
     assert TaggedNull.decode(bytes.fromhex("01 00 01 00"), 0).cursor is None
     assert TaggedNull().encode(0) == b"\0"

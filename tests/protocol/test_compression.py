@@ -1,4 +1,4 @@
-"""Codecs: round trips, other writers' framing, bombs and damage."""
+"""Tests for the compression codecs: round trips, other writers' framing, size limits and corrupt input."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ def test_a_gzip_trailer_that_lies_is_not_believed() -> None:
 
 
 def test_lz4_blocks_stand_alone() -> None:
-    """Apache Kafka's Java reader takes no frame whose blocks depend on each other."""
+    """Apache Kafka's Java reader rejects frames with linked blocks."""
     independent_blocks = 0x20
     assert compress(Codec.LZ4, bytes(300_000))[4] & independent_blocks
 

@@ -1,4 +1,4 @@
-"""The error table, against kio's, which is generated from Apache Kafka's."""
+"""Tests for the error code table, partly against kio's table, which is generated from Apache Kafka's."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Frames: sizes, headers by hand against headers by declaration, both directions."""
+"""Tests for request and response framing and headers."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from blumfeld.protocol.primitives import Buffer
 
 
 def frame_of(parts: list[Buffer]) -> bytes:
-    """The frame behind its size, which must be right."""
+    """Check the size prefix and return the frame without it."""
     whole = b"".join(parts)
     assert struct.unpack_from(">i", whole)[0] == len(whole) - 4
     return whole[4:]
@@ -86,12 +86,12 @@ def test_a_header_is_read_as_its_declaration_says(
         "",
         "0000",
         "0000 0009 00000001",
-        "0000 0009 00000001 fffe",  # a client id of −2 bytes
-        "0000 0009 00000001 0005 6162",  # one that is cut off
-        "0000 0009 00000001 0002 c328 00",  # one that is not UTF-8
-        "0000 0009 00000001 ffff",  # no tags where there must be
-        "0000 0009 00000001 ffff ffffffff0f",  # too many
-        "0000 0009 00000001 ffff 01 05 09 aa",  # one that is cut off
+        "0000 0009 00000001 fffe",  # a client ID of length -2
+        "0000 0009 00000001 0005 6162",  # a truncated client ID
+        "0000 0009 00000001 0002 c328 00",  # a client ID that is not UTF-8
+        "0000 0009 00000001 ffff",  # a missing tagged field count
+        "0000 0009 00000001 ffff ffffffff0f",  # too many tagged fields
+        "0000 0009 00000001 ffff 01 05 09 aa",  # a truncated tagged field
     ],
 )
 def test_broken_headers(data: str) -> None:

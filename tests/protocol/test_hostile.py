@@ -1,4 +1,4 @@
-"""Every request that exists, in every version, fed with damage: a message or a ProtocolError, in bounded memory."""
+"""Tests that malformed requests either decode or raise `ProtocolError`, in bounded memory."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def declared_requests() -> list[type[Message]]:
 
 
 def sample(struct: StructMeta, version: int) -> Struct:
-    """An instance with two elements in every array and something in every field of the version."""
+    """Build an instance with every field of the version set and two elements in every array."""
     made: Struct = struct(**{one.name: _content(one, version) for one in struct.fields if version in one.versions})
     return made
 
@@ -51,7 +51,7 @@ def _content(one: Field, version: int) -> Any:
 
 
 def mutations(data: bytes, chance: random.Random) -> list[bytes]:
-    """Cut, stretched, flipped, and with absurd numbers wherever a length may be."""
+    """Return truncated, extended and randomized copies of `data`, and copies overwritten with extreme lengths."""
     found = [data[: chance.randrange(len(data) + 1)], data + chance.randbytes(3), chance.randbytes(len(data))]
     for _ in range(MUTATIONS):
         damaged = bytearray(data)
@@ -84,7 +84,7 @@ def test_a_damaged_request_is_a_message_or_a_protocol_error(request_type: type[M
 @pytest.mark.parametrize(
     ("message", "version", "head", "element"),
     [
-        (MetadataRequest, 8, "7fffffff", "0000"),  # as many empty names as it likes
+        (MetadataRequest, 8, "7fffffff", "0000"),  # a huge array of empty names
         (MetadataRequest, 9, "ffffffff0f", "0100"),
         (ProduceRequest, 3, "ffff 0001 00000000 7fffffff", "0000 00000000"),
         (ProduceRequest, 9, "00 0001 00000000 ffffffff0f", "01 01 00"),
@@ -96,7 +96,7 @@ def test_an_absurd_count_makes_no_more_than_the_bytes_can_hold(
 ) -> None:
     data = bytes.fromhex(head) + bytes.fromhex(element) * (size // (len(bytes.fromhex(element))))
     with pytest.raises(ProtocolError):
-        message.decode(data, version)  # makes the decoder, if it is the first of its kind
+        message.decode(data, version)  # Compile the decoder before measuring.
     tracemalloc.start()
     try:
         with pytest.raises(ProtocolError):
@@ -108,14 +108,14 @@ def test_an_absurd_count_makes_no_more_than_the_bytes_can_hold(
 
 
 def names(count: int) -> bytes:
-    """A Metadata request for so many topics, all without a name."""
+    """Return a Metadata request body with `count` empty topic names."""
     return count.to_bytes(4) + bytes(2 * count) + b"\x01"
 
 
 def test_a_message_may_have_a_million_elements_and_no_more() -> None:
     tracemalloc.start()
     try:
-        MetadataRequest.decode(names(MAX_ELEMENTS // 10), 4)  # to trace all of them takes long
+        MetadataRequest.decode(names(MAX_ELEMENTS // 10), 4)  # Tracing the full count is too slow.
         peak = tracemalloc.get_traced_memory()[1]
     finally:
         tracemalloc.stop()

@@ -1,4 +1,4 @@
-"""The table of contents: numbers, names, and where the declarations are."""
+"""Tests for the API key table and the lookup of message classes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Java's string hash, and the partition that follows from it."""
+"""Tests for Java's string hash and the coordinator partition derived from it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Varints at the edges of their bytes, UUIDs as text."""
+"""Tests for varints, UUID strings and tagged fields."""
 
 from __future__ import annotations
 

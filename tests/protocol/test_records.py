@@ -1,4 +1,4 @@
-"""Records opened and built, against the record builders of two clients, and against damage."""
+"""Tests for encoding and decoding records, checked against aiokafka, kafka-python and Apache Kafka."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ from blumfeld.protocol.records import (
 from tests.protocol import golden_batches
 
 with warnings.catch_warnings():
-    warnings.simplefilter("ignore", DeprecationWarning)  # kafka-python reads its schemas in an old way
+    warnings.simplefilter("ignore", DeprecationWarning)  # kafka-python loads its schemas with a deprecated API.
     from kafka.record.default_records import DefaultRecordBatch as KafkaPythonBatch
     from kafka.record.default_records import DefaultRecordBatchBuilder as KafkaPythonBuilder
 
@@ -127,7 +127,7 @@ def test_we_read_aiokafkas(codec: Codec) -> None:
 
 @pytest.mark.parametrize("codec", [Codec.NONE, Codec.GZIP], ids=lambda codec: codec.name)
 def test_kafka_python_reads_ours_and_we_read_its(codec: Codec) -> None:
-    """The codecs for which kafka-python needs no library of its own."""
+    """Only the codecs for which kafka-python needs no extra library are tested."""
     records = some_records(1000)
     read = KafkaPythonBatch(build_batch(records, base_offset=1000, codec=codec, leader_epoch=4))
     assert read.validate_crc()
@@ -165,7 +165,7 @@ def test_without_records_and_codec_the_bytes_are_kafka_pythons() -> None:
     builder.append(0, START, b"k", b"v", [("h", b"x")])
     ours = bytearray(build_batch([Record(0, START, b"k", b"v", (Header("h", b"x"),))]))
     theirs = bytearray(builder.build())
-    ours[12:16] = theirs[12:16]  # a client writes any leader epoch
+    ours[12:16] = theirs[12:16]  # Clients may write any leader epoch.
     assert ours == theirs
 
 
@@ -249,7 +249,7 @@ def test_control_records_of_unknown_kind_and_broken_ones() -> None:
 
 
 def with_payload(payload: bytes, count: int = 1, attributes: int = 0) -> RecordBatch:
-    """A batch whose header is right and whose records are `payload`."""
+    """Build a batch with a valid header and CRC around `payload`."""
     raw = bytearray(build_batch([Record(0, START, None, None)])[:61] + payload)
     struct.pack_into(">i", raw, 8, len(raw) - 12)
     struct.pack_into(">h", raw, 21, attributes)

@@ -1,4 +1,4 @@
-"""What a declaration means before any bytes: slots, defaults, ranges, links between request and response."""
+"""Tests for message declarations: slots, defaults, version ranges and request-response links."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from blumfeld.protocol.schema import Data, Record, Request, Response, Struct, St
 
 
 class LikeRequest(Request, key=ApiKey.METADATA, versions="1-12", flexible="9+"):
-    """A request as a message module declares it."""
+    """A request declared in the same way as in a message module."""
 
     topic: String
     retries: Int32 = 5
@@ -31,17 +31,17 @@ class LikeRequest(Request, key=ApiKey.METADATA, versions="1-12", flexible="9+"):
 
 
 class LikeResponse(Response, key=ApiKey.METADATA, versions="1-12", flexible="9+"):
-    """Its response."""
+    """The response to `LikeRequest`."""
 
     error_code: Int16
 
 
 class LateResponse(Response, key=ApiKey.FETCH, versions="0"):
-    """Declared before its request."""
+    """A response declared before its request."""
 
 
 class LateRequest(Request, key=ApiKey.FETCH, versions="0"):
-    """Declared after its response."""
+    """A request declared after its response."""
 
 
 class Defaults(Data, versions="0-9", flexible="1+"):
@@ -95,7 +95,7 @@ def test_a_message_knows_its_key_versions_and_partner() -> None:
 
 
 def test_every_field_has_kafkas_default() -> None:
-    made = Defaults()  # type: ignore[call-arg]  # the type checker wants those that are always there
+    made = Defaults()  # type: ignore[call-arg]  # The type checker requires the fields without an explicit default.
     assert made.flag is False
     assert (made.number, made.ratio, made.text, made.blob) == (0, 0.0, "", b"")
     assert made.uuid == ZERO_UUID

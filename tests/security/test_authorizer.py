@@ -1,4 +1,4 @@
-"""Tables of ACLs and what they let whom do, as Apache Kafka's StandardAuthorizer decides."""
+"""Tests that ACLs are evaluated like in Apache Kafka's StandardAuthorizer."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ HOME = "10.0.0.1"
 
 
 def acl(text: str) -> AccessControlEntryRecord:
-    """`allow alice read topic payments*` and `deny * all group g @10.0.0.1`; a star after a name is a prefix."""
+    """Parse `allow alice read topic payments*` or `deny * all group g @10.0.0.1`; a trailing star marks a prefix."""
     words, _, host = text.partition(" @")
     permission, who, operation, kind, name = words.split()
     prefixed = len(name) > 1 and name.endswith("*")

@@ -1,4 +1,4 @@
-"""The arithmetic of quotas, beside what Apache Kafka's own classes say, and whose quota is whose."""
+"""Tests for quota arithmetic, checked against Apache Kafka's results, and for quota precedence."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from blumfeld.security.quotas.limits import Limit, Limits
 from blumfeld.security.quotas.meters import Meters
 from blumfeld.security.quotas.rates import Rate, TokenBucket, Window
 
-# By Apache Kafka 4.3.1 (Rate, TokenBucket, QuotaUtils): (time, amount, milliseconds to wait then).
+# Recorded from Apache Kafka 4.3.1 (Rate, TokenBucket, QuotaUtils) as (time, amount, throttle time in ms).
 RATES = {
     "a burst": (
         Window(),
@@ -67,7 +67,7 @@ def test_a_token_bucket_in_debt_refuses_until_it_is_out_of_it() -> None:
         assert bucket.throttle_ms(5.0, begin + at_ms) == wait_ms
 
 
-ORDER = [  # the most specific first, and who shares the allowance
+ORDER = [  # Quota entities, most specific first, each with the (user, client ID) that shares the quota.
     ({("user", "ann"), ("client-id", "app")}, ("ann", "app")),
     ({("user", "ann"), ("client-id", None)}, ("ann", "app")),
     ({("user", "ann")}, ("ann", "")),

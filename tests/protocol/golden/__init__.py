@@ -1,1 +1,1 @@
-"""Frames of real clients and of Apache Kafka, and the tests that read and write them."""
+"""Frames recorded from real clients and Apache Kafka, and their round-trip tests."""

@@ -1,6 +1,6 @@
-"""Golden frames as files: a request and its response for each API and version that a client uses.
+"""Storage for golden frames: one request and response for each API and version that a client uses.
 
-`tests/interop/record_golden.py` makes the files. Frames are kept without their size prefixes.
+`tests/interop/record_golden.py` generates the files. Frames are stored without their size prefixes.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ def clients() -> list[str]:
 
 @cache
 def golden(client: str) -> tuple[Exchange, ...]:
-    """All exchanges recorded of a client."""
+    """Return all exchanges recorded for a client."""
     recorded = json.loads((FOLDER / f"{client}.json").read_text())
     return tuple(
         Exchange(ApiKey[one["api"]], one["version"], bytes.fromhex(one["request"]), bytes.fromhex(one["response"]))
@@ -48,7 +48,7 @@ def golden(client: str) -> tuple[Exchange, ...]:
 
 
 def write(client: str, release: str, broker: str, exchanges: list[Exchange]) -> None:
-    """A line for each exchange, so that a new recording can be compared."""
+    """Write a client's exchanges, one per line so that recordings are easy to diff."""
     lines = (
         json.dumps(
             {

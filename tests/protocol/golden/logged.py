@@ -1,6 +1,6 @@
-"""Records from Apache Kafka's internal logs as a file: one of each type and version that a broker wrote.
+"""Storage for records from Apache Kafka's internal logs, one of each type and version.
 
-`tests/interop/record_golden.py` makes it.
+`tests/interop/record_golden.py` generates the file.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ METADATA, OFFSETS, TRANSACTIONS = "__cluster_metadata", "__consumer_offsets", "_
 
 
 class Logged(NamedTuple):
-    """One record as it lay in a log."""
+    """One record from an internal log."""
 
     log: str
     control: bool
@@ -26,14 +26,14 @@ class Logged(NamedTuple):
 
     @property
     def kind(self) -> tuple[object, ...]:
-        """What tells records apart: type and version, which are the first bytes of key and value."""
+        """The log, type and version of the record; type and version are the first bytes of its key and value."""
         of_key = None if self.key is None else self.key[: 4 if self.control else 2]
         of_value = None if self.value is None else self.value[: 3 if self.log == METADATA and not self.control else 2]
         return self.log, self.control, of_key, of_value
 
 
 def choose(records: Iterable[Logged]) -> list[Logged]:
-    """The longest record of each kind, for it says most."""
+    """Return the longest record of each kind, which exercises the most fields."""
     chosen: dict[tuple[object, ...], Logged] = {}
     for record in records:
         best = chosen.get(record.kind)

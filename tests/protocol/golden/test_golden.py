@@ -1,4 +1,4 @@
-"""What clients and Apache Kafka really sent is read, and written again it is the same bytes."""
+"""Tests that frames recorded from real clients and Apache Kafka round-trip byte for byte."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ EXCHANGES = [
 ]
 
 LEAST_APIS = {"aiokafka": 25, "apache-kafka": 3, "confluent-kafka": 36, "kafka-python": 47}
-"""How many APIs a recording has to show: the client's own calls, and those that the calls are made of."""
+"""The minimum number of distinct APIs in each client's recording."""
 
 
 FOLLOWED_BY = {
     "confluent-kafka-Metadata-v13": 3,
     "confluent-kafka-AlterUserScramCredentials-v0": 1,
 }
-"""How many bytes follow the last field of a request, where any do. librdkafka sends them; Kafka ignores them."""
+"""The number of trailing bytes after the last field of a request. librdkafka sends them and Kafka ignores them."""
 
 
 def whole_frame(body: bytes) -> bytes:

@@ -1,4 +1,4 @@
-"""Records that Apache Kafka wrote into its internal logs are read, and written again they are the same bytes."""
+"""Tests that records from Apache Kafka's internal logs round-trip byte for byte."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Every message declared, and the words in which tests speak of one in one version."""
+"""Helpers that enumerate every declared message and version."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from blumfeld.protocol.schema import Message
 PACKAGE = "blumfeld.protocol.messages"
 
 UNDECLARED_KEYS = frozenset({93})
-"""Came with Kafka 4.4: not served."""
+"""API keys added in Kafka 4.4 that are not supported."""
 
 OTHER_MODULES = (
     "header",
@@ -44,20 +44,20 @@ class Versioned(NamedTuple):
 
 @cache
 def api_messages() -> tuple[type[Message], ...]:
-    """Requests and responses in the order of their keys."""
+    """Return the request and response classes in API key order."""
     keys = [key for key in ApiKey if key not in DEAD_KEYS and key not in UNDECLARED_KEYS]
     return tuple(find(key) for key in keys for find in (request_class, response_class))
 
 
 @cache
 def other_messages() -> tuple[type[Message], ...]:
-    """Headers, records of internal topics, control records and what clients embed."""
+    """Return the classes of headers, internal topic records, control records and messages that clients embed."""
     modules = [import_module(f"{PACKAGE}.{name}") for name in OTHER_MODULES]
     return tuple(message for module in modules for message in declared_in(module))
 
 
 def declared_in(module: ModuleType) -> list[type[Message]]:
-    """The messages that a module declares, in its order."""
+    """Return the messages that a module declares, in declaration order."""
     return [
         value
         for value in vars(module).values()
@@ -72,5 +72,5 @@ def all_messages() -> tuple[type[Message], ...]:
 
 @cache
 def all_versions() -> tuple[Versioned, ...]:
-    """Every message in every version."""
+    """Return every combination of message and version."""
     return tuple(Versioned(message, version) for message in all_messages() for version in message.VERSIONS.all)

@@ -1,4 +1,4 @@
-"""How many examples the tests of messages try."""
+"""Hypothesis settings for the message tests."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from hypothesis import HealthCheck, settings
 _Test = TypeVar("_Test")
 
 EXAMPLES = int(os.environ.get("MESSAGE_EXAMPLES", "4"))
-"""For each message and version: there are some 660 of them, so few go far. MESSAGE_EXAMPLES=200 is a long run."""
+"""The number of examples for each of about 660 message versions. Set MESSAGE_EXAMPLES=200 for a long run."""
 
 
 def sized(test: _Test) -> _Test:
-    """A hypothesis test of that size."""
+    """Limit a Hypothesis test to `EXAMPLES` examples."""
     limits: Any = settings(max_examples=EXAMPLES, deadline=None, database=None, suppress_health_check=list(HealthCheck))
     sized_test: _Test = limits(test)
     return sized_test

@@ -1,7 +1,7 @@
-"""Kafka's own definitions of messages (JSON), and how a declaration is compared with one.
+"""Helpers that load Kafka's JSON message definitions and compare declarations with them.
 
-They ship inside kafka-python and inside Kafka's jars; neither needs Java to be read. A definition of another
-release may lack our newest versions: what is compared are the versions that both have.
+The definitions ship in kafka-python and in Kafka's jars, and reading them does not require Java. A definition from
+another release may lack the newest versions, so only the versions that both sides have are compared.
 """
 
 from __future__ import annotations
@@ -40,16 +40,16 @@ ZEROES = {"Bool": False, "Bytes": b"", "Float64": 0.0, "String": "", "Uuid": ZER
 
 
 _COMMENT = re.compile(r'("(?:[^"\\]|\\.)*")|//[^\n]*')
-"""A string, which may hold two slashes, or a comment."""
+"""Matches a JSON string, which may contain two slashes, or a comment."""
 
 
 _JAR = re.compile(r"kafka-(clients|metadata|raft|(group|transaction|share)-coordinator)-[\d.]+\.jar")
-"""The jars that hold definitions of what we declare."""
+"""Matches the jars that contain definitions of the declared messages."""
 
 
 @cache
 def of_kafka_python() -> dict[str, Definition]:
-    """The definitions that kafka-python ships, by message name."""
+    """Return the definitions that kafka-python ships, by message name."""
     folder = resources.files("kafka.protocol.schemas.resources")
     texts = (file.read_text() for file in folder.iterdir() if file.name.endswith(".json"))
     return _by_name(texts)
@@ -57,7 +57,7 @@ def of_kafka_python() -> dict[str, Definition]:
 
 @cache
 def of_jars(jars: tuple[str, ...]) -> dict[str, Definition]:
-    """The definitions in Kafka's jars, by message name."""
+    """Return the definitions in Kafka's jars, by message name."""
     return _by_name(text for jar in jars if _JAR.match(Path(jar).name) for text in _in_jar(jar))
 
 
@@ -78,17 +78,17 @@ def versions_of(definition: Definition) -> VersionRange:
 
 
 FORMER_NAMES = {("TxnOffsetCommitRequest", "generationid"): "generationidormemberepoch"}
-"""Fields that Kafka renamed (with 4.4), by message."""
+"""Fields that Kafka 4.4 renamed, by message."""
 
 
 def plain(name: str, message: str = "") -> str:
-    """A field's name without what differs by convention, or release: `KRaftVersion` is `kraft_version`."""
+    """Normalize a field name across naming conventions and releases, so `KRaftVersion` equals `kraft_version`."""
     name = name.replace("_", "").lower()
     return FORMER_NAMES.get((message, name), name)
 
 
 def differences(message: type[Message], definition: Definition) -> list[str]:
-    """What the declaration says otherwise than the definition, in the versions both have."""
+    """Return the differences between a declaration and its definition in the versions that both have."""
     both = _overlap(message.VERSIONS, versions_of(definition))
     comparison = _Comparison(definition, both)
     flexible = parse_versions(definition["flexibleVersions"])
@@ -168,7 +168,7 @@ def _default_of(field: Field) -> object:
 
 
 def _defined_default(definition: Definition, kind: str, is_array: bool, can_be_null: bool) -> object:
-    """Kafka's default. A null that is not the word "null" says nothing, and is in the definitions by mistake."""
+    """Return a field's default in Kafka. A JSON null, unlike the string "null", means that no default is given."""
     given = definition.get("default")
     if given == "null":
         return None

@@ -1,7 +1,7 @@
-"""Other people's codecs, asked to read our bytes and to write them again.
+"""Independent codecs that decode and re-encode messages, used as test oracles.
 
-kio is independent and generated from Kafka's definitions; kafka-python interprets the definitions it ships; Kafka's
-own classes are the last word. None knows all: `has` says what each can judge.
+kio is generated from Kafka's definitions, kafka-python interprets the definitions that it ships, and Kafka's own
+classes are authoritative. No oracle supports every message; `has` checks for support.
 """
 
 from __future__ import annotations
@@ -31,18 +31,18 @@ JAVA_PROGRAM = Path(__file__).parents[2] / "interop" / "java" / "Messages.java"
 
 
 class Oracle(Protocol):
-    """A codec that knows declared tagged fields only: others are lost to it, or an error."""
+    """A codec that supports only declared tagged fields and drops or rejects unknown ones."""
 
     name: str
 
     def has(self, subject: Versioned) -> bool: ...
 
     def read_and_write(self, subject: Versioned, data: bytes) -> bytes:
-        """What the oracle makes of bytes that it reads and writes again."""
+        """Decode `data` and encode it again."""
 
 
 class Kio:
-    """Entities of kio, one class per message and version."""
+    """The kio oracle, which has one class per message and version."""
 
     name = "kio"
 
@@ -68,7 +68,7 @@ class Kio:
 
 
 class KafkaPython:
-    """The generic codec of kafka-python over the definitions that it ships."""
+    """The kafka-python oracle, a generic codec driven by its bundled definitions."""
 
     name = "kafka-python"
 
@@ -88,21 +88,21 @@ class KafkaPython:
 
 @cache
 def _kafka_python_struct(name: str) -> tuple[Any, bool]:
-    """The codec of a message, and whether it is a header (those have no compact fields)."""
+    """Return the codec of a message and whether the message is a header, which has no compact fields."""
     definition = load_json(name)
     return StructField(definition), definition["type"] == "header"
 
 
 class Answer(NamedTuple):
-    """What Kafka's class read and wrote."""
+    """The result of decoding and re-encoding a message with Kafka's class."""
 
     data: bytes
     fields: dict[str, Any]
-    """The message as Kafka writes it in JSON."""
+    """The message in Kafka's JSON representation."""
 
 
 class Kafka:
-    """Apache Kafka's own classes, in one Java process that answers a line at a time."""
+    """The Apache Kafka oracle, a Java process that handles one message per line."""
 
     def __init__(self, jars: list[str]) -> None:
         command = [*java_command(jars), str(JAVA_PROGRAM)]
@@ -111,7 +111,7 @@ class Kafka:
         )
 
     def ask(self, subject: Versioned, data: bytes) -> Answer | None:
-        """None where these jars do not know the message or the version. AssertionError where it is refused."""
+        """Round-trip `data` in Kafka. Return None for an unknown message or version, and assert that Kafka accepts it."""
         assert self._process.stdin is not None
         assert self._process.stdout is not None
         self._process.stdin.write(f"{subject.message.__name__} {subject.version} {data.hex() or '-'}\n")
@@ -127,7 +127,7 @@ class Kafka:
 
 
 def disagreements(message: Message, version: int, fields: dict[str, Any]) -> list[str]:
-    """Where the message differs from what Kafka says in JSON: names, values, and defaults left out."""
+    """Return the differences between a message and Kafka's JSON for it in names, values and omitted defaults."""
     return _disagree(message, version, fields, type(message).__name__)
 
 

@@ -1,6 +1,6 @@
-"""Bytes that Apache Kafka's classes wrote, kept for machines without Java and for releases newer than the jars.
+"""Bytes recorded from Apache Kafka's classes, for machines without Java and releases newer than the jars.
 
-`tests/interop/record_messages.py` makes the files: a line of JSON for each sample, with what Kafka read.
+`tests/interop/record_messages.py` generates the files. Each line holds one sample and the fields that Kafka decoded.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ class Recording(NamedTuple):
     subject: Versioned
     data: bytes
     fields: dict[str, Any]
-    """The message as Kafka writes it in JSON."""
+    """The message in Kafka's JSON representation."""
     release: str
 
 

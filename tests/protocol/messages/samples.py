@@ -1,6 +1,6 @@
-"""Three samples of a message in a version, the same ones each time: full, empty and default.
+"""Deterministic full, empty and default samples of a message version.
 
-In a full one every value differs from its neighbours', so that two fields that changed places are seen.
+Adjacent fields of the full sample have different values, so that swapped fields are detected.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ def samples(subject: Versioned) -> list[Message]:
 
 
 def _full(declaration: StructMeta, version: int, numbers: Iterator[int]) -> Any:
-    """Two elements in each list, nothing null, every tagged field there."""
+    """Build a struct with two elements in each list, no nulls and every tagged field set."""
     make: Callable[..., Struct] = declaration
     fields = [field for field in declaration.fields if version in field.versions]
     return make(**{field.name: _full_value(field, version, numbers) for field in fields})
@@ -59,7 +59,7 @@ def _primitive(type_name: str, name: str, number: int) -> Any:
 
 
 def _empty(declaration: StructMeta, version: int) -> Any:
-    """Null wherever it may be, no elements, and what is tagged and not null is left out."""
+    """Build a struct with null in every nullable field, empty lists and defaults in the other tagged fields."""
     make: Callable[..., Struct] = declaration
     fields = [field for field in declaration.fields if version in field.versions]
     nulls = {field.name: None for field in fields if version in field.nullable}

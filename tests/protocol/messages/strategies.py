@@ -1,7 +1,7 @@
-"""Messages at random, made from their declarations: whatever a version can express.
+"""Hypothesis strategies that generate messages from their declarations.
 
-Values stay where every oracle can hold them: kio turns durations, times and error codes into objects of Python,
-so those keep to sensible ranges; floats are finite.
+Values stay in ranges that every oracle supports: kio converts durations, timestamps and error codes to Python objects,
+so those are limited, and floats are finite.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from tests.protocol.messages.catalogue import Versioned
 
 MAX_ELEMENTS = 2
 UNKNOWN_TAGS = (100, 127, 128, 20_000)
-"""Tags beyond all that are declared, with varints of one to three bytes."""
+"""Undeclared tags whose varints take one to three bytes."""
 
 LATEST_TIME_MS = 4_000_000_000_000
 
@@ -61,7 +61,7 @@ UNKNOWN_TAGGED_FIELDS = st.one_of(
 
 
 def messages(subject: Versioned, *, unknown_tags: bool = True) -> st.SearchStrategy[Message]:
-    """Messages of one kind that fit one version."""
+    """Return a strategy for messages that are valid in the given version."""
     return _structs(subject.message, subject.version, unknown_tags and subject.is_flexible)
 
 

@@ -1,4 +1,4 @@
-"""How coordinators' records are framed: types before keys, versions before values."""
+"""Tests for the framing of coordinator records: a type before the key and a version before the value."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Each declaration says what Kafka's definition says: names, order, types, versions, tags, defaults, ignorable."""
+"""Tests that every declaration matches Kafka's definition in names, order, types, versions, tags and defaults."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ NEWER_THAN_THE_JARS = frozenset(
         "UnregisterControllerResponse-v0",
     }
 )
-"""What Kafka 4.4 brought. The tests' jars are 4.3.1's; bytes recorded from 4.4.0 speak for these."""
+"""Message versions added in Kafka 4.4. The test jars are 4.3.1, so recordings from 4.4.0 cover these."""
 
 messages = pytest.mark.parametrize("message", all_messages(), ids=lambda message: message.__name__)
 

@@ -1,6 +1,6 @@
-"""What no oracle in Python knows rests on Kafka's classes (Java) and on bytes recorded from them.
+"""Tests that track the messages that no Python oracle supports; Kafka's classes and recordings cover those.
 
-A test here fails when a gap closes: take the entry out of the list, and the oracle judges from then on.
+A test here fails when an oracle gains a message. Remove the entry from the list, and the oracle checks it from then on.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from tests.protocol.messages.oracles import KafkaPython, Kio
 from tests.protocol.messages.recordings import recordings
 
 MODULES_IN_NEITHER = frozenset({"metadata_log", "offsets_log", "transactions_log", "share_state_log", "quorum_state"})
-"""No oracle has records of internal topics, nor the raft voter's state."""
+"""No Python oracle supports the records of internal topics or the Raft quorum state."""
 
 MESSAGES_IN_NEITHER = frozenset(
     {
@@ -69,7 +69,7 @@ APIS_NOT_IN_KAFKA_PYTHON = frozenset(
         "write_share_group_state",
     }
 )
-"""What brokers and controllers say to each other, control records, and some APIs of clients."""
+"""Inter-node APIs, control records and some client APIs."""
 
 
 def module_of(subject: Versioned) -> str:

@@ -1,4 +1,4 @@
-"""How records of the metadata log are framed, and what is refused."""
+"""Tests for the framing of metadata log records."""
 
 from __future__ import annotations
 

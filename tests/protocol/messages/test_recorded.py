@@ -1,4 +1,4 @@
-"""Bytes recorded from Apache Kafka's classes are read as Kafka reads them, and written the same."""
+"""Tests against bytes recorded from Apache Kafka's classes."""
 
 from __future__ import annotations
 

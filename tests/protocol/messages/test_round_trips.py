@@ -1,6 +1,6 @@
-"""Every message in every version: read again it is the same, and others' codecs read and write the same bytes.
+"""Tests that every message round-trips in every version and that independent codecs produce the same bytes.
 
-Apache Kafka's own classes are among them where there is Java: the same bytes, the same names, the same values.
+If Java is installed, bytes, field names and values are also compared with Apache Kafka's own classes.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ ORACLES: tuple[Oracle, ...] = (Kio(), KafkaPython())
 
 @pytest.fixture(scope="module")
 def kafka() -> Iterator[Kafka | None]:
-    """None where there is no Java; the last test here says so."""
+    """Yield the Kafka oracle, or None without Java, in which case the last test is reported as skipped."""
     try:
         kafka = Kafka(require_java())
     except pytest.skip.Exception:
@@ -68,7 +68,7 @@ def compare(kafka: Kafka, subject: Versioned, message: Message, encoded: bytes) 
 
 
 def without_unknown_tags(message: Message) -> Message:
-    """The message itself, having forgotten tagged fields that only newer peers know: no oracle here keeps them."""
+    """Remove unknown tagged fields in place, because the Python oracles do not keep them."""
     _forget(message)
     return message
 

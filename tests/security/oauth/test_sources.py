@@ -1,4 +1,4 @@
-"""Where clients get their tokens."""
+"""Tests for the sources from which clients obtain OAuth tokens."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def source(properties: dict[str, str], options: dict[str, str] | None = None) ->
 
 
 class Issuer(asyncio.Protocol):
-    """Answers forms as it is told to."""
+    """A fake token endpoint that records requests and returns a fixed response."""
 
     def __init__(self, status: str, said: object) -> None:
         body = json.dumps(said)

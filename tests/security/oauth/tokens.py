@@ -1,4 +1,4 @@
-"""Who issues tokens in tests: keys, their key set, and tokens that say what a test wants."""
+"""Signing keys, key sets and JSON Web Tokens for the OAuth tests."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ KEYS: dict[str, Any] = {
 
 
 def key_set(*names: str) -> str:
-    """The public halves, as an issuer publishes them."""
+    """Return the public keys with the given names as a JSON Web Key Set."""
     keys = []
     for name in names:
         key, algorithm = KEYS[name]
@@ -28,7 +28,7 @@ def key_set(*names: str) -> str:
 
 
 def token(name: str = "rsa", *, at: float = NOW, headers: dict[str, Any] | None = None, **claims: Any) -> str:
-    """Signed by that key: alice's for an hour, unless claims say otherwise; None leaves a claim out."""
+    """Return a one-hour token for alice, signed with key `name`. `claims` override the defaults; None omits a claim."""
     key, algorithm = KEYS[name]
     said = {"sub": "alice", "iat": at, "exp": at + 3600, "iss": "https://issuer", "aud": "kafka", **claims}
     said = {claim: value for claim, value in said.items() if value is not None}

@@ -1,4 +1,4 @@
-"""Logins by delegation tokens, which are SCRAM's with the token's HMAC for a password."""
+"""Tests for delegation token authentication, which is SCRAM with the token's HMAC as the password."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""sasl.jaas.config as people have it."""
+"""Tests for parsing `sasl.jaas.config` and JAAS files."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Mechanisms as a listener has them: what is refused at the start, and in which words."""
+"""Tests for a listener's SASL mechanism configuration and for SASL/PLAIN."""
 
 from __future__ import annotations
 

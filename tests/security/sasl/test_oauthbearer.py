@@ -1,4 +1,4 @@
-"""Logins with bearer tokens: who gets in, who does not and why, and that no word has a token in it."""
+"""Tests for SASL/OAUTHBEARER token validation, key sets and error messages."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ EXPECTED = {"sasl.oauthbearer.expected.audience": "kafka,spark", "sasl.oauthbear
 
 
 class Door:
-    """A listener's mechanism, and a clock."""
+    """The OAUTHBEARER mechanism of a listener, with a manual clock."""
 
     def __init__(self, properties: dict[str, str]) -> None:
         self.clock = ManualClock(NOW * 1000)
@@ -39,7 +39,7 @@ class Door:
         self.begin = serve_mechanisms("IN", config, env, SecurityImage)["OAUTHBEARER"]
 
     async def log_in(self, text: str) -> Step | tuple[str, str]:
-        """The end of it; or why not, with what the client was told."""
+        """Authenticate and return the final step, or on failure the logged reason and the error sent to the client."""
 
         async def get() -> str:
             return text
@@ -130,7 +130,7 @@ async def test_keys_of_a_file_that_is_replaced(keys: Path, caplog: pytest.LogCap
 
 
 class Issuer(asyncio.Protocol):
-    """A web server that has one document."""
+    """A fake JWKS endpoint that serves one document."""
 
     def __init__(self) -> None:
         self.document = ""

@@ -1,4 +1,4 @@
-"""SCRAM between our client and our server, and the messages of others."""
+"""Tests for the SCRAM client and server."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def client(user: str, password: str, mechanism: str = "SCRAM-SHA-256") -> Any:
 
 
 async def talk(ours: Any, theirs: Any) -> Principal | None:
-    """Who it is at the end; both sides must be content."""
+    """Run a complete exchange, check that the client accepts it, and return the authenticated principal."""
     first = theirs.step(ours.first())
     assert first.principal is None
     last = theirs.step(await ours.step(first.reply))
@@ -76,7 +76,6 @@ async def test_a_server_that_does_not_know_the_password_is_noticed() -> None:
 
 
 def test_the_exchange_of_the_specification() -> None:
-    """RFC 7677: the same password gives the same proof."""
     salt = base64.b64decode("W22ZaJ0SNY7soEsUEjb6gQ==")
     kept = credential(SHA_256, "user", SHA_256.salted("pencil", salt, 4096), salt, 4096)
     theirs = server(SecurityImage({("user", 1): kept}))

@@ -1,4 +1,4 @@
-"""Protocols, cipher suites and names that are checked, as properties say them."""
+"""Tests for the TLS protocol, cipher suite and hostname verification properties."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def server(*settings: str) -> ssl.SSLContext:
         ("cipher.suites=TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384", (OLD, OLD)),
         ("cipher.suites=TLS_AES_256_GCM_SHA384", (NEW, NEW)),
         ("cipher.suites=TLS_AES_256_GCM_SHA384,TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256", (OLD, NEW)),
-        ("protocol=TLSv1.2", (OLD, NEW)),  # of clients
+        ("protocol=TLSv1.2", (OLD, NEW)),  # ssl.protocol affects only clients.
     ],
 )
 def test_which_protocols_a_listener_speaks(setting: str, versions: tuple[int, int]) -> None:

@@ -1,4 +1,4 @@
-"""Key stores and trust stores of each kind, and what is said of those that cannot be."""
+"""Tests for loading PEM, PKCS12 and JKS key stores and trust stores."""
 
 from __future__ import annotations
 
@@ -38,12 +38,12 @@ KEYTOOLS_JKS = b64decode(
     "hu+uUsLFRqYwCgYIKoZIzj0EAwIDSAAwRQIhAJl2tOpGxAZVAS0T+BBMJCkZW9Q7FYpNDVIIEso1dXtUAiAgYrQzu7nniWmB91B/uQXl0dq+BIXg"
     "SixFzuqWTZnY21jcaab9fE4j5WUmrvsmxaD6+M1S"
 )
-"""Made by `keytool -genkeypair -keyalg EC -storetype JKS`; the store's password is secret, the key's keysecret."""
+"""Created by `keytool -genkeypair -keyalg EC -storetype JKS` with store password secret and key password keysecret."""
 
 
 @pytest.fixture(scope="module")
 def files(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """One file of each kind."""
+    """Return a directory with valid and invalid stores of each type."""
     directory = tmp_path_factory.mktemp("stores")
     encrypted = KEY.private_bytes(
         serialization.Encoding.PEM,
@@ -72,7 +72,7 @@ def files(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def configured(files: Path, text: str) -> Config:
-    """`keystore.location=key.p12 …`: names without `ssl.`, files by their names."""
+    """Build a config from space-separated settings without the `ssl.` prefix; locations are relative to `files`."""
     properties = [f"ssl.{setting}" for setting in text.split()]
     return load(profile="none", settings=[p.replace(".location=", f".location={files}/") for p in properties])
 
@@ -91,7 +91,7 @@ def test_a_key_store_of_any_kind_has_the_key_and_its_chain(files: Path, given: s
     store = read_key_store(config)
     assert store is not None
     assert store.chain == (CERTIFICATE, TRUSTED)
-    server_context(config, store)  # OpenSSL says whether the key fits
+    server_context(config, store)  # OpenSSL checks that the key matches the certificate.
 
 
 def test_javas_own_key_store(files: Path) -> None:
@@ -125,7 +125,7 @@ def test_only_pkcs12_needs_cryptography(files: Path, monkeypatch: pytest.MonkeyP
 
 
 def test_what_is_written_out_may_have_lost_its_line_ends() -> None:
-    """As in a properties file whose lines end with a backslash."""
+    """Line continuations in a properties file remove the line breaks."""
     texts = {
         "ssl.keystore.type": "PEM",
         "ssl.keystore.key": ISSUED.key.replace("\n", " "),

@@ -1,4 +1,4 @@
-"""Of a key entry in a trust store, only the entry's own certificate is trusted, as in Java."""
+"""Tests that, as in Java, a key entry in a trust store makes only its own certificate trusted."""
 
 from __future__ import annotations
 

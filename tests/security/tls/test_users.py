@@ -1,4 +1,4 @@
-"""From a certificate to a user: names as Java writes them, and the rules that make them short."""
+"""Tests for distinguished names and `ssl.principal.mapping.rules`."""
 
 from __future__ import annotations
 
