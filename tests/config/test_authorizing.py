@@ -16,7 +16,7 @@ def config(*settings: str, authorizer: str = STANDARD) -> Config:
     return load(settings=[f"authorizer.class.name={authorizer}", *LISTENERS, *settings])
 
 
-def test_who_need_not_be_in_the_lists() -> None:
+def test_super_users_and_allow_everyone_are_parsed() -> None:
     assert authorization(load()) is None
     assert authorization(config(authorizer="")) is None
     assert authorization(config()) == Authorization(frozenset(), everybody=False)
@@ -32,12 +32,12 @@ def test_who_need_not_be_in_the_lists() -> None:
         (config("controller.quorum.voters=1@a:1,2@b:1"), r"super.users.*User:ANONYMOUS.*listener CONTROLLER"),
     ],
 )
-def test_what_cannot_be_is_refused_with_the_cure(given: Config, error: str) -> None:
+def test_invalid_authorizer_config_is_rejected_with_a_fix(given: Config, error: str) -> None:
     with pytest.raises(ConfigError, match=error):
         check_served(given)
 
 
-def test_controllers_that_may_do_nothing_would_never_be_a_quorum() -> None:
+def test_quorum_is_rejected_if_controllers_are_not_authorized() -> None:
     with pytest.raises(ConfigError, match="until they have formed a quorum"):
         check_served(config(), alone=False)
     for cure in ("super.users=User:ANONYMOUS", "allow.everyone.if.no.acl.found=true"):
@@ -45,7 +45,7 @@ def test_controllers_that_may_do_nothing_would_never_be_a_quorum() -> None:
     check_served(config())
 
 
-def test_advice() -> None:
+def test_questionable_authorizer_config_causes_warnings() -> None:
     everybody = "allow.everyone.if.no.acl.found=true"
     assert not [*advice(config()), *config("super.users=User:a").warnings]
     assert "enforced as by" in next(advice(config(everybody, authorizer="kafka.security.authorizer.AclAuthorizer")))

@@ -16,7 +16,7 @@ def topic(config: Config, overrides: dict[str, str], name: str) -> ConfigEntry:
     return next(entry for entry in describe_topic(config, overrides) if entry.name == name)
 
 
-def test_a_broker_option_tells_every_source_strongest_first() -> None:
+def test_broker_config_lists_synonyms_in_precedence_order() -> None:
     config = load(settings=["max.connections=100"]).with_dynamic({"max.connections": "50"}, {"max.connections": "20"})
     entry = broker(config, "max.connections")
     assert (entry.value, entry.source, entry.is_default) == ("20", Source.DYNAMIC_BROKER, False)
@@ -30,19 +30,19 @@ def test_a_broker_option_tells_every_source_strongest_first() -> None:
     assert entry.documentation == BROKER_OPTIONS["max.connections"].text
 
 
-def test_an_option_that_nobody_set_is_a_default() -> None:
+def test_unset_config_is_described_as_default() -> None:
     entry = broker(Config(), "num.partitions")
     assert (entry.value, entry.source, entry.is_default, entry.read_only) == ("1", Source.DEFAULT, True, True)
     unset = broker(Config(), "log.retention.ms")
     assert (unset.value, unset.source, unset.synonyms) == (None, Source.DEFAULT, ())
 
 
-def test_every_broker_option_is_described_by_name() -> None:
+def test_all_broker_configs_are_described_in_name_order() -> None:
     names = [entry.name for entry in describe_broker(Config())]
     assert names == sorted(BROKER_OPTIONS)
 
 
-def test_a_topic_option_tells_its_own_value_and_the_brokers() -> None:
+def test_topic_config_lists_its_override_and_the_broker_value() -> None:
     config = load(settings=["log.retention.hours=5"])
     entry = topic(config, {"retention.ms": "1000"}, "retention.ms")
     assert (entry.value, entry.source, entry.read_only) == ("1000", Source.DYNAMIC_TOPIC, False)
@@ -54,7 +54,7 @@ def test_a_topic_option_tells_its_own_value_and_the_brokers() -> None:
     assert (plain.value, plain.source, plain.is_default) == ("18000000", Source.STATIC_BROKER, False)
 
 
-def test_properties_in_other_units_are_synonyms_of_one_that_is_given() -> None:
+def test_configs_in_other_units_are_synonyms_of_a_set_config() -> None:
     config = load(settings=["log.retention.ms=7"])
     given = Synonym("log.retention.ms", "7", Source.STATIC_BROKER)
     hours = Synonym("log.retention.hours", "168", Source.DEFAULT)
@@ -65,7 +65,7 @@ def test_properties_in_other_units_are_synonyms_of_one_that_is_given() -> None:
     assert broker["log.retention.minutes"] == ()
 
 
-def test_values_are_written_as_apache_kafka_writes_them() -> None:
+def test_values_are_formatted_like_apache_kafka() -> None:
     overrides = {"cleanup.policy": "compact, delete", "min.cleanable.dirty.ratio": "1", "retention.ms": "later"}
     values = {entry.name: entry.value for entry in describe_topic(Config(), overrides)}
     assert values["cleanup.policy"] == "compact,delete"
@@ -75,5 +75,5 @@ def test_values_are_written_as_apache_kafka_writes_them() -> None:
     assert "internal.segment.bytes" not in values
 
 
-def test_an_internal_option_is_shown_once_it_is_set() -> None:
+def test_internal_config_is_described_once_set() -> None:
     assert topic(Config(), {"internal.segment.bytes": "500"}, "internal.segment.bytes").value == "500"

@@ -10,18 +10,18 @@ from blumfeld.config.options import BROKER_OPTIONS, TOPIC_OPTIONS
 _PAGE = Path(__file__).parents[2] / "docs" / "reference" / "configuration.md"
 
 
-def test_the_page_is_up_to_date() -> None:
+def test_configuration_reference_is_up_to_date() -> None:
     assert _PAGE.read_text() == markdown(), (
         "write it again: python -m blumfeld.config.document > docs/reference/configuration.md"
     )
 
 
-def test_the_page_has_every_option() -> None:
+def test_configuration_reference_lists_every_option() -> None:
     page = markdown()
     assert all(f"| `{name}`" in page for name in (*BROKER_OPTIONS, *TOPIC_OPTIONS))
 
 
-def test_one_option_in_plain_text() -> None:
+def test_option_is_described_in_plain_text() -> None:
     assert describe_option(BROKER_OPTIONS["num.partitions"]).splitlines() == [
         "num.partitions (int)",
         "  The default number of partitions for new topics.",

@@ -24,7 +24,7 @@ from blumfeld.config.durations import duration, milliseconds
         ("PT" + "9" * 30 + "S", None),
     ],
 )
-def test_milliseconds(text: str, expected: int | None) -> None:
+def test_iso_durations_are_parsed_to_milliseconds(text: str, expected: int | None) -> None:
     if expected is None:
         with pytest.raises(ValueError, match="duration"):
             milliseconds(text)
@@ -44,7 +44,7 @@ def test_milliseconds(text: str, expected: int | None) -> None:
         ("P1H30M", 5400),
     ],
 )
-def test_users_may_type_short_forms(text, seconds):
+def test_short_duration_forms_are_accepted(text, seconds):
     assert duration(text) == seconds * 1000
 
 
@@ -55,6 +55,6 @@ def test_months_and_years_are_rejected(text):
 
 
 @pytest.mark.parametrize("text", ["", "P", "T", "PT", "5", "-5m", "PT-5M", "soon", "9" * 400 + "d"])
-def test_other_text_is_rejected(text):
+def test_malformed_duration_is_rejected(text):
     with pytest.raises(ValueError, match="is not a duration such as"):
         duration(text)

@@ -19,11 +19,11 @@ def warnings(*settings: str) -> list[str]:
 
 
 @pytest.mark.parametrize("profile", PROFILES)
-def test_values_that_the_user_did_not_give_are_not_reported(profile: str) -> None:
+def test_profile_and_planned_values_are_not_reported(profile: str) -> None:
     assert list(ineffective_settings(load(profile=profile, planned={"num.io.threads": "1"}))) == []
 
 
-def test_features_get_a_line_each_and_tuning_shares_one() -> None:
+def test_each_feature_gets_a_warning_and_tuning_options_share_one() -> None:
     reporters, tiered, tuning = warnings(
         "metric.reporters=com.example.Reporter",
         "num.network.threads=3",
@@ -36,7 +36,7 @@ def test_features_get_a_line_each_and_tuning_shares_one() -> None:
     assert tuning.endswith(": num.io.threads, num.network.threads")
 
 
-def test_a_feature_that_is_switched_off_is_not_reported() -> None:
+def test_disabled_feature_is_not_reported() -> None:
     assert warnings("remote.log.storage.system.enable=false", "metric.reporters=", "ssl.client.auth=none") == []
 
 
@@ -67,6 +67,6 @@ def test_every_option_without_effect_is_reported(name: str) -> None:
         ("security.providers=com.example.Provider", "Java classes"),
     ],
 )
-def test_security_settings_that_no_listener_uses(setting: str, reason: str) -> None:
+def test_security_settings_that_no_listener_uses_are_reported(setting: str, reason: str) -> None:
     (warning,) = warnings(setting)
     assert reason in warning

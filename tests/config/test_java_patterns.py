@@ -45,7 +45,7 @@ def test_patterns_match_as_in_java(pattern: str, matching: str, other: str) -> N
 @pytest.mark.parametrize(
     "pattern", ["(", ")", "[a", "[z-a]", "a\\", r"\p{InGreek}", r"\G", r"\x{110000}", "(?q)", "(" * 2000]
 )
-def test_invalid_and_unsupported_patterns(pattern: str) -> None:
+def test_invalid_and_unsupported_patterns_are_rejected(pattern: str) -> None:
     with pytest.raises(re.error):
         compile_java_pattern(pattern)
 
@@ -58,7 +58,7 @@ NAMED, POSIX = "RULE:^CN=(?<name>[^,]+).*$/$1/", r"RULE:^CN=(\\p{Alnum}+),.*$/$1
 
 
 @pytest.mark.parametrize("rules", [NAMED, POSIX, f"{NAMED},{POSIX}", NAMED.replace("$1", "${name}")])
-def test_mapping_rules(rules: str) -> None:
+def test_principal_mapping_rules_accept_java_syntax(rules: str) -> None:
     assert users(rules).named("CN=sam,O=Shop").name == "sam"
 
 

@@ -24,13 +24,13 @@ def listeners(*settings: str) -> Listeners:
     return parse_listeners(load(settings=settings))
 
 
-def test_the_default_is_one_plain_listener_that_advertises_what_was_dialled() -> None:
+def test_default_is_one_plaintext_listener_with_no_advertised_address() -> None:
     found = listeners()
     assert found == Listeners((Endpoint("PLAINTEXT", "", 9092, "PLAINTEXT"),), (), {}, "PLAINTEXT")
     assert str(found.broker[0]) == "PLAINTEXT://:9092"
 
 
-def test_a_node_of_both_roles() -> None:
+def test_combined_node_has_broker_and_controller_listeners() -> None:
     found = listeners(
         "listeners=PLAINTEXT://:9092,CONTROLLER://[::1]:9093",
         "advertised.listeners=PLAINTEXT://broker-1:19092",
@@ -42,7 +42,7 @@ def test_a_node_of_both_roles() -> None:
     assert (found.inter_broker, str(found.controller[0])) == ("PLAINTEXT", "CONTROLLER://[::1]:9093")
 
 
-def test_named_listeners_by_their_map() -> None:
+def test_named_listeners_use_the_security_protocol_map() -> None:
     found = listeners(
         _MAP,
         "listeners=external://0.0.0.0:9092,INTERNAL://:29092,SECURE://:9094",
@@ -61,7 +61,7 @@ def test_the_inter_broker_listener_is_found_by_its_protocol() -> None:
     assert found.inter_broker == "SECURE"
 
 
-def test_a_controller_alone() -> None:
+def test_controller_only_node_has_no_broker_listeners() -> None:
     found = listeners(
         "process.roles=controller", "listeners=CONTROLLER://:9093", "controller.listener.names=CONTROLLER"
     )
@@ -80,12 +80,12 @@ def test_controller_listeners_are_advertised_to_nodes_but_not_to_clients() -> No
     assert set(found.advertised) == {"PLAINTEXT"}
 
 
-def test_a_broker_alone_names_the_controllers_listener_without_having_it() -> None:
+def test_broker_only_node_names_a_controller_listener_without_binding_it() -> None:
     found = listeners("process.roles=broker", "listeners=PLAINTEXT://:9092", "controller.listener.names=CONTROLLER")
     assert (len(found.broker), found.controller) == (1, ())
 
 
-def test_one_port_may_serve_both_address_families() -> None:
+def test_ipv4_and_ipv6_listeners_may_share_a_port() -> None:
     assert len(listeners(_MAP, "listeners=EXTERNAL://127.0.0.1:9092,INTERNAL://[::1]:9092").broker) == 2
     assert len(listeners(_MAP, "listeners=EXTERNAL://:0,INTERNAL://:0").broker) == 2
 
@@ -98,7 +98,7 @@ def test_one_port_may_serve_both_address_families() -> None:
         (["listener.security.protocol.map=B:PLAINTEXT,C:SASL_SSL", "controller.listener.names=C"], ("C", "SASL_SSL")),
     ],
 )
-def test_controllers_are_asked_by_their_first_listener(settings: list[str], found: tuple[str, str]) -> None:
+def test_first_controller_listener_is_used_to_reach_controllers(settings: list[str], found: tuple[str, str]) -> None:
     assert controllers_listener(load(settings=settings)) == found
 
 
@@ -137,14 +137,14 @@ def test_controllers_are_asked_by_their_first_listener(settings: list[str], foun
         (["security.inter.broker.protocol=SSL"], "security.inter.broker.protocol", "of one of the broker's listeners"),
     ],
 )
-def test_contradictions_are_refused_by_name(settings: list[str], name: str, allowed: str) -> None:
+def test_invalid_listener_config_error_names_the_property(settings: list[str], name: str, allowed: str) -> None:
     with pytest.raises(ConfigError) as refusal:
         listeners(*settings)
     assert refusal.value.name == name
     assert allowed in refusal.value.allowed
 
 
-def test_voters_and_bootstrap_servers() -> None:
+def test_voters_and_bootstrap_servers_are_parsed() -> None:
     config = load(
         settings=[
             "controller.quorum.voters=3@c:9093,1@a:9093,2@[::1]:9093",
@@ -158,12 +158,12 @@ def test_voters_and_bootstrap_servers() -> None:
 
 
 @pytest.mark.parametrize("voters", ["a:1", "x@a:1", "1@a", "1@a:1,1@b:2"])
-def test_voters_written_wrongly_are_refused(voters: str) -> None:
+def test_malformed_voters_are_rejected(voters: str) -> None:
     with pytest.raises(ConfigError, match="id@host:port"):
         parse_voters(load(settings=[f"controller.quorum.voters={voters}"]))
 
 
-def test_bootstrap_servers_written_wrongly_are_refused() -> None:
+def test_malformed_bootstrap_servers_are_rejected() -> None:
     with pytest.raises(ConfigError, match="host:port"):
         parse_bootstrap(load(settings=["controller.quorum.bootstrap.servers=a"]))
 
@@ -180,10 +180,10 @@ def test_bootstrap_servers_written_wrongly_are_refused() -> None:
         ("http://host:1", ("http://host:1", None)),
     ],
 )
-def test_addresses(text: str, address: tuple[str, int | None]) -> None:
+def test_address_is_split_into_host_and_port(text: str, address: tuple[str, int | None]) -> None:
     assert split_address(text) == address
 
 
-def test_an_advertised_listener_without_a_host_is_this_host() -> None:
+def test_advertised_listener_with_empty_host_counts_as_unset() -> None:
     config = load(profile="none", settings=["listeners=PLAINTEXT://:9092", "advertised.listeners=PLAINTEXT://:9092"])
     assert parse_listeners(config).advertised == {}

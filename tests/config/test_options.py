@@ -26,13 +26,13 @@ _RECORDED = {
 }
 
 
-def test_names_types_and_defaults_are_apache_kafkas() -> None:
+def test_names_types_and_defaults_match_apache_kafka() -> None:
     for name, (kind, default, dynamic) in _RECORDED.items():
         row = BROKER_OPTIONS[name]
         assert (row.type.name, format_value(row, row.default), row.dynamic) == (kind, default, dynamic), name
 
 
-def test_synonyms_exist_and_have_the_topic_options_kind_of_value() -> None:
+def test_topic_config_synonyms_exist_and_have_compatible_types() -> None:
     numbers = {Type.INT, Type.LONG, Type.SHORT}
     for row in TOPIC_OPTIONS.values():
         for name, factor in row.synonyms:
@@ -43,7 +43,7 @@ def test_synonyms_exist_and_have_the_topic_options_kind_of_value() -> None:
                 assert (broker.default, broker.valid) == (row.default, row.valid), name
 
 
-def test_texts_are_sentences_and_of_one_line() -> None:
+def test_descriptions_are_single_line_sentences() -> None:
     for table in (BROKER_OPTIONS, TOPIC_OPTIONS):
         for row in table.values():
             assert row.text[0].isupper(), row.name
@@ -52,7 +52,7 @@ def test_texts_are_sentences_and_of_one_line() -> None:
             assert "|" not in row.text
 
 
-def test_an_option_with_effect_is_read_somewhere_and_one_without_nowhere() -> None:
+def test_effect_flag_matches_whether_the_source_reads_the_option() -> None:
     package = Path(__file__).parents[2] / "blumfeld"
     skipped = ("rules.py", "client_config.py")  # client_config.py names client properties.
     sources = [path for path in package.rglob("*.py") if path.parent.name != "tables" and path.name not in skipped]
@@ -62,7 +62,7 @@ def test_an_option_with_effect_is_read_somewhere_and_one_without_nowhere() -> No
     assert {name for name, row in BROKER_OPTIONS.items() if row.effect} == read
 
 
-def test_own_options_say_so_in_their_names() -> None:
+def test_blumfeld_specific_options_are_in_their_own_section() -> None:
     own = {row.name for row in BROKER_OPTIONS.values() if is_own(row)}
     assert own == {row.name for row in SECTIONS["Blumfeld-specific properties"]}
 
@@ -78,5 +78,5 @@ def test_own_options_say_so_in_their_names() -> None:
         ("log.dirz", False),
     ],
 )
-def test_known_names(name: str, known: bool) -> None:
+def test_known_property_names_include_listener_prefixed_ones(name: str, known: bool) -> None:
     assert is_known(name) is known

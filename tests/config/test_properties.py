@@ -62,22 +62,22 @@ SAVED = {
 
 
 @pytest.mark.parametrize("content", LINES)
-def test_lines_mean_what_they_mean_to_java(content: bytes) -> None:
+def test_lines_are_parsed_like_java_properties(content: bytes) -> None:
     assert parse_properties(content) == LINES[content]
 
 
 @pytest.mark.parametrize("way", SAVED)
-def test_however_a_file_was_saved_its_properties_are_the_same(way: str) -> None:
+def test_encoding_and_line_endings_do_not_change_properties(way: str) -> None:
     assert parse_properties(SAVED[way]) == PROPERTIES
 
 
-def test_a_comment_in_a_legacy_code_page_harms_no_property() -> None:
+def test_comment_in_a_legacy_encoding_is_ignored() -> None:
     content = "# \u751f\u4ea7\u73af\u5883\u7684\u914d\u7f6e\nnum.partitions=7\n".encode("gbk")
     assert parse_properties(content) == {"num.partitions": "7"}
 
 
 @pytest.mark.parametrize("escape", ["\\u", "\\u12", "\\user", "\\u12g4"])
-def test_a_backslash_that_begins_no_character_is_refused_with_its_line(escape: str) -> None:
+def test_malformed_unicode_escape_is_rejected_with_its_line_number(escape: str) -> None:
     content = f"a=1\nlog.dirs=C:{escape}\nb=2".encode()
     with pytest.raises(ConfigError, match=r"log\.dirs.*server\.properties, line 2.*written with \\\\ or /"):
         parse_properties(content, "server.properties")

@@ -71,25 +71,25 @@ NODE = {
 
 
 @pytest.mark.parametrize(("properties", "complaint"), REFUSED, ids=lambda part: str(part)[:60])
-def test_a_broken_rule_names_what_broke_it(properties: dict[str, str], complaint: str) -> None:
+def test_rule_violation_names_the_offending_property(properties: dict[str, str], complaint: str) -> None:
     with pytest.raises(ConfigError, match=complaint):
         check_rules(Config([Layer("test", {**NODE, **properties})]))
 
 
 @pytest.mark.parametrize("properties", ACCEPTED, ids=str)
-def test_what_goes_together_is_accepted(properties: dict[str, str]) -> None:
+def test_valid_combinations_are_accepted(properties: dict[str, str]) -> None:
     check_rules(Config([Layer("test", {**NODE, **properties})]))
 
 
 @pytest.mark.parametrize("profile", PROFILES)
 @pytest.mark.parametrize("brokers", [1, 3])
-def test_every_profile_keeps_the_rules(profile: str, brokers: int) -> None:
+def test_every_profile_satisfies_the_rules(profile: str, brokers: int) -> None:
     config = load(profile=profile, brokers=brokers)
     check_rules(config)
     assert not list(advice(config))
 
 
-def test_of_two_that_contradict_each_other_the_one_from_the_stronger_source_is_named() -> None:
+def test_conflict_is_reported_for_the_higher_precedence_source() -> None:
     weak, strong = Layer("server.properties", {"replica.fetch.wait.max.ms": "400"}), {"replica.lag.time.max.ms": "300"}
     [error] = refusals(Config([weak, Layer("--set", strong)]))
     assert (error.name, error.source) == ("replica.lag.time.max.ms", "--set")
@@ -103,10 +103,10 @@ def test_stored_dynamic_configs_that_break_a_rule_are_ignored_with_a_warning() -
     assert ["log.retention.ms" in warning or "log.roll.ms" in warning for warning in config.warnings] == [True, True]
 
 
-def test_a_late_heartbeat_is_advised_against() -> None:
+def test_long_heartbeat_interval_causes_a_warning() -> None:
     [sentence] = advice(Config([Layer("test", {"broker.heartbeat.interval.ms": "5000"})]))
     assert "at most half of broker.session.timeout.ms (9000)" in sentence
 
 
-def test_the_tables_speak_of_properties_that_exist() -> None:
+def test_rejected_cases_use_only_known_properties() -> None:
     assert {name for properties, _ in REFUSED for name in properties} <= set(BROKER_OPTIONS)

@@ -17,7 +17,7 @@ from blumfeld.config.variables import environment_properties, variable_of
 _NAME = "num.partitions"
 
 
-def test_the_later_source_wins() -> None:
+def test_later_source_takes_precedence() -> None:
     file = ("server.properties", f"{_NAME}=3".encode())
     environment = {"KAFKA_NUM_PARTITIONS": "4"}
     settings = [f"{_NAME}=5"]
@@ -35,7 +35,7 @@ def test_the_later_source_wins() -> None:
     assert [setting.origin for setting in steps[3][0].settings(_NAME)] == ["--set", "environment", "server.properties"]
 
 
-def test_a_profile_is_weaker_than_everything_but_the_defaults() -> None:
+def test_profile_overrides_only_the_defaults() -> None:
     name = "group.initial.rebalance.delay.ms"
     assert Config().int(name) == load(profile="none").int(name) == load(profile="durable").int(name) == 3_000
     assert load(profile="test").int(name) == 150
@@ -49,7 +49,7 @@ def test_a_profile_is_weaker_than_everything_but_the_defaults() -> None:
     ("profile", "brokers", "replicas", "min_in_sync"),
     [("test", 1, 1, 1), ("test", 2, 2, 1), ("dev", 5, 3, 1), ("durable", 3, 3, 2), ("durable", 1, 1, 2)],
 )
-def test_replication_of_a_profile_fits_the_configured_brokers(
+def test_profile_replication_factor_fits_the_broker_count(
     profile: str, brokers: int, replicas: int, min_in_sync: int
 ) -> None:
     config = load(profile=profile, brokers=brokers)
@@ -68,7 +68,7 @@ def test_replication_of_a_profile_fits_the_configured_brokers(
         ({"settings": ["num.partitions=none"]}, "--set"),
     ],
 )
-def test_a_wrong_value_is_refused_by_every_source(sources: dict[str, object], origin: str) -> None:
+def test_invalid_value_is_rejected_from_every_source(sources: dict[str, object], origin: str) -> None:
     with pytest.raises(ConfigError) as refusal:
         load(**sources)  # type: ignore[arg-type]
     assert (
@@ -76,7 +76,7 @@ def test_a_wrong_value_is_refused_by_every_source(sources: dict[str, object], or
     )
 
 
-def test_a_comment_behind_a_value_is_named_as_the_cause() -> None:
+def test_inline_comment_is_reported_as_the_cause() -> None:
     with pytest.raises(ConfigError, match=r"at least 1; a comment must be on its own line$"):
         load(file=("my.properties", b"num.partitions=4 # four"))
     config = load(file=("my.properties", b"# fine\nlog.dirs=/data # here\nbroker.rack=r#1\n"))
@@ -86,7 +86,7 @@ def test_a_comment_behind_a_value_is_named_as_the_cause() -> None:
     ]
 
 
-def test_an_unknown_property_is_kept_and_warned_of() -> None:
+def test_unknown_property_is_kept_with_a_warning() -> None:
     config = load(settings=["log.segment.byte=1", "remote.log.reader.threads=2"])
     assert config.unknown == {"log.segment.byte": "1", "remote.log.reader.threads": "2"}
     assert config.warnings == [
@@ -97,7 +97,7 @@ def test_an_unknown_property_is_kept_and_warned_of() -> None:
     assert (listener.warnings, len(listener.unknown)) == ([], 1)
 
 
-def test_dynamic_configs_replace_earlier_ones_and_pass_over_what_is_not_allowed() -> None:
+def test_dynamic_configs_replace_earlier_ones_and_skip_invalid_values() -> None:
     static = load(settings=["max.connections=9"])
     config = static.with_dynamic({"max.connections": "5"}, {"num.partitions": "4"})
     assert (config.int("max.connections"), config.int("num.partitions")) == (5, 4)
@@ -107,12 +107,12 @@ def test_dynamic_configs_replace_earlier_ones_and_pass_over_what_is_not_allowed(
     assert static.int("max.connections") == 9
 
 
-def test_one_more_layer_goes_on_top() -> None:
+def test_added_layer_takes_precedence() -> None:
     config = load(settings=["num.partitions=2"]).with_layer(Layer("launch", {"num.partitions": "3", "node.id": "7"}))
     assert (config.int("num.partitions"), config.node_id, config.origin("node.id")) == (3, 7, "launch")
 
 
-def test_values_come_with_their_type() -> None:
+def test_accessors_return_typed_values() -> None:
     config = load(settings=["broker.rack=r1", "log.retention.ms=-1"])
     assert config.int("num.partitions") == config["num.partitions"] == 1
     assert config.long("connections.max.idle.ms") == 600_000
@@ -130,7 +130,7 @@ def test_values_come_with_their_type() -> None:
         config.int("compression.type")
 
 
-def test_old_names_stand_in_where_the_new_ones_are_not_set() -> None:
+def test_legacy_property_names_are_fallbacks() -> None:
     assert (load().node_id, load(settings=["broker.id=3"]).node_id) == (None, 3)
     assert load(settings=["broker.id=3", "node.id=4"]).node_id == 4
     assert load(settings=["log.dir=/a"]).log_dirs == ["/a"]
@@ -147,30 +147,30 @@ def test_old_names_stand_in_where_the_new_ones_are_not_set() -> None:
         ("KAFKA_NODE_ID", "node.id"),
     ],
 )
-def test_variables_follow_the_rule_of_apaches_image(variable: str, name: str) -> None:
+def test_variable_names_map_like_in_the_apache_kafka_image(variable: str, name: str) -> None:
     assert environment_properties({variable: "x"}) == {name: "x"}
     assert variable_of(name) == variable
 
 
-def test_every_option_can_be_given_by_its_variable() -> None:
+def test_every_option_can_be_set_by_an_environment_variable() -> None:
     for name in BROKER_OPTIONS:
         assert environment_properties({variable_of(name): "x"}) == {name: "x"}
 
 
-def test_variables_that_are_no_properties_are_left_out() -> None:
+def test_unrelated_environment_variables_are_ignored() -> None:
     environment = {"KAFKA_HEAP_OPTS": "-Xmx1g", "PATH": "/bin", "KAFKA_BOOTSTRAP_SERVERS": "x:1", "KAFKAESQUE": "1"}
     assert environment_properties(environment) == {}
     assert environment_properties({"KAFKA_CREATE_TOPICS": "a:1:1"}) == {"blumfeld.create.topics": "a:1:1"}
 
 
-def test_settings_are_name_and_value() -> None:
+def test_settings_are_parsed_as_name_value_pairs() -> None:
     assert parse_settings(["a=1", "b=x=y", "a=2"]) == {"a": "2", "b": "x=y"}
     for wrong in ("a", "=1"):
         with pytest.raises(ConfigError, match="written as name=value"):
             parse_settings([wrong])
 
 
-def test_a_listener_may_have_values_of_its_own() -> None:
+def test_listener_prefixed_properties_override_broker_values() -> None:
     config = load(
         file=("f", b"num.io.threads=3\nlistener.name.inside.num.io.threads=4\nnum.partitions=2"),
         settings=["num.io.threads=5", "listener.name.inside.plain.num.io.threads=6"],

@@ -10,7 +10,7 @@ from blumfeld.config.topics import NewTopic, parse_create_topics, topic_config, 
 from blumfeld.config.values import ConfigError
 
 
-def test_a_topic_takes_the_brokers_values_unless_it_has_its_own() -> None:
+def test_topic_inherits_broker_values_unless_overridden() -> None:
     config = load(settings=["message.max.bytes=2000", "log.cleanup.policy=compact"])
     values = topic_config(config, {"max.message.bytes": "3000"})
     assert (values["max.message.bytes"], values["cleanup.policy"]) == (3_000, ["compact"])
@@ -28,29 +28,29 @@ def test_a_topic_takes_the_brokers_values_unless_it_has_its_own() -> None:
         (["log.retention.hours=-1"], -1),
     ],
 )
-def test_the_finest_unit_that_is_set_wins(settings: list[str], retention_ms: int) -> None:
+def test_finest_retention_unit_takes_precedence(settings: list[str], retention_ms: int) -> None:
     assert topic_config(load(settings=settings))["retention.ms"] == retention_ms
 
 
-def test_flushing_by_time_falls_back_to_the_schedulers_interval() -> None:
+def test_flush_ms_falls_back_to_the_scheduler_interval() -> None:
     assert topic_config(Config())["flush.ms"] == (1 << 63) - 1
     assert topic_config(load(settings=["log.flush.scheduler.interval.ms=50"]))["flush.ms"] == 50
     both = ["log.flush.scheduler.interval.ms=50", "log.flush.interval.ms=9"]
     assert topic_config(load(settings=both))["flush.ms"] == 9
 
 
-def test_the_internal_segment_size_goes_below_the_public_bound() -> None:
+def test_internal_segment_bytes_may_be_below_the_minimum() -> None:
     assert topic_config(Config(), {"internal.segment.bytes": "500"})["segment.bytes"] == 500
     assert topic_config(Config(), {"segment.bytes": "500"})["segment.bytes"] == 1 << 30
 
 
-def test_overrides_that_cannot_be_are_passed_over() -> None:
+def test_invalid_overrides_are_ignored() -> None:
     config = Config()
     for wrong in ({"retention.ms": "soon"}, {"nonsense": "1"}, {"segment.bytes": "500"}):
         assert topic_config(config, wrong) == topic_config(config)
 
 
-def test_topics_to_make_at_the_start() -> None:
+def test_startup_topics_are_parsed() -> None:
     environment = {"KAFKA_CREATE_TOPICS": "orders:3:1, users:1:1:compact,plain,log:2::compact+delete"}
     assert parse_create_topics(load(environment=environment)) == [
         NewTopic("orders", 3, 1, {}),
@@ -62,7 +62,7 @@ def test_topics_to_make_at_the_start() -> None:
 
 
 @pytest.mark.parametrize("item", ["a:x", "a:0", "a:1:1:compact:5", ":1", "a b:1", "a:1:1:shred", "a:-1"])
-def test_topics_written_wrongly_are_refused(item: str) -> None:
+def test_malformed_startup_topics_are_rejected(item: str) -> None:
     with pytest.raises(ConfigError, match="environment"):
         parse_create_topics(load(environment={"KAFKA_CREATE_TOPICS": item}))
 
@@ -81,6 +81,6 @@ def test_topics_written_wrongly_are_refused(item: str) -> None:
         ("é", "other than ASCII alphanumerics"),
     ],
 )
-def test_names_of_topics(name: str, wrong: str | None) -> None:
+def test_topic_names_are_validated(name: str, wrong: str | None) -> None:
     error = topic_name_error(name)
     assert error is None if wrong is None else error is not None and wrong in error

@@ -16,14 +16,14 @@ MENDED = """\
   controller.listener.names=CONTROLLER"""
 
 
-def test_a_drive_is_only_a_name_here() -> None:
+def test_windows_drive_in_log_dirs_causes_a_warning() -> None:
     config = load(file=("from-windows.properties", b"log.dirs=C:\\kafka\\logs,/data/a:b\r\n"))
     assert list(advice(config)) == [
         "C:kafkalogs is treated as a directory name, not as a Windows drive; write the path as /path/to/data"
     ]
 
 
-def test_a_segment_of_an_internal_topic_is_no_smaller_than_one_may_be() -> None:
+def test_internal_topic_segment_size_is_raised_to_the_minimum() -> None:
     config = load(settings=["offsets.topic.segment.bytes=1000"])
     assert internal_segment_bytes(config, "offsets.topic.segment.bytes") == "1048576"
     assert internal_segment_bytes(config, "transaction.state.log.segment.bytes") == "104857600"
@@ -36,7 +36,7 @@ def test_a_segment_of_an_internal_topic_is_no_smaller_than_one_may_be() -> None:
     ("listeners", "mended"),
     [(b"", "PLAINTEXT://:9092,"), (b"listeners=PLAINTEXT://10.0.0.1:9095", "PLAINTEXT://10.0.0.1:9095,")],
 )
-def test_a_file_from_the_time_of_zookeeper_is_told_the_lines_that_mend_it(listeners: bytes, mended: str) -> None:
+def test_zookeeper_config_error_lists_the_missing_kraft_properties(listeners: bytes, mended: str) -> None:
     with pytest.raises(ConfigError) as refusal:
         check_served(load(file=("old.properties", ZOOKEEPER + listeners)))
     assert "(old.properties)" in str(refusal.value)
@@ -44,16 +44,16 @@ def test_a_file_from_the_time_of_zookeeper_is_told_the_lines_that_mend_it(listen
     assert str(refusal.value).endswith(MENDED.format(mended))
 
 
-def test_with_those_lines_it_is_served_whatever_else_is_left_in_it() -> None:
+def test_zookeeper_properties_are_accepted_alongside_kraft_properties() -> None:
     lines = MENDED.format("PLAINTEXT://:9092,").encode()
     check_served(load(file=("old.properties", ZOOKEEPER + lines)))
 
 
-def test_variables_of_that_time_stand_in_compose_files_and_are_passed_over() -> None:
+def test_zookeeper_variable_is_ignored_for_a_single_broker() -> None:
     check_served(load(environment={"KAFKA_ZOOKEEPER_CONNECT": "zookeeper:2181"}))
 
 
-def test_variables_that_speak_of_several_brokers_are_told_how_those_find_each_other() -> None:
+def test_multi_broker_zookeeper_error_lists_the_kraft_variables() -> None:
     environment = {"KAFKA_ZOOKEEPER_CONNECT": "zookeeper:2181", "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR": "3"}
     config = load(environment=environment, brokers=3)
     with pytest.raises(ConfigError) as refusal:
@@ -65,7 +65,7 @@ def test_variables_that_speak_of_several_brokers_are_told_how_those_find_each_ot
     check_served(load(environment=environment | {"KAFKA_PROCESS_ROLES": "broker,controller"}))
 
 
-def test_classes_that_name_users_are_refused_where_users_have_names() -> None:
+def test_custom_principal_builder_is_rejected_with_an_ssl_listener() -> None:
     def check(*settings: str) -> None:
         check_served(load(settings=settings))
 

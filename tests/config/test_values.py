@@ -43,7 +43,7 @@ def option(kind: Type, valid: Between | OneOf | Members | None = None) -> Option
         (Type.LIST, "", []),
     ],
 )
-def test_texts_become_values(kind: Type, text: str, value: Value) -> None:
+def test_valid_text_is_parsed_by_type(kind: Type, text: str, value: Value) -> None:
     assert parse(option(kind), text, "test") == value
 
 
@@ -62,12 +62,12 @@ def test_texts_become_values(kind: Type, text: str, value: Value) -> None:
         (Type.DOUBLE, "1_0.5"),
     ],
 )
-def test_texts_that_are_no_value_are_refused(kind: Type, text: str) -> None:
+def test_text_of_the_wrong_type_is_rejected(kind: Type, text: str) -> None:
     with pytest.raises(ConfigError):
         parse(option(kind), text, "test")
 
 
-def test_a_refusal_names_property_value_source_and_what_is_allowed() -> None:
+def test_error_names_property_value_source_and_allowed_values() -> None:
     with pytest.raises(ConfigError) as refusal:
         parse(option(Type.INT, Between(1, 9, -1)), "10", "server.properties")
     error = refusal.value
@@ -87,17 +87,17 @@ def test_a_refusal_names_property_value_source_and_what_is_allowed() -> None:
         (Between(0, also=-5), "-4", "a whole number, at least 0, or -5"),
     ],
 )
-def test_ranges(valid: Between, text: str, allowed: str) -> None:
+def test_out_of_range_value_is_rejected(valid: Between, text: str, allowed: str) -> None:
     with pytest.raises(ConfigError, match=allowed):
         parse(option(Type.INT, valid), text, "test")
 
 
-def test_what_is_no_number_is_in_no_range() -> None:
+def test_nan_is_outside_every_range() -> None:
     with pytest.raises(ConfigError, match="NaN"):
         parse(option(Type.DOUBLE, Between(0, 1)), "nan", "test")
 
 
-def test_the_edges_of_a_range_are_allowed() -> None:
+def test_range_bounds_are_inclusive() -> None:
     for text in ("1", "9", "-1"):
         parse(option(Type.INT, Between(1, 9, -1)), text, "test")
 
@@ -115,12 +115,12 @@ def test_the_edges_of_a_range_are_allowed() -> None:
         (Members(("delete", "compact"), can_be_none=False), "", "at least one, each one of delete, compact$"),
     ],
 )
-def test_lists_that_are_refused(valid: Members, text: str, allowed: str) -> None:
+def test_invalid_lists_are_rejected(valid: Members, text: str, allowed: str) -> None:
     with pytest.raises(ConfigError, match=allowed):
         parse(option(Type.LIST, valid), text, "test")
 
 
-def test_choices_of_texts_and_of_members_of_lists() -> None:
+def test_strings_and_list_elements_are_checked_against_choices() -> None:
     members = Members(("delete", "compact"))
     assert parse(option(Type.LIST, members), "compact,delete,compact", "test") == ["compact", "delete"]
     assert parse(option(Type.LIST, members), "", "test") == []
@@ -130,7 +130,7 @@ def test_choices_of_texts_and_of_members_of_lists() -> None:
     assert parse(option(Type.STRING, OneOf(("ONE", "TWO"), case_matters=False)), "two", "test") == "two"
 
 
-def test_a_password_is_never_in_a_message() -> None:
+def test_error_message_hides_passwords() -> None:
     with pytest.raises(ConfigError) as refusal:
         check(option(Type.PASSWORD, OneOf(("a", "b"))), "hunter2", "test")
     assert "hunter2" not in str(refusal.value)
@@ -151,12 +151,12 @@ def test_a_password_is_never_in_a_message() -> None:
         (float("-inf"), "-Infinity"),
     ],
 )
-def test_doubles_are_written_as_java_does(number: float, text: str) -> None:
+def test_doubles_are_formatted_like_java(number: float, text: str) -> None:
     assert format_double(number) == text
     assert float(text) == number
 
 
-def test_every_default_is_allowed_and_survives_writing_and_parsing() -> None:
+def test_every_default_is_valid_and_round_trips() -> None:
     for table in (BROKER_OPTIONS, TOPIC_OPTIONS):
         for row in table.values():
             if row.default is not None:
@@ -165,7 +165,7 @@ def test_every_default_is_allowed_and_survives_writing_and_parsing() -> None:
                 assert parse(row, text, "default") == row.default, row.name
 
 
-def test_a_property_declared_twice_is_refused() -> None:
+def test_duplicate_property_declaration_is_rejected() -> None:
     row = option(Type.INT)
     with pytest.raises(AssertionError, match=r"some\.option is declared twice"):
         index([row, row])

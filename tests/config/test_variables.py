@@ -5,7 +5,7 @@ from __future__ import annotations
 from blumfeld.config.variables import environment_properties, without_node
 
 
-def test_what_names_a_node_is_not_for_others() -> None:
+def test_without_node_removes_node_specific_variables() -> None:
     others = {"PATH": "/bin", "KAFKA_COMPRESSION_TYPE": "gzip", "KAFKA_BOOTSTRAP_SERVERS": "kafka:9092"}
     node = {
         "CLUSTER_ID": "x",
@@ -18,6 +18,6 @@ def test_what_names_a_node_is_not_for_others() -> None:
     assert without_node({**others, **node}) == others
 
 
-def test_old_names_of_an_advertised_address() -> None:
+def test_legacy_advertised_host_and_port_set_advertised_listeners() -> None:
     environment = {"KAFKA_ADVERTISED_HOST_NAME": "localhost", "KAFKA_ADVERTISED_PORT": "9093"}
     assert environment_properties(environment) == {"advertised.listeners": "PLAINTEXT://localhost:9093"}

@@ -9,7 +9,7 @@ import pytest
 from blumfeld.env.clock import AdjustableClock, ManualClock, SystemClock
 
 
-def test_the_system_clock_reads_the_machines_clocks() -> None:
+def test_system_clock_reads_the_os_clocks() -> None:
     clock = SystemClock()
     assert abs(clock.time_ms() - time.time() * 1000) < 1000
     first = clock.monotonic()
@@ -24,7 +24,7 @@ def test_a_manual_clock_moves_only_when_advanced() -> None:
     assert (clock.time_ms(), round(clock.monotonic(), 6)) == (2_520, 6.52)
 
 
-def test_the_wall_clock_may_be_set_back_the_monotonic_one_never_goes_back() -> None:
+def test_wall_clock_can_go_back_but_monotonic_clock_cannot() -> None:
     clock = ManualClock(time_ms=1_000, monotonic=5.0)
     clock.set_wall(10)
     assert (clock.time_ms(), clock.monotonic()) == (10, 5.0)
@@ -32,7 +32,7 @@ def test_the_wall_clock_may_be_set_back_the_monotonic_one_never_goes_back() -> N
         clock.advance(ms=-1)
 
 
-def test_an_adjustable_clock_jumps_stands_and_runs() -> None:
+def test_adjustable_clock_can_be_advanced_held_and_released() -> None:
     base = ManualClock(time_ms=1_000, monotonic=5.0)
     clock = AdjustableClock(base)
 

@@ -19,7 +19,7 @@ resource = pytest.importorskip("resource")
     [(1024, 1024 - KEPT), (100, 75), (resource.RLIM_INFINITY, None)],
     ids=["many", "few", "no limit"],
 )
-def test_the_last_ones_are_scarce(monkeypatch: pytest.MonkeyPatch, limit: int, first: int | None) -> None:
+def test_descriptors_near_the_limit_are_scarce(monkeypatch: pytest.MonkeyPatch, limit: int, first: int | None) -> None:
     monkeypatch.setattr(resource, "getrlimit", lambda _: (limit, limit))
     if first is None:
         assert not are_scarce(1 << 20)
@@ -28,7 +28,7 @@ def test_the_last_ones_are_scarce(monkeypatch: pytest.MonkeyPatch, limit: int, f
         assert are_scarce(first)
 
 
-def test_nobody_gets_a_second_one_when_two_thirds_are_taken(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_socket_is_not_duplicated_once_two_thirds_of_descriptors_are_used(monkeypatch: pytest.MonkeyPatch) -> None:
     one, other = socket.socketpair()
     with one, other:
         transport: Any = SimpleNamespace(get_extra_info={"socket": one}.get)

@@ -14,7 +14,7 @@ import pytest
 from blumfeld.env.direct import MOST_UNSENT_BYTES, MOST_WITHIN_HOST_BYTES, DirectSocket, direct_socket
 
 
-async def test_where_no_descriptor_is_left_the_transport_has_to_do(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_direct_socket_is_unavailable_when_descriptors_run_out(monkeypatch: pytest.MonkeyPatch) -> None:
     def refuse(descriptor: int) -> int:
         raise OSError(errno.EMFILE, "Too many open files")
 
@@ -33,7 +33,7 @@ async def test_where_no_descriptor_is_left_the_transport_has_to_do(monkeypatch: 
 
 
 @pytest.mark.skipif(not hasattr(socket, "TCP_NOTSENT_LOWAT"), reason="the system does not let us choose")
-async def test_for_a_peer_that_reads_nothing_the_system_takes_little() -> None:
+async def test_unsent_bytes_are_bounded_when_the_peer_does_not_read() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         theirs = socket.create_connection(server.getsockname())
         ours, _ = server.accept()
@@ -52,9 +52,7 @@ async def test_for_a_peer_that_reads_nothing_the_system_takes_little() -> None:
 
 @pytest.mark.skipif(sys.platform != "linux", reason="elsewhere a host's loopback has one address")
 @pytest.mark.parametrize(("source", "is_bounded"), [("127.0.0.1", True), ("127.0.0.2", False)])
-async def test_of_much_little_is_under_way_within_a_host_and_as_much_as_the_system_likes_to_others(
-    source: str, is_bounded: bool
-) -> None:
+async def test_send_buffer_is_capped_only_for_peers_on_the_same_host(source: str, is_bounded: bool) -> None:
     with (
         socket.create_server(("127.0.0.1", 0)) as server,
         socket.create_connection(server.getsockname(), source_address=(source, 0)),

@@ -55,7 +55,7 @@ def place(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Place]:
 
 
 @pytest.mark.skipif(not hasattr(os, "sendfile"), reason="the platform does not send from files")
-def test_bytes_go_to_a_socket_as_it_takes_them(place: Place) -> None:
+def test_send_to_streams_a_file_to_a_non_blocking_socket(place: Place) -> None:
     file = place.create("0.log")
     data = os.urandom(_LARGE)
     file.append(data)
@@ -75,7 +75,7 @@ def content(file: File) -> bytes:
     return bytes(file.read_at(0, file.size))
 
 
-def test_appends_land_one_after_the_other_and_say_where(place: Place) -> None:
+def test_append_is_sequential_and_returns_the_position(place: Place) -> None:
     file = place.create("0.log")
     assert file.append(b"abc") == 0
     assert file.append([b"de", memoryview(b"fgh"), bytearray(b"i")]) == 3
@@ -83,14 +83,14 @@ def test_appends_land_one_after_the_other_and_say_where(place: Place) -> None:
     assert (file.size, content(file)) == (9, b"abcdefghi")
 
 
-def test_more_parts_than_the_system_takes_at_once(place: Place) -> None:
+def test_append_accepts_more_buffers_than_iov_max(place: Place) -> None:
     file = place.create("0.log")
     parts = [str(i).encode() + b"." for i in range(3_000)]
     file.append(parts)
     assert content(file) == b"".join(parts)
 
 
-def test_reads_are_short_at_the_end_and_empty_beyond(place: Place) -> None:
+def test_read_is_short_at_end_of_file_and_empty_beyond(place: Place) -> None:
     file = place.create("0.log")
     file.append(b"0123456789")
     assert bytes(file.read_at(4, 3)) == b"456"
@@ -98,7 +98,7 @@ def test_reads_are_short_at_the_end_and_empty_beyond(place: Place) -> None:
     assert bytes(file.read_at(10, 5)) == bytes(file.read_at(99, 5)) == b""
 
 
-def test_a_cached_read_answers_as_a_read_does_or_not_at_all(place: Place) -> None:
+def test_cached_read_returns_the_same_bytes_or_none(place: Place) -> None:
     file = place.create("0.log")
     file.append(bytes(range(256)) * 100)
     for position, size in [(0, 10), (25_000, 600), (25_600, 1), (30_000, 9)]:
@@ -106,7 +106,7 @@ def test_a_cached_read_answers_as_a_read_does_or_not_at_all(place: Place) -> Non
         assert cached is None or bytes(cached) == bytes(file.read_at(position, size))
 
 
-def test_large_contents_come_back_whole_however_they_are_cut(place: Place) -> None:
+def test_large_file_reads_back_correctly_at_any_range(place: Place) -> None:
     file = place.create("0.log")
     data = os.urandom(_LARGE)
     for start in range(0, _LARGE, 100_003):
@@ -116,7 +116,7 @@ def test_large_contents_come_back_whole_however_they_are_cut(place: Place) -> No
         assert bytes(file.read_at(position, size)) == data[position : position + size]
 
 
-def test_writing_at_a_position_overwrites_and_may_grow(place: Place) -> None:
+def test_write_at_overwrites_and_extends(place: Place) -> None:
     file = place.create("0.index")
     file.append(b"aaaaaaaa")
     file.write_at(2, b"BB")
@@ -126,7 +126,7 @@ def test_writing_at_a_position_overwrites_and_may_grow(place: Place) -> None:
     assert content(file) == b"aaBBaaaCCC" + bytes(10) + b"D"
 
 
-def test_preallocated_room_reads_as_zeros_and_is_filled_in_place(place: Place) -> None:
+def test_preallocated_space_reads_as_zeros_and_is_writable(place: Place) -> None:
     file = place.create("0.index")
     file.preallocate(10_000)
     assert (file.size, bytes(file.read_at(9_990, 100))) == (10_000, bytes(10))
@@ -141,14 +141,14 @@ def test_preallocated_room_reads_as_zeros_and_is_filled_in_place(place: Place) -
     assert content(file) == b"entry!"
 
 
-def test_appending_after_preallocated_zeros_goes_behind_them(place: Place) -> None:
+def test_append_starts_after_preallocated_space(place: Place) -> None:
     file = place.create("0.log")
     file.preallocate(300)
     assert file.append(b"x") == 300
     assert content(file) == bytes(300) + b"x"
 
 
-def test_truncating_cuts_and_never_grows(place: Place) -> None:
+def test_truncate_shrinks_but_never_extends(place: Place) -> None:
     file = place.create("0.log")
     file.append(b"0123456789")
     file.truncate(20)
@@ -160,7 +160,7 @@ def test_truncating_cuts_and_never_grows(place: Place) -> None:
     assert (file.size, content(file)) == (0, b"")
 
 
-def test_what_was_cut_does_not_come_back_in_preallocated_room(place: Place) -> None:
+def test_preallocate_does_not_restore_truncated_bytes(place: Place) -> None:
     file = place.create("0.index")
     file.append(b"old old old")
     file.truncate(3)
@@ -168,7 +168,7 @@ def test_what_was_cut_does_not_come_back_in_preallocated_room(place: Place) -> N
     assert content(file) == b"old" + bytes(8)
 
 
-def test_two_handles_see_one_file(place: Place) -> None:
+def test_write_is_visible_through_another_handle(place: Place) -> None:
     writer = place.create("0.log")
     reader = place.disk.open(place.path("0.log"), read_only=True)
     place.files.append(reader)
@@ -176,7 +176,7 @@ def test_two_handles_see_one_file(place: Place) -> None:
     assert bytes(reader.read_at(0, 3)) == b"abc"
 
 
-def test_opening_and_creating(place: Place) -> None:
+def test_open_honors_create_and_exclusive(place: Place) -> None:
     with pytest.raises(FileNotFoundError):
         place.disk.open(place.path("missing"))
     place.create("here").append(b"x")
@@ -189,7 +189,7 @@ def test_opening_and_creating(place: Place) -> None:
         place.disk.open(place.path("no", "such", "directory"), create=True)
 
 
-def test_directories_are_made_listed_and_removed_whole(place: Place) -> None:
+def test_directories_are_created_listed_and_removed_recursively(place: Place) -> None:
     place.disk.make_directories(place.path("a", "b"))
     place.disk.make_directories(place.path("a", "b"))
     for name in ("z", "b/2", "b/1"):
@@ -233,7 +233,7 @@ def test_renaming_replaces_files_and_moves_directories(place: Place) -> None:
         place.disk.rename(place.path("t-0.0123-delete"), place.path("full"))
 
 
-def test_a_removed_file_stays_readable_through_its_handle(place: Place) -> None:
+def test_removed_file_stays_readable_through_an_open_handle(place: Place) -> None:
     file = place.create("0.log")
     file.append(b"still here")
     place.disk.remove(place.path("0.log"))
@@ -243,7 +243,7 @@ def test_a_removed_file_stays_readable_through_its_handle(place: Place) -> None:
         place.disk.remove(place.path("0.log"))
 
 
-def test_small_files_are_replaced_whole_and_leave_nothing_else(place: Place) -> None:
+def test_atomic_write_replaces_the_file_and_leaves_no_temp_file(place: Place) -> None:
     path = place.path("checkpoint")
     place.disk.write_file_atomically(path, b"a longer first version")
     place.disk.write_file_atomically(path, b"short", sync=False)
@@ -252,7 +252,7 @@ def test_small_files_are_replaced_whole_and_leave_nothing_else(place: Place) -> 
     assert place.disk.list(place.root) == ["checkpoint"]
 
 
-def test_a_lock_is_held_once_and_can_be_given_back(place: Place) -> None:
+def test_lock_is_exclusive_until_released(place: Place) -> None:
     lock = place.disk.lock(place.path(".lock"))
     with pytest.raises(DiskBusy) as refusal:
         place.disk.lock(place.path(".lock"))
@@ -273,7 +273,7 @@ with open(sys.argv[1], "r+") as file:
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="there is but one kind of lock there")
-def test_a_lock_keeps_others_out_that_lock_as_java_does_and_is_kept_out_by_them(tmp_path: Path) -> None:
+def test_lock_conflicts_with_java_file_locks_in_both_directions(tmp_path: Path) -> None:
     path = tmp_path / ".lock"
     held = RealDisk().lock(str(path))
     command = [sys.executable, "-c", LOCKS_AS_JAVA_DOES, str(path)]
@@ -289,7 +289,7 @@ def test_a_lock_keeps_others_out_that_lock_as_java_does_and_is_kept_out_by_them(
     RealDisk().lock(str(path)).release()
 
 
-def test_syncing_closing_and_the_rest(place: Place) -> None:
+def test_sync_stat_and_repeated_close_succeed(place: Place) -> None:
     file = place.create("0.log")
     file.append(b"x")
     file.sync()
@@ -300,7 +300,7 @@ def test_syncing_closing_and_the_rest(place: Place) -> None:
     file.close()
 
 
-def test_a_read_only_handle_on_a_real_file_refuses_writes(tmp_path: Path) -> None:
+def test_read_only_handle_rejects_writes(tmp_path: Path) -> None:
     disk = RealDisk()
     disk.write_file_atomically(str(tmp_path / "f"), b"x")
     file = disk.open(str(tmp_path / "f"), read_only=True)
@@ -311,7 +311,7 @@ def test_a_read_only_handle_on_a_real_file_refuses_writes(tmp_path: Path) -> Non
         file.read_at(0, 1)
 
 
-def test_a_write_that_fails_half_way_leaves_nothing_behind(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_partially_failed_append_is_rolled_back(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     file = RealDisk().open(str(tmp_path / "f"), create=True)
     file.append(b"kept")
 
@@ -332,7 +332,7 @@ def test_a_write_that_fails_half_way_leaves_nothing_behind(tmp_path: Path, monke
 
 
 @pytest.mark.skipif(not hasattr(os, "RWF_NOWAIT"), reason="the platform has no reads that never wait")
-def test_what_was_just_written_is_read_without_waiting(tmp_path: Path) -> None:
+def test_recently_written_bytes_are_read_from_the_page_cache(tmp_path: Path) -> None:
     file = RealDisk().open(str(tmp_path / "f"), create=True)
     file.append(bytes(100_000))
     cached = file.read_cached(50_000, 10_000)
@@ -343,9 +343,7 @@ def test_what_was_just_written_is_read_without_waiting(tmp_path: Path) -> None:
     file.close()
 
 
-def test_where_the_platform_cannot_tell_a_cached_read_says_it_would_wait(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_cached_read_returns_none_without_rwf_nowait(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     file = RealDisk().open(str(tmp_path / "f"), create=True)
     file.append(b"x")
     monkeypatch.setattr("blumfeld.env.disk._NOWAIT", None)

@@ -14,7 +14,7 @@ def entropy(request: pytest.FixtureRequest) -> Entropy:
     return SystemEntropy() if request.param == "system" else SeededEntropy(7)
 
 
-def test_uuids_are_of_version_4_and_distinct_and_never_begin_with_a_dash(entropy: Entropy) -> None:
+def test_uuids_are_unique_version_4_and_never_start_with_a_dash(entropy: Entropy) -> None:
     uuids = {entropy.uuid() for _ in range(500)}
     assert len(uuids) == 500
     for uuid in uuids:
@@ -22,7 +22,7 @@ def test_uuids_are_of_version_4_and_distinct_and_never_begin_with_a_dash(entropy
         assert not base64.urlsafe_b64encode(uuid).startswith(b"-")
 
 
-def test_bits_that_would_begin_with_a_dash_are_refused() -> None:
+def test_uuid_of_rejects_bytes_that_encode_to_a_leading_dash() -> None:
     assert uuid_of(bytes([62 << 2]) + bytes(15)) is None
     assert uuid_of(bytes(16)) == bytes([0] * 6 + [0x40, 0, 0x80] + [0] * 7)
 
@@ -36,7 +36,7 @@ def test_numbers_stay_within_their_bounds(entropy: Entropy) -> None:
         entropy.randrange(0)
 
 
-def test_choosing_and_shuffling_keep_the_items(entropy: Entropy) -> None:
+def test_choice_and_shuffle_preserve_the_items(entropy: Entropy) -> None:
     items = list(range(50))
     entropy.shuffle(items)
     assert sorted(items) == list(range(50))
@@ -45,7 +45,7 @@ def test_choosing_and_shuffling_keep_the_items(entropy: Entropy) -> None:
     assert len(entropy.token(24)) == 24
 
 
-def test_the_same_seed_makes_the_same_choices() -> None:
+def test_same_seed_produces_the_same_values() -> None:
     first, second, other = SeededEntropy(1), SeededEntropy(1), SeededEntropy(2)
     story = [(e.uuid(), e.random(), e.randrange(1000), e.token(4)) for e in (first, second, other)]
     assert story[0] == story[1] != story[2]

@@ -31,11 +31,11 @@ def durable_file(disk: FaultyDisk, data: bytes = b"") -> None:
     disk.sync_directory("")
 
 
-def test_what_was_synced_survives_every_crash() -> None:
+def test_synced_data_survives_every_crash() -> None:
     assert outcomes(lambda disk: durable_file(disk, b"kept"), "f") == {b"kept"}
 
 
-def test_a_name_without_a_directory_sync_may_be_lost() -> None:
+def test_new_file_may_be_lost_without_a_directory_sync() -> None:
     def story(disk: FaultyDisk) -> None:
         file = disk.open("f", create=True)
         file.append(b"x")
@@ -66,7 +66,7 @@ def test_a_write_is_torn_between_sectors_and_never_within_one() -> None:
         assert all(len(set(content[i : i + SECTOR])) == 1 for i in range(0, 4 * SECTOR, SECTOR))
 
 
-def test_a_later_write_may_survive_an_earlier_one_elsewhere() -> None:
+def test_writes_to_different_sectors_may_persist_out_of_order() -> None:
     def story(disk: FaultyDisk) -> None:
         durable_file(disk, b"o" * 2 * SECTOR)
         file = disk.open("f")
@@ -77,7 +77,7 @@ def test_a_later_write_may_survive_an_earlier_one_elsewhere() -> None:
     assert firsts == {(b"o", b"o"), (b"1", b"o"), (b"o", b"2"), (b"1", b"2")}
 
 
-def test_a_sector_is_what_it_was_at_some_moment() -> None:
+def test_writes_to_one_sector_persist_in_order() -> None:
     def story(disk: FaultyDisk) -> None:
         durable_file(disk, b"ab")
         file = disk.open("f")
@@ -87,7 +87,7 @@ def test_a_sector_is_what_it_was_at_some_moment() -> None:
     assert outcomes(story, "f") == {b"ab", b"Ab", b"AB"}
 
 
-def test_a_truncation_is_one_step() -> None:
+def test_truncation_is_atomic() -> None:
     def story(disk: FaultyDisk) -> None:
         durable_file(disk, b"one two")
         file = disk.open("f")
@@ -97,7 +97,7 @@ def test_a_truncation_is_one_step() -> None:
     assert outcomes(story, "f") == {b"one two", b"one ", b"one 2", b"one \0"}
 
 
-def test_preallocated_room_survives_as_zeros_or_not_at_all() -> None:
+def test_unsynced_preallocation_persists_as_zeros_or_is_lost() -> None:
     def story(disk: FaultyDisk) -> None:
         durable_file(disk)
         disk.open("f").preallocate(5)
@@ -105,7 +105,7 @@ def test_preallocated_room_survives_as_zeros_or_not_at_all() -> None:
     assert outcomes(story, "f") == {b"", bytes(5)}
 
 
-def test_a_rename_happens_wholly_or_not_at_all() -> None:
+def test_rename_is_atomic() -> None:
     kinds = set()
     for seed in _SEEDS:
         disk = FaultyDisk(seed)
@@ -120,7 +120,7 @@ def test_a_rename_happens_wholly_or_not_at_all() -> None:
     assert (b"", False) in kinds  # The rename persisted before the data, which is why atomic writes sync first.
 
 
-def test_a_synced_atomic_file_is_there_after_every_crash() -> None:
+def test_synced_atomic_write_survives_every_crash() -> None:
     def story(disk: FaultyDisk) -> None:
         disk.write_file_atomically("f", b"old")
         disk.write_file_atomically("f", b"new")
@@ -128,7 +128,7 @@ def test_a_synced_atomic_file_is_there_after_every_crash() -> None:
     assert outcomes(story, "f") == {b"new"}
 
 
-def test_a_removal_without_a_directory_sync_may_be_undone_with_its_contents() -> None:
+def test_removed_file_may_reappear_without_a_directory_sync() -> None:
     def story(disk: FaultyDisk) -> None:
         durable_file(disk, b"x")
         disk.remove("f")
@@ -136,7 +136,7 @@ def test_a_removal_without_a_directory_sync_may_be_undone_with_its_contents() ->
     assert outcomes(story, "f") == {b"x", None}
 
 
-def test_changes_of_one_name_keep_their_order() -> None:
+def test_renames_involving_one_path_persist_in_order() -> None:
     seen = set()
     for seed in _SEEDS:
         disk = FaultyDisk(seed)
@@ -153,7 +153,7 @@ def test_changes_of_one_name_keep_their_order() -> None:
     }
 
 
-def test_changes_of_different_names_may_survive_in_any_order_but_only_in_some_seeds() -> None:
+def test_unrelated_directory_changes_may_persist_in_any_order() -> None:
     seen = set()
     for seed in _SEEDS:
         disk = FaultyDisk(seed)
@@ -164,7 +164,7 @@ def test_changes_of_different_names_may_survive_in_any_order_but_only_in_some_se
     assert seen == {(), ("a",), ("b",), ("a", "b")}
 
 
-def test_a_directory_sync_covers_its_names_and_what_they_depend_on() -> None:
+def test_directory_sync_persists_entries_and_their_dependencies() -> None:
     for seed in range(50):
         disk = FaultyDisk(seed)
         disk.make_directories("t-0")
@@ -177,7 +177,7 @@ def test_a_directory_sync_covers_its_names_and_what_they_depend_on() -> None:
         assert disk.list("t-0") == ["g"]
 
 
-def test_a_new_directory_is_lost_with_everything_in_it() -> None:
+def test_unsynced_directory_may_be_lost_with_its_files() -> None:
     lost = 0
     for seed in _SEEDS:
         disk = FaultyDisk(seed)
@@ -190,7 +190,7 @@ def test_a_new_directory_is_lost_with_everything_in_it() -> None:
     assert 0 < lost < len(_SEEDS)
 
 
-def test_the_end_of_the_process_alone_loses_nothing_but_handles_and_locks() -> None:
+def test_process_kill_keeps_data_but_drops_handles_and_locks() -> None:
     disk = FaultyDisk(0)
     file = disk.open("f", create=True)
     file.append(b"written, not synced")
@@ -205,7 +205,7 @@ def test_the_end_of_the_process_alone_loses_nothing_but_handles_and_locks() -> N
     file.close()
 
 
-def test_several_crashes_build_on_one_another() -> None:
+def test_synced_data_survives_repeated_crashes() -> None:
     for seed in range(100):
         disk = FaultyDisk(seed)
         durable_file(disk, b"0")
@@ -221,7 +221,7 @@ def test_several_crashes_build_on_one_another() -> None:
         assert disk.read_file("f") == b"01234"
 
 
-def test_the_same_seed_crashes_the_same_way() -> None:
+def test_crash_outcome_is_determined_by_the_seed() -> None:
     def story(seed: int) -> list[tuple[str, bytes]]:
         disk = FaultyDisk(seed)
         for number in range(20):
@@ -260,7 +260,7 @@ def test_errors_are_injected_by_operation_path_and_count() -> None:
     log.sync()
 
 
-def test_a_silent_fault_forgets_a_sync() -> None:
+def test_silent_fault_skips_a_sync() -> None:
     lost = 0
     for seed in range(100):
         disk = FaultyDisk(seed)
@@ -274,7 +274,7 @@ def test_a_silent_fault_forgets_a_sync() -> None:
     assert lost > 30
 
 
-def test_the_power_may_go_in_the_middle_and_stays_away_until_the_crash() -> None:
+def test_power_cut_fails_every_operation_until_the_crash() -> None:
     disk = FaultyDisk(0)
     durable_file(disk, b"old")
     file = disk.open("f")
@@ -288,7 +288,7 @@ def test_the_power_may_go_in_the_middle_and_stays_away_until_the_crash() -> None
     assert disk.read_file("f") in (b"old", b"old1", b"old\0")
 
 
-def test_a_disk_that_is_nearly_full_takes_what_fits() -> None:
+def test_nearly_full_disk_accepts_only_writes_that_fit() -> None:
     disk = FaultyDisk(0)
     file = disk.open("f", create=True)
     disk.max_free_bytes = 10
@@ -298,7 +298,7 @@ def test_a_disk_that_is_nearly_full_takes_what_fits() -> None:
     assert (disk.free_bytes(""), file.size) == (2, 8)
 
 
-def test_open_handles_are_seen() -> None:
+def test_open_handles_are_tracked() -> None:
     disk = FaultyDisk(0)
     first, second = disk.open("b", create=True), disk.open("a", create=True)
     assert disk.open_handles() == ["a", "b"]
@@ -308,7 +308,7 @@ def test_open_handles_are_seen() -> None:
     assert disk.open_handles() == []
 
 
-def test_cached_reads_may_have_to_wait() -> None:
+def test_cached_reads_miss_with_the_configured_probability() -> None:
     disk = FaultyDisk(0, cold=0.5)
     file = disk.open("f", create=True)
     file.append(b"x")

@@ -16,7 +16,7 @@ def blocked(name):
 
 
 @pytest.mark.parametrize("memfd_create", ["available", "missing", "blocked"])
-def test_a_lent_key_is_readable_and_then_removed(monkeypatch, memfd_create):
+def test_key_file_is_readable_and_removed_afterwards(monkeypatch, memfd_create):
     if memfd_create == "missing":
         monkeypatch.delattr(os, "memfd_create", raising=False)
     elif memfd_create == "blocked":

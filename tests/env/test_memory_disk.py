@@ -11,7 +11,7 @@ from blumfeld.env.clock import ManualClock
 from blumfeld.env.memory_disk import MemoryDisk
 
 
-def test_a_read_within_a_chunk_is_a_view_that_cannot_be_written() -> None:
+def test_read_within_a_chunk_returns_a_read_only_view() -> None:
     file = MemoryDisk().open("f", create=True)
     file.append(b"0123456789")
     view = file.read_cached(2, 5)
@@ -20,7 +20,7 @@ def test_a_read_within_a_chunk_is_a_view_that_cannot_be_written() -> None:
     assert bytes(view) == b"23456"
 
 
-def test_a_view_keeps_what_it_shows_while_the_file_goes_on() -> None:
+def test_view_is_unaffected_by_later_changes_to_the_file() -> None:
     disk = MemoryDisk()
     file = disk.open("f", create=True)
     file.append(b"0123456789" * 1_000)
@@ -33,7 +33,7 @@ def test_a_view_keeps_what_it_shows_while_the_file_goes_on() -> None:
     assert bytes(view) == b"0123456789"
 
 
-def test_truncating_at_every_position_keeps_the_rest() -> None:
+def test_truncation_at_any_position_keeps_the_prefix() -> None:
     data = bytes(range(250)) * 12
     for size in range(0, 3_001, 7):
         file = MemoryDisk().open("f", create=True)
@@ -44,7 +44,7 @@ def test_truncating_at_every_position_keeps_the_rest() -> None:
         assert bytes(file.read_at(0, 9_999)) == data[:size] + b"tail"
 
 
-def test_the_bytes_of_all_files_are_bounded() -> None:
+def test_total_size_of_all_files_is_limited() -> None:
     disk = MemoryDisk(max_bytes=100)
     first, second = disk.open("a", create=True), disk.open("b", create=True)
     first.append(bytes(60))
@@ -69,7 +69,7 @@ def test_the_bytes_of_all_files_are_bounded() -> None:
     assert disk.used_bytes == 0
 
 
-def test_preallocated_room_counts_only_once_it_is_written() -> None:
+def test_preallocated_space_counts_only_once_written() -> None:
     disk = MemoryDisk(max_bytes=1_000)
     file = disk.open("i", create=True)
     file.preallocate(10 << 20)
@@ -79,7 +79,7 @@ def test_preallocated_room_counts_only_once_it_is_written() -> None:
     assert (file.size, disk.used_bytes) == (8, 8)
 
 
-def test_thousands_of_preallocated_files_cost_next_to_nothing() -> None:
+def test_preallocated_files_use_little_memory() -> None:
     disk = MemoryDisk()
     tracemalloc.start()
     before = tracemalloc.get_traced_memory()[0]
@@ -92,7 +92,7 @@ def test_thousands_of_preallocated_files_cost_next_to_nothing() -> None:
     assert cost < 2_000 * 1_000  # 2,000 bytes per file
 
 
-def test_files_know_when_they_were_last_written() -> None:
+def test_modification_time_is_the_time_of_the_last_write() -> None:
     clock = ManualClock(1_000)
     disk = MemoryDisk(clock=clock)
     file = disk.open("f", create=True)

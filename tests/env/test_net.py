@@ -38,7 +38,7 @@ class Recorder(asyncio.Protocol):
         self.lost.set_result(exc)
 
 
-async def test_bytes_go_both_ways_at_the_port_that_was_found() -> None:
+async def test_connection_on_an_ephemeral_port_carries_data_both_ways() -> None:
     network = RealNetwork()
     served: list[Recorder] = []
 
@@ -59,7 +59,7 @@ async def test_bytes_go_both_ways_at_the_port_that_was_found() -> None:
     assert served[0].received == b"ping" + b"after closing the listener"
 
 
-async def test_a_closed_listener_refuses_and_its_port_can_be_had_again() -> None:
+async def test_closed_listener_refuses_connections_and_frees_its_port() -> None:
     network = RealNetwork()
     listener = await network.listen("127.0.0.1", 0, Recorder)
     await listener.close()
@@ -72,7 +72,7 @@ async def test_a_closed_listener_refuses_and_its_port_can_be_had_again() -> None
     await again.close()
 
 
-async def test_a_refusal_by_every_address_of_a_name_is_a_refusal() -> None:
+async def test_connection_refused_on_all_addresses_raises_connection_refused() -> None:
     network = RealNetwork()
     listener = await network.listen("127.0.0.1", 0, Recorder)
     await listener.close()
@@ -80,7 +80,7 @@ async def test_a_refusal_by_every_address_of_a_name_is_a_refusal() -> None:
         await network.connect("localhost", listener.port, Recorder, timeout=5)
 
 
-async def test_a_silent_peer_is_a_timeout() -> None:
+async def test_connect_to_an_unresponsive_peer_times_out() -> None:
     full = socket.socket()
     full.bind(("127.0.0.1", 0))
     full.listen(0)
@@ -107,7 +107,7 @@ async def test_a_name_is_resolved_to_its_addresses() -> None:
         await network.names.addresses("no-such-host.invalid")
 
 
-async def test_an_empty_host_is_every_interface() -> None:
+async def test_empty_host_binds_all_interfaces() -> None:
     network = RealNetwork()
     listener = await network.listen("", 0, Recorder)
     transport, client = await network.connect("127.0.0.1", listener.port, Recorder, timeout=5)
@@ -116,7 +116,7 @@ async def test_an_empty_host_is_every_interface() -> None:
     await listener.close()
 
 
-def test_the_real_environment_and_the_one_in_memory() -> None:
+def test_real_and_in_memory_environments_can_be_created() -> None:
     assert Env.real().clock.time_ms() > 0
     memory = Env.in_memory(max_bytes=10)
     assert memory.disk.free_bytes("") == 10
@@ -130,7 +130,7 @@ class Guest(Recorder):
         """Skip the type check, because uvloop's transports do not subclass `asyncio.Transport`."""
 
 
-def test_a_busy_loop_accepts_several_connections_in_a_turn() -> None:
+def test_listener_accepts_several_connections_per_loop_iteration() -> None:
     uvloop = pytest.importorskip("uvloop")
 
     async def accepted_by_turn() -> list[int]:
@@ -158,7 +158,7 @@ def test_a_busy_loop_accepts_several_connections_in_a_turn() -> None:
 
 
 @pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
-def test_a_listener_says_how_much_the_system_keeps_of_what_nobody_reads(loop: str) -> None:
+def test_listener_sets_the_receive_buffer_of_accepted_sockets(loop: str) -> None:
     async def kept(receive_buffer: int) -> int:
         accepted = asyncio.get_running_loop().create_future()
 

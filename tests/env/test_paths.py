@@ -18,7 +18,7 @@ from blumfeld.env import paths
         (("data", ""), "data"),
     ],
 )
-def test_joining(parts: tuple[str, ...], joined: str) -> None:
+def test_join_normalizes_separators(parts: tuple[str, ...], joined: str) -> None:
     assert paths.join(*parts) == joined
 
 
@@ -31,5 +31,5 @@ def test_joining(parts: tuple[str, ...], joined: str) -> None:
         ("a/b/", "a", "b"),
     ],
 )
-def test_splitting(path: str, parent: str, name: str) -> None:
+def test_path_is_split_into_parent_and_name(path: str, parent: str, name: str) -> None:
     assert (paths.parent(path), paths.name(path)) == (parent, name)

@@ -10,7 +10,7 @@ import pytest
 from blumfeld.env import process
 
 
-def test_processor_time_only_rises() -> None:
+def test_cpu_time_increases() -> None:
     before = process.processor_s(), process.own_processor_s()
     sum(range(100_000))
     assert process.processor_s() > before[0]
@@ -18,7 +18,7 @@ def test_processor_time_only_rises() -> None:
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux tells")
-def test_memory_and_files() -> None:
+def test_resident_memory_and_open_files_are_reported() -> None:
     assert 1 << 20 < (process.resident_bytes() or 0) < 1 << 36
     before = process.open_files()
     assert before is not None
@@ -27,7 +27,7 @@ def test_memory_and_files() -> None:
     os.close(descriptor)
 
 
-def test_a_system_that_says_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_statistics_are_none_without_procfs(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(process, "DESCRIPTORS", "/nowhere")
     monkeypatch.setattr(process, "MEMORY", "/nowhere")
     assert (process.open_files(), process.resident_bytes()) == (None, None)

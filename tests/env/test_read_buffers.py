@@ -16,7 +16,7 @@ needs_counts = pytest.mark.skipif(not hasattr(sys, "getrefcount"), reason="this 
 
 
 @needs_counts
-def test_what_nobody_looks_at_is_used_again() -> None:
+def test_unreferenced_buffer_is_reused() -> None:
     buffers = ReadBuffers()
     first = buffers.take(MIB)
     memory = id(first.obj)
@@ -24,7 +24,7 @@ def test_what_nobody_looks_at_is_used_again() -> None:
     assert id(buffers.take(MIB - 1000).obj) == memory
 
 
-def test_a_view_however_small_keeps_its_memory() -> None:
+def test_buffer_is_not_reused_while_a_slice_of_it_exists() -> None:
     buffers = ReadBuffers()
     whole = buffers.take(MIB)
     whole[5:7] = b"ab"
@@ -36,14 +36,14 @@ def test_a_view_however_small_keeps_its_memory() -> None:
     assert bytes(piece) == b"ab"
 
 
-def test_a_view_has_the_size_that_was_asked_for() -> None:
+def test_view_has_the_requested_size() -> None:
     buffers = ReadBuffers()
     for size in (0, 1, SMALLEST_BYTES - 1, SMALLEST_BYTES, SMALLEST_BYTES + 1, MIB, KEPT_BYTES, KEPT_BYTES + 1):
         assert len(buffers.take(size)) == size
 
 
 @needs_counts
-def test_no_more_is_kept_than_the_bound() -> None:
+def test_pool_size_is_bounded() -> None:
     buffers = ReadBuffers()
     in_use = [buffers.take(MIB) for _ in range(100)]
     assert sum(map(len, buffers._buffers)) == KEPT_BYTES
@@ -69,7 +69,7 @@ def test_threads_never_share_memory() -> None:
         assert all(threads.map(work, range(4)))
 
 
-def test_reads_from_a_file_do_not_disturb_each_other(tmp_path: Path) -> None:
+def test_file_reads_do_not_overwrite_each_other(tmp_path: Path) -> None:
     file = RealDisk().open(str(tmp_path / "f"), create=True)
     file.append(b"a" * MIB + b"b" * MIB)
     first, second = file.read_cached(0, MIB), file.read_cached(MIB, MIB)

@@ -11,7 +11,7 @@ from blumfeld.env.threads import RealThreads
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="other systems do not say it of a thread")
-def test_a_thread_that_waits_is_counted() -> None:
+def test_blocking_increments_the_wait_count() -> None:
     threads = RealThreads()
     before = threads.waits()
     time.sleep(0.001)

@@ -11,7 +11,7 @@ from blumfeld.env.web import ask
 PATIENCE_S = 60
 
 
-async def test_an_answer_that_never_ends_is_given_up() -> None:
+async def test_endless_response_times_out() -> None:
     has_gone = asyncio.Event()
 
     async def drip(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

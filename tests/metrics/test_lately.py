@@ -6,7 +6,7 @@ from blumfeld.broker.middleware.request_metrics import KINDS
 from blumfeld.metrics.lately import LATELY_S, NOTHING, QUANTILES, Lately, quantiles_ms
 
 
-def test_growth_is_since_the_older_of_two_moments() -> None:
+def test_growth_is_measured_from_the_older_of_two_samples() -> None:
     lately = Lately(30.0, 0.0, (0,))
     assert lately.growth(10.0, (5,)) == (10.0, [5])
     assert lately.growth(40.0, (8,)) == (40.0, [8])
@@ -15,7 +15,7 @@ def test_growth_is_since_the_older_of_two_moments() -> None:
     assert lately.growth(71.0, (21,)) == (31.0, [13])
 
 
-def test_quantiles_are_of_the_last_minutes() -> None:
+def test_quantiles_cover_only_recent_requests() -> None:
     old = [(0.0, 9.0, 9.0, 9.0, 9.0, 9.0)] * 10
     new = [(LATELY_S, 0.0, ms / 1000, 0.0, 0.0, 0.001) for ms in range(1000, 0, -1)]
     found = dict(zip((*KINDS, "total"), quantiles_ms(old + new, LATELY_S + 1), strict=True))

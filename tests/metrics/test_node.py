@@ -17,7 +17,7 @@ def change(before: int, now: int) -> Any:
     return SimpleNamespace(topics=SimpleNamespace(changed_partitions=lambda: [(topic, 0, is_now)]))
 
 
-def test_an_unclean_election_is_counted_once_however_often_that_leader_comes_back() -> None:
+def test_unclean_election_is_counted_once_while_the_leader_is_recovering() -> None:
     elections = UncleanElections(lambda: True)
     numbers = []
     for states in ((RECOVERED, RECOVERED), (RECOVERED, RECOVERING), (RECOVERING, RECOVERING), (RECOVERING, RECOVERED)):

@@ -43,12 +43,12 @@ def answer_to(cluster: Cluster, request: bytes) -> bytes:
         ("\x16\x03\x01" + "x" * 20_000, 400, "expects HTTP/1.1"),
     ],
 )
-def test_requests_and_answers(cluster: Cluster, request_text: str, status: int, words: str) -> None:
+def test_http_requests_get_the_expected_status(cluster: Cluster, request_text: str, status: int, words: str) -> None:
     answer = answer_to(cluster, request_text.encode("latin-1")).decode()
     assert (answer.split()[1], words in answer) == (str(status), True), answer[:1000]
 
 
-def test_who_says_nothing_keeps_nobody_out_for_long(cluster: Cluster) -> None:
+def test_connection_limit_is_freed_when_idle_clients_disconnect(cluster: Cluster) -> None:
     silent = [connect(cluster) for _ in range(MAX_CONNECTIONS)]
     assert not is_answered(cluster)
     for connection in silent:
@@ -63,7 +63,7 @@ def is_answered(cluster: Cluster) -> bool:
         return False
 
 
-def test_a_controller_alone_has_metrics_and_a_port_in_use_is_explained(tmp_path: Path) -> None:
+def test_controller_only_node_serves_metrics_and_port_conflict_is_reported(tmp_path: Path) -> None:
     taken: set[int] = set()
     controller, metrics = (free_port("127.0.0.1", taken) for _ in range(2))
     properties = {

@@ -18,7 +18,7 @@ from tests.metrics.scraping import Scrape, grouped_by, scrapes, selectors
 EXTRAS = Path(__file__).parents[2] / "extras"
 
 
-def test_boards_in_use_find_their_series(cluster: Cluster) -> None:
+def test_series_used_by_popular_dashboards_exist(cluster: Cluster) -> None:
     nodes = scrapes(cluster)
     every = {selector for series in EVERY_NODE.values() for selector in series}
     assert {selector for node in nodes for selector in every if not node.find(selector)} == set()
@@ -37,7 +37,7 @@ def _expressions(found: Any) -> list[str]:
 
 
 @pytest.mark.parametrize("name", ["grafana-dashboard.json", "prometheus-alerts.yml"])
-def test_our_board_and_our_alerts_name_what_there_is(cluster: Cluster, name: str) -> None:
+def test_bundled_dashboard_and_alerts_query_existing_series(cluster: Cluster, name: str) -> None:
     text = (EXTRAS / name).read_text()
     queries = _expressions(json.loads(text) if name.endswith("json") else yaml.safe_load(text))
     assert len(queries) > 10
@@ -51,7 +51,7 @@ def test_our_board_and_our_alerts_name_what_there_is(cluster: Cluster, name: str
             assert any(grouped_by(query) <= sample.labels.keys() for sample in samples), query
 
 
-def test_what_clients_wrote_and_read_is_counted_once(cluster: Cluster) -> None:
+def test_produced_and_consumed_records_are_counted_once(cluster: Cluster) -> None:
     nodes = scrapes(cluster)
 
     def sum_of(selector: str) -> float:
@@ -82,7 +82,7 @@ def test_what_clients_wrote_and_read_is_counted_once(cluster: Cluster) -> None:
         ("streams", RECORDS - READ),
     ],
 )
-def test_groups_of_every_kind_have_members_and_lag(cluster: Cluster, group: str, lag: int) -> None:
+def test_every_group_type_reports_members_and_lag(cluster: Cluster, group: str, lag: int) -> None:
     (node,) = (node for node in scrapes(cluster) if node.find("kafka_brokers"))
     of_group = f'consumergroup="{group}"'
     assert node.value(f"kafka_consumergroup_members{{{of_group}}}") == 1
@@ -91,7 +91,7 @@ def test_groups_of_every_kind_have_members_and_lag(cluster: Cluster, group: str,
     assert node.value(f'kafka_consumergroup_lag_sum{{{of_group},topic="{TOPIC}"}}') == lag
 
 
-def test_the_next_broker_tells_of_the_cluster_when_one_is_gone(cluster: Cluster) -> None:
+def test_next_broker_reports_cluster_metrics_after_a_broker_failure(cluster: Cluster) -> None:
     shrunk = "kafka_server_replicamanager_isrshrinks_total"
     before = {node_id: Scrape(broker.metrics).value(shrunk) for node_id, broker in cluster.brokers.items()}
     first, second, third = cluster.brokers.values()

@@ -30,7 +30,7 @@ def a_batch(base_offset: int = 0, count: int = 3, value: bytes = b"value") -> by
     )
 
 
-def test_the_header_is_where_kafka_has_it() -> None:
+def test_header_layout_matches_kafka() -> None:
     raw = a_batch(1000)
     batch = RecordBatch(raw)
     assert HEADER_SIZE == 61
@@ -50,7 +50,7 @@ def test_the_header_is_where_kafka_has_it() -> None:
     assert batch.payload == raw[61:]
 
 
-def test_what_the_header_means() -> None:
+def test_derived_header_properties() -> None:
     batch = RecordBatch(a_batch(1000))
     assert (batch.last_offset, batch.next_offset, batch.last_sequence) == (1002, 1003, 12)
     assert batch.has_producer_id
@@ -64,7 +64,9 @@ def test_what_the_header_means() -> None:
     ("attributes", "codec", "timestamp_type", "transactional", "control"),
     [(0x01, 1, 0, False, False), (0x0C, 4, 1, False, False), (0x10, 0, 0, True, False), (0x37, 7, 0, True, True)],
 )
-def test_attributes(attributes: int, codec: int, timestamp_type: int, transactional: bool, control: bool) -> None:
+def test_attribute_bits_are_decoded(
+    attributes: int, codec: int, timestamp_type: int, transactional: bool, control: bool
+) -> None:
     raw = bytearray(a_batch())
     struct.pack_into(">h", raw, 21, attributes)
     batch = RecordBatch(raw)
@@ -73,21 +75,21 @@ def test_attributes(attributes: int, codec: int, timestamp_type: int, transactio
     assert not batch.is_valid_crc()
 
 
-def test_the_delete_horizon_is_where_the_base_timestamp_was() -> None:
+def test_delete_horizon_is_stored_in_the_base_timestamp() -> None:
     records = [Record(0, 50, b"k", None)]
     batch = RecordBatch(build_batch(records, delete_horizon=99))
     assert batch.delete_horizon == 99
     assert [record.timestamp for record in read_records(batch)] == [50]
 
 
-def test_sequences_wrap_round() -> None:
+def test_sequence_numbers_wrap_around() -> None:
     records = [Record(n, 0, None, b"") for n in range(4)]
     assert RecordBatch(build_batch(records, base_sequence=2**31 - 2)).last_sequence == 1
     assert RecordBatch(build_batch(records)).last_sequence == -1
     assert not RecordBatch(build_batch(records)).has_producer_id
 
 
-def test_a_view_may_start_anywhere_and_copies_nothing() -> None:
+def test_batch_is_a_zero_copy_view_at_any_position() -> None:
     raw = bytearray(b"??" + a_batch(7) + b"?")
     batch = RecordBatch(memoryview(raw), 2)
     assert batch.base_offset == 7
@@ -96,7 +98,7 @@ def test_a_view_may_start_anywhere_and_copies_nothing() -> None:
     assert RecordBatch(raw, 2).leader_epoch == 9
 
 
-def test_batches_are_walked_in_order() -> None:
+def test_batches_are_iterated_in_order() -> None:
     first, second = a_batch(0), a_batch(3, 5)
     assert [batch.base_offset for batch in iterate_batches(first + second)] == [0, 3]
     assert [batch.base_offset for batch in iterate_batches(first + second, len(first))] == [3]
@@ -104,7 +106,7 @@ def test_batches_are_walked_in_order() -> None:
 
 
 @pytest.mark.parametrize("size", [1, 11, 12, 16, 17, 60, 61, 90])
-def test_a_torn_tail_ends_the_walk_or_is_refused(size: int) -> None:
+def test_partial_last_batch_is_skipped_only_if_allowed(size: int) -> None:
     whole = a_batch(0)
     torn = a_batch(3)[:size]
     assert size < len(a_batch(3))
@@ -115,7 +117,7 @@ def test_a_torn_tail_ends_the_walk_or_is_refused(size: int) -> None:
 
 
 @pytest.mark.parametrize("length", [-(2**31), -1, 0, 14, 48, 2**31 - 1])
-def test_absurd_lengths_are_refused(length: int) -> None:
+def test_invalid_batch_length_is_rejected(length: int) -> None:
     raw = bytearray(a_batch())
     struct.pack_into(">i", raw, 8, length)
     with pytest.raises(CorruptBatch):
@@ -126,7 +128,7 @@ def test_absurd_lengths_are_refused(length: int) -> None:
 
 
 @pytest.mark.parametrize("magic", [0, 1, 3, 127])
-def test_other_formats_are_told_apart(magic: int) -> None:
+def test_other_magic_values_raise_unsupported_magic(magic: int) -> None:
     raw = bytearray(a_batch())
     raw[16] = magic
     with pytest.raises(UnsupportedMagic, match=f"record format {magic}"):
@@ -136,7 +138,7 @@ def test_other_formats_are_told_apart(magic: int) -> None:
 
 
 @given(st.binary(max_size=200), st.booleans())
-def test_garbage_is_a_corrupt_batch(data: bytes, torn_tail: bool) -> None:
+def test_random_bytes_raise_only_corrupt_batch(data: bytes, torn_tail: bool) -> None:
     try:
         for batch in iterate_batches(data, torn_tail=torn_tail):
             assert batch.length <= len(data)
@@ -144,7 +146,7 @@ def test_garbage_is_a_corrupt_batch(data: bytes, torn_tail: bool) -> None:
         pass
 
 
-def test_a_leader_patches_offset_and_epoch_without_hashing() -> None:
+def test_setting_offset_and_leader_epoch_keeps_the_crc() -> None:
     raw = bytearray(b"??" + a_batch(0))
     crc = RecordBatch(raw, 2).crc
     set_offset_and_epoch(raw, 123_456_789_012, 42, 2)
@@ -154,7 +156,7 @@ def test_a_leader_patches_offset_and_epoch_without_hashing() -> None:
     assert [record.offset for record in read_records(batch)] == [123_456_789_012 + n for n in range(3)]
 
 
-def test_append_time_changes_type_time_and_crc() -> None:
+def test_log_append_time_updates_timestamp_type_timestamp_and_crc() -> None:
     raw = bytearray(b"??" + a_batch(0))
     set_append_time(memoryview(raw), 1_800_000_000_000, 2)
     batch = RecordBatch(raw, 2)
@@ -164,7 +166,7 @@ def test_append_time_changes_type_time_and_crc() -> None:
     assert {record.timestamp for record in read_records(batch)} == {1_800_000_000_000}
 
 
-def test_a_wrong_largest_timestamp_is_corrected() -> None:
+def test_setting_max_timestamp_updates_the_crc() -> None:
     raw = bytearray(a_batch(0))
     set_max_timestamp(raw, 1_700_000_000_001)
     batch = RecordBatch(raw)

@@ -14,12 +14,12 @@ from blumfeld.protocol.checksum import crc32c
     ("data", "expected"),
     [(b"", 0), (b"123456789", 0xE3069283), (bytes(32), 0x8A9136AA), (b"\xff" * 32, 0x62A8AB43)],
 )
-def test_check_values(data: bytes, expected: int) -> None:
+def test_crc32c_matches_published_check_values(data: bytes, expected: int) -> None:
     assert crc32c(data) == expected
     assert crc32c(memoryview(bytearray(b"??" + data))[2:]) == expected
 
 
-def test_the_package_is_not_imported_and_still_can_be() -> None:
+def test_crc32c_package_is_not_imported_but_remains_importable() -> None:
     code = (
         "import sys; import blumfeld.protocol.checksum as ours; lean = 'importlib.metadata' not in sys.modules\n"
         "import crc32c; print(lean, crc32c.crc32c(b'a') == ours.crc32c(b'a'))"

@@ -21,7 +21,7 @@ MANY = settings(
 
 @MANY
 @given(messages())
-def test_any_message_is_written_as_the_rules_say_and_read_back(made: tuple[Message, int]) -> None:
+def test_any_message_matches_the_reference_encoder_and_round_trips(made: tuple[Message, int]) -> None:
     message, version = made
     encoded = message.encode(version)
     assert encoded == reference.encode(message, version)
@@ -32,16 +32,14 @@ def test_any_message_is_written_as_the_rules_say_and_read_back(made: tuple[Messa
 
 @MANY
 @given(messages(), st.sampled_from([bytes, bytearray, memoryview]))
-def test_any_buffer_is_read_alike(made: tuple[Message, int], kind: type) -> None:
+def test_every_buffer_type_decodes_the_same(made: tuple[Message, int], kind: type) -> None:
     message, version = made
     assert type(message).decode(kind(message.encode(version)), version) == message
 
 
 @MANY
 @given(messages(), st.data())
-def test_every_prefix_and_every_longer_frame_is_a_protocol_error(
-    made: tuple[Message, int], data: st.DataObject
-) -> None:
+def test_truncated_or_padded_message_raises_protocol_error(made: tuple[Message, int], data: st.DataObject) -> None:
     message, version = made
     encoded = message.encode(version)
     cut = data.draw(st.integers(0, max(0, len(encoded) - 1)))
@@ -54,7 +52,7 @@ def test_every_prefix_and_every_longer_frame_is_a_protocol_error(
 
 @MANY
 @given(messages(), st.lists(st.tuples(st.integers(0, 400), st.integers(0, 255)), min_size=1, max_size=8))
-def test_damaged_bytes_are_a_message_or_a_protocol_error(
+def test_corrupted_bytes_decode_or_raise_protocol_error(
     made: tuple[Message, int], damages: list[tuple[int, int]]
 ) -> None:
     message, version = made
@@ -87,7 +85,7 @@ class Everything(Data, versions="0-3", flexible="2+"):
         leader_epoch: Int32 = -1
 
 
-def test_adjacent_fields_and_lengths_in_the_bytes_of_the_protocol_guide() -> None:
+def test_encoding_matches_the_protocol_guide() -> None:
     message = Everything(flag=True, small=-2, numbers=[1, 2], names=["ab"], blob=b"xyz")
     assert message.encode(0) == bytes.fromhex(
         "01 fe 00000002 00000001 00000002 00000001 0002 6162 00000003 78797a ffffffff"
@@ -95,7 +93,7 @@ def test_adjacent_fields_and_lengths_in_the_bytes_of_the_protocol_guide() -> Non
     assert message.encode(2) == bytes.fromhex("01 fe 03 00000001 00000002 02 03 6162 04 78797a 00 01 01 00")
 
 
-def test_a_tagged_field_is_left_out_with_its_default_and_written_otherwise() -> None:
+def test_tagged_field_is_omitted_only_at_its_default() -> None:
     plain = Everything(flag=False, small=0, numbers=[], names=[], blob=b"")
     assert plain.encode(2).endswith(b"\0")
     hinted = Everything(
@@ -105,7 +103,7 @@ def test_a_tagged_field_is_left_out_with_its_default_and_written_otherwise() -> 
     assert Everything.decode(hinted.encode(2), 2).hint.leader_epoch == 4
 
 
-def test_unknown_tagged_fields_are_kept_and_written_again_in_order() -> None:
+def test_unknown_tagged_fields_are_preserved_in_order() -> None:
     message = Everything(flag=False, small=0, numbers=[], names=[], blob=b"")
     encoded = message.encode(2)[:-1] + bytes.fromhex("03 00 09 00000003 00000004 00 05 01 aa 8001 02 bbcc")
     decoded = Everything.decode(encoded, 2)
@@ -114,14 +112,14 @@ def test_unknown_tagged_fields_are_kept_and_written_again_in_order() -> None:
     assert decoded.encode(2) == encoded
 
 
-def test_a_tagged_field_that_is_not_as_long_as_it_says_is_refused() -> None:
+def test_tagged_field_with_wrong_length_is_rejected() -> None:
     message = Everything(flag=False, small=0, numbers=[], names=[], blob=b"")
     encoded = message.encode(2)[:-1] + bytes.fromhex("01 00 0a 00000003 00000004 00 00")
     with pytest.raises(ProtocolError, match="tagged field 0 is not 10 bytes long"):
         Everything.decode(encoded, 2)
 
 
-def test_a_version_without_the_field_refuses_a_value_unless_it_is_ignorable() -> None:
+def test_field_missing_from_the_version_is_rejected_unless_ignorable() -> None:
     message = Everything(flag=False, small=0, numbers=[], names=[], blob=b"", added=5)
     with pytest.raises(UnsupportedFieldError, match="Everything v2 has no field added, but it is set to 5"):
         message.encode(2)
@@ -130,14 +128,14 @@ def test_a_version_without_the_field_refuses_a_value_unless_it_is_ignorable() ->
     assert Everything.decode(message.encode(2), 2).cache == 7
 
 
-def test_an_absent_field_has_its_default_and_lists_are_fresh() -> None:
+def test_absent_fields_get_defaults_and_unshared_lists() -> None:
     encoded = Everything(flag=False, small=0, numbers=[], names=[], blob=b"").encode(0)
     one, other = Everything.decode(encoded, 0), Everything.decode(encoded, 0)
     assert (one.note, one.ids, one.added, one.cache) == ("", [], -1, 7)
     assert one.ids is not other.ids
 
 
-def test_a_null_is_refused_where_the_version_has_none() -> None:
+def test_null_is_rejected_in_non_nullable_versions() -> None:
     message = Everything(flag=False, small=0, numbers=[], names=[], blob=b"", note=None)
     with pytest.raises(UnsupportedFieldError):
         message.encode(1)
@@ -145,7 +143,7 @@ def test_a_null_is_refused_where_the_version_has_none() -> None:
 
 
 @pytest.mark.parametrize("version", [-1, 4, 1000])
-def test_versions_that_do_not_exist(version: int) -> None:
+def test_unsupported_versions_are_rejected(version: int) -> None:
     with pytest.raises(ProtocolError, match="no version"):
         Everything.decode(b"", version)
     with pytest.raises(UnsupportedFieldError, match="no version"):
@@ -164,7 +162,7 @@ def test_versions_that_do_not_exist(version: int) -> None:
         {"hint": None},
     ],
 )
-def test_values_that_the_wire_cannot_hold_are_our_bug(broken: dict[str, object]) -> None:
+def test_unencodable_values_raise_unsupported_field_error(broken: dict[str, object]) -> None:
     with pytest.raises(UnsupportedFieldError):
         Everything(**broken).encode(2)  # type: ignore[arg-type]  # wrong on purpose
 
@@ -175,7 +173,7 @@ class Payload(Data, versions="0-1", flexible="1+"):
     after: Int32
 
 
-def test_records_are_slices_of_the_input_and_large_ones_parts_of_the_output() -> None:
+def test_large_records_are_encoded_and_decoded_without_copying() -> None:
     records = bytearray(range(256)) * 32
     view = memoryview(records)
     parts = Payload(name="a", records=view, after=7).encode_parts(1)
@@ -188,7 +186,7 @@ def test_records_are_slices_of_the_input_and_large_ones_parts_of_the_output() ->
     assert frame.count(b"\x63\x01\x02\x03") == 1
 
 
-def test_small_records_are_joined() -> None:
+def test_small_records_are_encoded_into_one_buffer() -> None:
     assert len(Payload(name="a", records=b"x" * 100, after=7).encode_parts(1)) == 1
 
 
@@ -220,7 +218,7 @@ class Legacy(Data, versions="0"):
         ("00", "Legacy v0"),
     ],
 )
-def test_what_is_wrong_is_said(data: str, reason: str) -> None:
+def test_decode_error_names_the_cause(data: str, reason: str) -> None:
     with pytest.raises(ProtocolError, match=reason):
         Legacy.decode(bytes.fromhex(data), 0)
 
@@ -249,7 +247,7 @@ class Compact(Data, versions="0", flexible="0+"):
         "01 02 07 01 00",  # a truncated tagged field inside an item
     ],
 )
-def test_compact_lengths_are_bounded_too(data: str) -> None:
+def test_invalid_compact_lengths_are_rejected(data: str) -> None:
     with pytest.raises(ProtocolError):
         Compact.decode(bytes.fromhex(data), 0)
 
@@ -290,7 +288,7 @@ class TaggedNull(Data, versions="0", flexible="0+"):
     cursor: Marked.Cursor | None = field(tag=0, default_factory=lambda: Marked.Cursor(topic="", partition=0))
 
 
-def test_a_tagged_struct_that_is_null_is_marked_by_zero() -> None:
+def test_null_tagged_struct_is_encoded_as_zero() -> None:
     """Apache Kafka writes ConsumerGroupMemberMetadataValue this way; elsewhere the null marker is -1."""
     assert TaggedNull(cursor=None).encode(0) == bytes.fromhex("01 00 01 00")
     assert TaggedNull.decode(bytes.fromhex("01 00 01 00"), 0).cursor is None
@@ -302,7 +300,7 @@ class OldText(Data, versions="0", flexible="0+"):
     other: String
 
 
-def test_a_field_may_stay_plain_in_a_flexible_version() -> None:
+def test_field_can_be_non_compact_in_a_flexible_version() -> None:
     assert OldText(client_id="ab", other="c").encode(0) == bytes.fromhex("0002 6162 02 63 00")
     assert OldText.decode(OldText(other="").encode(0), 0).client_id is None
 
@@ -312,7 +310,7 @@ class Moved(Data, versions="0-2", flexible="1+"):
     b: Int8 = field(tag=0, versions="1+", tagged="1+", default=ZERO_UUID[0])
 
 
-def test_a_field_may_become_tagged_and_tags_ascend() -> None:
+def test_field_can_become_tagged_and_tags_are_written_in_order() -> None:
     assert Moved(a=5).encode(0) == b"\x05"
     assert Moved(a=5, b=6).encode(1) == bytes.fromhex("05 01 00 01 06")
     assert Moved(a=5, b=6).encode(2) == bytes.fromhex("02 00 01 06 01 01 05")

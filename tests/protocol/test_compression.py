@@ -28,7 +28,7 @@ PACKED = [Codec.GZIP, Codec.SNAPPY, Codec.LZ4, Codec.ZSTD]
 
 @pytest.mark.parametrize("codec", Codec, ids=lambda codec: codec.name)
 @pytest.mark.parametrize("sample", SAMPLES.values(), ids=SAMPLES)
-def test_what_is_packed_is_unpacked_within_its_exact_size(codec: Codec, sample: bytes) -> None:
+def test_round_trip_succeeds_at_exactly_the_size_limit(codec: Codec, sample: bytes) -> None:
     packed = compress(codec, sample)
     assert decompress(codec, packed, len(sample)) == sample
     assert decompress(codec, memoryview(bytearray(packed)), len(sample) + 1) == sample
@@ -38,13 +38,13 @@ def test_what_is_packed_is_unpacked_within_its_exact_size(codec: Codec, sample: 
 
 
 @given(st.sampled_from(PACKED), st.binary(max_size=2000))
-def test_garbage_is_corrupt(codec: Codec, data: bytes) -> None:
+def test_random_bytes_raise_only_corrupt_compression(codec: Codec, data: bytes) -> None:
     with suppress(CorruptCompression):
         assert len(decompress(codec, data, 10_000)) <= 10_000
 
 
 @pytest.mark.parametrize("codec", PACKED, ids=lambda codec: codec.name)
-def test_cut_off_data_is_corrupt(codec: Codec) -> None:
+def test_truncated_data_is_rejected(codec: Codec) -> None:
     packed = compress(codec, SAMPLES["text"])
     for size in (1, 10, len(packed) // 2, len(packed) - 1):
         with pytest.raises(CorruptCompression):
@@ -52,14 +52,14 @@ def test_cut_off_data_is_corrupt(codec: Codec) -> None:
 
 
 @pytest.mark.parametrize("codec", [5, 6, 7])
-def test_codecs_that_do_not_exist(codec: int) -> None:
+def test_unknown_codec_is_rejected(codec: int) -> None:
     with pytest.raises(CorruptCompression, match="unknown compression codec"):
         decompress(codec, b"", 10)
     with pytest.raises(ValueError):
         compress(codec, b"")
 
 
-def test_gzip_of_other_writers() -> None:
+def test_gzip_interoperates_with_the_standard_library() -> None:
     text = SAMPLES["text"]
     assert decompress(Codec.GZIP, gzip.compress(text), len(text)) == text
     assert gzip.decompress(compress(Codec.GZIP, text)) == text
@@ -67,20 +67,20 @@ def test_gzip_of_other_writers() -> None:
     assert decompress(Codec.GZIP, members, 100) == b"first second"
 
 
-def test_a_gzip_trailer_that_lies_is_not_believed() -> None:
+def test_gzip_trailer_with_wrong_size_is_rejected() -> None:
     packed = bytearray(gzip.compress(b"small"))
     packed[-4:] = b"\xff\xff\xff\xff"
     with pytest.raises(CorruptCompression):
         decompress(Codec.GZIP, packed, 1 << 30)
 
 
-def test_lz4_blocks_stand_alone() -> None:
+def test_lz4_blocks_are_independent() -> None:
     """Apache Kafka's Java reader rejects frames with linked blocks."""
     independent_blocks = 0x20
     assert compress(Codec.LZ4, bytes(300_000))[4] & independent_blocks
 
 
-def test_snappy_raw_and_in_xerial_blocks() -> None:
+def test_snappy_reads_raw_blocks_and_writes_xerial_framing() -> None:
     text = SAMPLES["text"]
     assert decompress(Codec.SNAPPY, bytes(cramjam.snappy.compress_raw(text)), len(text)) == text
     packed = compress(Codec.SNAPPY, text)
@@ -93,7 +93,7 @@ def test_snappy_raw_and_in_xerial_blocks() -> None:
     "rest",
     ["000000", "00000000", "ffffffff", "7fffffff", "00000005 0161", "00000006 ffffffffff0f"],
 )
-def test_xerial_blocks_that_are_damaged(rest: str) -> None:
+def test_corrupt_xerial_blocks_are_rejected(rest: str) -> None:
     header = b"\x82SNAPPY\x00" + struct.pack(">ii", 1, 1)
     with pytest.raises(CorruptCompression):
         decompress(Codec.SNAPPY, header + bytes.fromhex(rest), 1 << 20)
@@ -101,7 +101,7 @@ def test_xerial_blocks_that_are_damaged(rest: str) -> None:
         decompress(Codec.SNAPPY, header[:-1], 1 << 20)
 
 
-def test_a_snappy_length_that_lies_costs_nothing() -> None:
+def test_snappy_declared_length_over_the_limit_is_rejected() -> None:
     with pytest.raises(CorruptCompression, match="more than 1000 bytes"):
         decompress(Codec.SNAPPY, bytes.fromhex("ffffffff0f 00"), 1000)
 
@@ -115,14 +115,14 @@ def test_a_snappy_length_that_lies_costs_nothing() -> None:
     ],
     ids=lambda settings: "-".join(settings),
 )
-def test_lz4_frames_of_other_writers(settings: dict[str, bool]) -> None:
+def test_lz4_frames_with_other_settings_are_decompressed(settings: dict[str, bool]) -> None:
     text = SAMPLES["text"]
     compressor = cramjam.lz4.Compressor(**settings)
     compressor.compress(text)
     assert decompress(Codec.LZ4, bytes(compressor.finish()), len(text)) == text
 
 
-def test_zstd_frames_written_as_a_stream() -> None:
+def test_streamed_zstd_frames_are_decompressed() -> None:
     compressor = cramjam.zstd.Compressor()
     for start in range(0, len(SAMPLES["text"]), 1000):
         compressor.compress(SAMPLES["text"][start : start + 1000])
@@ -131,7 +131,7 @@ def test_zstd_frames_written_as_a_stream() -> None:
 
 @pytest.mark.parametrize("codec", PACKED, ids=lambda codec: codec.name)
 @pytest.mark.skipif(sys.platform == "win32", reason="resource usage is POSIX's")
-def test_a_bomb_costs_no_more_than_the_limit(codec: Codec) -> None:
+def test_decompression_bomb_uses_bounded_memory(codec: Codec) -> None:
     bomb = compress(codec, bytes(200_000_000))
     before = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
     with pytest.raises(CorruptCompression):

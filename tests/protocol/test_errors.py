@@ -10,28 +10,28 @@ import pytest
 from blumfeld.protocol.errors import ErrorCode
 
 
-def test_the_table_is_complete() -> None:
+def test_error_codes_have_no_gaps() -> None:
     assert [int(code) for code in ErrorCode] == list(range(-1, 134))
 
 
 @pytest.mark.parametrize("code", ErrorCode, ids=lambda code: code.name)
-def test_every_error_says_what_it_means(code: ErrorCode) -> None:
+def test_every_error_has_a_short_description(code: ErrorCode) -> None:
     assert code.text.endswith(".") == (code is not ErrorCode.NONE)
     assert len(code.text) <= 100
     assert isinstance(code.retriable, bool)
 
 
-def test_texts_differ() -> None:
+def test_error_descriptions_are_unique() -> None:
     assert len({code.text for code in ErrorCode}) == len(ErrorCode)
 
 
-def test_a_code_is_the_number_that_the_wire_wants() -> None:
+def test_error_code_equals_its_wire_value() -> None:
     assert ErrorCode(3) is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     assert int(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION) == 3
     assert pickle.loads(pickle.dumps(ErrorCode.NONE)) is ErrorCode.NONE
 
 
-def test_success_and_fatal_errors_are_not_retriable_and_leadership_is() -> None:
+def test_leadership_errors_are_retriable_and_fatal_errors_are_not() -> None:
     assert not ErrorCode.NONE.retriable
     assert not ErrorCode.TOPIC_AUTHORIZATION_FAILED.retriable
     assert ErrorCode.NOT_LEADER_OR_FOLLOWER.retriable
@@ -39,7 +39,7 @@ def test_success_and_fatal_errors_are_not_retriable_and_leadership_is() -> None:
 
 
 @pytest.mark.parametrize("code", ErrorCode, ids=lambda code: code.name)
-def test_names_and_retriability_are_those_of_another_implementation(code: ErrorCode) -> None:
+def test_names_and_retriability_match_kio(code: ErrorCode) -> None:
     other = kio.ErrorCode(code)
     assert other.name.upper() == code.name
     assert other.retriable == code.retriable

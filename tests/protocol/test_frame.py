@@ -45,13 +45,15 @@ def frame_of(parts: list[Buffer]) -> bytes:
         (ApiKey.VOTE, 0, 2, 1),
     ],
 )
-def test_header_versions(key: ApiKey, version: int, request_header: int, response_header: int) -> None:
+def test_header_version_depends_on_api_key_and_version(
+    key: ApiKey, version: int, request_header: int, response_header: int
+) -> None:
     assert request_header_version(key, version) == request_header
     assert response_header_version(key, version) == response_header
 
 
 @pytest.mark.parametrize("key", [-1, 95, 32767, *DEAD_KEYS])
-def test_keys_without_messages_have_no_header(key: int) -> None:
+def test_unknown_and_removed_api_keys_are_rejected(key: int) -> None:
     with pytest.raises(LookupError):
         request_header_version(key, 0)
     with pytest.raises(ProtocolError):
@@ -65,7 +67,7 @@ def test_keys_without_messages_have_no_header(key: int) -> None:
     st.none() | st.dictionaries(st.integers(0, 300), st.binary(max_size=200), min_size=1, max_size=3),
     st.binary(max_size=10),
 )
-def test_a_header_is_read_as_its_declaration_says(
+def test_request_header_decoder_matches_the_declaration(
     api: tuple[ApiKey, int], correlation_id: int, client_id: str | None, tags: dict[int, bytes] | None, body: bytes
 ) -> None:
     key, version = api
@@ -94,12 +96,12 @@ def test_a_header_is_read_as_its_declaration_says(
         "0000 0009 00000001 ffff 01 05 09 aa",  # a truncated tagged field
     ],
 )
-def test_broken_headers(data: str) -> None:
+def test_malformed_request_header_is_rejected(data: str) -> None:
     with pytest.raises(ProtocolError):
         decode_request_header(bytes.fromhex(data))
 
 
-def test_a_header_has_64_tagged_fields_at_most() -> None:
+def test_header_is_limited_to_64_tagged_fields() -> None:
     start = bytes.fromhex("0000 0009 00000001 ffff")
     tags = b"".join(bytes((n, 0)) for n in range(65))
     header, body = decode_request_header(start + b"\x40" + tags[:128])
@@ -111,13 +113,13 @@ def test_a_header_has_64_tagged_fields_at_most() -> None:
 
 
 @given(st.binary(max_size=40))
-def test_any_bytes_are_a_header_or_a_protocol_error(data: bytes) -> None:
+def test_random_header_bytes_raise_only_protocol_error(data: bytes) -> None:
     with suppress(ProtocolError):
         decode_request_header(data)
 
 
 @pytest.mark.parametrize("version", [8, 9])
-def test_a_request_goes_there_and_its_response_comes_back(version: int) -> None:
+def test_request_and_response_frames_round_trip(version: int) -> None:
     records = bytes(10_000)
     request = ProduceRequest(
         acks=1,
@@ -140,7 +142,7 @@ def test_a_request_goes_there_and_its_response_comes_back(version: int) -> None:
     assert decode_response(frame, ApiKey.PRODUCE, version) == (7, response)
 
 
-def test_api_versions_answers_without_tags_in_its_header() -> None:
+def test_api_versions_response_header_has_no_tagged_fields() -> None:
     response = ApiVersionsResponse(error_code=35, api_keys=[])
     frame = frame_of(encode_response(1, 3, response))
     assert frame[:6] == bytes.fromhex("00000001 0023")
@@ -150,13 +152,13 @@ def test_api_versions_answers_without_tags_in_its_header() -> None:
 
 
 @pytest.mark.parametrize("data", ["", "0000", "00000001", "00000001 01", "00000001 00"])
-def test_broken_responses(data: str) -> None:
+def test_malformed_response_is_rejected(data: str) -> None:
     with pytest.raises(ProtocolError):
         decode_response(bytes.fromhex(data), ApiKey.PRODUCE, 9)
 
 
 @given(st.lists(st.binary(max_size=50), max_size=8), st.data())
-def test_frames_are_cut_wherever_the_bytes_are_split(frames: list[bytes], data: st.DataObject) -> None:
+def test_frames_are_reassembled_from_arbitrary_chunks(frames: list[bytes], data: st.DataObject) -> None:
     stream = b"".join(struct.pack(">i", len(frame)) + frame for frame in frames)
     reader = FrameReader(limit=50)
     found: list[bytes] = []
@@ -169,11 +171,11 @@ def test_frames_are_cut_wherever_the_bytes_are_split(frames: list[bytes], data: 
 
 
 @pytest.mark.parametrize("size", [-1, -(2**31), 51, 2**31 - 1])
-def test_a_size_over_the_limit_is_refused_before_the_body_comes(size: int) -> None:
+def test_invalid_frame_size_is_rejected_before_the_body_arrives(size: int) -> None:
     with pytest.raises(ProtocolError, match="50 are allowed"):
         FrameReader(limit=50).feed(struct.pack(">i", size))
 
 
-def test_every_declared_api_has_a_request_header() -> None:
+def test_latest_api_versions_use_request_header_v2() -> None:
     for key in (ApiKey.FETCH, ApiKey.METADATA, ApiKey.CREATE_TOPICS):
         assert request_header_version(key, request_class(key).VERSIONS.high) == 2

@@ -65,7 +65,7 @@ def mutations(data: bytes, chance: random.Random) -> list[bytes]:
 
 
 @pytest.mark.parametrize("request_type", declared_requests(), ids=lambda message: message.__name__)
-def test_a_damaged_request_is_a_message_or_a_protocol_error(request_type: type[Message]) -> None:
+def test_mutated_request_decodes_or_raises_protocol_error(request_type: type[Message]) -> None:
     chance = random.Random(request_type.__name__)
     refused = 0
     for version in request_type.VERSIONS.all:
@@ -91,7 +91,7 @@ def test_a_damaged_request_is_a_message_or_a_protocol_error(request_type: type[M
     ],
 )
 @pytest.mark.parametrize("size", [0, 100_000])
-def test_an_absurd_count_makes_no_more_than_the_bytes_can_hold(
+def test_huge_array_length_allocates_in_proportion_to_the_input(
     message: type[Message], version: int, head: str, element: str, size: int
 ) -> None:
     data = bytes.fromhex(head) + bytes.fromhex(element) * (size // (len(bytes.fromhex(element))))
@@ -112,7 +112,7 @@ def names(count: int) -> bytes:
     return count.to_bytes(4) + bytes(2 * count) + b"\x01"
 
 
-def test_a_message_may_have_a_million_elements_and_no_more() -> None:
+def test_message_is_limited_to_a_million_elements() -> None:
     tracemalloc.start()
     try:
         MetadataRequest.decode(names(MAX_ELEMENTS // 10), 4)  # Tracing the full count is too slow.
@@ -127,7 +127,7 @@ def test_a_message_may_have_a_million_elements_and_no_more() -> None:
         MetadataRequest.decode(names(MAX_ELEMENTS + 1), 4)
 
 
-def test_nested_elements_and_tagged_fields_count_too() -> None:
+def test_nested_elements_and_tagged_fields_count_toward_the_limit() -> None:
     half = b"\0\1a" + (500_000).to_bytes(4) + bytes(500_000 * 8)
     with pytest.raises(ProtocolError, match="500000 elements exceed the limit of 499998"):
         ProduceRequest.decode(bytes.fromhex("ffff 0001 00000000 00000002") + half + half, 3)

@@ -13,7 +13,7 @@ from blumfeld.protocol.schema import Request, Response
 DECLARED = [key for key in ApiKey if key not in DEAD_KEYS and (key < 76 or 80 <= key <= 82 or key == 94)]
 
 
-def test_the_numbers_have_no_gaps() -> None:
+def test_api_keys_have_no_gaps() -> None:
     assert [int(key) for key in ApiKey] == list(range(95))
 
 
@@ -25,12 +25,12 @@ def test_the_numbers_have_no_gaps() -> None:
         (ApiKey.ALTER_USER_SCRAM_CREDENTIALS, "AlterUserScramCredentials"),
     ],
 )
-def test_names_follow_kafkas(key: ApiKey, title: str) -> None:
+def test_api_names_match_kafka(key: ApiKey, title: str) -> None:
     assert key.title == title
 
 
 @pytest.mark.parametrize("key", DECLARED, ids=lambda key: key.name)
-def test_request_and_response_are_found_and_know_each_other(key: ApiKey) -> None:
+def test_request_and_response_classes_are_linked(key: ApiKey) -> None:
     request, response = request_class(key), response_class(key)
     assert issubclass(request, Request)
     assert issubclass(response, Response)
@@ -40,14 +40,14 @@ def test_request_and_response_are_found_and_know_each_other(key: ApiKey) -> None
 
 
 @pytest.mark.parametrize("key", sorted(DEAD_KEYS))
-def test_dead_keys_have_no_messages(key: ApiKey) -> None:
+def test_removed_api_keys_have_no_messages(key: ApiKey) -> None:
     with pytest.raises(LookupError):
         request_class(key)
     with pytest.raises(LookupError):
         response_class(key)
 
 
-def test_a_message_module_is_imported_when_it_is_asked_for() -> None:
+def test_message_modules_are_imported_lazily() -> None:
     code = (
         "import sys; from blumfeld.protocol.keys import ApiKey, request_class\n"
         "name = 'blumfeld.protocol.messages.fetch'; before = name in sys.modules\n"

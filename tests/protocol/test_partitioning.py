@@ -18,14 +18,14 @@ from blumfeld.protocol.partitioning import java_hash, partition_for
         ("😀", 0xD83D * 31 + 0xDE00),
     ],
 )
-def test_hashes_are_those_of_java(text: str, value: int) -> None:
+def test_hash_matches_java(text: str, value: int) -> None:
     assert java_hash(text) == value
 
 
-def test_the_smallest_hash_has_no_absolute_value() -> None:
+def test_minimum_hash_maps_to_partition_zero() -> None:
     assert partition_for("polygenelubricants", 50) == 0
 
 
 @pytest.mark.parametrize(("group", "partition"), [("hello", 22), ("a", 47), ("", 0)])
-def test_partitions(group: str, partition: int) -> None:
+def test_group_id_maps_to_the_expected_partition(group: str, partition: int) -> None:
     assert partition_for(group, 50) == partition

@@ -79,7 +79,7 @@ def plain(records: Any) -> list[tuple[Any, ...]]:
 
 
 @given(CONTENTS, st.sampled_from(Codec), st.integers(0, 2**62))
-def test_any_records_return(contents: list[Any], codec: Codec, base_offset: int) -> None:
+def test_any_records_round_trip(contents: list[Any], codec: Codec, base_offset: int) -> None:
     records = records_of(contents, base_offset)
     batch = RecordBatch(build_batch(records, base_offset=base_offset, codec=codec))
     assert batch.is_valid_crc()
@@ -91,7 +91,7 @@ def test_any_records_return(contents: list[Any], codec: Codec, base_offset: int)
 
 
 @pytest.mark.parametrize("codec", Codec, ids=lambda codec: codec.name)
-def test_aiokafka_reads_ours(codec: Codec) -> None:
+def test_aiokafka_decodes_built_batches(codec: Codec) -> None:
     records = some_records(500)
     raw = build_batch(
         records, base_offset=500, codec=codec, producer_id=9, producer_epoch=1, base_sequence=3, transactional=True
@@ -105,7 +105,7 @@ def test_aiokafka_reads_ours(codec: Codec) -> None:
 
 
 @pytest.mark.parametrize("codec", Codec, ids=lambda codec: codec.name)
-def test_we_read_aiokafkas(codec: Codec) -> None:
+def test_aiokafka_batches_are_decoded(codec: Codec) -> None:
     builder = AioBuilder(
         magic=2,
         compression_type=codec,
@@ -126,7 +126,7 @@ def test_we_read_aiokafkas(codec: Codec) -> None:
 
 
 @pytest.mark.parametrize("codec", [Codec.NONE, Codec.GZIP], ids=lambda codec: codec.name)
-def test_kafka_python_reads_ours_and_we_read_its(codec: Codec) -> None:
+def test_batches_interoperate_with_kafka_python(codec: Codec) -> None:
     """Only the codecs for which kafka-python needs no extra library are tested."""
     records = some_records(1000)
     read = KafkaPythonBatch(build_batch(records, base_offset=1000, codec=codec, leader_epoch=4))
@@ -152,7 +152,7 @@ def test_kafka_python_reads_ours_and_we_read_its(codec: Codec) -> None:
     assert [record[1:] for record in read_records(batch)] == [record[1:] for record in records]
 
 
-def test_without_records_and_codec_the_bytes_are_kafka_pythons() -> None:
+def test_uncompressed_batch_is_identical_to_kafka_python() -> None:
     builder = KafkaPythonBuilder(
         magic=2,
         compression_type=0,
@@ -170,18 +170,18 @@ def test_without_records_and_codec_the_bytes_are_kafka_pythons() -> None:
 
 
 @pytest.mark.parametrize("codec", Codec, ids=lambda codec: codec.name)
-def test_apache_kafkas_batches_are_read(codec: Codec) -> None:
+def test_apache_kafka_batches_are_decoded(codec: Codec) -> None:
     batch = RecordBatch(golden_batches.BATCHES[codec.name])
     assert batch.is_valid_crc()
     assert batch.codec == codec
     assert list(read_records(batch)) == golden_batches.RECORDS
 
 
-def test_ours_are_apache_kafkas_to_the_byte() -> None:
+def test_uncompressed_batch_is_identical_to_apache_kafka() -> None:
     assert build_batch(golden_batches.RECORDS, base_offset=10) == golden_batches.BATCHES["NONE"]
 
 
-def test_an_emptied_batch_keeps_offsets_and_time() -> None:
+def test_empty_batch_keeps_offsets_and_timestamp() -> None:
     batch = RecordBatch(
         build_batch(
             [], base_offset=10, last_offset=14, max_timestamp=START, producer_id=3, producer_epoch=0, base_sequence=5
@@ -195,19 +195,19 @@ def test_an_emptied_batch_keeps_offsets_and_time() -> None:
         build_batch([])
 
 
-def test_compaction_leaves_gaps() -> None:
+def test_compacted_batch_may_have_offset_gaps() -> None:
     records = [Record(12, START, b"a", b"1"), Record(17, START, b"b", b"2")]
     batch = RecordBatch(build_batch(records, base_offset=10, last_offset=19))
     assert (batch.base_offset, batch.last_offset) == (10, 19)
     assert list(read_records(batch)) == records
 
 
-def test_append_time_overrides_the_records_own() -> None:
+def test_log_append_time_overrides_record_timestamps() -> None:
     batch = RecordBatch(build_batch(some_records(), timestamp_type=1, max_timestamp=START + 10**6))
     assert {record.timestamp for record in read_records(batch)} == {START + 10**6}
 
 
-def test_an_end_marker_is_a_transactional_control_batch() -> None:
+def test_transaction_marker_is_a_transactional_control_batch() -> None:
     raw = end_transaction_batch(
         commit=False,
         base_offset=8,
@@ -227,7 +227,7 @@ def test_an_end_marker_is_a_transactional_control_batch() -> None:
     assert AioBatch(raw).is_control_batch
 
 
-def test_a_control_batch_of_several_records() -> None:
+def test_control_batch_may_hold_several_records() -> None:
     controls = [(ControlType.SNAPSHOT_HEADER, b"head"), (ControlType.KRAFT_VERSION, b"version")]
     batch = RecordBatch(control_batch(controls, base_offset=3, timestamp=START, leader_epoch=2))
     assert not batch.is_transactional
@@ -238,7 +238,7 @@ def test_a_control_batch_of_several_records() -> None:
     ]
 
 
-def test_control_records_of_unknown_kind_and_broken_ones() -> None:
+def test_unknown_control_type_is_none_and_malformed_key_is_corrupt() -> None:
     unknown = build_batch([Record(0, START, b"\0\0\0\x63", b"")], control=True)
     assert control_type(RecordBatch(unknown)) is None
     for key in (None, b"", b"\0\0\0"):
@@ -287,24 +287,24 @@ WHOLE = "0c 00 00 00 01 01 00"
         ("16 00 00 00 01 01 02 02 61 7e 00 00", 1),  # a header's value longer than the record
     ],
 )
-def test_damaged_records_are_a_corrupt_batch(payload: str, count: int) -> None:
+def test_malformed_records_raise_corrupt_batch(payload: str, count: int) -> None:
     with pytest.raises(CorruptBatch):
         list(read_records(with_payload(bytes.fromhex(payload), count)))
 
 
-def test_the_table_of_damages_starts_from_a_sound_record() -> None:
+def test_base_record_of_the_malformed_cases_is_valid() -> None:
     [record] = read_records(with_payload(bytes.fromhex(WHOLE)))
     assert record == Record(0, START, None, None)
 
 
-def test_a_headers_name_may_be_any_bytes() -> None:
+def test_invalid_utf8_in_a_header_key_is_replaced() -> None:
     [record] = read_records(with_payload(bytes.fromhex("14 00 00 00 01 01 02 04 61 ff 01")))
     assert record.headers == (Header("a\ufffd", None),)
 
 
 @settings(max_examples=300, deadline=None)
 @given(st.binary(max_size=300), st.integers(-2, 20), st.integers(0, 7))
-def test_garbage_payloads_are_a_corrupt_batch(payload: bytes, count: int, codec: int) -> None:
+def test_random_payload_raises_only_corrupt_batch(payload: bytes, count: int, codec: int) -> None:
     for read in (read_records, read_times):
         with suppress(CorruptBatch):
             list(read(with_payload(payload, count, codec)))
@@ -312,7 +312,7 @@ def test_garbage_payloads_are_a_corrupt_batch(payload: bytes, count: int, codec:
 
 @settings(max_examples=200, deadline=None)
 @given(st.sampled_from(Codec), st.lists(st.tuples(st.integers(0, 10_000), st.integers(0, 255)), min_size=1, max_size=4))
-def test_damaged_payloads_are_records_or_a_corrupt_batch(codec: Codec, damages: list[tuple[int, int]]) -> None:
+def test_corrupted_payload_decodes_or_raises_corrupt_batch(codec: Codec, damages: list[tuple[int, int]]) -> None:
     raw = bytearray(build_batch(some_records(), codec=codec))
     for position, value in damages:
         raw[61 + position % (len(raw) - 61)] = value
@@ -322,7 +322,7 @@ def test_damaged_payloads_are_records_or_a_corrupt_batch(codec: Codec, damages: 
 
 
 @pytest.mark.parametrize("codec", Codec, ids=lambda codec: codec.name)
-def test_unpacking_is_bounded(codec: Codec) -> None:
+def test_decompressed_size_is_limited(codec: Codec) -> None:
     batch = RecordBatch(build_batch([Record(0, START, None, bytes(1_000_000))], codec=codec))
     assert len(list(read_records(batch, 1_000_100))) == 1
     with pytest.raises(CorruptBatch):
@@ -330,7 +330,7 @@ def test_unpacking_is_bounded(codec: Codec) -> None:
 
 
 @pytest.mark.parametrize("codec", Codec)
-def test_repacked_a_batch_says_the_same(codec: Codec) -> None:
+def test_recompression_preserves_the_header_and_records(codec: Codec) -> None:
     records = [Record(7 + i, 1000 + i, b"k%d" % i, b"v" * 100, (Header("h", None),)) for i in range(20)]
     options: dict[str, Any] = {
         "base_offset": 7,
@@ -348,7 +348,7 @@ def test_repacked_a_batch_says_the_same(codec: Codec) -> None:
         assert bytes(batch.view) == build_batch(records, codec=codec, **options)
 
 
-def test_what_cannot_be_unpacked_cannot_be_repacked() -> None:
+def test_recompression_rejects_oversized_and_corrupt_batches() -> None:
     batch = build_batch([Record(0, 1000, b"k", bytes(1000))], codec=Codec.ZSTD)
     with pytest.raises(CorruptBatch, match=r"(more than|limited to) 500"):
         repack(RecordBatch(batch), Codec.NONE, max_bytes=500)
@@ -356,7 +356,7 @@ def test_what_cannot_be_unpacked_cannot_be_repacked() -> None:
         repack(RecordBatch(batch[:61] + bytes(len(batch) - 61)), Codec.GZIP)
 
 
-def test_so_many_records_may_be_opened_and_no_more() -> None:
+def test_decoded_record_count_is_limited() -> None:
     batch = RecordBatch(build_batch([Record(i, 1000, b"k", b"v") for i in range(10)]))
     assert len(list(read_records(batch, max_records=10))) == 10
     with pytest.raises(CorruptBatch, match="10 records, but at most 9 may be decoded"):

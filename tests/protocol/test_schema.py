@@ -70,11 +70,11 @@ class Defaults(Data, versions="0-9", flexible="1+"):
         ("none", NO_VERSIONS),
     ],
 )
-def test_version_ranges_in_kafkas_notation(text: str, expected: VersionRange) -> None:
+def test_version_ranges_are_parsed_from_kafka_notation(text: str, expected: VersionRange) -> None:
     assert parse_versions(text) == expected
 
 
-def test_a_version_range_tells_its_members_and_unpacks() -> None:
+def test_version_range_supports_membership_and_unpacking() -> None:
     low, high = LikeRequest.VERSIONS
     assert (low, high) == (1, 12)
     assert 1 in LikeRequest.VERSIONS
@@ -86,7 +86,7 @@ def test_a_version_range_tells_its_members_and_unpacks() -> None:
     assert (str(VersionRange(0, 3)), str(VersionRange(2, 2))) == ("0-3", "2")
 
 
-def test_a_message_knows_its_key_versions_and_partner() -> None:
+def test_request_class_exposes_key_versions_and_response() -> None:
     assert LikeRequest.KEY is ApiKey.METADATA
     assert LikeRequest.FLEXIBLE == 9
     assert LikeRequest.RESPONSE is LikeResponse
@@ -94,7 +94,7 @@ def test_a_message_knows_its_key_versions_and_partner() -> None:
     assert LateRequest.FLEXIBLE is None
 
 
-def test_every_field_has_kafkas_default() -> None:
+def test_field_defaults_match_kafka() -> None:
     made = Defaults()  # type: ignore[call-arg]  # The type checker requires the fields without an explicit default.
     assert made.flag is False
     assert (made.number, made.ratio, made.text, made.blob) == (0, 0.0, "", b"")
@@ -110,7 +110,7 @@ def test_every_field_has_kafkas_default() -> None:
     assert made.unknown_tagged_fields is None
 
 
-def test_lists_are_fresh_and_default_structs_are_shared_but_refuse_assignments() -> None:
+def test_default_lists_are_unshared_and_default_structs_are_immutable() -> None:
     one, other = Defaults(), Defaults()  # type: ignore[call-arg]  # as above
     one.items.append(1)
     assert other.items == []
@@ -121,13 +121,13 @@ def test_lists_are_fresh_and_default_structs_are_shared_but_refuse_assignments()
     assert other.inner.number == 0
 
 
-def test_a_default_struct_equals_one_made_by_hand() -> None:
+def test_default_struct_equals_a_constructed_one() -> None:
     assert Defaults().inner == LikeRequest.Inner(number=0)  # type: ignore[call-arg]  # as above
     assert LikeRequest.Inner(number=0) == Defaults().inner  # type: ignore[call-arg]  # as above
     assert isinstance(Defaults().inner, LikeRequest.Inner)  # type: ignore[call-arg]  # as above
 
 
-def test_instances_have_slots_and_only_the_declared_ones() -> None:
+def test_undeclared_fields_and_positional_arguments_are_rejected() -> None:
     made: Any = LikeRequest(topic="t", inner=LikeRequest.Inner(number=1))
     with pytest.raises(AttributeError):
         made.tpoic = "x"
@@ -149,7 +149,7 @@ def test_equality_is_by_fields_and_class() -> None:
         hash(one)
 
 
-def test_the_text_of_a_message_hides_payloads() -> None:
+def test_repr_hides_payloads() -> None:
     made = Defaults(  # type: ignore[call-arg]  # as above
         blob=b"b" * 33, records=memoryview(bytes(1000)), text="short"
     )
@@ -160,14 +160,14 @@ def test_the_text_of_a_message_hides_payloads() -> None:
     assert repr(LikeRequest.Inner.Deep()) == "LikeRequest.Inner.Deep(flag=True)"
 
 
-def test_fields_are_described_in_the_order_of_the_wire() -> None:
+def test_fields_are_listed_in_wire_order() -> None:
     assert [one.name for one in LikeRequest.fields] == ["topic", "retries", "inner", "items"]
     assert LikeRequest.fields[2].type is LikeRequest.Inner
     assert LikeRequest.fields[3].type is LikeRequest.Inner.Deep
     assert LikeRequest.fields[3].is_array
 
 
-def test_a_record_has_a_type_number_or_none() -> None:
+def test_record_type_key_is_optional() -> None:
     class TopicLike(Record, key=2, versions="0", flexible="0+"):
         name: String
 
@@ -187,7 +187,7 @@ def test_a_record_has_a_type_number_or_none() -> None:
         ("String", field(nullable="1+"), "does not allow None"),
     ],
 )
-def test_a_wrong_declaration_is_said_at_its_first_use(annotation: str, given: Any, reason: str) -> None:
+def test_invalid_declaration_fails_on_first_use(annotation: str, given: Any, reason: str) -> None:
     namespace: dict[str, Any] = {"__annotations__": {"wrong": annotation}, "__module__": __name__}
     if given is not None:
         namespace["wrong"] = given
@@ -196,7 +196,7 @@ def test_a_wrong_declaration_is_said_at_its_first_use(annotation: str, given: An
         made()
 
 
-def test_making_a_class_is_cheap() -> None:
+def test_declaring_a_class_is_fast() -> None:
     def make() -> float:
         started = time.perf_counter()
         for _ in range(100):
@@ -211,7 +211,7 @@ def test_making_a_class_is_cheap() -> None:
     assert min(make() for _ in range(5)) < 0.000_5
 
 
-def test_declarations_do_not_pull_in_the_compiler() -> None:
+def test_declarations_do_not_import_the_compiler() -> None:
     code = (
         "import sys; import blumfeld.protocol.messages.produce; "
         "print([name for name in ('compile', 'decoders', 'encoders') if 'blumfeld.protocol.' + name in sys.modules])"

@@ -64,21 +64,21 @@ def may(access: Access | None, operation: str, kind: str, name: str) -> bool:
          "read topic ab, write topic abc", "write topic a, read topic abcd"),
     ],
 )  # fmt: skip
-def test_rules(acls: list[str], allowed: str, refused: str) -> None:
+def test_acls_allow_and_deny_operations(acls: list[str], allowed: str, refused: str) -> None:
     access = authorizer(*acls).access_of(ALICE, HOME)
     for text, answer in ((allowed, True), (refused, False)):
         for wanted in filter(None, text.split(", ")):
             assert may(access, *wanted.split()) is answer, wanted
 
 
-def test_super_users_may_do_everything() -> None:
+def test_super_users_bypass_acls() -> None:
     guard = authorizer("deny * all topic *", super_users=["User:alice"])
     assert guard.access_of(ALICE, HOME) is None
     assert guard.access_of(ALICE._replace(by_token=True), HOME) is None
     assert not may(guard.access_of(BOB, HOME), "read", "topic", "a")
 
 
-def test_everybody_may_do_what_no_acl_is_about() -> None:
+def test_allow_everyone_applies_only_to_resources_without_acls() -> None:
     guard = Authorizer((), everybody=True, tell=lambda _: None)
     assert may(guard.access_of(ANONYMOUS, HOME), "cluster_action", "cluster", "kafka-cluster")
     everywhere = guard.access_of(BOB, HOME)
@@ -106,13 +106,13 @@ def test_everybody_may_do_what_no_acl_is_about() -> None:
         (["allow alice write group a"], False),
     ],
 )
-def test_whether_anything_of_a_type_may_be_written(acls: list[str], anywhere: bool) -> None:
+def test_authorization_by_resource_type(acls: list[str], anywhere: bool) -> None:
     access = authorizer(*acls).access_of(ALICE, HOME)
     assert access is not None
     assert access.rules.allow_somewhere(Operation.WRITE, ResourceType.TOPIC) is anywhere
 
 
-def test_what_answers_tell_is_what_may_be_done() -> None:
+def test_authorized_operations_reflect_the_acls() -> None:
     access = authorizer("allow alice read topic a", "allow * alter cluster kafka-cluster").access_of(ALICE, HOME)
     assert access is not None
     assert access.on_topic("a") == 1 << Operation.READ | 1 << Operation.DESCRIBE
@@ -123,7 +123,7 @@ def test_what_answers_tell_is_what_may_be_done() -> None:
     assert only.on_cluster() == 0, "the cluster may not be described"
 
 
-def test_decisions_follow_the_acls() -> None:
+def test_acl_changes_apply_to_new_decisions() -> None:
     guard = authorizer("allow alice read topic a")
     before = guard.access_of(ALICE, HOME)
     assert before is guard.access_of(ALICE, HOME)
@@ -135,7 +135,7 @@ def test_decisions_follow_the_acls() -> None:
     assert not may(guard.access_of(BOB, HOME), "read", "topic", "a")
 
 
-def test_those_whom_the_same_acls_concern_share_what_is_worked_out() -> None:
+def test_clients_with_the_same_acls_share_cached_rules() -> None:
     guard = authorizer("allow * read topic a", "allow alice read topic b @10.0.0.9")
     rules = [guard.access_of(who, host).rules for who, host in ((BOB, HOME), (ANONYMOUS, "10.0.0.7"), (ALICE, HOME))]  # type: ignore[union-attr]
     assert rules[0] is rules[1] is not rules[2]
@@ -144,18 +144,18 @@ def test_those_whom_the_same_acls_concern_share_what_is_worked_out() -> None:
 
 
 @pytest.mark.parametrize("written", ["::1", "0:0:0:0:0:0:0:1"])
-def test_an_ipv6_address_may_be_written_as_java_does(written: str) -> None:
+def test_ipv6_host_matches_in_short_and_java_notation(written: str) -> None:
     guard = authorizer(f"allow alice read topic a @{written}")
     assert may(guard.access_of(ALICE, "::1"), "read", "topic", "a")
     assert not may(guard.access_of(ALICE, "::2"), "read", "topic", "a")
 
 
-def test_an_ipv4_address_is_one_on_a_listener_for_both() -> None:
+def test_ipv4_host_matches_an_ipv4_mapped_address() -> None:
     guard = authorizer("allow alice read topic a @10.0.0.1")
     assert may(guard.access_of(ALICE, "::ffff:10.0.0.1"), "read", "topic", "a")
 
 
-def test_refusals_are_told_unless_one_only_looks() -> None:
+def test_denials_are_logged_except_for_silent_checks() -> None:
     refusals: list[str] = [""]
     access = authorizer(refusals=refusals).access_of(ALICE, HOME)
     assert access is not None
@@ -168,7 +168,7 @@ def _matching(acls: Iterable[str], **wanted: Any) -> list[str]:
     return [one for one in acls if Filter(**wanted).matches(acl(one))]
 
 
-def test_filters() -> None:
+def test_acl_filters_match_by_each_field() -> None:
     acls = [
         "allow alice read topic a",
         "deny alice all topic ab*",
@@ -185,7 +185,7 @@ def test_filters() -> None:
     assert _matching(acls, operation=Operation.READ, permission_type=Permission.ALLOW) == [acls[0], acls[2]]
 
 
-def test_names_that_no_topic_can_have_fill_no_memory() -> None:
+def test_very_long_resource_names_are_not_cached() -> None:
     access = authorizer("allow alice read group g*").access_of(ALICE, HOME)
     assert access is not None
     assert may(access, "read", "group", "g" * 30_000)

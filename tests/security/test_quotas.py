@@ -41,7 +41,7 @@ RATES = {
 
 
 @pytest.mark.parametrize("name", RATES)
-def test_a_rate_over_its_limit_waits_as_long_as_by_apache_kafka(name: str) -> None:
+def test_throttle_time_matches_apache_kafka(name: str) -> None:
     window, limit, steps = RATES[name]
     rate, begin = Rate(window), 1_000_000
     waits = []
@@ -51,7 +51,7 @@ def test_a_rate_over_its_limit_waits_as_long_as_by_apache_kafka(name: str) -> No
     assert waits == steps
 
 
-def test_a_token_bucket_in_debt_refuses_until_it_is_out_of_it() -> None:
+def test_token_bucket_throttles_while_its_balance_is_negative() -> None:
     bucket, begin, told = TokenBucket(Window()), 1_000_000, []
     steps = [(0, 50, 0), (0, 10, 0), (0, 1, 1000), (900, 1, 100), (1000, 1, 0), (1000, 3, 200), (1100, 1, 100)]
     steps += [(1200, 1, 0), (30000, 1, 0)]
@@ -89,7 +89,7 @@ def test_the_most_specific_of_eight_levels_applies() -> None:
     assert not Limits("consumer_byte_rate", others)
 
 
-def test_a_client_without_an_id_has_its_users_quota_or_none() -> None:
+def test_client_without_an_id_gets_only_user_quotas() -> None:
     quotas = {frozenset(entity): {"k": float(i)} for i, (entity, _) in enumerate(ORDER, start=1)}
     assert Limits("k", quotas).of("ann", "") == Limit(("ann", ""), 3)
     assert Limits("k", quotas).of("bob", "") == Limit(("bob", ""), 6)
@@ -101,11 +101,11 @@ def test_a_client_without_an_id_has_its_users_quota_or_none() -> None:
     [("10.0.0.1", "10.0.0.1"), ("localhost", "127.0.0.1"), ("::ffff:10.0.0.1", "10.0.0.1"), ("0:0:0:0:0:0:0:1", "::1")]
     + [(name, None) for name in ("broker", "10.0.0", "")],
 )
-def test_addresses_are_written_in_one_way(name: str, found: str | None) -> None:
+def test_ip_addresses_are_normalized(name: str, found: str | None) -> None:
     assert address(name) == found
 
 
-def test_who_has_left_is_forgotten_when_others_come() -> None:
+def test_idle_meters_expire_when_new_clients_arrive() -> None:
     meters: Meters[int, Rate] = Meters(lambda: Rate(Window()))
     for client in range(5000):
         meters.of(client, client * 100).record(1, client * 100)

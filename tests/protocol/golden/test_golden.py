@@ -35,7 +35,7 @@ def whole_frame(body: bytes) -> bytes:
 
 
 @pytest.mark.parametrize("exchange", EXCHANGES)
-def test_a_request_is_read_and_written_again_the_same(exchange: Exchange, request: pytest.FixtureRequest) -> None:
+def test_recorded_request_round_trips(exchange: Exchange, request: pytest.FixtureRequest) -> None:
     header, body = decode_request_header(exchange.request)
     assert (header.request_api_key, header.request_api_version) == (exchange.key, exchange.version)
     message = request_class(exchange.key).decode(body, exchange.version)
@@ -45,12 +45,12 @@ def test_a_request_is_read_and_written_again_the_same(exchange: Exchange, reques
 
 
 @pytest.mark.parametrize("exchange", EXCHANGES)
-def test_a_response_is_read_and_written_again_the_same(exchange: Exchange) -> None:
+def test_recorded_response_round_trips(exchange: Exchange) -> None:
     correlation_id, response = decode_response(exchange.response, exchange.key, exchange.version)
     written = encode_response(correlation_id, exchange.version, response)
     assert b"".join(written) == whole_frame(exchange.response)
 
 
 @pytest.mark.parametrize("client", LEAST_APIS)
-def test_the_recording_shows_the_apis_that_the_client_uses(client: str) -> None:
+def test_recording_covers_the_apis_of_the_client(client: str) -> None:
     assert len({exchange.key for exchange in golden(client)}) >= LEAST_APIS[client]

@@ -23,7 +23,7 @@ from tests.protocol.messages.samples import samples
 OFFSETS, TRANSACTIONS = offsets_log.RECORD_TYPES, transactions_log.RECORD_TYPES
 
 
-def test_a_key_has_its_type_in_front_and_a_value_its_version() -> None:
+def test_key_is_prefixed_with_its_type_and_value_with_its_version() -> None:
     key = OffsetCommitKey(group="g", topic="t", partition=3)
     assert encode_key(key) == bytes.fromhex("0001") + b"\0\x01g" + b"\0\x01t" + bytes.fromhex("00000003")
     value = OffsetCommitValue(offset=5, leader_epoch=2, metadata="", commit_timestamp=7)
@@ -31,7 +31,7 @@ def test_a_key_has_its_type_in_front_and_a_value_its_version() -> None:
 
 
 @pytest.mark.parametrize("types", [OFFSETS, TRANSACTIONS])
-def test_keys_and_values_come_out_of_their_frames_again(types: RecordTypes) -> None:
+def test_keys_and_values_round_trip(types: RecordTypes) -> None:
     for key_type, value_type in types:
         for key in samples(Versioned(key_type, 0)):
             assert isinstance(key, key_type)
@@ -43,16 +43,16 @@ def test_keys_and_values_come_out_of_their_frames_again(types: RecordTypes) -> N
 
 
 @pytest.mark.parametrize("module", [offsets_log, transactions_log, share_state_log], ids=lambda module: module.__name__)
-def test_every_record_that_is_declared_has_its_type(module: ModuleType) -> None:
+def test_every_declared_record_has_a_registered_type(module: ModuleType) -> None:
     assert declared_in(module) == [message for pair in module.RECORD_TYPES for message in pair]
 
 
-def test_a_type_that_we_do_not_know_is_for_skipping() -> None:
+def test_unknown_record_type_decodes_to_none() -> None:
     assert OFFSETS.decode_key(bytes.fromhex("7fff 0001 67")) is None
     assert TRANSACTIONS.decode_key(bytes.fromhex("0001 0001 67")) is None
 
 
-def test_a_known_type_that_is_damaged_is_an_error() -> None:
+def test_corrupt_record_of_a_known_type_raises_protocol_error() -> None:
     for data in ("", "00", "0001 0005 67"):
         with pytest.raises(ProtocolError):
             OFFSETS.decode_key(bytes.fromhex(data))
@@ -62,7 +62,7 @@ def test_a_known_type_that_is_damaged_is_an_error() -> None:
             OFFSETS.decode_value(key, bytes.fromhex(data))
 
 
-def test_a_versioned_message_says_its_version() -> None:
+def test_versioned_message_is_prefixed_with_its_version() -> None:
     subscription = ConsumerProtocolSubscription(topics=["t"], generation_id=4)
     encoded = encode_versioned(subscription, 2)
     assert encoded[:2] == b"\0\x02"

@@ -33,14 +33,14 @@ def definitions_in_jars() -> dict[str, Definition]:
 
 
 @messages
-def test_a_declaration_agrees_with_the_definition_that_kafka_python_ships(message: type[Message]) -> None:
+def test_declaration_matches_the_definition_in_kafka_python(message: type[Message]) -> None:
     definition = of_kafka_python().get(message.__name__)
     assert definition is None or differences(message, definition) == []
 
 
 @pytest.mark.java
 @messages
-def test_a_declaration_agrees_with_the_definition_in_kafkas_jars(
+def test_declaration_matches_the_definition_in_the_kafka_jars(
     message: type[Message], definitions_in_jars: dict[str, Definition]
 ) -> None:
     definition = definitions_in_jars.get(message.__name__)
@@ -48,7 +48,7 @@ def test_a_declaration_agrees_with_the_definition_in_kafkas_jars(
 
 
 @pytest.mark.java
-def test_declared_and_defined_are_the_same_versions_but_for_what_came_after_the_jars(
+def test_declared_versions_match_the_jars_except_for_newer_messages(
     definitions_in_jars: dict[str, Definition],
 ) -> None:
     defined = {

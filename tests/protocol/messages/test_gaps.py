@@ -81,7 +81,7 @@ def gaps() -> list[Versioned]:
     return [subject for subject in all_versions() if not any(oracle.has(subject) for oracle in oracles)]
 
 
-def test_nothing_but_the_known_gaps_is_without_an_oracle() -> None:
+def test_only_the_listed_messages_lack_an_oracle() -> None:
     expected = [
         subject
         for subject in all_versions()
@@ -90,7 +90,7 @@ def test_nothing_but_the_known_gaps_is_without_an_oracle() -> None:
     assert [str(subject) for subject in gaps()] == [str(subject) for subject in expected]
 
 
-def test_kafka_python_lacks_the_messages_between_nodes_and_no_others() -> None:
+def test_kafka_python_lacks_only_the_listed_apis() -> None:
     oracle = KafkaPython()
     lacking = {module_of(s) for s in all_versions() if not oracle.has(s) and str(s) not in MESSAGES_IN_NEITHER}
     whole = {module_of(s) for s in all_versions() if str(s).startswith("UnregisterController")}

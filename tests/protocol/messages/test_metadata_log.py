@@ -20,11 +20,11 @@ from tests.protocol.messages.samples import samples
 FEATURE = FeatureLevelRecord(name="metadata.version", feature_level=25)
 
 
-def test_the_frame_is_its_version_the_type_and_the_records_version() -> None:
+def test_frame_starts_with_frame_version_type_and_record_version() -> None:
     assert encode_metadata_record(FEATURE, 0) == bytes.fromhex("01 0c 00 11") + b"metadata.version" + b"\x00\x19\x00"
 
 
-def test_every_record_in_every_version_comes_out_of_its_frame_again() -> None:
+def test_every_record_round_trips_in_every_version() -> None:
     for record_type in METADATA_RECORDS.values():
         for version in record_type.VERSIONS.all:
             for record in samples(Versioned(record_type, version)):
@@ -34,13 +34,13 @@ def test_every_record_in_every_version_comes_out_of_its_frame_again() -> None:
                 assert decode_versioned_metadata_record(memoryview(framed)) == (record, version)
 
 
-def test_a_frame_may_have_its_numbers_in_more_bytes_than_they_need() -> None:
+def test_frame_header_accepts_non_minimal_varints() -> None:
     framed = encode_metadata_record(FEATURE, 0)
     assert decode_metadata_record(framed) == FEATURE
     assert decode_metadata_record(b"\x01\x8c\x00\x80\x00" + framed[3:]) == FEATURE
 
 
-def test_every_type_that_is_declared_is_in_the_table() -> None:
+def test_every_declared_record_type_is_registered() -> None:
     declared = [m for m in other_messages() if m.__module__ == TopicRecord.__module__]
     assert sorted(METADATA_RECORDS) == sorted(message.KEY for message in declared)
     assert len(METADATA_RECORDS) == 27
@@ -59,7 +59,7 @@ def test_every_type_that_is_declared_is_in_the_table() -> None:
         ("01 14 00 00 00", "1 unexpected trailing bytes"),
     ],
 )
-def test_what_we_do_not_know_is_never_skipped(value: str, reason: str) -> None:
+def test_unknown_or_malformed_record_raises_protocol_error(value: str, reason: str) -> None:
     with pytest.raises(ProtocolError, match=reason):
         decode_metadata_record(bytes.fromhex(value))
 

@@ -9,7 +9,7 @@ from tests.protocol.messages.recordings import Recording, recordings
 
 
 @pytest.mark.parametrize("recording", recordings(), ids=lambda recording: f"{recording.subject}-{recording.release}")
-def test_what_kafka_wrote_is_read_as_kafka_reads_it_and_written_the_same(recording: Recording) -> None:
+def test_recorded_message_decodes_like_kafka_and_round_trips(recording: Recording) -> None:
     declaration, version = recording.subject
     message = declaration.decode(recording.data, version)
     assert disagreements(message, version, recording.fields) == []

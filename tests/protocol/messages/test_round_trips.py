@@ -36,7 +36,7 @@ def kafka() -> Iterator[Kafka | None]:
 
 
 @pytest.mark.parametrize("subject", all_versions(), ids=str)
-def test_a_message_survives_the_wire_and_every_oracle_writes_the_same(kafka: Kafka | None, subject: Versioned) -> None:
+def test_message_round_trips_and_matches_every_oracle(kafka: Kafka | None, subject: Versioned) -> None:
     oracles = [oracle for oracle in ORACLES if oracle.has(subject)]
 
     @sized
@@ -85,7 +85,7 @@ def _forget(value: object) -> None:
 
 
 @pytest.mark.java
-def test_apache_kafka_was_asked(kafka: Kafka | None) -> None:
+def test_apache_kafka_oracle_is_available(kafka: Kafka | None) -> None:
     require_java()
     assert kafka is not None
     answer = kafka.ask(Versioned(MetadataRequest, 0), bytes.fromhex("00000001 0001 61"))

@@ -56,7 +56,9 @@ class Issuer(asyncio.Protocol):
         ("200 OK", [], "failed to get a token"),
     ],
 )
-async def test_tokens_for_a_secret(status: str, said: object, result: str) -> None:
+async def test_client_credentials_grant_returns_a_cached_token_or_an_error(
+    status: str, said: object, result: str
+) -> None:
     issuer = Issuer(status, said)
     server = await asyncio.get_running_loop().create_server(lambda: issuer, "127.0.0.1", 0)
     get = source(
@@ -75,7 +77,7 @@ async def test_tokens_for_a_secret(status: str, said: object, result: str) -> No
     issuer.transport.close()
 
 
-async def test_an_issuer_that_only_its_clients_trust(tmp_path: Path) -> None:
+async def test_token_endpoint_is_verified_with_the_configured_trust_store(tmp_path: Path) -> None:
     here = Certificates(tmp_path)
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     context.load_cert_chain(here.server)
@@ -89,7 +91,7 @@ async def test_an_issuer_that_only_its_clients_trust(tmp_path: Path) -> None:
     server.close()
 
 
-async def test_tokens_of_files_and_given_ones(tmp_path: Path) -> None:
+async def test_token_is_read_from_a_file_or_a_property(tmp_path: Path) -> None:
     path = tmp_path / "token"
     get = source({URL: path.as_uri()})
     with pytest.raises(LoginRefused, match="cannot read the token file"):
@@ -99,7 +101,7 @@ async def test_tokens_of_files_and_given_ones(tmp_path: Path) -> None:
     assert await source({"blumfeld.oauth.token": " x.y.z "})() == "x.y.z"
 
 
-async def test_unsecured_tokens_are_what_an_unsecured_listener_takes() -> None:
+async def test_generated_unsecured_token_passes_unsecured_validation() -> None:
     options = {"unsecuredLoginStringClaim_sub": "alice", "unsecuredLoginListClaim_scope": "|a|b"}
     rules = UnsecuredRules(scopes=("a", "b"))
     assert unsecured_bearer(await source({}, options)(), rules, ENV.clock.time_ms()).name == "alice"
@@ -113,7 +115,7 @@ async def test_unsecured_tokens_are_what_an_unsecured_listener_takes() -> None:
         ({URL: "https://127.0.0.1/"}, "client.credentials.client.id: no value"),
     ],
 )
-def test_what_is_missing_is_said(properties: dict[str, str], says: str) -> None:
+def test_incomplete_token_source_config_is_rejected(properties: dict[str, str], says: str) -> None:
     with pytest.raises(ConfigError) as error:
         source(properties)
     assert says in str(error.value)

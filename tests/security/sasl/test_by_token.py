@@ -41,7 +41,7 @@ async def log_in(token_id: str, proof: str, properties: dict[str, str], *extra: 
     return last
 
 
-async def test_whom_a_token_stands_for() -> None:
+async def test_delegation_token_authenticates_as_its_owner() -> None:
     step = await log_in("an-id", b64encode(hmac_of("s3cret", "an-id")).decode(), SECRET)
     assert (step.principal, step.ends_at_ms) == (Principal("User", "alice", by_token=True), 5)
 
@@ -54,7 +54,7 @@ async def test_whom_a_token_stands_for() -> None:
         ("an-id", {}, "delegation.token.secret.key is not set"),
     ],
 )
-async def test_who_is_refused(token_id: str, properties: dict[str, str], why: str) -> None:
+async def test_invalid_delegation_token_is_rejected(token_id: str, properties: dict[str, str], why: str) -> None:
     with pytest.raises(LoginRefused, match=why) as refused:
         await log_in(token_id, "wrong", properties)
     assert refused.value.told is None

@@ -21,7 +21,7 @@ PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule"
         (f"{PLAIN} required;", {}),
     ],
 )  # fmt: skip
-def test_one_module(text: str, options: dict[str, str]) -> None:
+def test_login_module_and_options_are_parsed(text: str, options: dict[str, str]) -> None:
     (module,) = parse_jaas(text)
     assert (module.name, module.short_name, module.options) == (PLAIN, "PlainLoginModule", options)
 
@@ -38,14 +38,14 @@ def test_one_module(text: str, options: dict[str, str]) -> None:
         (f"{PLAIN}", "is missing at the end"),
     ],
 )
-def test_what_is_missing_is_said_and_no_secret(text: str, says: str) -> None:
+def test_syntax_error_names_the_cause_without_leaking_secrets(text: str, says: str) -> None:
     with pytest.raises(JaasError) as error:
         parse_jaas(text)
     assert says in str(error.value)
     assert "topsecret" not in str(error.value)
 
 
-def test_a_file_has_sections_with_modules() -> None:
+def test_jaas_file_is_parsed_into_sections() -> None:
     text = f"KafkaServer {{\n {PLAIN} required a=b;\n x.ScramLoginModule required; }};\nClient {{ y.Z optional b=c; }}"
     sections = parse_jaas_file(text)
     assert {name: [module.short_name for module in modules] for name, modules in sections.items()} == {
@@ -54,12 +54,12 @@ def test_a_file_has_sections_with_modules() -> None:
     }
 
 
-def test_what_is_written_reads_as_it_was() -> None:
+def test_formatted_entry_round_trips() -> None:
     options = {"username": 'a"b\\c', "password": "new\nline;"}
     assert parse_jaas(written(PLAIN, list(options.items())))[0].options == options
 
 
-def test_another_module_is_named() -> None:
+def test_wrong_login_module_is_named_in_the_error() -> None:
     config = Config([Layer("a file", {"sasl.jaas.config": f'{PLAIN} required password="topsecret";'})])
     assert login_module(config, "PlainLoginModule", "p") is not None
     with pytest.raises(ConfigError, match="an entry for ScramLoginModule with this mechanism, not org") as error:

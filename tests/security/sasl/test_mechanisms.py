@@ -35,7 +35,7 @@ def served(properties: dict[str, str]):
         ({**PLAIN, "listener.name.in.plain.sasl.jaas.config": "a.PlainLoginModule required"}, "`;` is missing"),
     ],
 )
-def test_what_is_not_served_is_refused_in_words(properties: dict[str, str], says: str) -> None:
+def test_invalid_mechanism_config_is_rejected_with_the_cause(properties: dict[str, str], says: str) -> None:
     with pytest.raises(ConfigError) as error:
         served(properties)
     assert says in str(error.value)
@@ -57,7 +57,7 @@ def test_what_is_not_served_is_refused_in_words(properties: dict[str, str], says
         (b"\xff" * 1000, "Invalid SASL/PLAIN response: expected 3 tokens, got 1"),
     ],
 )
-def test_plain(token: bytes, told: str | None) -> None:
+def test_plain_accepts_valid_credentials_and_rejects_the_rest(token: bytes, told: str | None) -> None:
     exchange = served(PLAIN)["PLAIN"]()
     if told is None:
         step = exchange.step(token)
@@ -69,12 +69,12 @@ def test_plain(token: bytes, told: str | None) -> None:
     assert "secret" not in refused.value.why
 
 
-def test_a_password_in_its_wrapping_is_recognised_for_the_log() -> None:
+def test_quoted_password_is_diagnosed_for_the_log() -> None:
     with pytest.raises(LoginRefused, match="without the surrounding quotes, spaces or line breaks"):
         served(PLAIN)["PLAIN"]().step(b'\0alice\0"secret"\n')
 
 
-def test_a_client_of_plain_gets_in() -> None:
+def test_plain_client_authenticates() -> None:
     client = PlainClient("alice", "secret")
     assert served(PLAIN)["PLAIN"]().step(client.first()).principal == Principal("User", "alice")
     assert client.step(b"") is None

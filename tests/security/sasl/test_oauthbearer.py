@@ -70,7 +70,7 @@ def unsigned(algorithm: str = "none", **claims: Any) -> str:
     return ".".join(urlsafe_b64encode(json.dumps(part).encode()).decode().rstrip("=") for part in parts) + "."
 
 
-async def test_tokens_of_every_kind_of_key(keys: Path) -> None:
+async def test_tokens_signed_with_every_key_type_are_accepted(keys: Path) -> None:
     door = Door({URL: f"file://{keys}", **EXPECTED})
     for name in ("rsa", "ec", "ed"):
         assert await door.log_in(token(name)) == Step(b"", Principal("User", "alice"), (NOW + 3600) * 1000)
@@ -105,21 +105,21 @@ async def test_tokens_of_every_kind_of_key(keys: Path) -> None:
         ("a" * 70_000, "70000 characters"),
     ],
 )
-async def test_whom_a_token_does_not_let_in(keys: Path, text: str, why: str) -> None:
+async def test_invalid_token_is_rejected_without_being_logged(keys: Path, text: str, why: str) -> None:
     said, told = await Door({URL: f"file://{keys}", **EXPECTED}).log_in(text)
     assert why in said
     assert told == '{"status":"invalid_token"}'
     assert not any(part in said for part in text.split(".") if len(part) > 20)
 
 
-async def test_rules_by_names_of_claims_and_skew(keys: Path) -> None:
+async def test_subject_claim_name_and_clock_skew_are_configurable(keys: Path) -> None:
     names = {"sasl.oauthbearer.sub.claim.name": "client", "sasl.oauthbearer.clock.skew.seconds": "90"}
     door = Door({URL: f"file://{keys}", **names})
     assert (await door.log_in(token(aud=None, client=" bob ", at=NOW - 3680))).principal == Principal("User", "bob")
     assert "expected.audience is not set" in (await door.log_in(token(client="bob")))[0]
 
 
-async def test_keys_of_a_file_that_is_replaced(keys: Path, caplog: pytest.LogCaptureFixture) -> None:
+async def test_key_set_file_is_reloaded_when_replaced(keys: Path, caplog: pytest.LogCaptureFixture) -> None:
     door = Door({URL: f"file:{keys}".replace(".", "%2E"), **EXPECTED})
     keys.write_text("{")
     assert (await door.log_in(token())).principal
@@ -150,7 +150,7 @@ class Issuer(asyncio.Protocol):
         self.transport.write(answer.encode())
 
 
-async def test_keys_of_an_address(caplog: pytest.LogCaptureFixture) -> None:
+async def test_key_set_is_fetched_over_http_and_refreshed(caplog: pytest.LogCaptureFixture) -> None:
     issuer = Issuer()
     server = await asyncio.get_running_loop().create_server(issuer, "127.0.0.1", 0)
     port = server.sockets[0].getsockname()[1]
@@ -191,7 +191,7 @@ async def test_keys_of_an_address(caplog: pytest.LogCaptureFixture) -> None:
         ({JAAS: f'{MODULE} unsecuredValidatorAllowableClockSkewMs="x";'}, "a non-negative integer"),
     ],
 )
-def test_what_cannot_be_served_is_refused_in_words(properties: dict[str, str], says: str) -> None:
+def test_invalid_oauthbearer_config_is_rejected_with_the_cause(properties: dict[str, str], says: str) -> None:
     with pytest.raises(ConfigError) as error:
         Door(properties)
     assert says in str(error.value)
@@ -209,7 +209,7 @@ def test_what_cannot_be_served_is_refused_in_words(properties: dict[str, str], s
         (token(), '{"status":"invalid_token"}'),
     ],
 )
-async def test_unsecured_tokens_where_they_are_asked_for(text: str, told: str | None) -> None:
+async def test_unsecured_tokens_are_validated_when_enabled(text: str, told: str | None) -> None:
     scope = "" if told is None and "c2NvcGU" not in text else 'unsecuredValidatorRequiredScope="a b"'
     door = Door({JAAS: f'{MODULE} unsecuredLoginStringClaim_sub="me" {scope};'})
     result = await door.log_in(text)
@@ -229,7 +229,7 @@ async def test_unsecured_tokens_where_they_are_asked_for(text: str, told: str | 
         (b"\xff" * 500_000, ""),
     ],
 )
-async def test_first_messages(keys: Path, first: bytes, told: str | None) -> None:
+async def test_client_first_message_is_validated(keys: Path, first: bytes, told: str | None) -> None:
     exchange: Any = Door({URL: f"file://{keys}", **EXPECTED}).begin()
     text = first.replace(b"%s", token().encode())
     if told is None:

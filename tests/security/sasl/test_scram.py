@@ -43,7 +43,7 @@ async def talk(ours: Any, theirs: Any) -> Principal | None:
 
 @pytest.mark.parametrize("mechanism", KINDS)
 @pytest.mark.parametrize(("user", "password"), [("alice", "secret"), ("a,b=c", "ü=, ")])
-async def test_who_knows_the_password_gets_in(mechanism: str, user: str, password: str) -> None:
+async def test_correct_password_authenticates(mechanism: str, user: str, password: str) -> None:
     image = known((user, password), mechanism=mechanism)
     assert await talk(client(user, password, mechanism), server(image, mechanism)) == Principal("User", user)
 
@@ -56,7 +56,7 @@ async def test_who_knows_the_password_gets_in(mechanism: str, user: str, passwor
         ("carol", "secret", "'carol' has no SCRAM-SHA-256 credential, only one for SCRAM-SHA-512"),
     ],
 )
-async def test_unknown_and_wrong_look_the_same(user: str, password: str, why: str) -> None:
+async def test_unknown_user_and_wrong_password_are_indistinguishable(user: str, password: str, why: str) -> None:
     other = known(("carol", "secret"), mechanism="SCRAM-SHA-512")
     image = SecurityImage({**known(("alice", "secret")).scram, **other.scram})
     begin = serve(Ground("SCRAM-SHA-256", "IN", Config(), ENV, lambda: image))
@@ -68,14 +68,14 @@ async def test_unknown_and_wrong_look_the_same(user: str, password: str, why: st
     assert refused.value.told is None
 
 
-async def test_a_server_that_does_not_know_the_password_is_noticed() -> None:
+async def test_client_rejects_an_invalid_server_signature() -> None:
     ours, theirs = client("alice", "secret"), server(known(("alice", "secret")))
     await ours.step(theirs.step(ours.first()).reply)
     with pytest.raises(LoginRefused, match="the server's signature is invalid"):
         ours.step(b"v=" + base64.b64encode(bytes(32)))
 
 
-def test_the_exchange_of_the_specification() -> None:
+def test_server_matches_the_rfc_7677_example() -> None:
     salt = base64.b64decode("W22ZaJ0SNY7soEsUEjb6gQ==")
     kept = credential(SHA_256, "user", SHA_256.salted("pencil", salt, 4096), salt, 4096)
     theirs = server(SecurityImage({("user", 1): kept}))
@@ -90,13 +90,13 @@ def test_the_exchange_of_the_specification() -> None:
     "first",
     [b"", b"p=x,,n=a,r=b", b"n,,n=zo\xc3\xab,r=x", b"n,,n=a=b,r=x", b"n,,r=x", b"n,a=bob,n=alice,r=x", b"\xff" * 9999],
 )
-def test_what_is_no_first_message(first: bytes) -> None:
+def test_malformed_client_first_message_is_rejected(first: bytes) -> None:
     with pytest.raises(LoginRefused):
         server(known(("alice", "x"))).step(first)
 
 
 @pytest.mark.parametrize("last", [b"", b"c=biws,r=other,p=AAAA", b"c=biws,r={nonce},p=AAAA", b"c=biws,r={nonce},p=A"])
-def test_what_is_no_proof(last: bytes) -> None:
+def test_invalid_client_final_message_is_rejected(last: bytes) -> None:
     theirs = server(known(("alice", "x")))
     nonce = theirs.step(b"n,,n=alice,r=x").reply.split(b",")[0].removeprefix(b"r=")
     with pytest.raises(LoginRefused):
@@ -106,7 +106,7 @@ def test_what_is_no_proof(last: bytes) -> None:
 @pytest.mark.parametrize(
     "first", [b"r=other,s=AAAA,i=4096", b"r={nonce}x,s=AAAA,i=99999999", b"r={nonce}x,s=AAAA,i=4095", b"nonsense"]
 )
-async def test_what_a_client_does_not_take(first: bytes) -> None:
+async def test_client_rejects_an_invalid_server_first_message(first: bytes) -> None:
     ours = client("alice", "x")
     with pytest.raises(LoginRefused):
         await ours.step(first.replace(b"{nonce}", ours._nonce.encode()))

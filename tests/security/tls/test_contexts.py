@@ -37,12 +37,12 @@ def server(*settings: str) -> ssl.SSLContext:
         ("protocol=TLSv1.2", (OLD, NEW)),  # ssl.protocol affects only clients.
     ],
 )
-def test_which_protocols_a_listener_speaks(setting: str, versions: tuple[int, int]) -> None:
+def test_listener_tls_versions_follow_the_config(setting: str, versions: tuple[int, int]) -> None:
     context = server(setting)
     assert (context.minimum_version, context.maximum_version) == versions
 
 
-def test_only_the_suites_that_are_named_are_there_before_tls_1_3() -> None:
+def test_only_configured_cipher_suites_are_enabled_before_tls_1_3() -> None:
     suites = (
         "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,TLS_RSA_WITH_AES_256_CBC_SHA,SSL_RSA_WITH_3DES_EDE_CBC_SHA,AES128-SHA"
     )
@@ -60,12 +60,12 @@ def test_only_the_suites_that_are_named_are_there_before_tls_1_3() -> None:
         ("engine.factory.class=com.example.Mine", "Java classes cannot be loaded"),
     ],
 )
-def test_what_a_listener_cannot_have(setting: str, words: str) -> None:
+def test_invalid_listener_tls_config_is_rejected(setting: str, words: str) -> None:
     with pytest.raises(ConfigError, match=words):
         server(setting)
 
 
-def test_a_client_checks_the_name_unless_told_otherwise() -> None:
+def test_client_verifies_the_hostname_unless_disabled() -> None:
     assert client_context(configured()).check_hostname
     lax = client_context(configured("endpoint.identification.algorithm="))
     assert (lax.check_hostname, lax.verify_mode) == (False, ssl.CERT_REQUIRED)
@@ -73,7 +73,7 @@ def test_a_client_checks_the_name_unless_told_otherwise() -> None:
         client_context(configured("endpoint.identification.algorithm=LDAPS"))
 
 
-def test_a_client_speaks_nothing_newer_than_ssl_protocol() -> None:
+def test_ssl_protocol_caps_the_client_tls_version() -> None:
     assert client_context(configured("protocol=TLSv1.2")).maximum_version == OLD
     with pytest.raises(ConfigError, match=r"that ssl.protocol=TLSv1.2 allows"):
         client_context(configured("protocol=TLSv1.2", "enabled.protocols=TLSv1.3"))

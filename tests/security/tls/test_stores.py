@@ -86,7 +86,7 @@ def configured(files: Path, text: str) -> Config:
         "keystore.type=PKCS12 keystore.location=key.p12 keystore.password=secret",
     ],
 )
-def test_a_key_store_of_any_kind_has_the_key_and_its_chain(files: Path, given: str) -> None:
+def test_pem_and_pkcs12_key_stores_provide_the_key_and_chain(files: Path, given: str) -> None:
     config = configured(files, given)
     store = read_key_store(config)
     assert store is not None
@@ -94,7 +94,7 @@ def test_a_key_store_of_any_kind_has_the_key_and_its_chain(files: Path, given: s
     server_context(config, store)  # OpenSSL checks that the key matches the certificate.
 
 
-def test_javas_own_key_store(files: Path) -> None:
+def test_jks_loads_as_key_store_and_trust_store(files: Path) -> None:
     config = configured(files, "keystore.location=key.jks keystore.password=secret key.password=keysecret")
     store = own_keys(config)
     assert [read_certificate(certificate).subject for certificate in store.chain] == ["CN=localhost"]
@@ -110,7 +110,7 @@ def test_javas_own_key_store(files: Path) -> None:
         "truststore.location=ca.p12 truststore.password=secret",
     ],
 )
-def test_a_trust_store_of_any_kind(files: Path, given: str) -> None:
+def test_pem_and_pkcs12_trust_stores_are_loaded(files: Path, given: str) -> None:
     config = configured(files, given)
     assert read_trust_store(config) == (TRUSTED,)
     assert client_context(config).get_ca_certs(binary_form=True) == [TRUSTED]
@@ -124,7 +124,7 @@ def test_only_pkcs12_needs_cryptography(files: Path, monkeypatch: pytest.MonkeyP
     own_keys(configured(files, "keystore.location=key.jks keystore.password=secret key.password=keysecret"))
 
 
-def test_what_is_written_out_may_have_lost_its_line_ends() -> None:
+def test_inline_pem_is_accepted_without_line_breaks() -> None:
     """Line continuations in a properties file remove the line breaks."""
     texts = {
         "ssl.keystore.type": "PEM",
@@ -168,7 +168,9 @@ def test_what_is_written_out_may_have_lost_its_line_ends() -> None:
         ("keystore.key=x keystore.certificate.chain=x", "ssl.keystore.type", "must be PEM"),
     ],
 )
-def test_what_cannot_be_is_named_and_no_password_is(files: Path, given: str, name: str, words: str) -> None:
+def test_invalid_key_store_error_names_the_property_but_no_password(
+    files: Path, given: str, name: str, words: str
+) -> None:
     config = configured(files, given)
     with pytest.raises(ConfigError, match=words) as refusal:
         server_context(config, own_keys(config))
@@ -185,13 +187,13 @@ def test_what_cannot_be_is_named_and_no_password_is(files: Path, given: str, nam
         ("truststore.type=PEM truststore.certificates=x", "ssl.truststore.certificates", "none was found"),
     ],
 )
-def test_a_trust_store_that_cannot_be(files: Path, given: str, name: str, words: str) -> None:
+def test_invalid_trust_store_error_names_the_property(files: Path, given: str, name: str, words: str) -> None:
     with pytest.raises(ConfigError, match=words) as refusal:
         client_context(configured(files, given))
     assert refusal.value.name == name
 
 
-def test_the_oldest_way_to_encrypt_a_key_still_opens() -> None:
+def test_key_in_traditional_openssl_encryption_is_loaded() -> None:
     old = KEY.private_bytes(
         serialization.Encoding.PEM,
         serialization.PrivateFormat.TraditionalOpenSSL,

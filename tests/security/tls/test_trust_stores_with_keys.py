@@ -67,7 +67,7 @@ def test_issuers_of_a_key_entry_are_not_trusted(tmp_path: Path, scheme: pkcs12.P
 
 @pytest.mark.skipif(shutil.which("openssl") is None, reason="needs openssl")
 @pytest.mark.parametrize("options", [[], ["-certpbe", "NONE"]])
-def test_a_store_made_by_openssl(tmp_path: Path, options: list[str]) -> None:
+def test_issuers_in_an_openssl_store_are_not_trusted(tmp_path: Path, options: list[str]) -> None:
     files, store = Certificates(tmp_path), tmp_path / "a.p12"
     command = ["openssl", "pkcs12", "-export", "-in", files.client, "-certfile", files.ca, "-out", str(store)]
     subprocess.run([*command, "-passout", "pass:secret", *options], check=True, timeout=60)

@@ -44,7 +44,7 @@ def named(*parts: list[x509.NameAttribute]) -> bytes:
         (named([ATTRIBUTES(NameOID.DOMAIN_COMPONENT, "org")], [ATTRIBUTES(NameOID.USER_ID, "u")]), "UID=u,DC=org"),
     ],
 )
-def test_names_are_written_as_by_java(name: bytes, text: str) -> None:
+def test_distinguished_names_are_formatted_like_java(name: bytes, text: str) -> None:
     assert distinguished_name(name) == text
 
 
@@ -64,7 +64,7 @@ SHORT = "RULE:^CN=(.*?),OU=ServiceUsers.*$/$1/,RULE:^CN=(.*?),OU=(.*?),O=(.*?)$/
         ("RULE:^OU=.*$/x/", "CN=a", None),
     ],
 )
-def test_rules(rules: str, subject: str, user: str | None) -> None:
+def test_mapping_rules_derive_the_principal_name(rules: str, subject: str, user: str | None) -> None:
     users = Users(load(profile="none", settings=[f"ssl.principal.mapping.rules={rules}"]))
     if user is None:
         with pytest.raises(NoRule):
@@ -74,12 +74,12 @@ def test_rules(rules: str, subject: str, user: str | None) -> None:
 
 
 @pytest.mark.parametrize("rules", ["x", "RULE:a/b", "RULE:(/b/", "DEFAULT/L"])
-def test_rules_that_are_none(rules: str) -> None:
+def test_malformed_mapping_rules_are_rejected(rules: str) -> None:
     with pytest.raises(ConfigError):
         Users(load(profile="none", settings=[f"ssl.principal.mapping.rules={rules}"]))
 
 
-def test_a_certificate_and_nobody() -> None:
+def test_certificate_maps_to_its_subject_and_none_to_anonymous() -> None:
     issued = Authority().issue("client", ["localhost", "127.0.0.1", "::1"])
     certificate = ssl.PEM_cert_to_DER_cert(issued.chain)
     users = Users(load(profile="none"))
@@ -92,7 +92,7 @@ def test_a_certificate_and_nobody() -> None:
             read_certificate(damaged)
 
 
-def test_dates() -> None:
+def test_certificate_validity_dates_are_parsed() -> None:
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([ATTRIBUTES(NameOID.COMMON_NAME, "x")])
     import datetime
