@@ -49,7 +49,7 @@ def test_topic_config_lists_its_override_and_the_broker_value() -> None:
     assert entry.synonyms == (
         Synonym("retention.ms", "1000", Source.DYNAMIC_TOPIC),
         Synonym("log.retention.hours", "5", Source.STATIC_BROKER),
-    ), "the default of hours is not told, as Apache Kafka does not"
+    ), "like Apache Kafka, omit the default of log.retention.hours"
     plain = topic(config, {}, "retention.ms")
     assert (plain.value, plain.source, plain.is_default) == ("18000000", Source.STATIC_BROKER, False)
 

@@ -12,7 +12,7 @@ _PAGE = Path(__file__).parents[2] / "docs" / "reference" / "configuration.md"
 
 def test_configuration_reference_is_up_to_date() -> None:
     assert _PAGE.read_text() == markdown(), (
-        "write it again: python -m blumfeld.config.document > docs/reference/configuration.md"
+        "Regenerate the page: python -m blumfeld.config.document > docs/reference/configuration.md"
     )
 
 

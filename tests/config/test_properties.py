@@ -49,14 +49,14 @@ TEXT = f"log.dirs=/data/b\u00fccher\n{COMMENT}\nnum.partitions=7\n"
 PROPERTIES = {"log.dirs": "/data/b\u00fccher", "num.partitions": "7"}
 SAVED = {
     "UTF-8": TEXT.encode(),
-    "UTF-8 with a mark": codecs.BOM_UTF8 + TEXT.encode(),
-    "UTF-8 with a mark, in Latin-1 all the same": codecs.BOM_UTF8 + TEXT.encode("latin-1"),
+    "UTF-8 with BOM": codecs.BOM_UTF8 + TEXT.encode(),
+    "Latin-1 with a UTF-8 BOM": codecs.BOM_UTF8 + TEXT.encode("latin-1"),
     "Latin-1": TEXT.encode("latin-1"),
-    "UTF-16 as PowerShell's redirection writes it": TEXT.replace("\n", "\r\n").encode("utf-16"),
-    "UTF-16, the other order": codecs.BOM_UTF16_BE + TEXT.encode("utf-16-be"),
-    "UTF-16 without a mark": TEXT.encode("utf-16-le"),
+    "UTF-16 from PowerShell redirection": TEXT.replace("\n", "\r\n").encode("utf-16"),
+    "UTF-16 big-endian": codecs.BOM_UTF16_BE + TEXT.encode("utf-16-be"),
+    "UTF-16 without BOM": TEXT.encode("utf-16-le"),
     "Windows": TEXT.replace("\n", "\r\n").encode(),
-    "an old Macintosh": TEXT.replace("\n", "\r").encode(),
+    "CR line endings": TEXT.replace("\n", "\r").encode(),
     "no newline at the end": TEXT.rstrip().encode(),
 }
 

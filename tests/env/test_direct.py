@@ -32,7 +32,7 @@ async def test_direct_socket_is_unavailable_when_descriptors_run_out(monkeypatch
     theirs.close()
 
 
-@pytest.mark.skipif(not hasattr(socket, "TCP_NOTSENT_LOWAT"), reason="the system does not let us choose")
+@pytest.mark.skipif(not hasattr(socket, "TCP_NOTSENT_LOWAT"), reason="requires TCP_NOTSENT_LOWAT")
 async def test_unsent_bytes_are_bounded_when_the_peer_does_not_read() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         theirs = socket.create_connection(server.getsockname())
@@ -50,7 +50,7 @@ async def test_unsent_bytes_are_bounded_when_the_peer_does_not_read() -> None:
     theirs.close()
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="elsewhere a host's loopback has one address")
+@pytest.mark.skipif(sys.platform != "linux", reason="requires several loopback addresses (Linux)")
 @pytest.mark.parametrize(("source", "is_bounded"), [("127.0.0.1", True), ("127.0.0.2", False)])
 async def test_send_buffer_is_capped_only_for_peers_on_the_same_host(source: str, is_bounded: bool) -> None:
     with (

@@ -54,7 +54,7 @@ def place(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Place]:
         file.close()
 
 
-@pytest.mark.skipif(not hasattr(os, "sendfile"), reason="the platform does not send from files")
+@pytest.mark.skipif(not hasattr(os, "sendfile"), reason="requires os.sendfile")
 def test_send_to_streams_a_file_to_a_non_blocking_socket(place: Place) -> None:
     file = place.create("0.log")
     data = os.urandom(_LARGE)
@@ -272,7 +272,7 @@ with open(sys.argv[1], "r+") as file:
 """
 
 
-@pytest.mark.skipif(sys.platform == "win32", reason="there is but one kind of lock there")
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows has only one kind of file lock")
 def test_lock_conflicts_with_java_file_locks_in_both_directions(tmp_path: Path) -> None:
     path = tmp_path / ".lock"
     held = RealDisk().lock(str(path))
@@ -331,13 +331,13 @@ def test_partially_failed_append_is_rolled_back(tmp_path: Path, monkeypatch: pyt
     file.close()
 
 
-@pytest.mark.skipif(not hasattr(os, "RWF_NOWAIT"), reason="the platform has no reads that never wait")
+@pytest.mark.skipif(not hasattr(os, "RWF_NOWAIT"), reason="requires os.RWF_NOWAIT")
 def test_recently_written_bytes_are_read_from_the_page_cache(tmp_path: Path) -> None:
     file = RealDisk().open(str(tmp_path / "f"), create=True)
     file.append(bytes(100_000))
     cached = file.read_cached(50_000, 10_000)
     if cached is None:
-        pytest.skip("the file system has no reads that never wait")
+        pytest.skip("the file system does not support RWF_NOWAIT")
     assert len(cached) == 10_000
     assert file.is_cached(0, 100_000)
     file.close()

@@ -17,7 +17,7 @@ def test_cpu_time_increases() -> None:
     assert process.own_processor_s() > before[1]
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="only Linux tells")
+@pytest.mark.skipif(sys.platform != "linux", reason="requires /proc (Linux)")
 def test_resident_memory_and_open_files_are_reported() -> None:
     assert 1 << 20 < (process.resident_bytes() or 0) < 1 << 36
     before = process.open_files()

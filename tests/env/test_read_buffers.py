@@ -12,7 +12,7 @@ from blumfeld.env.disk import RealDisk
 from blumfeld.env.read_buffers import KEPT_BYTES, SMALLEST_BYTES, ReadBuffers
 
 MIB = 1 << 20
-needs_counts = pytest.mark.skipif(not hasattr(sys, "getrefcount"), reason="this interpreter counts no references")
+needs_counts = pytest.mark.skipif(not hasattr(sys, "getrefcount"), reason="requires reference counting")
 
 
 @needs_counts
@@ -74,7 +74,7 @@ def test_file_reads_do_not_overwrite_each_other(tmp_path: Path) -> None:
     file.append(b"a" * MIB + b"b" * MIB)
     first, second = file.read_cached(0, MIB), file.read_cached(MIB, MIB)
     if first is None or second is None:
-        pytest.skip("this platform can't tell what is cached")
+        pytest.skip("this platform does not support cached reads")
     assert bytes(first) == b"a" * MIB
     assert bytes(second) == b"b" * MIB
     file.close()

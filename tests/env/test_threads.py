@@ -10,7 +10,7 @@ import pytest
 from blumfeld.env.threads import RealThreads
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="other systems do not say it of a thread")
+@pytest.mark.skipif(sys.platform != "linux", reason="requires per-thread resource usage (Linux)")
 def test_blocking_increments_the_wait_count() -> None:
     threads = RealThreads()
     before = threads.waits()

@@ -40,7 +40,7 @@ class Scrape:
         families = text_string_to_metric_families(self.text)
         self.samples = [Sample(s.name, s.labels, s.value) for family in families for s in family.samples]
         series = [(sample.name, tuple(sorted(sample.labels.items()))) for sample in self.samples]
-        assert len(set(series)) == len(series), "a series is there twice"
+        assert len(set(series)) == len(series), "duplicate series"
 
     def find(self, selector: str) -> list[Sample]:
         """Return the samples that match a PromQL selector, ignoring the job and instance labels."""

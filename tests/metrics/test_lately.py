@@ -22,5 +22,7 @@ def test_quantiles_cover_only_recent_requests() -> None:
     assert found["local"] == [500, 750, 950, 980, 990, 999]
     assert found["total"] == [501, 751, 951, 981, 991, 1000]
     assert found["remote"] == [0.0] * len(QUANTILES)
-    assert quantiles_ms(old, LATELY_S + 1)[0] == [9000.0] * len(QUANTILES), "there are no others"
+    assert quantiles_ms(old, LATELY_S + 1)[0] == [9000.0] * len(QUANTILES), (
+        "old samples are used if there are no recent ones"
+    )
     assert quantiles_ms((), 0.0) == NOTHING

@@ -53,7 +53,7 @@ def test_connection_limit_is_freed_when_idle_clients_disconnect(cluster: Cluster
     assert not is_answered(cluster)
     for connection in silent:
         connection.close()
-    wait_until(lambda: is_answered(cluster), "there is room again")
+    wait_until(lambda: is_answered(cluster), "a new connection is served")
 
 
 def is_answered(cluster: Cluster) -> bool:

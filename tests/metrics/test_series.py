@@ -62,7 +62,7 @@ def test_produced_and_consumed_records_are_counted_once(cluster: Cluster) -> Non
     assert sum_of(f"{prefix}_failedproducerequests_total") == 0
     written, read = (sum_of(f"{prefix}_bytes{way}_total{of_topic}") for way in ("in", "out"))
     assert written > RECORDS * len("record 0")
-    assert read >= 2 * written, "two groups have read all"
+    assert read >= 2 * written, "two groups have consumed every record"
     assert sum_of(f'{prefix}_messagesin_total{{topic=""}}') == RECORDS
     assert sum_of('kafka_network_requestmetrics_requests_total{request="Produce"}') > 0
     assert sum_of("kafka_server_replicamanager_leadercount") == sum_of("kafka_topic_partitions")
@@ -97,7 +97,7 @@ def test_next_broker_reports_cluster_metrics_after_a_broker_failure(cluster: Clu
     first, second, third = cluster.brokers.values()
     assert Scrape(first.metrics).value("kafka_brokers") == 3
     first.kill()
-    wait_until(lambda: bool(Scrape(second.metrics).find("kafka_brokers")), "broker 2 tells of the cluster")
+    wait_until(lambda: bool(Scrape(second.metrics).find("kafka_brokers")), "broker 2 reports the cluster metrics")
     after = Scrape(second.metrics)
     assert after.value("kafka_brokers") == 2
     assert not Scrape(third.metrics).find("kafka_brokers")
@@ -105,4 +105,4 @@ def test_next_broker_reports_cluster_metrics_after_a_broker_failure(cluster: Clu
     assert [sample.value for sample in after.find(under)] == [1] * PARTITIONS
     assert sum(Scrape(broker.metrics).value(shrunk) - before[broker.id] for broker in (second, third)) >= PARTITIONS
     first.restart()
-    wait_until(lambda: Scrape(first.metrics).value("kafka_brokers") == 3, "broker 1 does again")
+    wait_until(lambda: Scrape(first.metrics).value("kafka_brokers") == 3, "broker 1 reports the cluster metrics again")

@@ -130,7 +130,7 @@ def test_streamed_zstd_frames_are_decompressed() -> None:
 
 
 @pytest.mark.parametrize("codec", PACKED, ids=lambda codec: codec.name)
-@pytest.mark.skipif(sys.platform == "win32", reason="resource usage is POSIX's")
+@pytest.mark.skipif(sys.platform == "win32", reason="requires POSIX resource usage")
 def test_decompression_bomb_uses_bounded_memory(codec: Codec) -> None:
     bomb = compress(codec, bytes(200_000_000))
     before = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss

@@ -130,7 +130,7 @@ def test_acl_changes_apply_to_new_decisions() -> None:
     acls = {b"1": acl("allow alice read topic b"), b"2": acl("allow bob read topic a")}
     guard.follow(acls)
     assert [may(guard.access_of(who, HOME), "read", "topic", "a") for who in (ALICE, BOB)] == [False, True]
-    assert may(before, "read", "topic", "a"), "what was taken before stays as it was"
+    assert may(before, "read", "topic", "a"), "an earlier snapshot is unchanged"
     guard.follow({})
     assert not may(guard.access_of(BOB, HOME), "read", "topic", "a")
 

@@ -145,7 +145,7 @@ class _Comparison:
         else:
             inner = definition.get("fields") or self.common.get(kind)
             if inner is None:
-                self.found.append(f"{path}: {kind} is no struct")
+                self.found.append(f"{path}: {kind} is not a struct")
             else:
                 self.compare(field.type, inner, present, path)
 

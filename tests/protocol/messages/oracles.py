@@ -119,7 +119,7 @@ class Kafka:
         if answer == "unknown":
             return None
         written, _, fields = answer.partition(" ")
-        assert written not in ("", "error"), f"{subject}: Kafka says {fields!r} of {data.hex()}"
+        assert written not in ("", "error"), f"{subject}: Kafka returned {fields!r} for {data.hex()}"
         return Answer(b"" if written == "-" else bytes.fromhex(written), json.loads(fields))
 
     def close(self) -> None:
@@ -142,8 +142,8 @@ def _disagree(struct: Struct, version: int, fields: dict[str, Any], path: str) -
         elif name in named:
             found += _differ(value, version, named.pop(name), field.type, there)
         elif version not in field.tagged or value != _default(field):
-            found.append(f"{there}: {value!r} is not mentioned")
-    return found + [f"{path}: there is no {name}" for name in named]
+            found.append(f"{there}: {value!r} is missing from Kafka's JSON")
+    return found + [f"{path}: field {name} is not declared" for name in named]
 
 
 def _default(field: Field) -> Any:

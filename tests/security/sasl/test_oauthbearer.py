@@ -75,7 +75,7 @@ async def test_tokens_signed_with_every_key_type_are_accepted(keys: Path) -> Non
     for name in ("rsa", "ec", "ed"):
         assert await door.log_in(token(name)) == Step(b"", Principal("User", "alice"), (NOW + 3600) * 1000)
     assert (await door.log_in(token(headers={}))).principal
-    assert (await door.log_in(token(scope=5))).principal, "it says nothing, as to Apache Kafka"
+    assert (await door.log_in(token(scope=5))).principal, "like Apache Kafka, ignore a scope claim of another type"
 
 
 @pytest.mark.parametrize(
@@ -158,21 +158,21 @@ async def test_key_set_is_fetched_over_http_and_refreshed(caplog: pytest.LogCapt
     assert "no keys are available" in (await door.log_in(token()))[0]
     assert "the document is not a JSON Web Key Set" in caplog.text
     issuer.document = key_set("rsa")
-    assert "no keys are available" in (await door.log_in(token()))[0], "not before the pause is over"
+    assert "no keys are available" in (await door.log_in(token()))[0], "no retry during the backoff"
     door.clock.advance(1)
     steps = await asyncio.gather(*(door.log_in(token()) for _ in range(5)))
     assert all(step.principal for step in steps)
     assert issuer.asked == 2
     issuer.document = key_set("rsa", "ec")
     door.clock.advance(1)
-    assert (await door.log_in(token("ec"))).principal, "a new key is asked for"
+    assert (await door.log_in(token("ec"))).principal, "an unknown key ID triggers a refresh"
     for _ in range(3):
         door.clock.advance(1)
         assert "not in http" in (await door.log_in(token("ed")))[0]
-    assert issuer.asked == 4, "once for one that is not there"
+    assert issuer.asked == 4, "a missing key triggers only one refresh"
     door.clock.advance(3600)
     issuer.status = "503 Busy"
-    assert (await door.log_in(token(at=NOW + 3600))).principal, "old keys go on"
+    assert (await door.log_in(token(at=NOW + 3600))).principal, "the previous keys stay in use"
     assert issuer.asked == 5
     server.close()
 
