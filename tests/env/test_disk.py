@@ -41,22 +41,22 @@ class Place:
 
 
 @pytest.fixture(params=["real", "hasty", "memory", "faulty"])
-def place(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Place]:
+def workdir(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Place]:
     disk: Disk
     if request.param in ("real", "hasty"):
-        place = Place(RealDisk() if request.param == "real" else HastyDisk(), str(tmp_path))
+        workdir = Place(RealDisk() if request.param == "real" else HastyDisk(), str(tmp_path))
     else:
         disk = MemoryDisk(clock=ManualClock(5)) if request.param == "memory" else FaultyDisk(1)
         disk.make_directories("/data/x")
-        place = Place(disk, "/data/x")
-    yield place
-    for file in place.files:
+        workdir = Place(disk, "/data/x")
+    yield workdir
+    for file in workdir.files:
         file.close()
 
 
 @pytest.mark.skipif(not hasattr(os, "sendfile"), reason="requires os.sendfile")
-def test_send_to_streams_a_file_to_a_non_blocking_socket(place: Place) -> None:
-    file = place.create("0.log")
+def test_send_to_streams_a_file_to_a_non_blocking_socket(workdir: Place) -> None:
+    file = workdir.create("0.log")
     data = os.urandom(_LARGE)
     file.append(data)
     ours, theirs = socket.socketpair()
@@ -75,39 +75,39 @@ def content(file: File) -> bytes:
     return bytes(file.read_at(0, file.size))
 
 
-def test_append_is_sequential_and_returns_the_position(place: Place) -> None:
-    file = place.create("0.log")
+def test_append_is_sequential_and_returns_the_position(workdir: Place) -> None:
+    file = workdir.create("0.log")
     assert file.append(b"abc") == 0
     assert file.append([b"de", memoryview(b"fgh"), bytearray(b"i")]) == 3
     assert file.append(b"") == file.append([]) == 9
     assert (file.size, content(file)) == (9, b"abcdefghi")
 
 
-def test_append_accepts_more_buffers_than_iov_max(place: Place) -> None:
-    file = place.create("0.log")
+def test_append_accepts_more_buffers_than_iov_max(workdir: Place) -> None:
+    file = workdir.create("0.log")
     parts = [str(i).encode() + b"." for i in range(3_000)]
     file.append(parts)
     assert content(file) == b"".join(parts)
 
 
-def test_read_is_short_at_end_of_file_and_empty_beyond(place: Place) -> None:
-    file = place.create("0.log")
+def test_read_is_short_at_end_of_file_and_empty_beyond(workdir: Place) -> None:
+    file = workdir.create("0.log")
     file.append(b"0123456789")
     assert bytes(file.read_at(4, 3)) == b"456"
     assert bytes(file.read_at(8, 100)) == b"89"
     assert bytes(file.read_at(10, 5)) == bytes(file.read_at(99, 5)) == b""
 
 
-def test_cached_read_returns_the_same_bytes_or_none(place: Place) -> None:
-    file = place.create("0.log")
+def test_cached_read_returns_the_same_bytes_or_none(workdir: Place) -> None:
+    file = workdir.create("0.log")
     file.append(bytes(range(256)) * 100)
     for position, size in [(0, 10), (25_000, 600), (25_600, 1), (30_000, 9)]:
         cached = file.read_cached(position, size)
         assert cached is None or bytes(cached) == bytes(file.read_at(position, size))
 
 
-def test_large_file_reads_back_correctly_at_any_range(place: Place) -> None:
-    file = place.create("0.log")
+def test_large_file_reads_back_correctly_at_any_range(workdir: Place) -> None:
+    file = workdir.create("0.log")
     data = os.urandom(_LARGE)
     for start in range(0, _LARGE, 100_003):
         file.append(data[start : start + 100_003])
@@ -116,8 +116,8 @@ def test_large_file_reads_back_correctly_at_any_range(place: Place) -> None:
         assert bytes(file.read_at(position, size)) == data[position : position + size]
 
 
-def test_write_at_overwrites_and_extends(place: Place) -> None:
-    file = place.create("0.index")
+def test_write_at_overwrites_and_extends(workdir: Place) -> None:
+    file = workdir.create("0.index")
     file.append(b"aaaaaaaa")
     file.write_at(2, b"BB")
     file.write_at(7, b"CCC")
@@ -126,8 +126,8 @@ def test_write_at_overwrites_and_extends(place: Place) -> None:
     assert content(file) == b"aaBBaaaCCC" + bytes(10) + b"D"
 
 
-def test_preallocated_space_reads_as_zeros_and_is_writable(place: Place) -> None:
-    file = place.create("0.index")
+def test_preallocated_space_reads_as_zeros_and_is_writable(workdir: Place) -> None:
+    file = workdir.create("0.index")
     file.preallocate(10_000)
     assert (file.size, bytes(file.read_at(9_990, 100))) == (10_000, bytes(10))
     file.write_at(0, b"entry")
@@ -141,15 +141,15 @@ def test_preallocated_space_reads_as_zeros_and_is_writable(place: Place) -> None
     assert content(file) == b"entry!"
 
 
-def test_append_starts_after_preallocated_space(place: Place) -> None:
-    file = place.create("0.log")
+def test_append_starts_after_preallocated_space(workdir: Place) -> None:
+    file = workdir.create("0.log")
     file.preallocate(300)
     assert file.append(b"x") == 300
     assert content(file) == bytes(300) + b"x"
 
 
-def test_truncate_shrinks_but_never_extends(place: Place) -> None:
-    file = place.create("0.log")
+def test_truncate_shrinks_but_never_extends(workdir: Place) -> None:
+    file = workdir.create("0.log")
     file.append(b"0123456789")
     file.truncate(20)
     assert file.size == 10
@@ -160,107 +160,107 @@ def test_truncate_shrinks_but_never_extends(place: Place) -> None:
     assert (file.size, content(file)) == (0, b"")
 
 
-def test_preallocate_does_not_restore_truncated_bytes(place: Place) -> None:
-    file = place.create("0.index")
+def test_preallocate_does_not_restore_truncated_bytes(workdir: Place) -> None:
+    file = workdir.create("0.index")
     file.append(b"old old old")
     file.truncate(3)
     file.preallocate(11)
     assert content(file) == b"old" + bytes(8)
 
 
-def test_write_is_visible_through_another_handle(place: Place) -> None:
-    writer = place.create("0.log")
-    reader = place.disk.open(place.path("0.log"), read_only=True)
-    place.files.append(reader)
+def test_write_is_visible_through_another_handle(workdir: Place) -> None:
+    writer = workdir.create("0.log")
+    reader = workdir.disk.open(workdir.path("0.log"), read_only=True)
+    workdir.files.append(reader)
     writer.append(b"abc")
     assert bytes(reader.read_at(0, 3)) == b"abc"
 
 
-def test_open_honors_create_and_exclusive(place: Place) -> None:
+def test_open_honors_create_and_exclusive(workdir: Place) -> None:
     with pytest.raises(FileNotFoundError):
-        place.disk.open(place.path("missing"))
-    place.create("here").append(b"x")
+        workdir.disk.open(workdir.path("missing"))
+    workdir.create("here").append(b"x")
     with pytest.raises(FileExistsError):
-        place.disk.open(place.path("here"), create=True, exclusive=True)
-    again = place.disk.open(place.path("here"), create=True)
-    place.files.append(again)
+        workdir.disk.open(workdir.path("here"), create=True, exclusive=True)
+    again = workdir.disk.open(workdir.path("here"), create=True)
+    workdir.files.append(again)
     assert content(again) == b"x"
     with pytest.raises(FileNotFoundError):
-        place.disk.open(place.path("no", "such", "directory"), create=True)
+        workdir.disk.open(workdir.path("no", "such", "directory"), create=True)
 
 
-def test_directories_are_created_listed_and_removed_recursively(place: Place) -> None:
-    place.disk.make_directories(place.path("a", "b"))
-    place.disk.make_directories(place.path("a", "b"))
+def test_directories_are_created_listed_and_removed_recursively(workdir: Place) -> None:
+    workdir.disk.make_directories(workdir.path("a", "b"))
+    workdir.disk.make_directories(workdir.path("a", "b"))
     for name in ("z", "b/2", "b/1"):
-        place.disk.open(place.path("a", *name.split("/")), create=True).close()
-    assert place.disk.list(place.path("a")) == ["b", "z"]
-    assert place.disk.list(place.path("a", "b")) == ["1", "2"]
-    assert place.disk.is_directory(place.path("a"))
-    assert not place.disk.is_directory(place.path("a", "z"))
-    place.disk.remove_tree(place.path("a"))
-    place.disk.remove_tree(place.path("a"))
-    assert not place.disk.exists(place.path("a"))
+        workdir.disk.open(workdir.path("a", *name.split("/")), create=True).close()
+    assert workdir.disk.list(workdir.path("a")) == ["b", "z"]
+    assert workdir.disk.list(workdir.path("a", "b")) == ["1", "2"]
+    assert workdir.disk.is_directory(workdir.path("a"))
+    assert not workdir.disk.is_directory(workdir.path("a", "z"))
+    workdir.disk.remove_tree(workdir.path("a"))
+    workdir.disk.remove_tree(workdir.path("a"))
+    assert not workdir.disk.exists(workdir.path("a"))
     with pytest.raises(FileNotFoundError):
-        place.disk.list(place.path("a"))
+        workdir.disk.list(workdir.path("a"))
 
 
-def test_new_directories_can_be_made_durable(place: Place) -> None:
-    make_durable_directories(place.disk, place.path("a", "b", "c"))
-    make_durable_directories(place.disk, place.path("a", "b", "c"))
-    assert place.disk.is_directory(place.path("a", "b", "c"))
-    if isinstance(place.disk, FaultyDisk):
-        make_durable_directories(place.disk, "/one/two")
-        place.disk.crash()
-        assert place.disk.is_directory("/one/two")
+def test_new_directories_can_be_made_durable(workdir: Place) -> None:
+    make_durable_directories(workdir.disk, workdir.path("a", "b", "c"))
+    make_durable_directories(workdir.disk, workdir.path("a", "b", "c"))
+    assert workdir.disk.is_directory(workdir.path("a", "b", "c"))
+    if isinstance(workdir.disk, FaultyDisk):
+        make_durable_directories(workdir.disk, "/one/two")
+        workdir.disk.crash()
+        assert workdir.disk.is_directory("/one/two")
 
 
-def test_renaming_replaces_files_and_moves_directories(place: Place) -> None:
+def test_renaming_replaces_files_and_moves_directories(workdir: Place) -> None:
     for name in ("old", "new"):
-        place.disk.write_file_atomically(place.path(name), name.encode())
-    place.disk.rename(place.path("old"), place.path("new"))
-    assert place.disk.read_file(place.path("new")) == b"old"
-    assert not place.disk.exists(place.path("old"))
-    place.disk.make_directories(place.path("t-0"))
-    place.disk.write_file_atomically(place.path("t-0", "f"), b"1")
-    place.disk.rename(place.path("t-0"), place.path("t-0.0123-delete"))
-    assert place.disk.read_file(place.path("t-0.0123-delete", "f")) == b"1"
+        workdir.disk.write_file_atomically(workdir.path(name), name.encode())
+    workdir.disk.rename(workdir.path("old"), workdir.path("new"))
+    assert workdir.disk.read_file(workdir.path("new")) == b"old"
+    assert not workdir.disk.exists(workdir.path("old"))
+    workdir.disk.make_directories(workdir.path("t-0"))
+    workdir.disk.write_file_atomically(workdir.path("t-0", "f"), b"1")
+    workdir.disk.rename(workdir.path("t-0"), workdir.path("t-0.0123-delete"))
+    assert workdir.disk.read_file(workdir.path("t-0.0123-delete", "f")) == b"1"
     with pytest.raises(FileNotFoundError):
-        place.disk.rename(place.path("missing"), place.path("else"))
-    place.disk.make_directories(place.path("full"))
-    place.disk.write_file_atomically(place.path("full", "f"), b"")
+        workdir.disk.rename(workdir.path("missing"), workdir.path("else"))
+    workdir.disk.make_directories(workdir.path("full"))
+    workdir.disk.write_file_atomically(workdir.path("full", "f"), b"")
     with pytest.raises(OSError, match=r"(?i)not empty|exist"):
-        place.disk.rename(place.path("t-0.0123-delete"), place.path("full"))
+        workdir.disk.rename(workdir.path("t-0.0123-delete"), workdir.path("full"))
 
 
-def test_removed_file_stays_readable_through_an_open_handle(place: Place) -> None:
-    file = place.create("0.log")
+def test_removed_file_stays_readable_through_an_open_handle(workdir: Place) -> None:
+    file = workdir.create("0.log")
     file.append(b"still here")
-    place.disk.remove(place.path("0.log"))
-    assert not place.disk.exists(place.path("0.log"))
+    workdir.disk.remove(workdir.path("0.log"))
+    assert not workdir.disk.exists(workdir.path("0.log"))
     assert content(file) == b"still here"
     with pytest.raises(FileNotFoundError):
-        place.disk.remove(place.path("0.log"))
+        workdir.disk.remove(workdir.path("0.log"))
 
 
-def test_atomic_write_replaces_the_file_and_leaves_no_temp_file(place: Place) -> None:
-    path = place.path("checkpoint")
-    place.disk.write_file_atomically(path, b"a longer first version")
-    place.disk.write_file_atomically(path, b"short", sync=False)
-    assert place.disk.read_file(path) == b"short"
-    assert place.disk.size(path) == 5
-    assert place.disk.list(place.root) == ["checkpoint"]
+def test_atomic_write_replaces_the_file_and_leaves_no_temp_file(workdir: Place) -> None:
+    path = workdir.path("checkpoint")
+    workdir.disk.write_file_atomically(path, b"a longer first version")
+    workdir.disk.write_file_atomically(path, b"short", sync=False)
+    assert workdir.disk.read_file(path) == b"short"
+    assert workdir.disk.size(path) == 5
+    assert workdir.disk.list(workdir.root) == ["checkpoint"]
 
 
-def test_lock_is_exclusive_until_released(place: Place) -> None:
-    lock = place.disk.lock(place.path(".lock"))
+def test_lock_is_exclusive_until_released(workdir: Place) -> None:
+    lock = workdir.disk.lock(workdir.path(".lock"))
     with pytest.raises(DiskBusy) as refusal:
-        place.disk.lock(place.path(".lock"))
+        workdir.disk.lock(workdir.path(".lock"))
     assert refusal.value.errno == errno.EBUSY
     lock.release()
     lock.release()
-    place.disk.lock(place.path(".lock")).release()
-    assert place.disk.exists(place.path(".lock"))
+    workdir.disk.lock(workdir.path(".lock")).release()
+    assert workdir.disk.exists(workdir.path(".lock"))
 
 
 LOCKS_AS_JAVA_DOES = """
@@ -289,13 +289,13 @@ def test_lock_conflicts_with_java_file_locks_in_both_directions(tmp_path: Path) 
     RealDisk().lock(str(path)).release()
 
 
-def test_sync_stat_and_repeated_close_succeed(place: Place) -> None:
-    file = place.create("0.log")
+def test_sync_stat_and_repeated_close_succeed(workdir: Place) -> None:
+    file = workdir.create("0.log")
     file.append(b"x")
     file.sync()
-    place.disk.sync_directory(place.root)
-    assert place.disk.modified_ms(place.path("0.log")) > 0
-    assert 0 < place.disk.free_bytes(place.root) <= place.disk.total_bytes(place.root)
+    workdir.disk.sync_directory(workdir.root)
+    assert workdir.disk.modified_ms(workdir.path("0.log")) > 0
+    assert 0 < workdir.disk.free_bytes(workdir.root) <= workdir.disk.total_bytes(workdir.root)
     file.close()
     file.close()
 

@@ -111,7 +111,7 @@ class Kafka:
         )
 
     def ask(self, subject: Versioned, data: bytes) -> Answer | None:
-        """Round-trip `data` in Kafka. Return None for an unknown message or version, and assert that Kafka accepts it."""
+        """Round-trip `data` in Kafka and assert success. Return None for an unknown message or version."""
         assert self._process.stdin is not None
         assert self._process.stdout is not None
         self._process.stdin.write(f"{subject.message.__name__} {subject.version} {data.hex() or '-'}\n")
