@@ -1,4 +1,4 @@
-"""A listener whose handlers answer when the test says so, and sockets to it."""
+"""A test harness with a real listener, handlers that respond on demand, and client sockets."""
 
 from __future__ import annotations
 
@@ -23,16 +23,16 @@ from blumfeld.protocol.messages.produce import ProduceRequest, ProduceResponse
 from blumfeld.protocol.schema import Request
 
 PATIENCE_S = 60
-"""How long anything may take, on a machine that is busy with something else."""
+"""The timeout for every wait, generous enough for a loaded machine."""
 
 
 def configured(**settings: str) -> Config:
-    """The test profile with properties, whose dots are written as underscores."""
+    """Return the test profile with extra properties, whose names use underscores for dots."""
     return load(profile="test", settings=[f"{name.replace('_', '.')}={value}" for name, value in settings.items()])
 
 
 class Scene:
-    """Produce and Heartbeat wait for `answer`; ListGroups and ApiVersions are answered at once."""
+    """A listener whose Produce and Heartbeat requests wait for `respond`; its other APIs respond immediately."""
 
     def __init__(self) -> None:
         self.groups: list[ListGroupsResponse.Group] = []

@@ -1,7 +1,7 @@
-"""Every API in every version that the broker announces: a plain request is answered, and in that version's shape.
+"""Tests that every advertised API version returns a response that can be encoded in that version.
 
-A handler that sets a field which its caller's version lacks would close the connection; this finds it for all of them,
-on a broker with a topic, records, a group and a committed offset, so that answers are not empty.
+A handler that sets a field missing from the request's version would close the connection. The broker has a topic,
+records, a group and a committed offset, so that the responses are not empty.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ CASES = [
 
 
 class Scene:
-    """One broker with something of everything, and the requests that ask for it."""
+    """A broker with a populated topic, and a way to send requests to it."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
@@ -65,7 +65,7 @@ def build(kind: type[Request], **fields: Any) -> Request:
 
 
 def named(scene: Scene, kind: type[Any], version: int, by_id: int, **fields: Any) -> Any:
-    """A topic entry by name, or by id from version `by_id` on."""
+    """Build a topic entry that uses the topic ID from version `by_id` on and the name before that."""
     field = "topic" if "topic" in kind.__slots__ else "name"
     identity = {"topic_id": scene.topic_id} if version >= by_id else {field: scene.topic}
     return kind(**identity, **fields)
@@ -287,7 +287,7 @@ def share_acknowledge(scene: Scene, kind: Any, version: int) -> Request:
 
 
 def of_share_states(**fields: Any) -> Callable[[Scene, Any, int], Request]:
-    """The same of a partition that there is and of one that there is not."""
+    """Return a builder of share state requests for one existing and one unknown partition."""
 
     def ask(scene: Scene, kind: Any, version: int) -> Request:
         partitions = [kind.Topic.Partition(partition=index, **fields) for index in (0, 9)]

@@ -1,4 +1,4 @@
-"""Mutated frames of every API and version against a broker process. `make fuzz` sends more of them."""
+"""Fuzz tests that send mutated frames to a local broker process; `make fuzz` sends more."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def test_what_is_plausible_can_be_decoded(served: list[tuple[ApiKey, int]]) -> N
 
 
 def test_the_fuzzer_knows_what_reaches_a_decoder() -> None:
-    """Against the decoders themselves: nothing is counted that the broker would refuse by its header."""
+    """Frames that the broker rejects by their header must not be counted."""
     chance = random.Random(SEED)
     plausible, mutator = Plausible(chance, [bytes(16)]), Mutator(chance)
     for key, version in CASES * 2:

@@ -1,4 +1,4 @@
-"""Every limit of a listener at its edge: what is just allowed, and what is not any more."""
+"""Boundary tests for every listener limit."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.broker.scene import Scene, configured, correlation_ids, heartbeat, is
 
 @pytest.fixture
 async def scenes() -> AsyncIterator[list[Scene]]:
-    """Whatever the test opens is closed after it."""
+    """Yield a list of listener harnesses, which are closed after the test."""
     opened: list[Scene] = []
     yield opened
     for scene in opened:
@@ -46,20 +46,20 @@ async def test_the_largest_frame_is_taken_and_one_byte_more_closes_the_connectio
     await scene.until(lambda: scene.started == [1])
     scene.answer(0)
     assert await correlation_ids(reader, 1) == [1]
-    writer.write(struct.pack(">i", largest + 1))  # and not a byte of the body
+    writer.write(struct.pack(">i", largest + 1))  # only the size prefix
     assert await is_closed(reader)
 
 
 async def test_the_smallest_frame_is_understood_and_one_byte_less_closes_the_connection(scenes: list[Scene]) -> None:
     scene = await opened(scenes)
     reader, writer = await scene.connect()
-    writer.write(struct.pack(">ihhi", SMALLEST_FRAME_BYTES, 18, 99, 5))  # ApiVersions: any version is answered
+    writer.write(struct.pack(">ihhi", SMALLEST_FRAME_BYTES, 18, 99, 5))  # ApiVersions accepts any version.
     assert await correlation_ids(reader, 1) == [5]
     writer.write(struct.pack(">ihh", SMALLEST_FRAME_BYTES - 1, 18, 99))
     assert await is_closed(reader)
 
 
-# --- max.connections and its relatives -------------------------------------------------------------------------
+# max.connections and related limits
 
 
 @pytest.mark.parametrize(
@@ -154,7 +154,7 @@ async def test_limits_change_while_connections_are_there(scenes: list[Scene]) ->
 
 
 async def test_idle_connections_are_closed_and_busy_or_waiting_ones_are_not(scenes: list[Scene]) -> None:
-    scene = await opened(scenes, connections_max_idle_ms="1000")  # more than the loop ever stands still
+    scene = await opened(scenes, connections_max_idle_ms="1000")  # longer than any event loop stall
     idle, _ = await scene.connect()
     busy, busy_writer = await scene.connect()
     waiting, writer = await scene.connect()
@@ -180,7 +180,7 @@ async def test_a_frame_that_never_ends_is_idle_too(scenes: list[Scene]) -> None:
 
 
 async def test_a_peer_that_takes_no_replies_is_idle_too(scenes: list[Scene]) -> None:
-    scene = await opened(scenes, connections_max_idle_ms="1000")  # more than the loop ever stands still
+    scene = await opened(scenes, connections_max_idle_ms="1000")  # longer than any event loop stall
     scene.groups = [ListGroupsResponse.Group(group_id="g" * 1000, protocol_type="consumer")] * 100
     _, writer = await scene.connect()
     writer.transport.pause_reading()  # type: ignore[attr-defined]  # a socket's transport reads and writes
@@ -225,7 +225,7 @@ async def test_beyond_the_budget_a_frame_waits_until_another_was_handled(scenes:
     late_writer.write(produce(2, padding=300_000))
     small, small_writer = await scene.connect()
     await scene.until(lambda: len(budget) == 1)
-    small_writer.write(list_groups(3))  # takes no memory of its own
+    small_writer.write(list_groups(3))  # A small request needs no buffer of its own.
     assert await correlation_ids(small, 1) == [3]
     assert scene.started == [3]
     slow_writer.write(frame[200_000:])
@@ -285,7 +285,7 @@ async def test_requests_that_wait_for_their_turn_count(scenes: list[Scene]) -> N
     assert budget.used_bytes == 0
 
 
-# --- complaints ------------------------------------------------------------------------------------------------
+# Log rate limiting
 
 
 def test_so_many_complaints_of_a_kind_are_written_and_the_others_counted(caplog: pytest.LogCaptureFixture) -> None:
@@ -305,7 +305,7 @@ def test_so_many_complaints_of_a_kind_are_written_and_the_others_counted(caplog:
     ]
 
 
-# --- requests that wait for their turn -------------------------------------------------------------------------
+# Queued requests
 
 
 @pytest.mark.parametrize(("size", "most"), [(0, MAX_QUEUED_BYTES + RECEIVE_BUFFER_BYTES), (1_000_000, 1_100_000)])
@@ -364,7 +364,7 @@ async def test_so_many_produce_requests_wait_for_replication_at_once_and_no_more
     assert await correlation_ids(reader, 5) == [1, 2, 3, 4, 5]
 
 
-# --- defects of ours -------------------------------------------------------------------------------------------
+# Handler failures
 
 
 async def test_a_handler_that_fails_ends_its_connection_and_does_not_fill_the_log(

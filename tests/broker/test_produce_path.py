@@ -1,8 +1,4 @@
-"""The produce path is short: which rooms one request passes, and that acks 0 and 1 make no task.
-
-docs/architecture.md names the hops: connection → dispatch → api/produce → cluster/partition → storage/log, which writes
-through its segment.
-"""
+"""Tests for the modules that a Produce request passes through, and that acks 0 and 1 create no task."""
 
 from __future__ import annotations
 
@@ -37,7 +33,7 @@ VERSION = 9
 
 @pytest.fixture
 async def node() -> AsyncIterator[Node]:
-    """One node in this process, in memory."""
+    """Yield an in-memory node that runs in this process."""
     plan = Plan.make(profile="test")
     faults: list[str] = []
     node = Node(plan, 1, load(profile="test", planned=plan.properties(1)), faults.append)
@@ -63,7 +59,7 @@ async def connected(node: Node) -> tuple[asyncio.StreamReader, asyncio.StreamWri
     reader, writer = await asyncio.open_connection("127.0.0.1", node.port)
     topic = CreateTopicsRequest.Topic(name="t", num_partitions=1, replication_factor=1, assignments=[], configs=[])
     await call(reader, writer, CreateTopicsRequest(topics=[topic], timeout_ms=5000), 5)
-    answer = await call(reader, writer, produce(1), VERSION)  # the first of a kind imports and compiles
+    answer = await call(reader, writer, produce(1), VERSION)  # Warm up imports and codec compilation.
     response = ProduceResponse.decode(answer[5:], VERSION)
     assert response.responses[0].partition_responses[0].error_code == 0
     return reader, writer

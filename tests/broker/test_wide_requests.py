@@ -1,4 +1,4 @@
-"""Fetch and Produce of many partitions: as if each had been asked for alone, and others are served between."""
+"""Tests that Fetch and Produce requests with many partitions are time-sliced without changing their results."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ VERSION = 12
 
 
 class Others:
-    """Whoever else the loop serves: counts how often it could."""
+    """A background task that counts how often the event loop runs it."""
 
     def __init__(self) -> None:
         self.served = 0
@@ -48,7 +48,7 @@ class Others:
 
 @pytest.fixture
 def world() -> World:
-    """Each look at the clock of its brokers' pace finds that a turn is over."""
+    """Return two brokers whose time slice expires on every clock read."""
     world = World(2)
     world.create_topic([1], partitions=PARTITIONS)
     looks = ManualClock()
@@ -140,7 +140,7 @@ async def test_what_comes_while_others_are_read_is_not_missed(world: World, sess
     waiting = asyncio.ensure_future(fetched(world, fetching(max_wait_ms=1000, session=session)))
     for _ in range(3):
         await asyncio.sleep(0)
-    world[1].produce("news", index=0)  # has been read already
+    world[1].produce("news", index=0)  # Partition 0 has already been read.
     response = await waiting
     assert [a.partition_index for a in response.responses[0].partitions if a.records] == [0]
 
@@ -194,7 +194,7 @@ async def test_a_follower_hears_next_of_what_was_deleted_while_others_were_read(
 
 
 async def test_a_follower_hears_of_an_epoch_that_its_leader_learned_while_others_were_read(world: World) -> None:
-    """Else neither would ask nor be asked again: the leader counts what is said in its own epoch."""
+    """Otherwise replication would stall, because the leader only counts fetches made in its own epoch."""
     world.create_topic([1, 2], partitions=PARTITIONS, name="copied")
     partition = world[1].replicas.find_by_name("copied", 0)
     assert partition is not None
@@ -269,7 +269,7 @@ async def test_all_replicas_of_all_partitions_are_waited_for(world: World) -> No
 
 
 async def test_what_a_refused_request_brought_is_not_kept(world: World) -> None:
-    """The collector of garbage seldom looks at what has been there for a while, and it may be many megabytes."""
+    """Old objects are collected rarely, and a request may hold many megabytes."""
 
     def refuse(_: ProduceRequest) -> None:
         raise ProtocolError("no")

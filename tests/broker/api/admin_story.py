@@ -1,9 +1,6 @@
-"""A broker for stories about metadata and administration: its controller decides at once, its replicas are none.
+"""A broker for metadata and admin API tests, with a synchronous controller and no replicas.
 
-admin = Admin(node_id=1).with_brokers(1, 2)
-await admin.ask(create_topics, CreateTopicsRequest(…))
-admin.behind = True                # committed metadata does not reach this broker …
-admin.catch_up()                   # … until now
+Set `admin.behind = True` to stop committed metadata from reaching the broker until `admin.catch_up()` is called.
 """
 
 from __future__ import annotations
@@ -30,7 +27,7 @@ from tests.cluster.controller.story import CLUSTER_ID, Controller
 
 
 class Channel:
-    """The way to the controller, short and without a wire."""
+    """An in-process controller channel that records its requests."""
 
     def __init__(self, admin: Admin) -> None:
         self._admin = admin
@@ -69,14 +66,14 @@ class Groups:
 
 
 class Replicas:
-    """No replicas, but the connections to their leaders."""
+    """A fake replica manager that only tracks which brokers are reachable."""
 
     def __init__(self, node_id: int) -> None:
         self.membership = Membership(node_id, ClusterImage())
 
 
 class Admin:
-    """One broker and its cluster."""
+    """A broker under test together with its controller."""
 
     def __init__(self, node_id: int = 1, properties: Mapping[str, str] | None = None, **settings: Any) -> None:
         self.controller = Controller(properties, **settings)
@@ -111,7 +108,7 @@ class Admin:
         return self
 
     def catch_up(self) -> None:
-        """This broker applies what is committed."""
+        """Apply the committed metadata to the broker."""
         delta = difference(self.broker.image, self.controller.image)
         if delta.cluster is not None:
             self.broker.recently_fenced.apply(delta.cluster)
@@ -128,7 +125,7 @@ class Admin:
         return Context(header, Peer(1, self.listener, "127.0.0.1", "localhost", 19092))
 
     async def ask(self, handler: Callable[..., Any], request: Request, version: int | None = None) -> Any:
-        """The handler's answer, as a client of that version decodes it."""
+        """Call `handler` and return its response as a client of `version` decodes it."""
         context = self.context(request, version)
         decoded = type(request).decode(request.encode(context.api_version), context.api_version)
         answer = handler(self.broker, context, decoded)

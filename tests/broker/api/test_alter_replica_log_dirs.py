@@ -1,4 +1,4 @@
-"""Replicas move between the log directories of a whole broker, in simulated time, while it is written to."""
+"""Simulation tests for moving replicas between log directories while records are produced."""
 
 from __future__ import annotations
 
@@ -27,14 +27,14 @@ BROKER = 4
 
 
 class Place(NamedTuple):
-    """Where a replica lies; `lag`: of its copy, None of the replica itself."""
+    """The log directory of a replica. `lag` is the offset lag of a future replica and None for the current one."""
 
     directory: str
     lag: int | None
 
 
 class Scene:
-    """Brokers with three log directories each, and a client."""
+    """A simulated cluster with three log directories per broker, and a client."""
 
     def __init__(self, brokers: int, seed: int = 1, properties: Mapping[str, str] | None = None) -> None:
         self.universe = Universe(seed)
@@ -66,7 +66,7 @@ class Scene:
         return await self.client.retry(lambda: self.client.broker(node, request))
 
     async def ask(self, directory: str, topic: str = "t", *, node: int = 1) -> ErrorCode:
-        """Move the topic's first partition there."""
+        """Request a move of the topic's first partition to `directory` and return the error code."""
         asked = AlterReplicaLogDirsRequest.Dir
         topics = [asked.Topic(name=topic, partitions=[0])]
         answer = await self.send(node, AlterReplicaLogDirsRequest(dirs=[asked(path=directory, topics=topics)]))
@@ -74,7 +74,7 @@ class Scene:
         return ErrorCode(partition.error_code)
 
     async def places(self, *, node: int = 1) -> list[Place]:
-        """Of the partition, its copy last."""
+        """Return the locations of the partition, with the future replica last."""
         answer = await self.send(node, DescribeLogDirsRequest(topics=None))
         found = [
             Place(result.log_dir, partition.offset_lag if partition.is_future_key else None)
@@ -104,7 +104,7 @@ class Scene:
         assert [each.error_code for each in answer.responses] == [0], answer
 
     async def fail(self, path: str, *, node: int = 1) -> None:
-        """A log directory meets a disk error."""
+        """Fail a log directory with an I/O error."""
         running = self.cluster.nodes[node].node
         assert running is not None
         directory = next(each for each in running._logs.directories if each.path == path)
@@ -115,7 +115,7 @@ class Scene:
         await self.cluster.nodes[node].host.run(fail())
 
     async def everything(self) -> list[int]:
-        """The numbers of all records, in their order."""
+        """Return the sequence numbers of all records in log order."""
         topic = await self.client.topic("t")
         found: list[int] = []
         asked = FetchRequest.Topic
@@ -238,7 +238,7 @@ def test_an_empty_disk_in_the_place_of_one_that_failed_is_filled_again() -> None
         leader = (await scene.client.topic("t")).partitions[0].leader_id
         follower = leader % 3 + 1
         (place,) = await scene.places(node=follower)
-        if place.directory == A:  # that has the metadata, too
+        if place.directory == A:  # Directory A also holds the metadata log.
             assert await scene.ask(B, node=follower) is ErrorCode.NONE
             await scene.until_in(B, node=follower)
             (place,) = await scene.places(node=follower)

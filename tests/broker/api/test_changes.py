@@ -1,4 +1,4 @@
-"""Who has changed configs, ACLs or quotas and asks the same broker next, is told what they are now."""
+"""Tests that a broker responds to a config, ACL or quota change only after it has applied the change."""
 
 from __future__ import annotations
 
@@ -87,7 +87,7 @@ async def test_an_answer_comes_when_its_broker_knows_of_the_change(
     if handler is delete_acls:
         await admin.ask(create_acls, CreateAclsRequest(creations=[ACL]))
 
-    admin.behind = True  # the controller answers sooner than the metadata come
+    admin.behind = True  # The controller's response arrives before the metadata.
     task = asyncio.create_task(admin.ask(handler, request_))
     assert not await is_answered(task)
     admin.catch_up()

@@ -1,4 +1,4 @@
-"""DescribeConfigs, AlterConfigs, IncrementalAlterConfigs on a broker."""
+"""Tests for DescribeConfigs, AlterConfigs and IncrementalAlterConfigs on a broker."""
 
 from __future__ import annotations
 
@@ -245,7 +245,7 @@ async def test_changes_that_this_broker_refuses_itself(admin: Admin, case: str) 
 
 @pytest.fixture
 def logger() -> Iterator[logging.Logger]:
-    """One of ours, without a level of its own."""
+    """Yield a Blumfeld logger that inherits its level, and reset the level afterwards."""
     logger = logging.getLogger("blumfeld.broker.admission")
     yield logger
     logger.setLevel(logging.NOTSET)
@@ -298,7 +298,7 @@ async def test_very_many_resources_are_looked_at_once_each(admin: Admin) -> None
     response = await admin.ask(
         incremental_alter_configs, IncrementalAlterConfigsRequest(resources=resources, validate_only=False)
     )
-    assert time.monotonic() - begun < 20  # squared, it was a minute and more
+    assert time.monotonic() - begun < 20  # A quadratic implementation takes over a minute.
     assert len(response.responses) == 50_000
 
 
@@ -352,7 +352,7 @@ async def test_no_file_is_looked_at_for_who_may_not_change_certificates(tmp_path
     access = Authorizer((), everybody=False, tell=print).access_of(Principal("User", "eve"), "127.0.0.1")
     open_context = admin.context
     admin.context = lambda *asked: replace(open_context(*asked), access=access)  # type: ignore[method-assign]
-    assert await change(admin, BROKER, "1", (name, SET, missing)) == (ErrorCode.NONE, None)  # the controller decides
+    assert await change(admin, BROKER, "1", (name, SET, missing)) == (ErrorCode.NONE, None)  # left to the controller
     config = AlterConfigsRequest.Resource.Config(name=name, value=missing)
     resource = AlterConfigsRequest.Resource(resource_type=BROKER, resource_name="1", configs=[config])
     response = await admin.ask(alter_configs, AlterConfigsRequest(resources=[resource], validate_only=False))

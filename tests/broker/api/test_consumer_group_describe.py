@@ -1,4 +1,4 @@
-"""ConsumerGroupDescribe in every version."""
+"""Tests for ConsumerGroupDescribe."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""ConsumerGroupHeartbeat in every version, and requests that cannot be."""
+"""Tests for ConsumerGroupHeartbeat."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""DeleteGroups: several groups, of several partitions."""
+"""Tests for DeleteGroups."""
 
 from __future__ import annotations
 

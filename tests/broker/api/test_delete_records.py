@@ -1,4 +1,4 @@
-"""DeleteRecords: starts move forward, and the answer waits for the replicas."""
+"""Tests for DeleteRecords."""
 
 from __future__ import annotations
 

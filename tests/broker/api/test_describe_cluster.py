@@ -1,4 +1,4 @@
-"""DescribeCluster, DescribeTopicPartitions, ListConfigResources."""
+"""Tests for DescribeCluster, DescribeTopicPartitions and ListConfigResources."""
 
 from __future__ import annotations
 

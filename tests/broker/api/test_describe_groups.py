@@ -1,4 +1,4 @@
-"""DescribeGroups in every version."""
+"""Tests for DescribeGroups."""
 
 from __future__ import annotations
 

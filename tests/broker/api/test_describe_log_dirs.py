@@ -1,4 +1,4 @@
-"""DescribeLogDirs: sizes by directory."""
+"""Tests for DescribeLogDirs."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def world() -> World:
 
 
 class Directory:
-    """A log directory as the handler sees it."""
+    """A fake log directory with the attributes that the handler reads."""
 
     path = "/data"
     offline = False

@@ -1,4 +1,4 @@
-"""DescribeProducers: who writes to a partition."""
+"""Tests for DescribeProducers."""
 
 from __future__ import annotations
 

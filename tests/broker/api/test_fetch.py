@@ -1,4 +1,4 @@
-"""Fetch: what readers get, and how long they wait for it."""
+"""Tests for the Fetch handler: results, size limits, waiting, sessions, isolation and followers."""
 
 from __future__ import annotations
 
@@ -101,7 +101,7 @@ async def waited(response: Any) -> list[_Answer]:
     return parts(await asyncio.wait_for(asyncio.ensure_future(response), 60))
 
 
-# --- what there is ------------------------------------------------------------------------------------------------
+# Results
 
 
 def test_records_from_an_offset_on(world: World) -> None:
@@ -206,7 +206,7 @@ def test_a_follower_shows_nothing_before_its_leader_has_agreed_with_its_history(
     assert values(data) == ["a"]
 
 
-# --- how much -----------------------------------------------------------------------------------------------------
+# Size limits
 
 
 def test_nothing_is_remembered_of_replicas_that_no_broker_is(world: World) -> None:
@@ -316,7 +316,7 @@ def test_fetch_max_bytes_bounds_whatever_is_asked(world: World) -> None:
     assert 0 < len(data.records or b"") <= 1024
 
 
-# --- how long -----------------------------------------------------------------------------------------------------
+# Waiting
 
 
 async def test_a_fetch_waits_for_records(world: World) -> None:
@@ -357,7 +357,7 @@ async def test_it_waits_for_min_bytes_over_all_partitions(world: World) -> None:
 
 @pytest.mark.parametrize("limit", ["partition_max_bytes", "max_bytes"])
 def test_it_does_not_wait_for_more_than_its_limits_let_through(world: World, limit: str) -> None:
-    """A backlog is there in full, though the batches that fit into the limit are a little less."""
+    """A backlog satisfies min_bytes even if the whole batches that fit the limit are slightly smaller."""
     world.create_topic([1])
     size = len(batch("x" * 100))
     for _ in range(5):
@@ -434,7 +434,7 @@ def test_a_fetch_of_nothing_does_not_wait(world: World) -> None:
     assert parts(ask(world, request(max_wait_ms=10_000))) == []
 
 
-# --- sessions -----------------------------------------------------------------------------------------------------
+# Fetch sessions
 
 
 def test_an_incremental_answer_has_only_news(world: World) -> None:
@@ -507,7 +507,7 @@ async def test_a_waiting_fetch_ends_with_its_session(world: World) -> None:
     assert response.error_code == ErrorCode.INVALID_FETCH_SESSION_EPOCH
 
 
-# --- read_committed -----------------------------------------------------------------------------------------------
+# read_committed
 
 
 def test_read_committed_stops_at_the_last_stable_offset_and_names_aborted_transactions(world: World) -> None:
@@ -571,7 +571,7 @@ async def test_a_transaction_index_that_cannot_be_read_is_a_storage_error_and_no
     world[1].with_purgatory()
     world.create_topic([1])
     waiting = ask(world, request((0, 0), isolation=1, max_wait_ms=60_000))
-    world[1].partition().log.active.txn_index.exists = True  # but there is no file
+    world[1].partition().log.active.txn_index.exists = True  # The file does not exist.
     assert world[1].produce("a").error is ErrorCode.NONE
     (data,) = await waited(waiting)
     assert (data.error_code, data.records) == (ErrorCode.NONE, b""), "it is to ask again: a thread has to read"
@@ -581,11 +581,11 @@ async def test_a_transaction_index_that_cannot_be_read_is_a_storage_error_and_no
     assert data.error_code == ErrorCode.KAFKA_STORAGE_ERROR, "the directory is offline"
 
 
-# --- followers ----------------------------------------------------------------------------------------------------
+# Followers
 
 
 class Answering:
-    """Somebody who appends to another partition whenever this one commits, as coordinators do."""
+    """A partition listener that appends to another partition on every commit, as coordinators do."""
 
     def __init__(self, append: Callable[[], object]) -> None:
         self.append = append
@@ -608,7 +608,7 @@ def test_what_a_followers_progress_brings_about_is_in_its_answer(world: World, a
     leader.produce("decided", index=1 - answered)
     follower.fetch(leader)
     leader.replicas.watch(leader.partition(1 - answered), Answering(lambda: leader.produce("done", index=answered)))
-    follower.fetch(leader)  # says that it has what was decided; a fetch that could wait would miss the append
+    follower.fetch(leader)  # This fetch commits the first record; if it waited, it would miss the triggered append.
     assert follower.values(answered) == ["done"]
 
 
@@ -649,12 +649,12 @@ async def test_a_follower_is_told_of_every_partition_that_lacks_little_though_no
     )
 
 
-# --- reading near by (KIP-392) ------------------------------------------------------------------------------------
+# Fetching from the closest replica (KIP-392)
 
 
 @pytest.fixture
 def racks() -> World:
-    """Brokers 1 and 2 in racks r1 and r2; the leader of a replicated partition sends consumers to their own."""
+    """Return brokers 1 and 2 in racks r1 and r2, with a replicated partition and the rack-aware replica selector."""
     world = World(2)
     for node_id in (1, 2):
         world.register(node_id, rack=f"r{node_id}")

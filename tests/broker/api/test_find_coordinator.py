@@ -1,4 +1,4 @@
-"""FindCoordinator: who coordinates a group, and the creation of the topic."""
+"""Tests for FindCoordinator and the on-demand creation of the coordinator topics."""
 
 from __future__ import annotations
 

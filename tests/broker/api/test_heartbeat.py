@@ -1,4 +1,4 @@
-"""Heartbeat in every version."""
+"""Tests for Heartbeat."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""InitProducerId: fresh ids for idempotent producers, and no transactions yet."""
+"""Tests for InitProducerId with idempotent producers."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def world() -> World:
 
 
 class Ids:
-    """The channel's supply of ids."""
+    """A fake controller channel that returns prepared producer IDs or errors."""
 
     def __init__(self, *outcomes: Any) -> None:
         self.outcomes = list(outcomes)

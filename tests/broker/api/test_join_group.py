@@ -1,4 +1,4 @@
-"""JoinGroup: shapes by version, and the checks that need no group."""
+"""Tests for JoinGroup request validation and version differences."""
 
 from __future__ import annotations
 

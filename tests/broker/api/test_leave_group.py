@@ -1,4 +1,4 @@
-"""LeaveGroup: one member, or several."""
+"""Tests for LeaveGroup."""
 
 from __future__ import annotations
 

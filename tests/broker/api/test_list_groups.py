@@ -1,4 +1,4 @@
-"""ListGroups in every version."""
+"""Tests for ListGroups."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""ListOffsets: offsets by timestamp, and the special ones."""
+"""Tests for ListOffsets by timestamp and by special timestamp."""
 
 from __future__ import annotations
 
@@ -140,9 +140,9 @@ def test_a_partition_asked_twice_is_refused(world: World) -> None:
     assert [data.error_code for data in response.topics[0].partitions] == [ErrorCode.INVALID_REQUEST] * 2
 
 
-# Look-ups that have to unpack a batch, or to wait for the device.
+# Lookups that decompress a batch or read from disk
 class Gate:
-    """Holds every thread that opens records until it is opened itself."""
+    """A barrier that blocks worker threads in `read_times` until `opened` is set."""
 
     def __init__(self) -> None:
         self.reached = threading.Event()
@@ -171,7 +171,7 @@ def gate(monkeypatch: pytest.MonkeyPatch) -> Iterator[Gate]:
 
 @pytest.fixture
 def packed(world: World) -> World:
-    """Partition 1 has records 0…2 compressed, at the same times as those of partition 0."""
+    """Create two partitions with the same three records; those in partition 1 are compressed."""
     world.delete_topic("t")
     world.create_topic([1], partitions=2)
     for index, codec in ((0, Codec.NONE), (1, Codec.GZIP)):
@@ -185,7 +185,7 @@ def packed(world: World) -> World:
 def ask_all(
     world: World, *asked: tuple[int, int], version: int = 11, leader_epoch: int = -1
 ) -> ListOffsetsResponse | Awaitable[ListOffsetsResponse]:
-    """(partition, timestamp) each."""
+    """Send one ListOffsets request for the given (partition, timestamp) pairs."""
     partitions = [
         ListOffsetsRequest.Topic.Partition(partition_index=index, timestamp=time, current_leader_epoch=leader_epoch)
         for index, time in asked
@@ -201,7 +201,7 @@ def begin(*args: Any, **options: Any) -> asyncio.Future[ListOffsetsResponse]:
 
 
 async def finish(task: asyncio.Future[ListOffsetsResponse], gate: Gate) -> list[tuple[int, int, int, int]]:
-    """Partition, error, offset and timestamp of each answer."""
+    """Open the gate and return the index, error code, offset and timestamp of each partition."""
     gate.opened.set()
     response = await asyncio.wait_for(task, 30)
     assert gate.threads

@@ -1,4 +1,4 @@
-"""Metadata: brokers and addresses, topics and their errors, automatic creation."""
+"""Tests for Metadata: broker addresses, topic errors and automatic topic creation."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def named(*names: str, **changes: Any) -> MetadataRequest:
 async def test_brokers_are_told_as_the_client_can_reach_them(admin: Admin) -> None:
     response = await admin.ask(metadata, named())
     assert [(b.node_id, b.host, b.port, b.rack) for b in response.brokers] == [
-        (1, "localhost", 19092, "a"),  # what the client dialled
+        (1, "localhost", 19092, "a"),  # the address that the client connected to
         (2, "localhost", 9002, None),  # the same machine, its own port
     ]
     assert (response.cluster_id, response.controller_id) == (CLUSTER_ID, 1)
@@ -74,7 +74,7 @@ async def test_a_broker_that_was_just_fenced_is_named_beside_the_new_leaders(adm
 async def test_a_new_incarnation_is_not_named_until_it_is_unfenced(admin: Admin) -> None:
     admin.controller.fence(2)
     admin.catch_up()
-    admin.controller.now += 60  # the session is over
+    admin.controller.now += 60  # Expire the broker session.
     assert admin.controller.register(2, incarnation=uuid(77)).error_code == ErrorCode.NONE
     admin.catch_up()
     assert [b.node_id for b in (await admin.ask(metadata, named())).brokers] == [1]
@@ -217,7 +217,7 @@ async def test_the_coordinators_topic_is_its_coordinators_to_make(admin: Admin) 
     assert (response.topics[0].is_internal, admin.groups.topic.wanted, admin.channel.asked) == (True, 1, [])
 
 
-# A leader that seems to be dying
+# Unreachable leaders
 
 
 async def test_the_answer_waits_for_the_successor_of_a_leader_whose_connection_broke(admin: Admin) -> None:
@@ -241,7 +241,7 @@ async def test_it_does_not_wait_for_ever_nor_for_others(admin: Admin, monkeypatc
 
 
 async def test_while_leaders_are_being_elected_the_next_one_may_be_the_one_asked_for(admin: Admin) -> None:
-    """Who led thousands is replaced in parts."""
+    """The partitions of a broker that led thousands of them get new leaders in several batches."""
     admin.broker.purgatory = purgatory = Purgatory(admin.clock)
     admin.with_topic("orders", assignments=[[2, 1]])
     admin.replicas.membership.unreachable.add(2)

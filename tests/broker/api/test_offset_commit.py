@@ -1,4 +1,4 @@
-"""OffsetCommit: partitions that exist, names and ids, replication."""
+"""Tests for OffsetCommit."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ Wanted = OffsetFetchRequest.Group.Topic
 
 
 def commit(*topics: tuple[Any, list[int]], **fields: Any) -> OffsetCommitRequest:
-    """Topics by name (text) or id (bytes), with their partitions; each commits offset 10 + partition."""
+    """Build a request from (topic name or ID, partitions) pairs that commits offset 10 + partition index."""
     made = []
     for topic, partitions in topics:
         named = {"name": topic} if isinstance(topic, str) else {"topic_id": topic}
@@ -106,7 +106,7 @@ async def test_part_of_a_commit_waits_for_replication() -> None:
 
 
 async def test_the_empty_group_id_may_commit() -> None:
-    """For clients that know no groups; Apache Kafka allows it."""
+    """Apache Kafka allows this for clients that do not use groups."""
     async with Brokers() as brokers:
         brokers.world.create_topic([1], name="orders")
         response = await brokers.call(1, commit(("orders", [0]), group_id=""), 9)

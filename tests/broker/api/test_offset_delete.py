@@ -1,4 +1,4 @@
-"""OffsetDelete: partitions that exist, topics in use."""
+"""Tests for OffsetDelete."""
 
 from __future__ import annotations
 

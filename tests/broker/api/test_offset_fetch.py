@@ -1,4 +1,4 @@
-"""OffsetFetch: one group or several, by name or id, all or some."""
+"""Tests for OffsetFetch."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ Group = OffsetFetchRequest.Group
 
 
 async def filled(brokers: Brokers) -> bytes:
-    """A topic orders of two partitions, offset 10 committed in the first."""
+    """Create the two-partition topic orders, commit offset 10 for partition 0, and return the topic ID."""
     topic_id = brokers.world.create_topic([1], partitions=2, name="orders")
     await brokers.call(1, commit(("orders", [0])), 9)
     return topic_id
@@ -76,7 +76,7 @@ async def test_all_by_topic_id_leaves_topics_out_that_have_none() -> None:
         assert [t.topic_id for t in (await brokers.call(1, request, 10)).groups[0].topics] == [topic_id]
         brokers.world.change(
             0, "orders", leader=1
-        )  # the topic lives; its offsets outlive it only in other brokers' logs
+        )  # Offsets outlive their topic only in logs written by other brokers.
         machine = next(m for m, _ in brokers.groups[1].runtime.machines() if "g" in m.groups)
         offset = machine.offsets.get("g", "orders", 0)
         assert offset is not None

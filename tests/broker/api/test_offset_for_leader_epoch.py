@@ -1,4 +1,4 @@
-"""OffsetForLeaderEpoch: where an epoch ended."""
+"""Tests for OffsetForLeaderEpoch."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Requests of older transactional clients whose connection ends before their turn comes."""
+"""Tests for requests of older transactional clients that disconnect before the request is processed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Produce: where records go, and what is answered when."""
+"""Tests for the Produce handler: validation, errors, flushing and acks."""
 
 from __future__ import annotations
 
@@ -245,7 +245,7 @@ async def test_replicas_may_be_faster_than_whoever_waits_for_them(world: World) 
     world.create_topic([1, 2])
     with_flush_policy(world, 0)
     asked = answer(world, request((0, batch("a")), acks=-1, timeout_ms=600_000))
-    world[2].fetch(world[1], times=2)  # before anybody awaits the answer
+    world[2].fetch(world[1], times=2)  # before the response is awaited
     world[1].logs.flush()
     (data,) = answers(await asyncio.wait_for(asked, 60))
     assert data.error_code == ErrorCode.NONE
@@ -314,7 +314,7 @@ async def test_acks_all_is_told_when_the_isr_shrinks_below_the_minimum(world: Wo
     world.create_topic([1, 2], min_isr=2)
     response = answer(world, request((0, batch("a")), acks=-1))
     world.fence(2)
-    world[1].partition().set_min_in_sync(1, 0.0)  # so that the high watermark may move at all
+    world[1].partition().set_min_in_sync(1, 0.0)  # Let the high watermark advance.
     world.change(isr=[1])
     (data,) = await waited(response)
     assert data.error_code == ErrorCode.NONE

@@ -1,4 +1,4 @@
-"""StreamsGroupDescribe: members with their tasks, and groups that there are not."""
+"""Tests for StreamsGroupDescribe."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""StreamsGroupHeartbeat: internal topics are created on the way, and requests that cannot be."""
+"""Tests for StreamsGroupHeartbeat and the creation of internal topics."""
 
 from __future__ import annotations
 

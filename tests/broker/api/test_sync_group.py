@@ -1,4 +1,4 @@
-"""SyncGroup: shapes by version, and KIP-559's mandatory fields."""
+"""Tests for SyncGroup, including the fields that KIP-559 makes mandatory."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""CreateTopics, DeleteTopics, CreatePartitions, and the requests that are only passed on."""
+"""Tests for CreateTopics, DeleteTopics, CreatePartitions and other requests forwarded to the controller."""
 
 from __future__ import annotations
 

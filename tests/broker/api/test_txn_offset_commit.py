@@ -1,4 +1,4 @@
-"""TxnOffsetCommit: whom the transaction's coordinator is asked about, what readers see, what each version is told."""
+"""Tests for TxnOffsetCommit: transaction verification, offset visibility and errors by version."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ NONE = ErrorCode.NONE
 
 
 class Verifier:
-    """The coordinator of the transaction: it says what it is told to say."""
+    """A fake transaction verifier that records its requests and returns a configurable error code."""
 
     def __init__(self) -> None:
         self.says = NONE

@@ -1,4 +1,4 @@
-"""WriteTxnMarkers: how transactions end in the partitions of this broker."""
+"""Tests for WriteTxnMarkers."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def world_of(brokers: int = 1) -> World:
 
 
 def marker(*partitions: int, topic: str = "t", **fields: Any) -> _Marker:
-    """An aborted transaction of producer 7."""
+    """Build an abort marker for producer 7; `fields` override the defaults."""
     told = {"producer_id": 7, "producer_epoch": 1, "transaction_result": False, "coordinator_epoch": 0, **fields}
     return _Marker(topics=[_Marker.Topic(name=topic, partition_indexes=list(partitions))], **told)
 

@@ -1,4 +1,4 @@
-"""Incremental fetch sessions on the serving side (KIP-227)."""
+"""Tests for the broker's incremental fetch session cache (KIP-227)."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def world() -> World:
 
 
 class Reader:
-    """A consumer or follower that keeps a session by hand."""
+    """A consumer or follower that tracks its session ID and epoch."""
 
     def __init__(self, world: World, sessions: FetchSessions, *, replica_id: int = -1, broker_epoch: int = -1) -> None:
         self.world = world
@@ -200,7 +200,7 @@ def test_a_large_session_that_was_dropped_lets_go_with_the_next_fetches(
     watching = []
     for _ in range(3):
         watching.append(sum(len(partition.watchers) for partition in replicas.all()))
-        world[1].produce("a")  # nobody minds
+        world[1].produce("a")  # Leftover watchers must not break appends.
         Reader(world, sessions).ask(version=6)
     assert watching == [2, 0, 0]
 
@@ -254,7 +254,7 @@ def test_a_follower_that_begins_anew_ends_its_sessions_with_the_same_partitions(
     follower.ask(0, 1)
     its_other_fetcher.ask(2)
     another.ask(0)
-    Reader(world, sessions, replica_id=2).ask(1)  # a late copy, as far as anybody knows
+    Reader(world, sessions, replica_id=2).ask(1)  # This could be a delayed duplicate request.
     assert [reader.ask().error for reader in (follower, its_other_fetcher, another)] == [
         ErrorCode.FETCH_SESSION_ID_NOT_FOUND,
         ErrorCode.NONE,
@@ -263,7 +263,7 @@ def test_a_follower_that_begins_anew_ends_its_sessions_with_the_same_partitions(
 
 
 def test_so_does_one_that_names_them_later(world: World) -> None:
-    """Thousands of partitions are named in parts."""
+    """A follower with thousands of partitions adds them over several requests."""
     sessions = FetchSessions()
     lost, follower, its_other_fetcher = (Reader(world, sessions, replica_id=2) for _ in range(3))
     lost.ask(0)
@@ -278,7 +278,7 @@ def test_so_does_one_that_names_them_later(world: World) -> None:
 
 
 def test_after_a_long_silence_a_follower_is_looked_at_everywhere(world: World) -> None:
-    """It may have been fenced meanwhile; an idle partition is never named again."""
+    """The follower may have been fenced meanwhile, and it never lists an idle partition again."""
     follower = Reader(world, FetchSessions(), replica_id=2)
     follower.ask(0, 1).session.ready.clear()
     assert not follower.ask().entries

@@ -1,4 +1,4 @@
-"""Long answers: made once for all who ask, kept while they are true, given up when nobody waits."""
+"""Tests for the cache that shares, invalidates and cancels expensive responses."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ QUESTION, VERSION = "who?", 0
 
 
 class Clerk:
-    """Makes answers when the test lets it, and counts them."""
+    """A response cache whose builder blocks until the test releases it and counts its calls."""
 
     def __init__(self) -> None:
         self.made = 0
@@ -90,7 +90,7 @@ async def test_what_nobody_waits_for_is_not_begun() -> None:
     given_up, shared = [clerk.asks("second") for _ in range(3)], [clerk.asks("third") for _ in range(2)]
     for asking in [*given_up, shared[0]]:
         asking.cancel()
-    for _ in range(10):  # each future on the way to the thread hears of it in a turn of the loop of its own
+    for _ in range(10):  # Cancellation passes through one future per event loop iteration.
         await asyncio.sleep(0)
     clerk.may_go_on.set()
     assert (code(await first), code(await shared[1]), clerk.made) == (1, 2, 2)

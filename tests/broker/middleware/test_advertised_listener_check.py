@@ -1,4 +1,4 @@
-"""Clients that never come where they were sent get a line in the broker's log; those that get on get none."""
+"""Tests for the warning about clients that never connect to the advertised address."""
 
 from __future__ import annotations
 
@@ -102,11 +102,11 @@ def test_while_somebody_is_waited_for_nobody_may_more_than_before(tmp_path: Path
         for _ in range(2):
             (answer,) = raw.ask(ProduceRequest(acks=1, timeout_ms=1000, topic_data=[data]), 9).responses
             assert answer.partition_responses[0].error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED
-            raw.ask(MetadataRequest(topics=[]), 9)  # it is told to go where nobody listens
+            raw.ask(MetadataRequest(topics=[]), 9)  # The response advertises a closed port.
 
 
 def row_of_ports() -> int:
-    """The first of three free ports, where each of three brokers has the next one."""
+    """Return the first of three consecutive free ports, one per broker."""
     while True:
         first = free_port(HOST)
         try:
@@ -119,7 +119,7 @@ def row_of_ports() -> int:
 
 @contextmanager
 def cluster(home: Path, sent_to: int) -> Iterator[tuple[Running, str]]:
-    """Three brokers that know each other's addresses, and send clients to others; and where clients ask them."""
+    """Run three brokers that advertise client ports from `sent_to` on; yield the process and its bootstrap servers."""
     between, asked = row_of_ports(), row_of_ports()
     settings = (
         f"listeners=BROKERS://{HOST}:{between},CLIENTS://{HOST}:{asked}",
@@ -167,7 +167,7 @@ def told_of(serving: Running) -> Callable[[], bool]:
 
 @contextmanager
 def everybody_at_work(servers: str) -> Iterator[None]:
-    """Clients that work, and some that will."""
+    """Keep active and idle clients of several libraries connected."""
     producer = KafkaProducer(bootstrap_servers=servers, client_id="kafka-python")
     producer.send(TOPIC, b"x").get(PATIENCE_S)
     consumer = KafkaConsumer(
@@ -199,7 +199,7 @@ def everybody_at_work(servers: str) -> Iterator[None]:
 
 
 def test_whoever_gets_on_is_not_and_neither_are_commands(tmp_path: Path) -> None:
-    """By a forwarded port, so that nobody seems to dial the address that is advertised."""
+    """A port forwarder hides from the broker that clients connect to the advertised address."""
     port = free_port(HOST)
     servers = f"{HOST}:{port}"
     with RecordingProxy() as forwarded, broker(tmp_path / "data", port, f"{HOST}:{forwarded.port}") as serving:
@@ -210,7 +210,7 @@ def test_whoever_gets_on_is_not_and_neither_are_commands(tmp_path: Path) -> None
             ask_and_leave(servers, "the last")
             wait_until(
                 told_of(serving), "the last one is told of", PATIENCE_S
-            )  # and would not be, were it not the first
+            )  # It is logged only if no earlier client was.
             assert "client 'the last' at" in serving.said
 
 

@@ -1,4 +1,4 @@
-"""Clients with quotas: what they are told, what they get, and that their neighbours notice nothing."""
+"""Tests for client quotas and connection rate limits."""
 
 from __future__ import annotations
 
@@ -52,13 +52,13 @@ async def test_who_is_over_the_quota_is_answered_then_muted_and_its_neighbours_a
     asking.write(list_groups(4))
     assert await correlation_ids(neighbour, 1) == [4]
     assert scene.started == [1, 4]
-    writer.close()  # noticed all the same
+    writer.close()  # A muted connection still detects the disconnect.
     await scene.until(lambda: scene.listener.connections == 1)
     assert scene.started == [1, 4]
 
 
 async def test_after_a_while_the_muted_client_goes_on(scene: Scene) -> None:
-    ticks = count(1000, 0.1)  # each look at the clock takes its time: the longest wait for this quota is a second
+    ticks = count(1000, 0.1)  # Each clock read advances the time. This quota throttles for at most a second.
     held = Throttling(lambda: next(ticks), configured())
     held.follow({TEST: {TIME: 1e-6}})
     scene.listener.dispatcher.set_middleware(Layer.QUOTAS, held)
@@ -92,7 +92,7 @@ async def test_only_what_has_a_quota_has_something_around_it() -> None:
 async def ask(
     world: World, held: Throttling, offset: int | None, session: tuple[int, int], client: str = "test"
 ) -> Any:
-    """One fetch from partition 0; the answer as it is decoded."""
+    """Fetch from partition 0 through the quota middleware and return the decoded response."""
     asked = FetchRequest.Topic.Partition(partition=0, fetch_offset=offset or 0, partition_max_bytes=1 << 20)
     request = FetchRequest(
         max_wait_ms=0,
@@ -160,7 +160,7 @@ def test_connections_over_the_rate_wait_in_line_or_are_closed() -> None:
     rates = ConnectionRates(configured(), "INTERNAL")
     rates.configure(1, {})
     waits = [connect(rates, "10.0.0.1", 100.0) for _ in range(30)]
-    assert waits[:10] == [0.0] * 10  # a window's worth
+    assert waits[:10] == [0.0] * 10  # the allowance of one window
     assert all(isinstance(wait, float) for wait in waits[:20])
     assert waits[10:20] == sorted(waits[10:20], key=float)
     assert waits[-1] == "max.connection.creation.rate"

@@ -1,4 +1,4 @@
-"""Requests are counted, a sample of them is timed, and answers leave as ever."""
+"""Tests for the middleware that counts requests and times a sample of them."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ async def test_answers_keep_their_order_and_all_are_counted(scene: Scene) -> Non
 
 
 def start(scene: Scene, number: int, waited_s: float = 0.0) -> bool:
-    """Send a request past the socket; whether it was timed."""
+    """Dispatch a request without a socket and return whether it was timed."""
     peer = Peer(1, "PLAINTEXT", "127.0.0.1", "127.0.0.1", 1)
     reply = scene.listener.dispatcher.start(peer, bytearray(list_groups(number)[4:]), waited_s)
     assert reply is not None

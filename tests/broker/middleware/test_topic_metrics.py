@@ -1,4 +1,4 @@
-"""What clients wrote and read, by topic."""
+"""Tests for the per-topic produce and fetch counters."""
 
 from __future__ import annotations
 

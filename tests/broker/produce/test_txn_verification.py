@@ -1,4 +1,4 @@
-"""Transactional records on their way into a partition: who is asked first, and what a producer hears."""
+"""Tests for verifying transactional Produce requests with the transaction coordinator."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.cluster.world import World, batch, context
 
 
 class Coordinator:
-    """A verifier whose answers a test has."""
+    """A fake transaction verifier whose results and timing the test controls."""
 
     def __init__(self) -> None:
         self.asked: list[tuple[Any, ...]] = []
@@ -44,7 +44,7 @@ class Coordinator:
 
 
 class Producer:
-    """A transactional producer of a world's first broker."""
+    """A transactional producer that calls the Produce handler of a single broker."""
 
     def __init__(self, *, version: int = 12, verify: bool = True) -> None:
         self.world = World(1)
@@ -129,7 +129,7 @@ async def test_newer_producers_have_them_added_whatever_is_configured() -> None:
 
 @pytest.mark.parametrize(
     ("said", "told"),
-    [  # to Produce 10, 11 and 12
+    [  # the errors for Produce versions 10, 11 and 12
         (ErrorCode.TRANSACTION_ABORTABLE, ("INVALID_TXN_STATE", "TRANSACTION_ABORTABLE", "TRANSACTION_ABORTABLE")),
         (ErrorCode.INVALID_TXN_STATE, ("INVALID_TXN_STATE",) * 3),
         (ErrorCode.CONCURRENT_TRANSACTIONS, ("NOT_ENOUGH_REPLICAS", "NOT_ENOUGH_REPLICAS", "CONCURRENT_TRANSACTIONS")),
@@ -153,7 +153,7 @@ async def test_a_transaction_that_ended_meanwhile_gets_nothing_more() -> None:
     answer = asyncio.ensure_future(producer.start((0, records())))
     await asyncio.sleep(0)
     partition = producer.world[1].partition()
-    partition.log.producers.verifications.clear()  # as the marker of an abort does
+    partition.log.producers.verifications.clear()  # An abort marker has the same effect.
     producer.coordinator.gate.set()
     response = await answer
     assert response.responses[0].partition_responses[0].error_code == ErrorCode.INVALID_TXN_STATE

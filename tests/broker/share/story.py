@@ -1,4 +1,4 @@
-"""One shared partition on a log that is a list of batches, and members with verbs."""
+"""A test harness for one share partition on an in-memory list of batches."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ LOCK_MS = 1_000
 
 
 class Story:
-    """`batches` as (first, last)."""
+    """The delivery state of a share partition whose batches are given as (first offset, last offset)."""
 
     def __init__(
         self,
@@ -30,7 +30,7 @@ class Story:
         self.now_ms = 0
 
     def fetch(self, member: str = "ada", most: int = 500, *, size: int = 500, strict: bool = False) -> list[Any]:
-        """What the member gets, as (first, last, deliveries)."""
+        """Acquire records for `member` and return them as (first offset, last offset, delivery count)."""
         offset = self.deliveries.next_offset(self.limits)
         found = [batch for batch in self.batches if offset is not None and batch[1] >= offset]
         if offset is None or not found:
@@ -45,7 +45,7 @@ class Story:
         return self.deliveries.acknowledge(member, [Word(first, last, kinds)], self.limits, self.now_ms)
 
     def write(self, *, succeeded: bool = True) -> list[Saved]:
-        """What was written, or could not be."""
+        """Complete the pending state write with the given outcome and return its batches."""
         change = self.deliveries.take_change()
         if change is None:
             return []

@@ -1,4 +1,4 @@
-"""How many records a fetch gets: whole batches, or strictly what it asked for; bad ones in ever smaller parts."""
+"""Tests for which records a share fetch acquires."""
 
 from __future__ import annotations
 

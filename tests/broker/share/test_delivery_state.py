@@ -1,4 +1,4 @@
-"""What becomes of records: when a word counts, what is written, and who gets what nobody is done with."""
+"""Tests for the delivery state of a share partition: acknowledgements, locks and state writes."""
 
 from __future__ import annotations
 
@@ -146,7 +146,7 @@ def test_the_log_may_lose_its_beginning() -> None:
 
 
 def test_a_late_word_about_records_that_the_log_has_lost_does_not_count() -> None:
-    """They may be in the log of the next leader, which hears of what is written only."""
+    """The records may be in the next leader's log, and that leader only sees the persisted state."""
     story = Story((0, 3), (4, 6), (7, 9))
     assert story.fetch("ada", 1) + story.fetch("ada", 1) == [(0, 3, 1), (4, 6, 1)]
     story.pass_ms(LOCK_MS)

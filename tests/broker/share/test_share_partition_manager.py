@@ -1,4 +1,4 @@
-"""The shared partitions of one broker: when they are there, and when they go."""
+"""Tests for the lifecycle of a broker's share partitions."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ ADA = MemberKey("g", "ada")
 
 
 class States:
-    """The share coordinator is far away: it answers when the test says so."""
+    """A fake share coordinator that responds when the test calls `respond`."""
 
     def __init__(self) -> None:
         self.asked: list[tuple[Any, asyncio.Future[Any]]] = []
@@ -58,7 +58,7 @@ async def test_a_partition_whose_state_comes_when_nobody_fetches_any_more_is_let
 
 
 async def test_who_asks_while_the_broker_stops_is_sent_away() -> None:
-    """Nobody would end what is begun then."""
+    """A partition opened after the stop would never be closed."""
     world, states = World(1), States()
     topic_id = world.create_topic([1])
     sharing = Sharing(world.clock, load(profile="test"), world[1].replicas, cast(Any, states))

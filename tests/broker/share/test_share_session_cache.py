@@ -1,4 +1,4 @@
-"""Share sessions: epochs, their number, and the connections that they live with."""
+"""Tests for the share session cache."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Every API has its guard, and answers are put together in the order asked.
+"""Tests that every API has an authorization check and that results keep the request order.
 
-What each guard lets whom do is played against Apache Kafka's in `tests/interop/acls/`.
+`tests/interop/acls/` compares the authorization decisions with Apache Kafka's.
 """
 
 from __future__ import annotations
