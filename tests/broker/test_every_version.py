@@ -428,12 +428,12 @@ REQUESTS: dict[ApiKey, Callable[[Scene, Any, int], Request]] = {
 }
 
 
-def test_there_is_a_request_for_everything_that_is_served() -> None:
+def test_every_supported_api_has_a_sample_request() -> None:
     assert {ApiKey(key) for key in SERVED} == set(REQUESTS)
 
 
 @pytest.mark.parametrize(("key", "version"), CASES, ids=[f"{key.name}-{version}" for key, version in CASES])
-async def test_an_answer_in_every_version(scene: Scene, key: ApiKey, version: int) -> None:
+async def test_every_api_version_returns_a_response(scene: Scene, key: ApiKey, version: int) -> None:
     request = REQUESTS[key](scene, request_class(key), version)
     asking: Awaitable[Any] = scene.ask(request, version)
     response = await asking

@@ -25,7 +25,7 @@ DOOR_FRAMES = 500
 SEED = 1
 
 
-def test_after_each_of_many_mutants_a_good_request_is_answered(tmp_path: Path) -> None:
+def test_broker_serves_valid_requests_after_each_mutated_frame(tmp_path: Path) -> None:
     if not Path("/proc/self/status").exists():
         pytest.skip("the memory of a process is read from /proc")
     tally = fuzz(FRAMES, SEED, tmp_path / "data")
@@ -34,7 +34,7 @@ def test_after_each_of_many_mutants_a_good_request_is_answered(tmp_path: Path) -
     assert len(tally.ways) == 12
 
 
-def test_a_controller_bears_them_too_and_its_cluster_goes_on() -> None:
+def test_controller_survives_mutated_frames() -> None:
     if not Path("/proc/self/status").exists():
         pytest.skip("the memory of a process is read from /proc")
     tally = fuzz_controller(CONTROLLER_FRAMES, SEED)
@@ -42,7 +42,9 @@ def test_a_controller_bears_them_too_and_its_cluster_goes_on() -> None:
 
 
 @pytest.mark.parametrize("fuzz_door", [fuzz_logins, fuzz_tls])
-def test_damaged_logins_and_handshakes_let_nobody_in(fuzz_door: Callable[..., Tally], tmp_path: Path) -> None:
+def test_mutated_sasl_and_tls_handshakes_do_not_bypass_authentication(
+    fuzz_door: Callable[..., Tally], tmp_path: Path
+) -> None:
     if not Path("/proc/self/status").exists():
         pytest.skip("the memory of a process is read from /proc")
     tally = fuzz_door(DOOR_FRAMES, SEED, tmp_path)
@@ -51,7 +53,7 @@ def test_damaged_logins_and_handshakes_let_nobody_in(fuzz_door: Callable[..., Ta
 
 
 @pytest.mark.parametrize("served", [CASES, cases(controller_table())], ids=["broker", "controller"])
-def test_what_is_plausible_can_be_decoded(served: list[tuple[ApiKey, int]]) -> None:
+def test_generated_requests_can_be_decoded(served: list[tuple[ApiKey, int]]) -> None:
     plausible = Plausible(random.Random(SEED), [bytes(16)])
     for key, version in served * 3:
         frame = framed(plausible.request(request_class(key), version), version, 1)
@@ -60,7 +62,7 @@ def test_what_is_plausible_can_be_decoded(served: list[tuple[ApiKey, int]]) -> N
         request_class(key).decode(body, version)
 
 
-def test_the_fuzzer_knows_what_reaches_a_decoder() -> None:
+def test_fuzzer_predicts_which_frames_reach_a_decoder() -> None:
     """Frames that the broker rejects by their header must not be counted."""
     chance = random.Random(SEED)
     plausible, mutator = Plausible(chance, [bytes(16)]), Mutator(chance)

@@ -38,7 +38,7 @@ async def opened(scenes: list[Scene], admission: Admission | None = None, name: 
 # --- socket.request.max.bytes ---------------------------------------------------------------------------------
 
 
-async def test_the_largest_frame_is_taken_and_one_byte_more_closes_the_connection(scenes: list[Scene]) -> None:
+async def test_frame_one_byte_over_the_maximum_closes_the_connection(scenes: list[Scene]) -> None:
     largest = len(produce(1, padding=200_000)) - 4
     scene = await opened(scenes, socket_request_max_bytes=str(largest))
     reader, writer = await scene.connect()
@@ -50,7 +50,7 @@ async def test_the_largest_frame_is_taken_and_one_byte_more_closes_the_connectio
     assert await is_closed(reader)
 
 
-async def test_the_smallest_frame_is_understood_and_one_byte_less_closes_the_connection(scenes: list[Scene]) -> None:
+async def test_frame_one_byte_under_the_minimum_closes_the_connection(scenes: list[Scene]) -> None:
     scene = await opened(scenes)
     reader, writer = await scene.connect()
     writer.write(struct.pack(">ihhi", SMALLEST_FRAME_BYTES, 18, 99, 5))  # ApiVersions accepts any version.
@@ -65,7 +65,7 @@ async def test_the_smallest_frame_is_understood_and_one_byte_less_closes_the_con
 @pytest.mark.parametrize(
     "settings", [{"max_connections": "2"}, {"max_connections_per_ip": "2"}, {"listener_name_a_max_connections": "2"}]
 )
-async def test_one_connection_more_than_allowed_is_closed_at_once(
+async def test_connection_over_the_limit_is_closed_immediately(
     scenes: list[Scene], settings: dict[str, str], caplog: pytest.LogCaptureFixture
 ) -> None:
     config = configured(**settings)
@@ -85,7 +85,7 @@ async def test_one_connection_more_than_allowed_is_closed_at_once(
     assert await correlation_ids(reader, 1) == [7]
 
 
-async def test_listeners_count_together(scenes: list[Scene]) -> None:
+async def test_connection_limit_spans_all_listeners(scenes: list[Scene]) -> None:
     admission = Admission(configured(max_connections="2"))
     first, second = await opened(scenes, admission, "A"), await opened(scenes, admission, "B")
     await first.connect()
@@ -96,7 +96,7 @@ async def test_listeners_count_together(scenes: list[Scene]) -> None:
         assert await is_closed(reader)
 
 
-async def test_other_brokers_get_in_and_the_quietest_client_goes(scenes: list[Scene]) -> None:
+async def test_inter_broker_connection_evicts_the_least_recently_used_client(scenes: list[Scene]) -> None:
     admission = Admission(configured(max_connections="2"), protected="BROKERS")
     clients, brokers = await opened(scenes, admission, "CLIENTS"), await opened(scenes, admission, "BROKERS")
     quiet, _ = await clients.connect()
@@ -113,7 +113,7 @@ async def test_other_brokers_get_in_and_the_quietest_client_goes(scenes: list[Sc
 
 
 @pytest.mark.parametrize("override", ["127.0.0.1:3", "localhost:3", "::1:1, 127.0.0.1:3"])
-async def test_an_override_counts_instead_of_the_limit_per_address(scenes: list[Scene], override: str) -> None:
+async def test_override_replaces_the_per_ip_limit(scenes: list[Scene], override: str) -> None:
     config = configured(max_connections_per_ip="1", max_connections_per_ip_overrides=override)
     admission = Admission(config)
     await admission.look_up(config, RealNetwork())
@@ -126,18 +126,18 @@ async def test_an_override_counts_instead_of_the_limit_per_address(scenes: list[
 
 
 @pytest.mark.parametrize("override", ["127.0.0.1", "127.0.0.1:many", ":3", "127.0.0.1:-1", "127.0.0.1:" + "9" * 5_000])
-def test_an_override_that_makes_no_sense_is_an_error_that_shows_it(override: str) -> None:
+def test_malformed_override_is_rejected(override: str) -> None:
     with pytest.raises(ConfigError, match=r"max\.connections\.per\.ip\.overrides.*address:count"):
         Admission(configured(max_connections_per_ip_overrides=override))
 
 
-async def test_a_name_that_nobody_knows_is_an_error() -> None:
+async def test_unresolvable_override_host_is_rejected() -> None:
     config = configured(max_connections_per_ip_overrides="no-such-host.invalid:3")
     with pytest.raises(ConfigError, match=r"no-such-host\.invalid"):
         await Admission(config).look_up(config, RealNetwork())
 
 
-async def test_limits_change_while_connections_are_there(scenes: list[Scene]) -> None:
+async def test_connection_limits_can_be_changed_at_runtime(scenes: list[Scene]) -> None:
     admission = Admission(configured(max_connections="1"))
     scene = await opened(scenes, admission)
     await scene.connect()
@@ -153,7 +153,7 @@ async def test_limits_change_while_connections_are_there(scenes: list[Scene]) ->
 # --- connections.max.idle.ms -----------------------------------------------------------------------------------
 
 
-async def test_idle_connections_are_closed_and_busy_or_waiting_ones_are_not(scenes: list[Scene]) -> None:
+async def test_idle_connections_are_closed_but_busy_or_waiting_ones_are_not(scenes: list[Scene]) -> None:
     scene = await opened(scenes, connections_max_idle_ms="1000")  # longer than any event loop stall
     idle, _ = await scene.connect()
     busy, busy_writer = await scene.connect()
@@ -171,7 +171,7 @@ async def test_idle_connections_are_closed_and_busy_or_waiting_ones_are_not(scen
     assert await correlation_ids(waiting, 1) == [1]
 
 
-async def test_a_frame_that_never_ends_is_idle_too(scenes: list[Scene]) -> None:
+async def test_incomplete_frame_counts_as_idle(scenes: list[Scene]) -> None:
     scene = await opened(scenes, connections_max_idle_ms="60")
     reader, writer = await scene.connect()
     writer.write(struct.pack(">i", 1_000_000) + b"\x00" * 100)
@@ -179,7 +179,7 @@ async def test_a_frame_that_never_ends_is_idle_too(scenes: list[Scene]) -> None:
     await scene.until(lambda: scene.listener.connections == 0)
 
 
-async def test_a_peer_that_takes_no_replies_is_idle_too(scenes: list[Scene]) -> None:
+async def test_client_that_reads_no_responses_counts_as_idle(scenes: list[Scene]) -> None:
     scene = await opened(scenes, connections_max_idle_ms="1000")  # longer than any event loop stall
     scene.groups = [ListGroupsResponse.Group(group_id="g" * 1000, protocol_type="consumer")] * 100
     _, writer = await scene.connect()
@@ -189,7 +189,7 @@ async def test_a_peer_that_takes_no_replies_is_idle_too(scenes: list[Scene]) -> 
     await scene.until(lambda: scene.listener.connections == 0)
 
 
-async def test_a_peer_that_takes_no_replies_is_idle_although_we_are_closing(scenes: list[Scene]) -> None:
+async def test_idle_timeout_also_applies_to_a_closing_connection(scenes: list[Scene]) -> None:
     scene = await opened(scenes, connections_max_idle_ms="500")
     scene.groups = [ListGroupsResponse.Group(group_id="g" * 1000, protocol_type="consumer")] * 500
     _, writer = await scene.connect()
@@ -213,7 +213,7 @@ async def test_a_peer_that_takes_no_replies_is_idle_although_we_are_closing(scen
 # --- queued.max.request.bytes ----------------------------------------------------------------------------------
 
 
-async def test_beyond_the_budget_a_frame_waits_until_another_was_handled(scenes: list[Scene]) -> None:
+async def test_frame_over_the_memory_budget_waits_for_another_to_finish(scenes: list[Scene]) -> None:
     frame = produce(1, padding=300_000)
     scene = await opened(scenes, queued_max_request_bytes=str(len(frame) - 4))
     budget = scene.listener.budget
@@ -237,7 +237,7 @@ async def test_beyond_the_budget_a_frame_waits_until_another_was_handled(scenes:
     assert budget.used_bytes == 0
 
 
-async def test_a_byte_below_the_budget_lets_another_frame_in(scenes: list[Scene]) -> None:
+async def test_one_free_byte_in_the_budget_admits_another_frame(scenes: list[Scene]) -> None:
     frame = produce(1, padding=300_000)
     scene = await opened(scenes, queued_max_request_bytes=str(len(frame) - 4 + 1))
     budget = scene.listener.budget
@@ -249,7 +249,7 @@ async def test_a_byte_below_the_budget_lets_another_frame_in(scenes: list[Scene]
     assert len(budget) == 0
 
 
-async def test_connections_that_break_give_their_room_back(scenes: list[Scene]) -> None:
+async def test_aborted_connections_release_their_budget(scenes: list[Scene]) -> None:
     frame = produce(1, padding=300_000)
     scene = await opened(scenes, queued_max_request_bytes="1")
     budget = scene.listener.budget
@@ -272,7 +272,7 @@ async def test_connections_that_break_give_their_room_back(scenes: list[Scene]) 
     assert budget.used_bytes == 0
 
 
-async def test_requests_that_wait_for_their_turn_count(scenes: list[Scene]) -> None:
+async def test_queued_requests_count_toward_the_budget(scenes: list[Scene]) -> None:
     scene = await opened(scenes, queued_max_request_bytes="1000000")
     budget = scene.listener.budget
     assert budget is not None
@@ -288,7 +288,7 @@ async def test_requests_that_wait_for_their_turn_count(scenes: list[Scene]) -> N
 # Log rate limiting
 
 
-def test_so_many_complaints_of_a_kind_are_written_and_the_others_counted(caplog: pytest.LogCaptureFixture) -> None:
+def test_repeated_log_messages_are_suppressed_and_counted(caplog: pytest.LogCaptureFixture) -> None:
     clock = ManualClock()
     complaints = Complaints(clock)
     with caplog.at_level(logging.WARNING):
@@ -309,7 +309,7 @@ def test_so_many_complaints_of_a_kind_are_written_and_the_others_counted(caplog:
 
 
 @pytest.mark.parametrize(("size", "most"), [(0, MAX_QUEUED_BYTES + RECEIVE_BUFFER_BYTES), (1_000_000, 1_100_000)])
-async def test_only_so_much_is_read_while_a_request_waits(scenes: list[Scene], size: int, most: int) -> None:
+async def test_read_ahead_is_bounded_while_a_request_waits(scenes: list[Scene], size: int, most: int) -> None:
     scene = await opened(scenes)
     reader, writer = await scene.connect()
     writer.write(heartbeat(1))
@@ -325,7 +325,7 @@ async def test_only_so_much_is_read_while_a_request_waits(scenes: list[Scene], s
         assert await correlation_ids(reader, len(behind)) == [*range(2, 20)] * 1000
 
 
-async def test_who_has_gone_while_its_request_waits_is_noticed(scenes: list[Scene]) -> None:
+async def test_disconnect_is_detected_while_a_request_waits(scenes: list[Scene]) -> None:
     scene = await opened(scenes)
     for _ in range(5):
         _, writer = await scene.connect()
@@ -337,7 +337,7 @@ async def test_who_has_gone_while_its_request_waits_is_noticed(scenes: list[Scen
     assert all(future.cancelled() for future in scene.waiting)
 
 
-async def test_who_can_not_be_noticed_to_have_gone_is_idle(scenes: list[Scene]) -> None:
+async def test_connection_with_paused_reading_counts_as_idle(scenes: list[Scene]) -> None:
     scene = await opened(scenes, connections_max_idle_ms="500")
     _, writer = await scene.connect()
     writer.write(heartbeat(1) + b"".join(list_groups(n) for n in range(5000)))
@@ -345,9 +345,7 @@ async def test_who_can_not_be_noticed_to_have_gone_is_idle(scenes: list[Scene]) 
     await scene.until(lambda: scene.listener.connections == 0)
 
 
-async def test_so_many_produce_requests_wait_for_replication_at_once_and_no_more(
-    scenes: list[Scene], monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_pipelined_produce_requests_are_limited(scenes: list[Scene], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Listener, "max_pipelined", 3)
     scene = await opened(scenes)
     reader, writer = await scene.connect()
@@ -367,7 +365,7 @@ async def test_so_many_produce_requests_wait_for_replication_at_once_and_no_more
 # Handler failures
 
 
-async def test_a_handler_that_fails_ends_its_connection_and_does_not_fill_the_log(
+async def test_handler_exception_closes_the_connection_with_rate_limited_logging(
     scenes: list[Scene], caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def fail(*_: object) -> None:

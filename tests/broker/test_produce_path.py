@@ -66,7 +66,7 @@ async def connected(node: Node) -> tuple[asyncio.StreamReader, asyncio.StreamWri
 
 
 @pytest.mark.parametrize("acks", [0, 1])
-async def test_acks_0_and_1_make_no_task(node: Node, acks: int) -> None:
+async def test_acks_0_and_1_create_no_task(node: Node, acks: int) -> None:
     reader, writer = await connected(node)
     assert node.broker is not None
     log = next(node.broker.data_plane.replicas.all()).log
@@ -90,7 +90,7 @@ async def test_acks_0_and_1_make_no_task(node: Node, acks: int) -> None:
     writer.close()
 
 
-async def test_one_request_passes_five_rooms_in_order(node: Node) -> None:
+async def test_produce_request_passes_through_five_modules_in_order(node: Node) -> None:
     reader, writer = await connected(node)
     first_seen: dict[str, None] = {}
 

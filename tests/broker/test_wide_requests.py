@@ -99,7 +99,7 @@ def ask_to_produce(world: World, request: ProduceRequest) -> Any:
 
 
 @pytest.mark.parametrize("encoded_at_once", [0, PARTITIONS])
-async def test_all_partitions_are_read_while_others_are_served(
+async def test_wide_fetch_reads_all_partitions_without_blocking_the_loop(
     world: World, monkeypatch: pytest.MonkeyPatch, encoded_at_once: int
 ) -> None:
     monkeypatch.setattr("blumfeld.broker.api.fetch.INLINE_ENCODE_PARTITIONS", encoded_at_once)
@@ -114,7 +114,7 @@ async def test_all_partitions_are_read_while_others_are_served(
     assert others.served > 3
 
 
-async def test_a_response_has_no_more_than_was_asked_for(world: World) -> None:
+async def test_wide_fetch_respects_max_bytes(world: World) -> None:
     for index in range(PARTITIONS):
         world[1].produce("value", index=index)
     size = len(batch("value"))
@@ -135,7 +135,7 @@ async def test_a_wide_fetch_waits_for_records(world: World) -> None:
 
 
 @pytest.mark.parametrize("session", [(0, -1), (0, 0)])
-async def test_what_comes_while_others_are_read_is_not_missed(world: World, session: tuple[int, int]) -> None:
+async def test_append_during_a_sliced_fetch_is_not_missed(world: World, session: tuple[int, int]) -> None:
     world[1].with_purgatory()
     waiting = asyncio.ensure_future(fetched(world, fetching(max_wait_ms=1000, session=session)))
     for _ in range(3):
@@ -145,7 +145,7 @@ async def test_what_comes_while_others_are_read_is_not_missed(world: World, sess
     assert [a.partition_index for a in response.responses[0].partitions if a.records] == [0]
 
 
-async def test_a_wide_fetch_that_waits_in_vain_is_answered_in_time(world: World) -> None:
+async def test_wide_fetch_returns_after_max_wait(world: World) -> None:
     purgatory = world[1].with_purgatory()
     waiting = asyncio.ensure_future(fetched(world, fetching(max_wait_ms=100)))
     async with asyncio.timeout(PATIENCE_S):
@@ -157,7 +157,7 @@ async def test_a_wide_fetch_that_waits_in_vain_is_answered_in_time(world: World)
     assert len(response.responses[0].partitions) == PARTITIONS
 
 
-async def test_a_session_that_goes_on_meanwhile_overtakes_the_fetch_and_watches_no_more_than_it_has(
+async def test_session_dropped_during_a_sliced_fetch_leaves_no_watchers(
     world: World,
 ) -> None:
     world[1].with_purgatory()
@@ -171,7 +171,7 @@ async def test_a_session_that_goes_on_meanwhile_overtakes_the_fetch_and_watches_
     assert not any(partition.watchers for partition in world[1].replicas.all())
 
 
-async def test_a_follower_hears_next_of_what_was_deleted_while_others_were_read(world: World) -> None:
+async def test_log_start_change_during_a_sliced_fetch_is_in_the_next_response(world: World) -> None:
     world.create_topic([1, 2], partitions=PARTITIONS, name="copied")
     partition = world[1].replicas.find_by_name("copied", 0)
     assert partition is not None
@@ -193,7 +193,7 @@ async def test_a_follower_hears_next_of_what_was_deleted_while_others_were_read(
     assert [(data.partition_index, data.log_start_offset) for data in topic.partitions] == [(0, 1)]
 
 
-async def test_a_follower_hears_of_an_epoch_that_its_leader_learned_while_others_were_read(world: World) -> None:
+async def test_leader_epoch_change_during_a_sliced_fetch_completes_the_fetch(world: World) -> None:
     """Otherwise replication would stall, because the leader only counts fetches made in its own epoch."""
     world.create_topic([1, 2], partitions=PARTITIONS, name="copied")
     partition = world[1].replicas.find_by_name("copied", 0)
@@ -214,7 +214,7 @@ async def test_a_follower_hears_of_an_epoch_that_its_leader_learned_while_others
     assert (answer.partition_index, answer.error_code) == (0, ErrorCode.UNKNOWN_LEADER_EPOCH)
 
 
-async def test_records_go_to_all_partitions_while_others_are_served(world: World) -> None:
+async def test_wide_produce_appends_to_all_partitions_without_blocking_the_loop(world: World) -> None:
     others = Others()
     answer = ask_to_produce(world, producing(*range(PARTITIONS), 7, PARTITIONS + 1))
     assert isinstance(answer, InTurn)
@@ -230,7 +230,7 @@ async def test_records_go_to_all_partitions_while_others_are_served(world: World
     assert others.served > 3
 
 
-async def test_few_partitions_with_much_in_them_are_appended_in_parts_too(world: World) -> None:
+async def test_produce_with_few_large_batches_is_also_sliced(world: World) -> None:
     large = batch("x" * 600_000)
     answer = ask_to_produce(world, producing(0, 1, records=large))
     assert isinstance(answer, InTurn)
@@ -238,7 +238,7 @@ async def test_few_partitions_with_much_in_them_are_appended_in_parts_too(world:
     assert isinstance(ask_to_produce(world, producing(0, 1)), ProduceResponse)
 
 
-async def test_what_a_client_sent_is_appended_even_if_it_goes(world: World) -> None:
+async def test_sliced_produce_completes_after_a_disconnect(world: World) -> None:
     answer = asyncio.ensure_future(ask_to_produce(world, producing(*range(PARTITIONS), acks=0)).answer)
     answer.cancel()
     async with asyncio.timeout(PATIENCE_S):
@@ -246,13 +246,13 @@ async def test_what_a_client_sent_is_appended_even_if_it_goes(world: World) -> N
             await asyncio.sleep(0)
 
 
-async def test_without_acks_a_failure_closes_the_connection_once_the_others_are_appended(world: World) -> None:
+async def test_acks_0_failure_closes_the_connection_after_the_other_appends(world: World) -> None:
     with pytest.raises(ProtocolError, match="acks=0 failed"):
         await ask_to_produce(world, producing(PARTITIONS + 1, *range(PARTITIONS), acks=0))
     assert world[1].partition(PARTITIONS - 1).log_end_offset == 1
 
 
-async def test_all_replicas_of_all_partitions_are_waited_for(world: World) -> None:
+async def test_wide_acks_all_waits_for_every_partition(world: World) -> None:
     world.create_topic([1, 2], partitions=PARTITIONS, name="copied")
     purgatory = world[1].with_purgatory()
     request = producing(*range(PARTITIONS), acks=-1)
@@ -268,7 +268,7 @@ async def test_all_replicas_of_all_partitions_are_waited_for(world: World) -> No
     assert {a.error_code for a in response.responses[0].partition_responses} == {ErrorCode.REQUEST_TIMED_OUT}
 
 
-async def test_what_a_refused_request_brought_is_not_kept(world: World) -> None:
+async def test_rejected_request_is_freed_without_the_garbage_collector(world: World) -> None:
     """Old objects are collected rarely, and a request may hold many megabytes."""
 
     def refuse(_: ProduceRequest) -> None:

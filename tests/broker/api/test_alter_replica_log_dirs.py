@@ -132,7 +132,7 @@ class Scene:
         return found
 
 
-def test_a_replica_moves_while_it_is_written_to() -> None:
+def test_replica_moves_while_records_are_produced() -> None:
     async def story(scene: Scene) -> None:
         await scene.write(200)
         (place,) = await scene.places()
@@ -151,7 +151,7 @@ def test_a_replica_moves_while_it_is_written_to() -> None:
 
 
 @pytest.mark.parametrize("end", ["stop", "kill", "cut_power"])
-def test_a_move_goes_on_after_a_restart(end: str) -> None:
+def test_move_resumes_after_a_restart(end: str) -> None:
     async def story(scene: Scene) -> None:
         await scene.configure(RATE, "20000")
         await scene.write(100, size=5_000)
@@ -181,7 +181,7 @@ def test_a_move_goes_on_after_a_restart(end: str) -> None:
     Scene(1, properties={"log.flush.interval.messages": "1"} if end == "cut_power" else None).run(story)
 
 
-def test_a_copy_that_a_crash_left_without_a_name_takes_nothing_with_it() -> None:
+def test_empty_future_directory_left_by_a_crash_loses_no_records() -> None:
     async def story(scene: Scene) -> None:
         await scene.write(10)
         (place,) = await scene.places()
@@ -196,7 +196,7 @@ def test_a_copy_that_a_crash_left_without_a_name_takes_nothing_with_it() -> None
     Scene(1).run(story)
 
 
-def test_a_follower_moves() -> None:
+def test_follower_replica_can_be_moved() -> None:
     async def story(scene: Scene) -> None:
         await scene.write(50)
         leader = (await scene.client.topic("t")).partitions[0].leader_id
@@ -216,7 +216,7 @@ def test_a_follower_moves() -> None:
     Scene(3, properties={"log.flush.interval.messages": "1", "min.insync.replicas": "2"}).run(story)
 
 
-def test_what_is_refused() -> None:
+def test_invalid_moves_are_rejected() -> None:
     async def story(scene: Scene) -> None:
         await scene.client.create_topic("n" * 215, 1, 1)
         assert await scene.ask("/nowhere") is ErrorCode.LOG_DIR_NOT_FOUND
@@ -232,7 +232,7 @@ def test_what_is_refused() -> None:
     Scene(1, properties={"cordoned.log.dirs": C}).run(story)
 
 
-def test_an_empty_disk_in_the_place_of_one_that_failed_is_filled_again() -> None:
+def test_replaced_disk_is_refilled_by_replication() -> None:
     async def story(scene: Scene) -> None:
         await scene.write(50)
         leader = (await scene.client.topic("t")).partitions[0].leader_id
@@ -262,7 +262,7 @@ def test_an_empty_disk_in_the_place_of_one_that_failed_is_filled_again() -> None
     Scene(3).run(story)
 
 
-def test_new_replicas_go_where_no_directory_is_cordoned() -> None:
+def test_new_replicas_avoid_cordoned_directories() -> None:
     async def story(scene: Scene) -> None:
         (place,) = await scene.places()
         free = next(path for path in (A, B, C) if path != place.directory)
@@ -279,7 +279,7 @@ def test_new_replicas_go_where_no_directory_is_cordoned() -> None:
     Scene(1).run(story)
 
 
-def test_a_copy_whose_disk_fails_is_given_up() -> None:
+def test_move_is_suspended_until_restart_if_the_destination_fails() -> None:
     async def story(scene: Scene) -> None:
         await scene.configure(RATE, "20000")
         await scene.write(100, size=5_000)

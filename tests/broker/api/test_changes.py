@@ -80,7 +80,7 @@ async def is_answered(task: asyncio.Task[Any]) -> bool:
     ],
     ids=lambda value: getattr(value, "__name__", ""),
 )
-async def test_an_answer_comes_when_its_broker_knows_of_the_change(
+async def test_response_waits_until_the_broker_has_applied_the_change(
     handler: Callable[..., Any], request_: Request, refused: Request | None
 ) -> None:
     admin = Admin(has_authorizer=True).with_brokers(1).with_topic("orders", 1)
@@ -109,7 +109,7 @@ async def test_an_answer_comes_when_its_broker_knows_of_the_change(
     ],
     ids=lambda value: getattr(value, "__name__", ""),
 )
-async def test_what_others_change_at_the_same_time_is_not_taken_for_it(
+async def test_unrelated_concurrent_change_does_not_release_the_response(
     handler: Callable[..., Any], request_: Request, others: Request
 ) -> None:
     admin = Admin(has_authorizer=True).with_brokers(1).with_topic("orders", 1)
@@ -134,7 +134,7 @@ async def test_what_others_change_at_the_same_time_is_not_taken_for_it(
     ],
     ids=["create", "delete"],
 )
-async def test_acls_are_compared_again_only_where_they_have_changed(
+async def test_acls_are_compared_again_only_after_an_acl_change(
     handler: Callable[..., Any], comparison: str, request_: Request, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     admin = Admin(has_authorizer=True).with_brokers(1)

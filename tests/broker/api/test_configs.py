@@ -45,7 +45,7 @@ async def describe(admin: Admin, kind: int, name: str, *keys: str, **changes: An
     return result
 
 
-async def test_many_topics_are_described_as_one_is(admin: Admin) -> None:
+async def test_batched_describe_matches_individual_describes(admin: Admin) -> None:
     names = ["orders", *(f"missing-{n}" for n in range(20))]
     resources = [
         DescribeConfigsRequest.Resource(resource_type=TOPIC, resource_name=name, configuration_keys=None)
@@ -55,7 +55,7 @@ async def test_many_topics_are_described_as_one_is(admin: Admin) -> None:
     assert response.results == [await describe(admin, TOPIC, name) for name in names]
 
 
-async def test_logins_of_a_listener_that_there_is_stay_as_they_are() -> None:
+async def test_jaas_config_of_an_existing_listener_cannot_be_changed() -> None:
     name = "listener.name.{}.plain.sasl.jaas.config"
     admin = Admin(properties={"listeners": "SASL_PLAINTEXT://:9092", name.format("sasl_plaintext"): "a"})
     admin.with_brokers(1)
@@ -89,7 +89,7 @@ async def change(admin: Admin, kind: int, name: str, *changes: tuple[str, int, s
     return ErrorCode(answer.error_code), answer.error_message
 
 
-async def test_a_topics_configs_come_from_where_they_are_set(admin: Admin) -> None:
+async def test_topic_configs_report_their_source(admin: Admin) -> None:
     found = await values(admin, TOPIC, "orders")
     assert found["cleanup.policy"] == ("compact", TOPIC_SOURCE)
     assert found["retention.ms"] == ("123", STATIC)
@@ -100,7 +100,7 @@ async def test_a_topics_configs_come_from_where_they_are_set(admin: Admin) -> No
     assert (await values(admin, TOPIC, "orders", "retention.ms")) == {"retention.ms": ("88", BROKER_SOURCE)}
 
 
-async def test_synonyms_types_and_documentation_are_told_when_asked_for(admin: Admin) -> None:
+async def test_synonyms_and_documentation_are_returned_on_request(admin: Admin) -> None:
     [config] = (await describe(admin, TOPIC, "orders", "cleanup.policy")).configs
     assert (config.synonyms, config.documentation, config.config_type) == ([], None, 7)
     result = await describe(admin, TOPIC, "orders", "cleanup.policy", include_synonyms=True, include_documentation=True)
@@ -112,7 +112,7 @@ async def test_synonyms_types_and_documentation_are_told_when_asked_for(admin: A
     assert config.documentation
 
 
-async def test_a_broker_describes_itself(admin: Admin) -> None:
+async def test_broker_describes_its_own_configs(admin: Admin) -> None:
     found = {config.name: config for config in (await describe(admin, BROKER, "1")).configs}
     assert (found["background.threads"].value, found["background.threads"].config_source) == ("4", STATIC)
     assert not found["background.threads"].read_only
@@ -121,7 +121,7 @@ async def test_a_broker_describes_itself(admin: Admin) -> None:
     assert await values(admin, BROKER, "1", "background.threads") == {"background.threads": ("5", BROKER_SOURCE)}
 
 
-async def test_what_is_set_for_all_brokers_is_described_by_itself(admin: Admin) -> None:
+async def test_cluster_wide_defaults_are_described_separately(admin: Admin) -> None:
     assert await values(admin, BROKER, "") == {}
     await change(admin, BROKER, "", ("background.threads", SET, "6"))
     await change(admin, BROKER, "1", ("background.threads", SET, "7"))
@@ -163,12 +163,14 @@ async def test_groups_and_metrics_subscriptions_are_described(admin: Admin) -> N
         (77, "x", ErrorCode.INVALID_REQUEST, "Unexpected resource type UNKNOWN"),
     ],
 )
-async def test_what_cannot_be_described(admin: Admin, kind: int, name: str, code: ErrorCode, message: Any) -> None:
+async def test_invalid_resources_cannot_be_described(
+    admin: Admin, kind: int, name: str, code: ErrorCode, message: Any
+) -> None:
     result = await describe(admin, kind, name)
     assert (ErrorCode(result.error_code), result.error_message, result.configs) == (code, message, [])
 
 
-async def test_topics_are_the_controllers_business(admin: Admin) -> None:
+async def test_topic_config_changes_are_forwarded_to_the_controller(admin: Admin) -> None:
     assert await change(admin, TOPIC, "orders", ("retention.ms", SET, "5")) == (ErrorCode.NONE, None)
     assert (await values(admin, TOPIC, "orders"))["retention.ms"] == ("5", TOPIC_SOURCE)
     assert await change(admin, TOPIC, "orders", ("retention.ms", SET, "x")) == (
@@ -236,7 +238,7 @@ REFUSED: dict[str, tuple[int, str, list[tuple[str, int, str | None]], str]] = {
 
 
 @pytest.mark.parametrize("case", REFUSED)
-async def test_changes_that_this_broker_refuses_itself(admin: Admin, case: str) -> None:
+async def test_invalid_changes_are_rejected_without_the_controller(admin: Admin, case: str) -> None:
     kind, name, changes, message = REFUSED[case]
     code = ErrorCode.INVALID_CONFIG if case.endswith(" list") else ErrorCode.INVALID_REQUEST
     assert await change(admin, kind, name, *changes) == (code, message)
@@ -251,7 +253,7 @@ def logger() -> Iterator[logging.Logger]:
     logger.setLevel(logging.NOTSET)
 
 
-async def test_a_loggers_level_is_set_described_and_taken_back(admin: Admin, logger: logging.Logger) -> None:
+async def test_logger_level_can_be_set_described_and_deleted(admin: Admin, logger: logging.Logger) -> None:
     inherited = (await values(admin, BROKER_LOGGER, "1"))["root"]
     assert (await values(admin, BROKER_LOGGER, "1", logger.name))[logger.name] == inherited
     assert await change(admin, BROKER_LOGGER, "1", (logger.name, SET, "DEBUG")) == (ErrorCode.NONE, None)
@@ -262,7 +264,7 @@ async def test_a_loggers_level_is_set_described_and_taken_back(admin: Admin, log
     assert admin.channel.asked == []
 
 
-async def test_levels_are_set_all_or_none(admin: Admin, logger: logging.Logger) -> None:
+async def test_logger_level_changes_are_atomic(admin: Admin, logger: logging.Logger) -> None:
     for other, complaint in (
         ((logger.name + "x", SET, "INFO"), "does not exist"),
         (("root", SET, "info"), "Valid log levels are DEBUG, ERROR, FATAL, INFO, TRACE, WARN"),
@@ -273,7 +275,7 @@ async def test_levels_are_set_all_or_none(admin: Admin, logger: logging.Logger) 
     assert logger.level == logging.NOTSET
 
 
-async def test_answers_come_in_the_order_asked_whoever_gives_them(admin: Admin) -> None:
+async def test_local_and_forwarded_results_keep_the_request_order(admin: Admin) -> None:
     def resource(kind: int, name: str) -> IncrementalAlterConfigsRequest.Resource:
         config = IncrementalAlterConfigsRequest.Resource.Config(name="retention.ms", config_operation=SET, value="1")
         return IncrementalAlterConfigsRequest.Resource(resource_type=kind, resource_name=name, configs=[config])
@@ -289,7 +291,7 @@ async def test_answers_come_in_the_order_asked_whoever_gives_them(admin: Admin) 
     ]
 
 
-async def test_very_many_resources_are_looked_at_once_each(admin: Admin) -> None:
+async def test_many_resources_are_processed_in_linear_time(admin: Admin) -> None:
     resources = [
         IncrementalAlterConfigsRequest.Resource(resource_type=BROKER_LOGGER, resource_name=str(number), configs=[])
         for number in range(50_000)
@@ -302,7 +304,7 @@ async def test_very_many_resources_are_looked_at_once_each(admin: Admin) -> None
     assert len(response.responses) == 50_000
 
 
-async def test_the_old_api_replaces_everything(admin: Admin) -> None:
+async def test_alter_configs_replaces_all_configs(admin: Admin) -> None:
     def request(kind: int, name: str, key: str, value: str) -> AlterConfigsRequest:
         config = AlterConfigsRequest.Resource.Config(name=key, value=value)
         return AlterConfigsRequest(
@@ -317,7 +319,7 @@ async def test_the_old_api_replaces_everything(admin: Admin) -> None:
     assert response.responses[0].error_message == "Cannot update these configs dynamically: [node.id]"
 
 
-async def test_certificates_are_tried_before_they_are_accepted(tmp_path: Path) -> None:
+async def test_new_key_store_is_validated_before_it_is_accepted(tmp_path: Path) -> None:
     certificates = Certificates(tmp_path)
     properties = {
         **certificates.server_properties(),
@@ -345,7 +347,7 @@ async def test_certificates_are_tried_before_they_are_accepted(tmp_path: Path) -
     }
 
 
-async def test_no_file_is_looked_at_for_who_may_not_change_certificates(tmp_path: Path) -> None:
+async def test_key_store_is_not_read_for_an_unauthorized_principal(tmp_path: Path) -> None:
     properties = {**Certificates(tmp_path).server_properties(), "listeners": "PLAINTEXT://:0,SSL://:0"}
     admin = Admin(properties=properties).with_brokers(1)
     name, missing = "listener.name.ssl.ssl.keystore.location", str(tmp_path / "none.pem")

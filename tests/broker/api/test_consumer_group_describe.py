@@ -14,7 +14,7 @@ from tests.coordinator.brokers import Brokers
 
 
 @pytest.mark.parametrize("version", range(2))
-async def test_a_stable_group_and_an_unknown_one(version: int) -> None:
+async def test_stable_and_unknown_groups_are_described(version: int) -> None:
     async with brokers_with_groups() as brokers:
         joined = brokers.start(1, ConsumerGroupHeartbeatRequest(**JOINING), 1)
         request = ConsumerGroupDescribeRequest(group_ids=["g", "ghost", ""], include_authorized_operations=True)
@@ -30,7 +30,7 @@ async def test_a_stable_group_and_an_unknown_one(version: int) -> None:
         assert (unknown.error_code, nameless.error_code) == (ErrorCode.GROUP_ID_NOT_FOUND, ErrorCode.INVALID_GROUP_ID)
 
 
-async def test_a_classic_group_is_not_shown() -> None:
+async def test_classic_group_is_not_found() -> None:
     async with brokers_with_groups() as brokers:
         await brokers.joined("classic")
         (group,) = brokers.start(1, ConsumerGroupDescribeRequest(group_ids=["classic"]), 1).groups
@@ -38,7 +38,7 @@ async def test_a_classic_group_is_not_shown() -> None:
         assert group.error_message == "Group classic is not a consumer group."
 
 
-async def test_without_the_feature_nobody_is_served() -> None:
+async def test_request_is_unsupported_without_the_group_version_feature() -> None:
     async with Brokers() as brokers:
         (group,) = brokers.start(1, ConsumerGroupDescribeRequest(group_ids=["g"]), 1).groups
         assert group.error_code == ErrorCode.UNSUPPORTED_VERSION

@@ -30,7 +30,7 @@ def brokers_with_groups(**settings: str) -> Brokers:
 
 
 @pytest.mark.parametrize("version", range(2))
-async def test_a_member_joins_goes_on_and_leaves(version: int) -> None:
+async def test_member_joins_heartbeats_and_leaves(version: int) -> None:
     async with brokers_with_groups() as brokers:
         joined = brokers.start(1, ConsumerGroupHeartbeatRequest(**JOINING), version)
         assert (joined.error_code, joined.member_id, joined.heartbeat_interval_ms) == (ErrorCode.NONE, "ada", 5_000)
@@ -44,7 +44,7 @@ async def test_a_member_joins_goes_on_and_leaves(version: int) -> None:
         assert brokers.start(1, beat, version).error_code == ErrorCode.UNKNOWN_MEMBER_ID
 
 
-async def test_the_coordinator_makes_ids_for_the_first_clients() -> None:
+async def test_coordinator_generates_member_ids_only_in_version_0() -> None:
     async with brokers_with_groups() as brokers:
         request = ConsumerGroupHeartbeatRequest(**{**JOINING, "member_id": ""})
         assert len(brokers.start(1, request, 0).member_id) == 22
@@ -67,14 +67,14 @@ async def test_the_coordinator_makes_ids_for_the_first_clients() -> None:
         ({"member_epoch": 1}, ErrorCode.GROUP_ID_NOT_FOUND),
     ],
 )
-async def test_what_cannot_be_is_refused_and_said_why(changed: dict[str, Any], error: ErrorCode) -> None:
+async def test_invalid_heartbeat_is_rejected_with_a_message(changed: dict[str, Any], error: ErrorCode) -> None:
     async with brokers_with_groups() as brokers:
         response = brokers.start(1, ConsumerGroupHeartbeatRequest(**{**JOINING, **changed}), 1)
         assert response.error_code == error
         assert response.error_message
 
 
-async def test_without_the_feature_or_the_protocol_nobody_is_served() -> None:
+async def test_request_is_unsupported_if_the_feature_or_protocol_is_disabled() -> None:
     async with Brokers() as brokers:
         response = brokers.start(1, ConsumerGroupHeartbeatRequest(**JOINING), 1)
         assert response.error_code == ErrorCode.UNSUPPORTED_VERSION
@@ -83,7 +83,7 @@ async def test_without_the_feature_or_the_protocol_nobody_is_served() -> None:
         assert response.error_code == ErrorCode.UNSUPPORTED_VERSION
 
 
-async def test_a_group_may_have_its_own_intervals() -> None:
+async def test_group_config_overrides_the_heartbeat_interval() -> None:
     async with brokers_with_groups() as brokers:
         name = "consumer.heartbeat.interval.ms"
         brokers.world.commit(ConfigRecord(resource_type=32, resource_name="g", name=name, value="7000"))
@@ -92,7 +92,7 @@ async def test_a_group_may_have_its_own_intervals() -> None:
         assert brokers.start(1, other, 1).heartbeat_interval_ms == 5_000
 
 
-async def test_another_broker_says_it_is_not_the_coordinator() -> None:
+async def test_wrong_broker_returns_not_coordinator() -> None:
     async with Brokers(2) as brokers:
         brokers.world.commit(FeatureLevelRecord(name="group.version", feature_level=1))
         response = brokers.start(2, ConsumerGroupHeartbeatRequest(**JOINING), 1)

@@ -13,7 +13,7 @@ from tests.coordinator.brokers import Brokers
 
 
 @pytest.mark.parametrize("version", range(4))
-async def test_groups_without_members_go(version: int) -> None:
+async def test_only_empty_groups_are_deleted(version: int) -> None:
     async with Brokers() as brokers:
         brokers.world.create_topic([1], name="orders")
         await brokers.joined("alive")
@@ -31,13 +31,13 @@ async def test_groups_without_members_go(version: int) -> None:
         assert [g.group_id for g in brokers.groups[1].list_groups([], []).groups] == ["alive"]
 
 
-async def test_another_broker_says_it_is_not_the_coordinator() -> None:
+async def test_wrong_broker_returns_not_coordinator() -> None:
     async with Brokers(2) as brokers:
         response = await brokers.call(2, DeleteGroupsRequest(groups_names=["a", "b"]), 3)
         assert {r.error_code for r in response.results} == {ErrorCode.NOT_COORDINATOR}
 
 
-async def test_it_waits_for_replication() -> None:
+async def test_response_waits_for_replication() -> None:
     async with Brokers(2, replicas=(1, 2)) as brokers:
         brokers.world.create_topic([1], name="orders")
         committing = brokers.start(1, commit(("orders", [0])), 9)
@@ -50,6 +50,6 @@ async def test_it_waits_for_replication() -> None:
         assert sorted(r.error_code for r in (await deleting).results) == [0, ErrorCode.GROUP_ID_NOT_FOUND]
 
 
-async def test_no_groups_at_all() -> None:
+async def test_empty_request_returns_no_results() -> None:
     async with Brokers() as brokers:
         assert (await brokers.call(1, DeleteGroupsRequest(groups_names=[]), 3)).results == []

@@ -35,7 +35,7 @@ def outcome(response: Any) -> tuple[int, int]:
     return data.error_code, data.low_watermark
 
 
-def test_a_lone_leader_deletes_at_once(world: World) -> None:
+def test_leader_without_followers_deletes_immediately(world: World) -> None:
     world.create_topic([1])
     for _ in range(3):
         world[1].produce("a")
@@ -46,7 +46,7 @@ def test_a_lone_leader_deletes_at_once(world: World) -> None:
     assert outcome(delete(world, 0, topic="__consumer_offsets")) == (ErrorCode.INVALID_TOPIC_EXCEPTION, -1)
 
 
-def test_records_of_a_topic_that_deletes_none_stay(world: World) -> None:
+def test_compacted_topic_returns_policy_violation(world: World) -> None:
     world.create_topic([1])
     world[1].produce("a")
     world[1].partition().log.update_config(LogConfig(cleanup_policy=("compact",)))
@@ -54,7 +54,7 @@ def test_records_of_a_topic_that_deletes_none_stay(world: World) -> None:
     assert world[1].values() == ["a"]
 
 
-async def test_it_waits_for_the_followers(world: World) -> None:
+async def test_response_waits_for_followers(world: World) -> None:
     world[1].with_purgatory()
     world.create_topic([1, 2])
     for _ in range(3):
@@ -66,7 +66,7 @@ async def test_it_waits_for_the_followers(world: World) -> None:
     assert outcome(await asyncio.wait_for(asyncio.ensure_future(response), 60)) == (0, 2)
 
 
-async def test_it_does_not_wait_for_ever(world: World) -> None:
+async def test_request_times_out_if_followers_do_not_catch_up(world: World) -> None:
     purgatory = world[1].with_purgatory()
     world.create_topic([1, 2])
     world[1].produce("a")
@@ -77,7 +77,7 @@ async def test_it_does_not_wait_for_ever(world: World) -> None:
     assert outcome(await asyncio.wait_for(response, 60)) == (ErrorCode.REQUEST_TIMED_OUT, 0)
 
 
-async def test_a_leader_that_is_deposed_says_so(world: World) -> None:
+async def test_leader_change_fails_a_waiting_request(world: World) -> None:
     world[1].with_purgatory()
     world.create_topic([1, 2])
     world[1].produce("a")

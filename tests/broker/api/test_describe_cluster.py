@@ -27,7 +27,7 @@ def cluster(**changes: Any) -> DescribeClusterRequest:
     return DescribeClusterRequest(**{"include_cluster_authorized_operations": False, **changes})
 
 
-async def test_brokers_are_described_fenced_ones_on_request(admin: Admin) -> None:
+async def test_fenced_brokers_are_included_only_on_request(admin: Admin) -> None:
     admin.controller.fence(2)
     admin.catch_up()
     response = await admin.ask(describe_cluster, cluster())
@@ -51,7 +51,7 @@ async def test_controllers_are_described_by_controller_listeners(admin: Admin) -
     assert (await admin.ask(describe_cluster, cluster(endpoint_type=2))).controller_id == -1
 
 
-async def test_the_wrong_kind_of_endpoint_is_told(admin: Admin) -> None:
+async def test_wrong_endpoint_type_is_rejected(admin: Admin) -> None:
     response = await admin.ask(describe_cluster, cluster(endpoint_type=2))
     assert (response.error_code, response.error_message) == (
         ErrorCode.MISMATCHED_ENDPOINT_TYPE,
@@ -80,7 +80,7 @@ def shape(response: Any) -> list[tuple[str, list[int]]]:
     return [(t.name, [p.partition_index for p in t.partitions]) for t in response.topics]
 
 
-async def test_topics_are_described_in_order_and_in_portions(admin: Admin) -> None:
+async def test_topics_are_sorted_and_paginated(admin: Admin) -> None:
     admin.with_topic("b", 3, 1).with_topic("a", 2, 1).with_topic("c", 1, 1)
     response = await admin.ask(describe_topic_partitions, topics())
     assert shape(response) == [("a", [0, 1]), ("b", [0, 1, 2]), ("c", [0])]
@@ -97,7 +97,7 @@ async def test_topics_are_described_in_order_and_in_portions(admin: Admin) -> No
     assert portions == [[("a", [0, 1])], [("b", [0, 1])], [("b", [2]), ("c", [0])]]
 
 
-async def test_unknown_topics_are_told_only_when_named(admin: Admin) -> None:
+async def test_unknown_and_invalid_topic_names_return_errors(admin: Admin) -> None:
     admin.with_topic("a", 1, 1)
     response = await admin.ask(describe_topic_partitions, topics("nowhere", "a", "a b"))
     assert [(t.name, t.error_code) for t in response.topics] == [
@@ -109,7 +109,7 @@ async def test_unknown_topics_are_told_only_when_named(admin: Admin) -> None:
 
 
 @pytest.mark.parametrize("cursor", [("b", 0), ("a", -1)])
-async def test_a_cursor_that_makes_no_sense_is_refused(admin: Admin, cursor: tuple[str, int]) -> None:
+async def test_invalid_cursor_is_rejected(admin: Admin, cursor: tuple[str, int]) -> None:
     admin.with_topic("a", 1, 1)
     response = await admin.ask(describe_topic_partitions, topics("a", cursor=cursor))
     assert [(t.name, t.error_code) for t in response.topics] == [("a", ErrorCode.INVALID_REQUEST)]

@@ -11,7 +11,7 @@ from tests.coordinator.brokers import Brokers
 
 
 @pytest.mark.parametrize("version", range(7))
-async def test_a_stable_group_and_an_unknown_one(version: int) -> None:
+async def test_stable_and_unknown_groups_are_described(version: int) -> None:
     async with Brokers() as brokers:
         member = await brokers.joined("g", instance_id="i")
         request = DescribeGroupsRequest(groups=["g", "ghost"], include_authorized_operations=version >= 3)
@@ -25,14 +25,14 @@ async def test_a_stable_group_and_an_unknown_one(version: int) -> None:
         assert unknown.error_code == (ErrorCode.GROUP_ID_NOT_FOUND if version >= 6 else ErrorCode.NONE)
 
 
-async def test_without_being_asked_no_operations_are_told() -> None:
+async def test_authorized_operations_are_omitted_by_default() -> None:
     async with Brokers() as brokers:
         await brokers.joined("g")
         (group,) = brokers.start(1, DescribeGroupsRequest(groups=["g"]), 6).groups
         assert group.authorized_operations == -(2**31)
 
 
-async def test_another_broker_says_it_is_not_the_coordinator() -> None:
+async def test_wrong_broker_returns_not_coordinator() -> None:
     async with Brokers(2) as brokers:
         (group,) = brokers.start(2, DescribeGroupsRequest(groups=["g"]), 6).groups
         assert (group.error_code, group.group_state) == (ErrorCode.NOT_COORDINATOR, "")

@@ -28,7 +28,7 @@ class Directory:
         self.disk = disk
 
 
-def test_sizes_by_directory(world: World) -> None:
+def test_partition_sizes_are_reported_per_directory(world: World) -> None:
     world.create_topic([1], partitions=2)
     world[1].produce("a" * 100, index=1)
     logs = cast(Any, world[1].logs)

@@ -104,7 +104,7 @@ async def waited(response: Any) -> list[_Answer]:
 # Results
 
 
-def test_records_from_an_offset_on(world: World) -> None:
+def test_fetch_returns_records_from_the_offset(world: World) -> None:
     world.create_topic([1])
     world[1].produce("a")
     world[1].produce("b", "c")
@@ -114,7 +114,7 @@ def test_records_from_an_offset_on(world: World) -> None:
     assert data.aborted_transactions is None
 
 
-def test_only_what_is_committed(world: World) -> None:
+def test_consumer_reads_only_up_to_the_high_watermark(world: World) -> None:
     world.create_topic([1, 2])
     world[1].produce("a")
     (data,) = parts(ask(world, request((0, 0))))
@@ -124,7 +124,7 @@ def test_only_what_is_committed(world: World) -> None:
     assert (values(data), data.high_watermark) == (["a"], 1)
 
 
-def test_a_partition_whose_disk_fails_is_a_storage_error_and_the_others_are_read(world: World) -> None:
+def test_disk_failure_fails_only_the_affected_partition(world: World) -> None:
     world.create_topic([1], partitions=2)
     for index in (0, 1):
         partition = world[1].partition(index)
@@ -137,7 +137,7 @@ def test_a_partition_whose_disk_fails_is_a_storage_error_and_the_others_are_read
     assert (fine.error_code, values(fine)) == (ErrorCode.NONE, ["a"])
 
 
-def test_offsets_outside_the_log(world: World) -> None:
+def test_offset_outside_the_log_is_out_of_range(world: World) -> None:
     world.create_topic([1])
     world[1].produce("a")
     world[1].partition().delete_records(1)
@@ -149,7 +149,7 @@ def test_offsets_outside_the_log(world: World) -> None:
     assert data.error_code == ErrorCode.NONE
 
 
-def test_partitions_that_are_not_here(world: World) -> None:
+def test_unknown_or_remote_partitions_return_errors(world: World) -> None:
     topic_id = world.create_topic([2])
     (data,) = parts(ask(world, request((0, 0))))
     assert data.error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
@@ -173,7 +173,7 @@ def test_leader_epochs_are_checked(world: World) -> None:
     assert data.error_code == ErrorCode.UNKNOWN_LEADER_EPOCH
 
 
-def test_a_consumer_whose_history_differs_is_told_where(world: World) -> None:
+def test_diverged_consumer_gets_the_diverging_epoch(world: World) -> None:
     world.create_topic([1])
     world[1].produce("a")
     world.elect(1, [1])
@@ -184,7 +184,7 @@ def test_a_consumer_whose_history_differs_is_told_where(world: World) -> None:
     assert values(data) == ["b"]
 
 
-def test_consumers_of_version_11_may_read_from_followers(world: World) -> None:
+def test_consumers_can_fetch_from_followers_since_version_11(world: World) -> None:
     world.create_topic([1, 2])
     world[1].produce("a")
     world.replicate()
@@ -194,7 +194,7 @@ def test_consumers_of_version_11_may_read_from_followers(world: World) -> None:
     assert data.error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
 
 
-def test_a_follower_shows_nothing_before_its_leader_has_agreed_with_its_history(world: World) -> None:
+def test_follower_serves_no_records_until_it_has_checked_for_divergence(world: World) -> None:
     world.create_topic([1, 2])
     world[1].produce("a")
     world.replicate()
@@ -209,14 +209,14 @@ def test_a_follower_shows_nothing_before_its_leader_has_agreed_with_its_history(
 # Size limits
 
 
-def test_nothing_is_remembered_of_replicas_that_no_broker_is(world: World) -> None:
+def test_unregistered_replica_ids_are_not_tracked(world: World) -> None:
     world.create_topic([1, 2])
     for replica_id in range(2, 100):
         ask(world, request((0, 0), replica_id=replica_id))
     assert set(world[1].membership.last_fetch) == {2, 3}
 
 
-def test_a_first_batch_larger_than_allowed_comes_all_the_same(world: World) -> None:
+def test_first_batch_is_returned_even_if_it_exceeds_the_limits(world: World) -> None:
     world.create_topic([1], partitions=2)
     world[1].produce("x" * 1000, index=0)
     world[1].produce("x" * 1000, index=1)
@@ -225,7 +225,7 @@ def test_a_first_batch_larger_than_allowed_comes_all_the_same(world: World) -> N
     assert values(second) == [], "that is for the first partition with records alone"
 
 
-def test_the_limit_of_a_partition_and_of_the_whole(world: World) -> None:
+def test_partition_and_response_size_limits_apply(world: World) -> None:
     world.create_topic([1], partitions=3)
     size = len(batch("x" * 100))
     for index in range(3):
@@ -237,7 +237,7 @@ def test_the_limit_of_a_partition_and_of_the_whole(world: World) -> None:
     assert [len(values(data)) for data in found] == [5, 1, 0]
 
 
-def test_a_large_answer_is_full_when_little_room_is_left(world: World) -> None:
+def test_nearly_full_response_skips_the_remaining_partitions(world: World) -> None:
     world.create_topic([1], partitions=2)
     for _ in range(3):
         world[1].produce("x" * 500_000, index=0)
@@ -248,7 +248,7 @@ def test_a_large_answer_is_full_when_little_room_is_left(world: World) -> None:
         assert (len(found[0].records or b""), values(found[1])) == (size, expected)
 
 
-async def test_a_large_answer_about_some_partitions_is_made_in_turns(world: World) -> None:
+async def test_large_response_is_built_in_time_slices(world: World) -> None:
     world.create_topic([1], partitions=budgets.FETCH_PARTITIONS + 5)
     for index in range(budgets.FETCH_PARTITIONS + 5):
         world[1].produce("x" * 100_000, index=index)
@@ -292,7 +292,7 @@ async def test_the_control_port_can_expire_a_waiting_fetch_of_any_size(world: Wo
 
 
 @pytest.mark.parametrize("limit", [0, -1, -(1 << 31)])
-def test_who_allows_less_than_nothing_gets_a_first_batch_too(
+def test_zero_or_negative_limit_still_returns_the_first_batch(
     world: World, limit: int, caplog: pytest.LogCaptureFixture
 ) -> None:
     world.create_topic([1])
@@ -304,7 +304,7 @@ def test_who_allows_less_than_nothing_gets_a_first_batch_too(
     assert not caplog.records, "nothing is damaged"
 
 
-def test_fetch_max_bytes_bounds_whatever_is_asked(world: World) -> None:
+def test_fetch_max_bytes_caps_the_response(world: World) -> None:
     world.create_topic([1])
     world[1].broker.config = world[1].broker.config.with_dynamic({}, {})
     from blumfeld.config.sources import Layer
@@ -330,7 +330,7 @@ async def test_a_fetch_waits_for_records(world: World) -> None:
     assert len(purgatory) == 0
 
 
-async def test_it_waits_for_the_commit_not_for_the_append(world: World) -> None:
+async def test_fetch_waits_for_the_high_watermark_not_the_append(world: World) -> None:
     world[1].with_purgatory()
     world.create_topic([1, 2])
     response = ask(world, request((0, 0), max_wait_ms=10_000))
@@ -342,7 +342,7 @@ async def test_it_waits_for_the_commit_not_for_the_append(world: World) -> None:
     assert values(data) == ["a"]
 
 
-async def test_it_waits_for_min_bytes_over_all_partitions(world: World) -> None:
+async def test_min_bytes_is_summed_over_all_partitions(world: World) -> None:
     world[1].with_purgatory()
     world.create_topic([1], partitions=2)
     size = len(batch("x" * 100))
@@ -356,7 +356,7 @@ async def test_it_waits_for_min_bytes_over_all_partitions(world: World) -> None:
 
 
 @pytest.mark.parametrize("limit", ["partition_max_bytes", "max_bytes"])
-def test_it_does_not_wait_for_more_than_its_limits_let_through(world: World, limit: str) -> None:
+def test_fetch_does_not_wait_for_more_than_its_limits_allow(world: World, limit: str) -> None:
     """A backlog satisfies min_bytes even if the whole batches that fit the limit are slightly smaller."""
     world.create_topic([1])
     size = len(batch("x" * 100))
@@ -370,7 +370,7 @@ def test_it_does_not_wait_for_more_than_its_limits_let_through(world: World, lim
         assert len(values(data)) == 2
 
 
-async def test_who_reads_an_older_segment_does_not_wait(world: World) -> None:
+async def test_fetch_from_an_inactive_segment_does_not_wait(world: World) -> None:
     world[1].with_purgatory()
     world.create_topic([1])
     world[1].produce("old")
@@ -386,7 +386,7 @@ async def test_who_reads_an_older_segment_does_not_wait(world: World) -> None:
     asyncio.ensure_future(response).cancel()
 
 
-async def test_no_longer_than_asked(world: World) -> None:
+async def test_fetch_returns_after_max_wait(world: World) -> None:
     purgatory = world[1].with_purgatory()
     world.create_topic([1])
     world[1].produce("a")
@@ -397,13 +397,13 @@ async def test_no_longer_than_asked(world: World) -> None:
     assert values(data) == ["a"]
 
 
-async def test_an_error_is_not_waited_for(world: World) -> None:
+async def test_partition_error_completes_the_fetch_immediately(world: World) -> None:
     world.create_topic([1])
     errors = [data.error_code for data in parts(ask(world, request((0, 0), (9, 0), max_wait_ms=10_000)))]
     assert errors == [ErrorCode.NONE, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION]
 
 
-def test_a_refusal_is_decided_and_logged_once(world: World) -> None:
+def test_denied_topic_is_authorized_only_once(world: World) -> None:
     world.create_topic([1])
     asked: list[str] = []
     refused = context(ApiKey.FETCH, 12)
@@ -412,7 +412,7 @@ def test_a_refusal_is_decided_and_logged_once(world: World) -> None:
     assert (data.error_code, asked) == (ErrorCode.TOPIC_AUTHORIZATION_FAILED, ["t"])
 
 
-async def test_a_waiting_fetch_hears_that_the_leader_changed(world: World) -> None:
+async def test_leader_change_completes_a_waiting_fetch(world: World) -> None:
     world[1].with_purgatory()
     world.create_topic([1, 2])
     response = ask(world, request((0, 0), max_wait_ms=10_000), version=10)
@@ -421,7 +421,7 @@ async def test_a_waiting_fetch_hears_that_the_leader_changed(world: World) -> No
     assert data.error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
 
 
-async def test_a_waiting_fetch_hears_that_the_topic_is_gone(world: World) -> None:
+async def test_topic_deletion_completes_a_waiting_fetch(world: World) -> None:
     world[1].with_purgatory()
     world.create_topic([1])
     response = ask(world, request((0, 0), max_wait_ms=10_000))
@@ -430,14 +430,14 @@ async def test_a_waiting_fetch_hears_that_the_topic_is_gone(world: World) -> Non
     assert data.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
 
-def test_a_fetch_of_nothing_does_not_wait(world: World) -> None:
+def test_fetch_without_partitions_does_not_wait(world: World) -> None:
     assert parts(ask(world, request(max_wait_ms=10_000))) == []
 
 
 # Fetch sessions
 
 
-def test_an_incremental_answer_has_only_news(world: World) -> None:
+def test_incremental_response_includes_only_changed_partitions(world: World) -> None:
     world.create_topic([1], partitions=3)
     response = ask(world, request((0, 0), (1, 0), (2, 0), session=(0, 0)))
     assert response.session_id != 0
@@ -452,7 +452,7 @@ def test_an_incremental_answer_has_only_news(world: World) -> None:
     assert parts(ask(world, request((1, 1), session=(session, 4)))) == []
 
 
-def test_in_a_session_errors_are_repeated_until_they_end(world: World) -> None:
+def test_session_repeats_partition_errors(world: World) -> None:
     world.create_topic([2])
     response = ask(world, request((0, 0), session=(0, 0)))
     for epoch in (1, 2):
@@ -460,7 +460,7 @@ def test_in_a_session_errors_are_repeated_until_they_end(world: World) -> None:
         assert data.error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
 
 
-def test_in_a_session_partitions_with_records_take_turns(world: World) -> None:
+def test_session_rotates_partitions_with_records(world: World) -> None:
     world.create_topic([1], partitions=3)
     for index in range(3):
         for _ in range(3):
@@ -473,7 +473,7 @@ def test_in_a_session_partitions_with_records_take_turns(world: World) -> None:
     assert sorted(firsts) == [0, 1, 2]
 
 
-async def test_a_fetch_waits_in_its_session(world: World) -> None:
+async def test_incremental_fetch_waits_for_records(world: World) -> None:
     world[1].with_purgatory()
     world.create_topic([1], partitions=3)
     session = ask(world, request((0, 0), (1, 0), (2, 0), session=(0, 0))).session_id
@@ -483,7 +483,7 @@ async def test_a_fetch_waits_in_its_session(world: World) -> None:
     assert (data.partition_index, values(data)) == (2, ["a"])
 
 
-async def test_a_fetch_that_is_overtaken_in_its_session_ends_at_once(world: World) -> None:
+async def test_newer_request_in_the_session_fails_the_waiting_fetch(world: World) -> None:
     world[1].with_purgatory()
     world.create_topic([1])
     session = ask(world, request((0, 0), session=(0, 0))).session_id
@@ -497,7 +497,7 @@ async def test_a_fetch_that_is_overtaken_in_its_session_ends_at_once(world: Worl
     assert values(data) == ["a"]
 
 
-async def test_a_waiting_fetch_ends_with_its_session(world: World) -> None:
+async def test_closing_the_session_fails_the_waiting_fetch(world: World) -> None:
     world[1].with_purgatory()
     world.create_topic([1])
     session = ask(world, request((0, 0), session=(0, 0))).session_id
@@ -510,7 +510,7 @@ async def test_a_waiting_fetch_ends_with_its_session(world: World) -> None:
 # read_committed
 
 
-def test_read_committed_stops_at_the_last_stable_offset_and_names_aborted_transactions(world: World) -> None:
+def test_read_committed_stops_at_the_lso_and_lists_aborted_transactions(world: World) -> None:
     world.create_topic([1])
     partition = world[1].partition()
     now: dict[str, Any] = {"now": 0.0, "now_ms": world.clock.time_ms()}
@@ -540,7 +540,7 @@ def test_read_committed_stops_at_the_last_stable_offset_and_names_aborted_transa
     assert [(a.producer_id, a.first_offset) for a in data.aborted_transactions] == [(5, 1)]
 
 
-async def test_aborted_transactions_that_are_not_in_memory_are_looked_up_in_a_thread(world: World) -> None:
+async def test_uncached_transaction_index_is_read_in_a_thread(world: World) -> None:
     world.create_topic([1])
     member, now = world[1], world.clock.time_ms()
     member.produce("lost", producer_id=5, producer_epoch=0, base_sequence=0, transactional=True)
@@ -565,7 +565,7 @@ async def test_aborted_transactions_that_are_not_in_memory_are_looked_up_in_a_th
     assert [(a.producer_id, a.first_offset) for a in data.aborted_transactions or ()] == [(5, 0)]
 
 
-async def test_a_transaction_index_that_cannot_be_read_is_a_storage_error_and_none_of_who_appends(
+async def test_unreadable_transaction_index_fails_the_fetch_but_not_the_append(
     world: World,
 ) -> None:
     world[1].with_purgatory()
@@ -601,7 +601,7 @@ class Answering:
 
 
 @pytest.mark.parametrize("answered", [0, 1])
-def test_what_a_followers_progress_brings_about_is_in_its_answer(world: World, answered: int) -> None:
+def test_append_triggered_by_follower_progress_is_in_the_same_response(world: World, answered: int) -> None:
     world.create_topic([1, 2], partitions=2)
     world.replicate()
     leader, follower = world[1], world[2]
@@ -612,7 +612,7 @@ def test_what_a_followers_progress_brings_about_is_in_its_answer(world: World, a
     assert follower.values(answered) == ["done"]
 
 
-async def test_what_has_to_come_from_the_device_is_waited_for_together() -> None:
+async def test_disk_reads_run_concurrently() -> None:
     all_wait = threading.Barrier(budgets.FETCH_DISK_READS, timeout=60)
 
     def cold(number: int) -> ReadResult:
@@ -631,7 +631,7 @@ async def test_what_has_to_come_from_the_device_is_waited_for_together() -> None
     assert [(entry, reading.error) for entry, reading in work.readings.items()] == [(5, ErrorCode.KAFKA_STORAGE_ERROR)]
 
 
-async def test_a_follower_is_told_of_every_partition_that_lacks_little_though_nothing_is_in_memory(
+async def test_follower_gets_all_slightly_lagging_partitions_from_a_cold_cache(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     world = World(2)
@@ -672,7 +672,7 @@ def in_rack(rack: str, *positions: tuple[int, int], **options: Any) -> FetchRequ
     return asked
 
 
-async def test_consumers_are_sent_to_the_replica_in_their_rack_at_once(racks: World) -> None:
+async def test_consumer_is_redirected_to_the_replica_in_its_rack(racks: World) -> None:
     racks[1].with_purgatory()
     (data,) = parts(ask(racks, in_rack("r2", (0, 0), max_wait_ms=10_000)))
     assert (data.preferred_read_replica, values(data), data.error_code) == (2, [], ErrorCode.NONE)
@@ -686,7 +686,7 @@ async def test_consumers_are_sent_to_the_replica_in_their_rack_at_once(racks: Wo
     assert (data.preferred_read_replica, data.error_code) == (-1, ErrorCode.UNKNOWN_LEADER_EPOCH)
 
 
-async def test_a_waiting_consumer_is_sent_on_when_the_replica_in_its_rack_is_in_sync(racks: World) -> None:
+async def test_waiting_consumer_is_redirected_when_its_replica_joins_the_isr(racks: World) -> None:
     racks[1].with_purgatory()
     racks.elect(1, [1])
     session = ask(racks, in_rack("r2", (0, 1), session=(0, 0))).session_id
@@ -698,7 +698,7 @@ async def test_a_waiting_consumer_is_sent_on_when_the_replica_in_its_rack_is_in_
     assert data.preferred_read_replica == 2
 
 
-async def test_a_follower_hears_at_once_how_far_its_consumers_may_read(racks: World) -> None:
+async def test_high_watermark_is_sent_immediately_to_followers_that_serve_reads(racks: World) -> None:
     racks[1].with_purgatory()
     racks[2].with_purgatory()
     topic_id = racks.image.topics.get("t").id
@@ -722,7 +722,7 @@ async def test_a_follower_hears_at_once_how_far_its_consumers_may_read(racks: Wo
 
 
 @pytest.mark.parametrize("is_patient", [False, True])
-async def test_a_follower_that_would_wait_long_hears_at_once_what_is_committed_and_deleted(is_patient: bool) -> None:
+async def test_long_follower_fetch_completes_on_new_high_watermark_or_log_start(is_patient: bool) -> None:
     world = World(3)
     world.create_topic([1, 2, 3])
     leader, topic_id = world[1], world.image.topics.get("t").id

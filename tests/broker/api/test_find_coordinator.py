@@ -12,7 +12,7 @@ from tests.coordinator.brokers import Brokers
 
 
 @pytest.mark.parametrize("version", range(4))
-async def test_one_key(version: int) -> None:
+async def test_single_key_returns_its_coordinator(version: int) -> None:
     async with Brokers(2, replicas=(2,)) as brokers:
         response = await brokers.call(1, FindCoordinatorRequest(key="g"), version)
         assert (response.error_code, response.node_id) == (ErrorCode.NONE, 2)
@@ -22,13 +22,13 @@ async def test_one_key(version: int) -> None:
 
 
 @pytest.mark.parametrize("version", range(4, 7))
-async def test_several_keys(version: int) -> None:
+async def test_batched_keys_return_their_coordinators(version: int) -> None:
     async with Brokers() as brokers:
         response = await brokers.call(1, FindCoordinatorRequest(coordinator_keys=["a", "b"]), version)
         assert [(c.key, c.node_id, c.error_code) for c in response.coordinators] == [("a", 1, 0), ("b", 1, 0)]
 
 
-async def test_every_broker_names_the_same_one() -> None:
+async def test_all_brokers_return_the_same_coordinator() -> None:
     async with Brokers(3, replicas=(2, 3)) as brokers:
         request = FindCoordinatorRequest(coordinator_keys=["a", "b", "c"])
         answers = [await brokers.call(node_id, request, 6) for node_id in (1, 2, 3)]
@@ -36,13 +36,13 @@ async def test_every_broker_names_the_same_one() -> None:
         assert named[0] == named[1] == named[2]
 
 
-async def test_a_coordinator_names_itself_by_the_address_that_was_dialled() -> None:
+async def test_coordinator_returns_the_address_that_the_client_connected_to() -> None:
     async with Brokers(2, replicas=(2,)) as brokers:
         response = await brokers.call(2, FindCoordinatorRequest(key="g"), 3)
         assert (response.node_id, response.host, response.port) == (2, "127.0.0.1", 9092)
 
 
-async def test_the_topic_is_made_on_demand_and_the_answer_waits_for_it() -> None:
+async def test_offsets_topic_is_created_on_demand() -> None:
     async with Brokers(with_topic=False) as brokers:
         response = await brokers.call(1, FindCoordinatorRequest(key="g"), 3)
         assert (response.error_code, response.node_id) == (ErrorCode.NONE, 1)
@@ -50,7 +50,7 @@ async def test_the_topic_is_made_on_demand_and_the_answer_waits_for_it() -> None
 
 
 @pytest.mark.parametrize("version", [3, 6])
-async def test_while_the_topic_cannot_be_made_there_is_no_coordinator(version: int) -> None:
+async def test_coordinator_is_unavailable_if_topic_creation_fails(version: int) -> None:
     async with Brokers(with_topic=False) as brokers:
         brokers.controller.refusal = ErrorCode.INVALID_REPLICATION_FACTOR
         request = FindCoordinatorRequest(key="g") if version < 4 else FindCoordinatorRequest(coordinator_keys=["g"])
@@ -60,7 +60,7 @@ async def test_while_the_topic_cannot_be_made_there_is_no_coordinator(version: i
         assert (found.node_id, found.host, found.port) == (-1, "", -1)
 
 
-async def test_a_partition_without_a_living_leader_has_no_coordinator() -> None:
+async def test_coordinator_is_unavailable_if_its_partition_has_no_leader() -> None:
     async with Brokers(2, replicas=(2,)) as brokers:
         brokers.world.fence(2)
         response = await brokers.call(1, FindCoordinatorRequest(key="g"), 3)
@@ -75,7 +75,7 @@ async def test_a_partition_without_a_living_leader_has_no_coordinator() -> None:
         (-1, ErrorCode.INVALID_REQUEST),
     ],
 )
-async def test_other_coordinators_are_not_served(key_type: int, error: ErrorCode) -> None:
+async def test_unsupported_key_type_is_rejected(key_type: int, error: ErrorCode) -> None:
     async with Brokers(with_topic=False) as brokers:
         one = await brokers.call(1, FindCoordinatorRequest(key="x", key_type=key_type), 3)
         several = await brokers.call(1, FindCoordinatorRequest(coordinator_keys=["x"], key_type=key_type), 6)
@@ -84,7 +84,7 @@ async def test_other_coordinators_are_not_served(key_type: int, error: ErrorCode
 
 
 @pytest.mark.parametrize("version", [1, 3, 4, 6])
-async def test_the_topic_of_transactions_is_made_when_somebody_looks_for_their_coordinator(version: int) -> None:
+async def test_transaction_state_topic_is_created_on_demand(version: int) -> None:
     async with Brokers(2, replicas=(2,)) as brokers:
         request = (
             FindCoordinatorRequest(key="x", key_type=1)
@@ -98,7 +98,7 @@ async def test_the_topic_of_transactions_is_made_when_somebody_looks_for_their_c
         assert asked.topics[0].name == TRANSACTIONS_TOPIC
 
 
-async def test_where_other_brokers_have_made_a_topic_for_transactions_its_leaders_coordinate() -> None:
+async def test_existing_transaction_state_topic_determines_the_coordinators() -> None:
     async with Brokers(3) as brokers:
         brokers.world.create_topic((2,), partitions=4, name=TRANSACTIONS_TOPIC)
         brokers.world.change(partition_for("x", 4), TRANSACTIONS_TOPIC, replicas=[3], leader=3, isr=[3])

@@ -10,7 +10,7 @@ from tests.coordinator.brokers import Brokers
 
 
 @pytest.mark.parametrize("version", range(5))
-async def test_a_member_lives(version: int) -> None:
+async def test_heartbeat_validates_the_group_and_generation(version: int) -> None:
     async with Brokers() as brokers:
         member = await brokers.joined("g")
         for group_id, generation, error in (
@@ -23,7 +23,7 @@ async def test_a_member_lives(version: int) -> None:
             assert brokers.start(1, beat, version).error_code == error, "answered at once"
 
 
-async def test_another_broker_says_it_is_not_the_coordinator() -> None:
+async def test_wrong_broker_returns_not_coordinator() -> None:
     async with Brokers(2) as brokers:
         beat = HeartbeatRequest(group_id="g", generation_id=1, member_id="m")
         assert brokers.start(2, beat, 4).error_code == ErrorCode.NOT_COORDINATOR

@@ -46,12 +46,12 @@ async def test_an_idempotent_producer_gets_a_fresh_id(world: World) -> None:
     assert (response.producer_id, response.producer_epoch) == (1001, 0)
 
 
-async def test_ids_that_cannot_be_had_now_are_asked_for_again(world: World) -> None:
+async def test_failed_id_allocation_returns_a_retriable_error(world: World) -> None:
     for outcome_ in (ControllerUnavailable("away"), ErrorCode.STALE_BROKER_EPOCH):
         response = await init(world, Ids(outcome_))
         assert response.error_code == ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
         assert (response.producer_id, response.producer_epoch) == (-1, -1)
 
 
-async def test_an_id_without_an_epoch_is_a_mistake(world: World) -> None:
+async def test_producer_id_without_an_epoch_is_rejected(world: World) -> None:
     assert (await init(world, Ids(), producer_id=7)).error_code == ErrorCode.INVALID_REQUEST

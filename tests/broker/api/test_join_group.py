@@ -50,7 +50,7 @@ async def test_a_consumer_joins_in_every_version(version: int) -> None:
         ({"protocols": []}, ErrorCode.INCONSISTENT_GROUP_PROTOCOL),
     ],
 )
-async def test_what_does_not_fit_is_refused(version: int, fields: dict[str, Any], error: ErrorCode) -> None:
+async def test_invalid_join_is_rejected(version: int, fields: dict[str, Any], error: ErrorCode) -> None:
     async with Brokers() as brokers:
         response = await brokers.call(1, join(**fields), version)
         assert response.error_code == error
@@ -59,13 +59,13 @@ async def test_what_does_not_fit_is_refused(version: int, fields: dict[str, Any]
 
 
 @pytest.mark.parametrize("session_timeout_ms", [6_000, 1_800_000])
-async def test_the_limits_of_the_session_are_allowed(session_timeout_ms: int) -> None:
+async def test_session_timeout_bounds_are_inclusive(session_timeout_ms: int) -> None:
     async with Brokers() as brokers:
         response = await brokers.call(1, join(session_timeout_ms=session_timeout_ms), 9)
         assert response.error_code == ErrorCode.MEMBER_ID_REQUIRED
 
 
-async def test_members_are_shown_with_their_client() -> None:
+async def test_member_records_its_client_id_and_host() -> None:
     async with Brokers() as brokers:
         await brokers.joined("g")
         (member,) = brokers.groups[1].describe_group("g", 6).members
@@ -73,13 +73,13 @@ async def test_members_are_shown_with_their_client() -> None:
         assert member.member_id.startswith("client-")
 
 
-async def test_another_broker_says_it_is_not_the_coordinator() -> None:
+async def test_wrong_broker_returns_not_coordinator() -> None:
     async with Brokers(2) as brokers:
         assert (await brokers.call(2, join(), 9)).error_code == ErrorCode.NOT_COORDINATOR
         assert (await brokers.call(2, join(), 0)).error_code == ErrorCode.NOT_COORDINATOR
 
 
-async def test_a_join_waits_for_the_others_in_old_versions_too() -> None:
+async def test_old_version_join_waits_for_the_other_members() -> None:
     async with Brokers() as brokers:
         first = await brokers.call(1, join(), 2)
         second = brokers.start(1, join(), 2)

@@ -37,7 +37,7 @@ async def test_several_members_leave(version: int) -> None:
         ]
 
 
-async def test_an_empty_group_id_and_a_wrong_broker_are_errors_of_the_whole() -> None:
+async def test_empty_group_id_and_wrong_broker_are_top_level_errors() -> None:
     async with Brokers(2) as brokers:
         nameless = LeaveGroupRequest(group_id="", members=[Member(member_id="m")])
         assert (await brokers.call(1, nameless, 5)).error_code == ErrorCode.INVALID_GROUP_ID
@@ -46,7 +46,7 @@ async def test_an_empty_group_id_and_a_wrong_broker_are_errors_of_the_whole() ->
         assert (response.error_code, response.members) == (ErrorCode.NOT_COORDINATOR, [])
 
 
-async def test_the_last_leave_waits_until_it_is_replicated() -> None:
+async def test_last_member_leave_waits_for_replication() -> None:
     async with Brokers(2, replicas=(1, 2)) as brokers:
         import asyncio
 

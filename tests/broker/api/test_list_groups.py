@@ -10,7 +10,7 @@ from tests.coordinator.brokers import Brokers
 
 
 @pytest.mark.parametrize("version", range(6))
-async def test_all_groups_of_all_partitions(version: int) -> None:
+async def test_groups_of_all_coordinator_partitions_are_listed(version: int) -> None:
     async with Brokers() as brokers:
         for name in ("a", "b", "c", "d"):
             await brokers.joined(name)
@@ -21,7 +21,7 @@ async def test_all_groups_of_all_partitions(version: int) -> None:
         assert {g.group_type for g in response.groups} == {"classic" if version >= 5 else ""}
 
 
-async def test_filters() -> None:
+async def test_groups_are_filtered_by_state_and_type() -> None:
     async with Brokers() as brokers:
         await brokers.joined("a")
         for states, types, found in ((["Empty"], [], 0), (["stable"], ["CLASSIC"], 1), ([], ["share"], 0)):
@@ -29,7 +29,7 @@ async def test_filters() -> None:
             assert len(brokers.start(1, request, 5).groups) == found
 
 
-async def test_a_broker_lists_what_it_coordinates() -> None:
+async def test_broker_lists_only_the_groups_it_coordinates() -> None:
     async with Brokers(2) as brokers:
         await brokers.joined("a")
         assert brokers.start(2, ListGroupsRequest(), 5).groups == []

@@ -56,7 +56,7 @@ def ask(
     return response.topics[0].partitions[0]
 
 
-def test_latest_and_earliest(world: World) -> None:
+def test_latest_and_earliest_return_the_log_bounds(world: World) -> None:
     latest = ask(world, -1)
     assert (latest.error_code, latest.offset, latest.timestamp, latest.leader_epoch) == (0, 9, -1, 0)
     world[1].partition().delete_records(4)
@@ -65,7 +65,7 @@ def test_latest_and_earliest(world: World) -> None:
     assert ask(world, -4).offset == 4
 
 
-def test_the_first_record_not_older_than_a_timestamp(world: World) -> None:
+def test_timestamp_finds_the_first_record_at_or_after_it(world: World) -> None:
     found = ask(world, T0 + 50)
     assert (found.offset, found.timestamp) == (3, T0 + 100)
     assert ask(world, T0 + 101).offset == 4
@@ -74,31 +74,31 @@ def test_the_first_record_not_older_than_a_timestamp(world: World) -> None:
     assert (none.error_code, none.offset, none.timestamp) == (0, -1, -1)
 
 
-def test_the_record_with_the_largest_timestamp(world: World) -> None:
+def test_max_timestamp_finds_the_record_with_the_largest_timestamp(world: World) -> None:
     found = ask(world, -3)
     assert (found.offset, found.timestamp) == (8, T0 + 202)
 
 
-def test_nothing_is_tiered(world: World) -> None:
+def test_tiered_storage_timestamps_return_no_offset(world: World) -> None:
     for timestamp in (-5, -6):
         answer = ask(world, timestamp)
         assert (answer.error_code, answer.offset) == (0, -1)
 
 
 @pytest.mark.parametrize(("timestamp", "since"), [(-3, 7), (-4, 8), (-5, 9), (-6, 11)])
-def test_special_timestamps_have_a_first_version(world: World, timestamp: int, since: int) -> None:
+def test_special_timestamps_require_a_minimum_version(world: World, timestamp: int, since: int) -> None:
     assert ask(world, timestamp, version=since - 1).error_code == ErrorCode.UNSUPPORTED_VERSION
     assert ask(world, timestamp, version=since).error_code == ErrorCode.NONE
     assert ask(world, -7).error_code == ErrorCode.UNSUPPORTED_VERSION
 
 
 @pytest.mark.parametrize("timestamp", [T0, -1, -2, -3, -4])
-def test_a_partition_whose_disk_fails_is_a_storage_error(world: World, timestamp: int) -> None:
+def test_disk_failure_returns_a_storage_error(world: World, timestamp: int) -> None:
     world[1].partition().log.home.fail(OSError(5, "Input/output error"), "reading")
     assert ask(world, timestamp).error_code == ErrorCode.KAFKA_STORAGE_ERROR
 
 
-def test_consumers_see_what_is_committed_and_followers_all() -> None:
+def test_consumers_get_the_high_watermark_and_followers_the_log_end() -> None:
     world = World(2)
     world.create_topic([1, 2])
     world[1].produce("a")
@@ -107,7 +107,7 @@ def test_consumers_see_what_is_committed_and_followers_all() -> None:
     assert ask(world, 0).offset == -1, "not committed yet"
 
 
-def test_a_new_leader_that_does_not_know_the_high_watermark_yet_says_so() -> None:
+def test_new_leader_with_a_stale_high_watermark_returns_offset_not_available() -> None:
     world = World(3)
     world.create_topic([1, 2, 3])
     world[1].produce("a")
@@ -123,7 +123,7 @@ def test_a_new_leader_that_does_not_know_the_high_watermark_yet_says_so() -> Non
     assert ask(world, -1, broker=2).offset == 1
 
 
-def test_only_leaders_answer_and_only_in_their_epoch(world: World) -> None:
+def test_request_requires_the_leader_and_its_current_epoch(world: World) -> None:
     assert ask(world, -1, broker=2).error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
     assert ask(world, -1, index=9).error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     assert ask(world, -1, leader_epoch=5).error_code == ErrorCode.UNKNOWN_LEADER_EPOCH
@@ -132,7 +132,7 @@ def test_only_leaders_answer_and_only_in_their_epoch(world: World) -> None:
     assert ask(world, -1, leader_epoch=0).error_code == ErrorCode.FENCED_LEADER_EPOCH
 
 
-def test_a_partition_asked_twice_is_refused(world: World) -> None:
+def test_duplicate_partition_is_rejected(world: World) -> None:
     asked = ListOffsetsRequest.Topic.Partition(partition_index=0, timestamp=-1)
     request = ListOffsetsRequest(replica_id=-1, topics=[ListOffsetsRequest.Topic(name="t", partitions=[asked, asked])])
     response = list_offsets(world[1].broker, context(ApiKey.LIST_OFFSETS, 11), request)
@@ -209,7 +209,7 @@ async def finish(task: asyncio.Future[ListOffsetsResponse], gate: Gate) -> list[
     return [(p.partition_index, p.error_code, p.offset, p.timestamp) for p in response.topics[0].partitions]
 
 
-async def test_the_loop_serves_others_while_a_thread_looks_a_time_up(packed: World, gate: Gate) -> None:
+async def test_timestamp_lookup_does_not_block_the_event_loop(packed: World, gate: Gate) -> None:
     task = begin(packed, (1, T0 + 1))
     await gate.someone_waits()
     assert ask(packed, -1, index=1).offset == 3
@@ -218,25 +218,25 @@ async def test_the_loop_serves_others_while_a_thread_looks_a_time_up(packed: Wor
     assert await finish(task, gate) == [(1, 0, 1, T0 + 1)]
 
 
-async def test_answers_keep_their_places(packed: World, gate: Gate) -> None:
+async def test_results_keep_the_request_order(packed: World, gate: Gate) -> None:
     task = begin(packed, (1, -3), (0, -1), (9, 0), (1 << 20, -2))
     assert await finish(task, gate) == [(1, 0, 2, T0 + 2), (0, 0, 3, -1), (9, 3, -1, -1), (1 << 20, 3, -1, -1)]
 
 
 @pytest.mark.parametrize("version", [1, 3, 4, 11])
-async def test_every_version_gets_it(packed: World, gate: Gate, version: int) -> None:
+async def test_threaded_lookup_works_in_every_version(packed: World, gate: Gate, version: int) -> None:
     task = begin(packed, (1, T0 + 2), version=version)
     assert await finish(task, gate) == [(1, 0, 2, T0 + 2)]
     epoch = task.result().topics[0].partitions[0].leader_epoch
     assert epoch == (0 if version >= 4 else -1)
 
 
-async def test_the_special_offsets_are_never_waited_for(packed: World) -> None:
+async def test_special_timestamps_are_resolved_synchronously(packed: World) -> None:
     for timestamp in (-1, -2, -4, -5, -6):
         assert isinstance(ask_all(packed, (0, timestamp), (1, timestamp)), ListOffsetsResponse)
 
 
-async def test_a_topic_that_goes_meanwhile(packed: World, gate: Gate) -> None:
+async def test_topic_deleted_during_lookup_is_unknown(packed: World, gate: Gate) -> None:
     task = begin(packed, (1, T0))
     await gate.someone_waits()
     packed.delete_topic("t")
@@ -246,7 +246,7 @@ async def test_a_topic_that_goes_meanwhile(packed: World, gate: Gate) -> None:
 @pytest.mark.parametrize(
     ("version", "error"), [(4, ErrorCode.LEADER_NOT_AVAILABLE), (5, ErrorCode.OFFSET_NOT_AVAILABLE)]
 )
-async def test_a_topic_that_another_one_replaces_meanwhile(
+async def test_topic_recreated_during_lookup_returns_a_retriable_error(
     packed: World, gate: Gate, version: int, error: ErrorCode
 ) -> None:
     task = begin(packed, (1, T0), version=version)
@@ -257,7 +257,7 @@ async def test_a_topic_that_another_one_replaces_meanwhile(
     assert await finish(task, gate) == [(1, error, -1, -1)]
 
 
-async def test_a_leader_that_resigns_meanwhile(packed: World, gate: Gate) -> None:
+async def test_leader_epoch_change_during_lookup_returns_an_error(packed: World, gate: Gate) -> None:
     asked, fenced = begin(packed, (1, T0)), begin(packed, (1, T0), leader_epoch=0)
     await gate.someone_waits()
     packed.elect(1, [1], index=1)
@@ -265,7 +265,7 @@ async def test_a_leader_that_resigns_meanwhile(packed: World, gate: Gate) -> Non
     assert await finish(fenced, gate) == [(1, ErrorCode.FENCED_LEADER_EPOCH, -1, -1)]
 
 
-async def test_a_log_that_is_cut_meanwhile(packed: World, gate: Gate) -> None:
+async def test_truncation_during_lookup_returns_offset_not_available(packed: World, gate: Gate) -> None:
     task = begin(packed, (1, T0))
     await gate.someone_waits()
     packed[1].partition(1).log.truncate_to(0)

@@ -27,7 +27,7 @@ def named(*names: str, **changes: Any) -> MetadataRequest:
     return MetadataRequest(topics=[MetadataRequest.Topic(name=name) for name in names], **changes)
 
 
-async def test_brokers_are_told_as_the_client_can_reach_them(admin: Admin) -> None:
+async def test_broker_addresses_follow_the_client_connection(admin: Admin) -> None:
     response = await admin.ask(metadata, named())
     assert [(b.node_id, b.host, b.port, b.rack) for b in response.brokers] == [
         (1, "localhost", 19092, "a"),  # the address that the client connected to
@@ -36,7 +36,7 @@ async def test_brokers_are_told_as_the_client_can_reach_them(admin: Admin) -> No
     assert (response.cluster_id, response.controller_id) == (CLUSTER_ID, 1)
 
 
-async def test_advertised_listeners_override_what_was_dialled() -> None:
+async def test_advertised_listeners_override_the_connection_address() -> None:
     admin = Admin(properties={"advertised.listeners": "PLAINTEXT://example.org:1234"}).with_brokers(1, 2)
     response = await admin.ask(metadata, named())
     assert [(b.host, b.port) for b in response.brokers] == [("localhost", 9001), ("localhost", 9002)]
@@ -51,7 +51,7 @@ async def test_a_broker_on_another_machine_keeps_its_own_host(admin: Admin) -> N
     assert [(b.host, b.port) for b in response.brokers][2] == ("far.example.org", 9092)
 
 
-async def test_fenced_brokers_and_those_without_the_listener_are_left_out(admin: Admin) -> None:
+async def test_fenced_brokers_and_brokers_without_the_listener_are_omitted(admin: Admin) -> None:
     admin.controller.fence(2)
     admin.catch_up()
     admin.clock.advance(NAMED_S)
@@ -61,7 +61,7 @@ async def test_fenced_brokers_and_those_without_the_listener_are_left_out(admin:
     assert (response.brokers, response.controller_id) == ([], -1)
 
 
-async def test_a_broker_that_was_just_fenced_is_named_beside_the_new_leaders(admin: Admin) -> None:
+async def test_recently_fenced_broker_is_still_listed(admin: Admin) -> None:
     admin.with_topic("orders", assignments=[[2, 1]])
     admin.controller.fence(2)
     admin.catch_up()
@@ -71,7 +71,7 @@ async def test_a_broker_that_was_just_fenced_is_named_beside_the_new_leaders(adm
     assert [(b.node_id, b.port) for b in response.brokers] == [(1, 19092), (2, 9002)]
 
 
-async def test_a_new_incarnation_is_not_named_until_it_is_unfenced(admin: Admin) -> None:
+async def test_new_broker_incarnation_is_omitted_until_unfenced(admin: Admin) -> None:
     admin.controller.fence(2)
     admin.catch_up()
     admin.controller.now += 60  # Expire the broker session.
@@ -83,7 +83,7 @@ async def test_a_new_incarnation_is_not_named_until_it_is_unfenced(admin: Admin)
     assert [b.node_id for b in (await admin.ask(metadata, named())).brokers] == [1, 2]
 
 
-async def test_a_topic_by_name(admin: Admin) -> None:
+async def test_topic_is_described_by_name(admin: Admin) -> None:
     admin.with_topic("orders", assignments=[[1, 2], [2, 1]])
     response = await admin.ask(metadata, named("orders"))
     [topic] = response.topics
@@ -98,7 +98,7 @@ async def test_a_topic_by_name(admin: Admin) -> None:
     assert topic.topic_authorized_operations == -(2**31)
 
 
-async def test_topics_by_id(admin: Admin) -> None:
+async def test_topics_are_described_by_id(admin: Admin) -> None:
     admin.with_topic("orders", 1, 1)
     known, unknown = admin.controller.topic_id("orders"), uuid(5)
     wanted = [MetadataRequest.Topic(topic_id=topic_id, name=None) for topic_id in (known, unknown)]
@@ -110,7 +110,7 @@ async def test_topics_by_id(admin: Admin) -> None:
 
 
 @pytest.mark.parametrize(("version", "topics"), [(0, []), (1, None), (13, None)])
-async def test_all_topics(admin: Admin, version: int, topics: Any) -> None:
+async def test_all_topics_can_be_requested(admin: Admin, version: int, topics: Any) -> None:
     admin.with_topic("orders", 1, 1).with_topic("users", 1, 1)
     response = await admin.ask(metadata, MetadataRequest(topics=topics), version)
     assert sorted(t.name for t in response.topics) == ["orders", "users"]
@@ -119,13 +119,13 @@ async def test_all_topics(admin: Admin, version: int, topics: Any) -> None:
 
 
 @pytest.mark.parametrize("version", [10, 11])
-async def test_ids_and_null_names_are_refused_where_they_cannot_be_asked_for(admin: Admin, version: int) -> None:
+async def test_topic_ids_and_null_names_are_rejected_before_version_12(admin: Admin, version: int) -> None:
     for topic in (MetadataRequest.Topic(name=None), MetadataRequest.Topic(name="orders", topic_id=uuid(5))):
         response = await admin.ask(metadata, MetadataRequest(topics=[topic]), version)
         assert [t.error_code for t in response.topics] == [ErrorCode.INVALID_REQUEST]
 
 
-async def test_errors_of_partitions(admin: Admin) -> None:
+async def test_partitions_report_a_missing_leader_or_listener(admin: Admin) -> None:
     admin.with_topic("pairs", assignments=[[1, 2]]).with_topic("single", assignments=[[2]])
     admin.controller.fence(2)
     admin.catch_up()
@@ -140,7 +140,7 @@ async def test_errors_of_partitions(admin: Admin) -> None:
     assert partition.error_code == ErrorCode.LEADER_NOT_AVAILABLE
 
 
-async def test_the_oldest_clients_are_told_of_replicas_that_are_away(admin: Admin) -> None:
+async def test_version_0_reports_replica_not_available(admin: Admin) -> None:
     admin.with_topic("orders", assignments=[[1, 2]])
     admin.controller.fence(2)
     admin.catch_up()
@@ -148,7 +148,7 @@ async def test_the_oldest_clients_are_told_of_replicas_that_are_away(admin: Admi
     assert (partition.error_code, partition.replica_nodes) == (ErrorCode.REPLICA_NOT_AVAILABLE, [1])
 
 
-async def test_authorized_operations_are_told_when_asked_for(admin: Admin) -> None:
+async def test_authorized_operations_are_returned_on_request(admin: Admin) -> None:
     admin.with_topic("orders", 1, 1)
     request = named("orders", include_topic_authorized_operations=True)
     assert (await admin.ask(metadata, request)).topics[0].topic_authorized_operations == 3576
@@ -159,14 +159,14 @@ async def test_authorized_operations_are_told_when_asked_for(admin: Admin) -> No
 # Automatic creation
 
 
-async def test_a_topic_that_is_asked_for_is_made_and_described_in_the_same_answer(admin: Admin) -> None:
+async def test_auto_created_topic_is_described_in_the_same_response(admin: Admin) -> None:
     response = await admin.ask(metadata, named("new", allow_auto_topic_creation=True))
     [topic] = response.topics
     assert (topic.error_code, topic.name) == (ErrorCode.NONE, "new")
     assert topic.partitions[0].leader_id in {1, 2}
 
 
-async def test_this_brokers_defaults_count_where_it_was_given_any() -> None:
+async def test_auto_creation_uses_the_configured_broker_defaults() -> None:
     admin = Admin(properties={"num.partitions": "3", "default.replication.factor": "2"}).with_brokers(1, 2)
     [topic] = (await admin.ask(metadata, named("new"))).topics
     assert [len(p.replica_nodes) for p in topic.partitions] == [2, 2, 2]
@@ -175,7 +175,7 @@ async def test_this_brokers_defaults_count_where_it_was_given_any() -> None:
 
 
 @pytest.mark.parametrize("reason", ["client", "broker"])
-async def test_nothing_is_made_where_client_or_broker_do_not_want_it(reason: str) -> None:
+async def test_client_or_broker_can_disable_auto_creation(reason: str) -> None:
     properties = {"auto.create.topics.enable": "false"} if reason == "broker" else {}
     admin = Admin(properties=properties).with_brokers(1)
     response = await admin.ask(metadata, named("new", allow_auto_topic_creation=reason == "broker"))
@@ -183,7 +183,7 @@ async def test_nothing_is_made_where_client_or_broker_do_not_want_it(reason: str
     assert admin.channel.asked == []
 
 
-async def test_names_that_cannot_be_are_told_and_not_made(admin: Admin) -> None:
+async def test_invalid_topic_name_is_not_auto_created(admin: Admin) -> None:
     response = await admin.ask(metadata, named("a b", "new"))
     assert [(t.name, t.error_code) for t in response.topics] == [
         ("a b", ErrorCode.INVALID_TOPIC_EXCEPTION),
@@ -191,7 +191,7 @@ async def test_names_that_cannot_be_are_told_and_not_made(admin: Admin) -> None:
     ]
 
 
-async def test_the_answer_waits_until_the_new_topic_is_known_here(admin: Admin) -> None:
+async def test_response_waits_until_the_broker_sees_the_new_topic(admin: Admin) -> None:
     admin.behind = True
     asking = asyncio.ensure_future(admin.ask(metadata, named("new")))
     await asyncio.sleep(0.02)
@@ -206,13 +206,13 @@ async def test_without_a_controller_the_topic_stays_unknown(admin: Admin) -> Non
     assert [t.error_code for t in response.topics] == [ErrorCode.UNKNOWN_TOPIC_OR_PARTITION]
 
 
-async def test_a_topic_that_cannot_be_made_stays_unknown(admin: Admin) -> None:
+async def test_topic_stays_unknown_if_auto_creation_fails(admin: Admin) -> None:
     admin.broker.config = Admin(properties={"default.replication.factor": "5"}).broker.config
     response = await admin.ask(metadata, named("new"))
     assert [t.error_code for t in response.topics] == [ErrorCode.UNKNOWN_TOPIC_OR_PARTITION]
 
 
-async def test_the_coordinators_topic_is_its_coordinators_to_make(admin: Admin) -> None:
+async def test_offsets_topic_is_created_by_the_group_coordinator(admin: Admin) -> None:
     response = await admin.ask(metadata, named("__consumer_offsets"))
     assert (response.topics[0].is_internal, admin.groups.topic.wanted, admin.channel.asked) == (True, 1, [])
 
@@ -220,7 +220,7 @@ async def test_the_coordinators_topic_is_its_coordinators_to_make(admin: Admin) 
 # Unreachable leaders
 
 
-async def test_the_answer_waits_for_the_successor_of_a_leader_whose_connection_broke(admin: Admin) -> None:
+async def test_response_waits_for_the_successor_of_an_unreachable_leader(admin: Admin) -> None:
     admin.with_topic("orders", assignments=[[2, 1]]).with_topic("users", assignments=[[1, 2], [2, 1]])
     admin.replicas.membership.unreachable.add(2)
     asking = asyncio.ensure_future(admin.ask(metadata, named("orders", "users")))
@@ -232,7 +232,9 @@ async def test_the_answer_waits_for_the_successor_of_a_leader_whose_connection_b
     assert [[p.leader_id for p in topic.partitions] for topic in response.topics] == [[1], [1, 1]]
 
 
-async def test_it_does_not_wait_for_ever_nor_for_others(admin: Admin, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_successor_wait_is_bounded_and_only_for_affected_topics(
+    admin: Admin, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr("blumfeld.broker.api.metadata.SUCCESSOR_WAIT_MS", 20)
     admin.with_topic("orders", assignments=[[2, 1]]).with_topic("users", assignments=[[1]])
     admin.replicas.membership.unreachable.add(2)
@@ -240,7 +242,7 @@ async def test_it_does_not_wait_for_ever_nor_for_others(admin: Admin, monkeypatc
     assert (await admin.ask(metadata, named("orders"))).topics[0].partitions[0].leader_id == 2
 
 
-async def test_while_leaders_are_being_elected_the_next_one_may_be_the_one_asked_for(admin: Admin) -> None:
+async def test_successor_wait_is_extended_while_elections_continue(admin: Admin) -> None:
     """The partitions of a broker that led thousands of them get new leaders in several batches."""
     admin.broker.purgatory = purgatory = Purgatory(admin.clock)
     admin.with_topic("orders", assignments=[[2, 1]])
@@ -257,7 +259,7 @@ async def test_while_leaders_are_being_elected_the_next_one_may_be_the_one_asked
     assert (await asking).topics[0].partitions[0].leader_id == 2
 
 
-async def test_many_partitions_are_described_as_few_are(admin: Admin) -> None:
+async def test_large_response_matches_individual_responses(admin: Admin) -> None:
     names = [f"topic-{n}" for n in range(FEW_PARTITIONS)]
     for name in names:
         admin.with_topic(name, 1, 1)

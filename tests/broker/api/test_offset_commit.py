@@ -42,7 +42,7 @@ def committed(brokers: Brokers) -> dict[str, dict[int, int]]:
 
 
 @pytest.mark.parametrize("version", range(2, 10))
-async def test_what_exists_is_committed_by_name(version: int) -> None:
+async def test_existing_partitions_are_committed_by_topic_name(version: int) -> None:
     async with Brokers() as brokers:
         brokers.world.create_topic([1], partitions=2, name="orders")
         response = await brokers.call(1, commit(("orders", [0, 1, 2]), ("ghost", [0])), version)
@@ -56,7 +56,7 @@ async def test_what_exists_is_committed_by_name(version: int) -> None:
         assert committed(brokers) == {"orders": {0: 10, 1: 11}}
 
 
-async def test_what_exists_is_committed_by_id() -> None:
+async def test_existing_partitions_are_committed_by_topic_id() -> None:
     async with Brokers() as brokers:
         topic_id = brokers.world.create_topic([1], name="orders")
         response = await brokers.call(1, commit((topic_id, [0, 5]), (b"g" * 16, [0])), 10)
@@ -68,7 +68,7 @@ async def test_what_exists_is_committed_by_id() -> None:
         assert committed(brokers) == {"orders": {0: 10}}
 
 
-async def test_offsets_are_kept_with_the_topics_id() -> None:
+async def test_committed_offset_stores_the_topic_id() -> None:
     async with Brokers() as brokers:
         topic_id = brokers.world.create_topic([1], name="orders")
         await brokers.call(1, commit(("orders", [0])), 9)
@@ -78,14 +78,14 @@ async def test_offsets_are_kept_with_the_topics_id() -> None:
         assert offset.topic_id == topic_id
 
 
-async def test_nothing_that_exists_asks_nobody() -> None:
+async def test_commit_without_known_partitions_skips_the_coordinator() -> None:
     async with Brokers(2) as brokers:
         response = await brokers.call(2, commit(("ghost", [0])), 9)
         assert errors(response) == {("ghost", 0): ErrorCode.UNKNOWN_TOPIC_OR_PARTITION}
         assert (await brokers.call(1, commit(), 9)).topics == []
 
 
-async def test_an_error_of_the_group_is_told_for_each_partition() -> None:
+async def test_group_error_is_returned_for_each_partition() -> None:
     async with Brokers(2) as brokers:
         brokers.world.create_topic([1], partitions=2, name="orders")
         elsewhere = await brokers.call(2, commit(("orders", [0, 1, 7])), 9)
@@ -95,7 +95,7 @@ async def test_an_error_of_the_group_is_told_for_each_partition() -> None:
         assert errors(await brokers.call(1, request, 8)) == {("orders", 0): ErrorCode.ILLEGAL_GENERATION}
 
 
-async def test_part_of_a_commit_waits_for_replication() -> None:
+async def test_partly_valid_commit_waits_for_replication() -> None:
     async with Brokers(2, replicas=(1, 2)) as brokers:
         brokers.world.create_topic([1], name="orders")
         committing = brokers.start(1, commit(("orders", [0, 9])), 9)
@@ -114,7 +114,7 @@ async def test_the_empty_group_id_may_commit() -> None:
 
 
 @pytest.mark.parametrize("version", [8, 10])
-async def test_many_partitions_are_committed_and_read_in_parts_and_answered_as_one(version: int) -> None:
+async def test_large_commit_and_fetch_are_sliced_but_return_one_response(version: int) -> None:
     async with Brokers() as brokers:
         ids = {name: brokers.world.create_topic([1], partitions=n, name=name) for name, n in (("a", 250), ("b", 3))}
         asked = {name: name if version < 10 else topic_id for name, topic_id in ids.items()}

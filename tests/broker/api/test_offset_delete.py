@@ -22,7 +22,7 @@ def delete(group_id: str = "g", **topics: list[int]) -> OffsetDeleteRequest:
     )
 
 
-async def test_what_exists_is_deleted() -> None:
+async def test_offsets_of_existing_partitions_are_deleted() -> None:
     async with Brokers() as brokers:
         brokers.world.create_topic([1], partitions=2, name="orders")
         await brokers.call(1, commit(("orders", [0, 1])), 9)
@@ -38,7 +38,7 @@ async def test_what_exists_is_deleted() -> None:
         assert set(machine.offsets.of_topic("g", "orders")) == {1}
 
 
-async def test_errors_of_the_group_are_errors_of_the_whole() -> None:
+async def test_group_errors_are_top_level_errors() -> None:
     async with Brokers(2) as brokers:
         brokers.world.create_topic([1], name="orders")
         for node_id, group_id, error in (
@@ -50,7 +50,7 @@ async def test_errors_of_the_group_are_errors_of_the_whole() -> None:
             assert (response.error_code, response.topics) == (error, [])
 
 
-async def test_it_waits_for_replication() -> None:
+async def test_response_waits_for_replication() -> None:
     async with Brokers(2, replicas=(1, 2)) as brokers:
         brokers.world.create_topic([1], name="orders")
         committing = brokers.start(1, commit(("orders", [0])), 9)

@@ -22,7 +22,7 @@ async def filled(brokers: Brokers) -> bytes:
 
 
 @pytest.mark.parametrize("version", range(1, 8))
-async def test_one_group(version: int) -> None:
+async def test_single_group_returns_the_requested_partitions(version: int) -> None:
     async with Brokers() as brokers:
         await filled(brokers)
         wanted = [OffsetFetchRequest.Topic(name="orders", partition_indexes=[0, 1])]
@@ -36,7 +36,7 @@ async def test_one_group(version: int) -> None:
 
 
 @pytest.mark.parametrize("version", range(2, 8))
-async def test_all_of_one_group(version: int) -> None:
+async def test_null_topics_return_all_committed_offsets(version: int) -> None:
     async with Brokers() as brokers:
         await filled(brokers)
         response = await brokers.call(1, OffsetFetchRequest(group_id="g", topics=None), version)
@@ -44,7 +44,7 @@ async def test_all_of_one_group(version: int) -> None:
 
 
 @pytest.mark.parametrize("version", [8, 9])
-async def test_several_groups(version: int) -> None:
+async def test_several_groups_are_fetched_in_one_request(version: int) -> None:
     async with Brokers() as brokers:
         await filled(brokers)
         some = [Group.Topic(name="orders", partition_indexes=[1])]
@@ -58,7 +58,7 @@ async def test_several_groups(version: int) -> None:
         ] == [("g", ErrorCode.NONE, [10]), ("h", ErrorCode.NONE, [-1])]
 
 
-async def test_by_topic_id() -> None:
+async def test_offsets_are_fetched_by_topic_id() -> None:
     async with Brokers() as brokers:
         topic_id = await filled(brokers)
         wanted = [Group.Topic(topic_id=i, partition_indexes=[0]) for i in (topic_id, b"g" * 16)]
@@ -69,7 +69,7 @@ async def test_by_topic_id() -> None:
         ] == [(topic_id, 10, ErrorCode.NONE), (b"g" * 16, -1, ErrorCode.UNKNOWN_TOPIC_ID)]
 
 
-async def test_all_by_topic_id_leaves_topics_out_that_have_none() -> None:
+async def test_version_10_omits_topics_without_an_id() -> None:
     async with Brokers() as brokers:
         topic_id = await filled(brokers)
         request = OffsetFetchRequest(groups=[Group(group_id="g", topics=None)])
@@ -86,7 +86,7 @@ async def test_all_by_topic_id_leaves_topics_out_that_have_none() -> None:
 
 
 @pytest.mark.parametrize("version", range(1, 11))
-async def test_another_broker_says_it_is_not_the_coordinator(version: int) -> None:
+async def test_wrong_broker_returns_not_coordinator(version: int) -> None:
     async with Brokers(2) as brokers:
         topic_id = await filled(brokers)
         if version < 8:
@@ -102,7 +102,7 @@ async def test_another_broker_says_it_is_not_the_coordinator(version: int) -> No
 
 
 @pytest.mark.parametrize("version", [7, 8])
-async def test_what_is_being_written_is_waited_for(version: int) -> None:
+async def test_fetch_waits_for_a_pending_commit(version: int) -> None:
     async with Brokers(2, replicas=(1, 2)) as brokers:
         brokers.world.create_topic([1], name="orders")
         committing = brokers.start(1, commit(("orders", [0])), 9)
@@ -121,7 +121,7 @@ async def test_what_is_being_written_is_waited_for(version: int) -> None:
         assert topics[0].partitions[0].committed_offset == 10
 
 
-async def test_a_write_that_takes_too_long_is_no_error_that_old_consumers_do_not_know() -> None:
+async def test_pending_commit_timeout_returns_an_error_that_old_consumers_know() -> None:
     async with Brokers(2, replicas=(1, 2)) as brokers:
         brokers.world.create_topic([1], name="orders")
         committing = brokers.start(1, commit(("orders", [0])), 9)

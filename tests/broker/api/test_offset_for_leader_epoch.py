@@ -30,7 +30,7 @@ def epoch_end(
     return response.topics[0].partitions[0]
 
 
-def test_where_an_epoch_ended(world: World) -> None:
+def test_end_offset_of_each_epoch_is_returned(world: World) -> None:
     world.create_topic([1])
     world[1].produce("a")
     world.elect(1, [1])
@@ -44,7 +44,7 @@ def test_where_an_epoch_ended(world: World) -> None:
     ]
 
 
-def test_only_the_leader_says_so_and_only_in_its_epoch(world: World) -> None:
+def test_request_requires_the_leader_and_its_current_epoch(world: World) -> None:
     world.create_topic([1, 2])
     assert epoch_end(world, 0, broker=2).error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
     assert epoch_end(world, 0, current=1).error_code == ErrorCode.UNKNOWN_LEADER_EPOCH

@@ -22,7 +22,7 @@ from blumfeld.protocol.messages.init_producer_id import InitProducerIdRequest
         (init_producer_id, InitProducerIdRequest(transactional_id="id", producer_id=-1, producer_epoch=-1)),
     ],
 )
-def test_nothing_is_begun_for_a_client_that_is_gone(handler: Callable[..., Any], request_: Any) -> None:
+def test_request_of_a_disconnected_client_is_not_started(handler: Callable[..., Any], request_: Any) -> None:
     asked = []
 
     async def ask() -> None:

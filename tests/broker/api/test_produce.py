@@ -54,7 +54,7 @@ def answers(response: Any) -> list[ProduceResponse.Topic.Partition]:
     return [data for topic in response.responses for data in topic.partition_responses]
 
 
-def test_records_get_offsets(world: World) -> None:
+def test_records_are_assigned_offsets(world: World) -> None:
     world.create_topic([1], partitions=2)
     first, second = answers(answer(world, request((0, batch("a", "b")), (1, batch("c")))))
     assert (first.error_code, first.base_offset, first.log_start_offset) == (ErrorCode.NONE, 0, 0)
@@ -64,7 +64,7 @@ def test_records_get_offsets(world: World) -> None:
     assert world[1].values() == ["a", "b", "d"]
 
 
-def test_from_version_13_topics_have_ids(world: World) -> None:
+def test_version_13_identifies_topics_by_id(world: World) -> None:
     topic_id = world.create_topic([1])
     (found,) = answers(answer(world, request((0, batch("a")), topic="", topic_id=topic_id), version=13))
     assert found.error_code == ErrorCode.NONE
@@ -72,7 +72,7 @@ def test_from_version_13_topics_have_ids(world: World) -> None:
     assert unknown.error_code == ErrorCode.UNKNOWN_TOPIC_ID
 
 
-def test_a_partition_whose_disk_fails_is_a_storage_error_and_the_others_take_records(world: World) -> None:
+def test_disk_failure_fails_only_the_affected_partition(world: World) -> None:
     world.create_topic([1], partitions=2)
     world[1].partition(0).log.home.fail(OSError(28, "No space left on device"), "writing")
     failed, fine = answers(answer(world, request((0, batch("a")), (1, batch("b")))))
@@ -80,7 +80,7 @@ def test_a_partition_whose_disk_fails_is_a_storage_error_and_the_others_take_rec
     assert (fine.error_code, fine.base_offset) == (ErrorCode.NONE, 0)
 
 
-def test_a_partition_that_is_nowhere(world: World) -> None:
+def test_unknown_topic_or_partition_is_rejected(world: World) -> None:
     world.create_topic([1])
     (data,) = answers(answer(world, request((7, batch("a")))))
     assert data.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
@@ -89,7 +89,7 @@ def test_a_partition_that_is_nowhere(world: World) -> None:
     assert data.base_offset == -1
 
 
-def test_a_partition_led_elsewhere_is_answered_with_its_leader(world: World) -> None:
+def test_not_leader_error_includes_the_current_leader(world: World) -> None:
     world.create_topic([1])
     response = answer(world, request((0, batch("a"))), version=10, broker=2)
     (data,) = answers(response)
@@ -101,14 +101,14 @@ def test_a_partition_led_elsewhere_is_answered_with_its_leader(world: World) -> 
     assert older.node_endpoints == []
 
 
-def test_acks_must_be_known(world: World) -> None:
+def test_invalid_acks_value_is_rejected(world: World) -> None:
     world.create_topic([1])
     (data,) = answers(answer(world, request((0, batch("a")), acks=2)))
     assert data.error_code == ErrorCode.INVALID_REQUIRED_ACKS
     assert world[1].values() == []
 
 
-def test_what_a_partition_may_carry(world: World) -> None:
+def test_invalid_records_and_zstd_before_version_7_are_rejected(world: World) -> None:
     world.create_topic([1])
     two = bytes(batch("a")) + bytes(batch("b"))
     old = batch("a")
@@ -122,7 +122,7 @@ def test_what_a_partition_may_carry(world: World) -> None:
     assert data.error_code == ErrorCode.NONE
 
 
-def test_the_logs_refusals_are_explained(world: World) -> None:
+def test_corrupt_batch_is_rejected_with_a_message(world: World) -> None:
     world.create_topic([1])
     damaged = batch("a")
     damaged[-1] ^= 1
@@ -132,7 +132,7 @@ def test_the_logs_refusals_are_explained(world: World) -> None:
     assert (data.base_offset, data.log_append_time_ms) == (-1, -1)
 
 
-def test_internal_topics_are_not_for_clients(world: World) -> None:
+def test_only_the_admin_client_may_produce_to_internal_topics(world: World) -> None:
     world.create_topic([1], name="__consumer_offsets")
     asked = request((0, batch("a")), topic="__consumer_offsets")
     assert answers(answer(world, asked))[0].error_code == ErrorCode.INVALID_TOPIC_EXCEPTION
@@ -140,7 +140,7 @@ def test_internal_topics_are_not_for_clients(world: World) -> None:
     assert answers(answer(world, asked, client="__admin_client"))[0].error_code == ErrorCode.NONE
 
 
-def test_a_transaction_has_a_transactional_id(world: World) -> None:
+def test_transactional_batch_requires_a_transactional_id(world: World) -> None:
     world.create_topic([1])
     (data,) = answers(answer(world, request((0, batch("a")), transactional_id="x")))
     assert data.error_code == ErrorCode.NONE, "the batch is of no transaction"
@@ -164,14 +164,14 @@ def test_a_transaction_has_a_transactional_id(world: World) -> None:
         (batch("a")[:16] + b"\1" + batch("a")[17:], ErrorCode.INVALID_RECORD),
     ],
 )
-def test_exactly_one_batch_is_taken(world: World, records: bytes, error: ErrorCode) -> None:
+def test_partition_must_contain_exactly_one_complete_batch(world: World, records: bytes, error: ErrorCode) -> None:
     world.create_topic([1])
     (data,) = answers(answer(world, request((0, records))))
     assert data.error_code == error
     assert world[1].values() == (["a"] if error is ErrorCode.NONE else [])
 
 
-def test_a_refusal_by_the_log_says_where_the_log_starts(world: World) -> None:
+def test_invalid_record_error_includes_the_log_start_offset(world: World) -> None:
     world.create_topic([1])
     (data,) = answers(answer(world, request((0, batch("a", control=True)))))
     assert (data.error_code, data.log_start_offset) == (ErrorCode.INVALID_RECORD, 0)
@@ -180,7 +180,7 @@ def test_a_refusal_by_the_log_says_where_the_log_starts(world: World) -> None:
     assert (data.error_code, data.log_start_offset) == (ErrorCode.CORRUPT_MESSAGE, -1)
 
 
-def test_a_repeated_idempotent_batch_is_answered_with_its_first_offset(world: World) -> None:
+def test_duplicate_idempotent_batch_returns_the_original_offset(world: World) -> None:
     world.create_topic([1])
     options = {"producer_id": 7, "producer_epoch": 0, "base_sequence": 0}
     (first,) = answers(answer(world, request((0, batch("a", **options)))))
@@ -192,7 +192,7 @@ def test_a_repeated_idempotent_batch_is_answered_with_its_first_offset(world: Wo
 # --- acks=0 -------------------------------------------------------------------------------------------------------
 
 
-def test_acks_0_is_not_answered(world: World) -> None:
+def test_acks_0_has_no_response(world: World) -> None:
     world.create_topic([1])
     assert answer(world, request((0, batch("a")), acks=0)) is None
     assert world[1].values() == ["a"]
@@ -211,7 +211,7 @@ def with_flush_policy(world: World, *indexes: int) -> None:
         world[1].partition(index).log.update_config(LogConfig(flush_messages=1))
 
 
-async def test_a_flush_policy_answers_when_the_records_are_on_the_device(world: World) -> None:
+async def test_flush_policy_delays_the_response_until_the_flush(world: World) -> None:
     world.create_topic([1])
     with_flush_policy(world, 0)
     for acks in (1, -1):
@@ -227,7 +227,7 @@ async def test_a_flush_policy_answers_when_the_records_are_on_the_device(world: 
     assert log.recovery_point == log.log_end_offset == 3, "but it is flushed"
 
 
-async def test_a_flush_that_fails_is_a_storage_error_of_its_partition(world: World) -> None:
+async def test_failed_flush_fails_only_the_affected_partition(world: World) -> None:
     world.create_topic([1], partitions=2)
     with_flush_policy(world, 1)
     asked = asyncio.ensure_future(answer(world, request((0, batch("a")), (1, batch("b")))))
@@ -240,7 +240,7 @@ async def test_a_flush_that_fails_is_a_storage_error_of_its_partition(world: Wor
     assert "Input/output" in failed.error_message
 
 
-async def test_replicas_may_be_faster_than_whoever_waits_for_them(world: World) -> None:
+async def test_replication_may_finish_before_the_response_is_awaited(world: World) -> None:
     world[1].with_purgatory()
     world.create_topic([1, 2])
     with_flush_policy(world, 0)
@@ -251,7 +251,7 @@ async def test_replicas_may_be_faster_than_whoever_waits_for_them(world: World) 
     assert data.error_code == ErrorCode.NONE
 
 
-async def test_a_client_that_goes_while_its_records_are_flushed_leaves_nothing_behind(world: World) -> None:
+async def test_disconnect_during_flush_cancels_all_waiters(world: World) -> None:
     purgatory = world[1].with_purgatory()
     world.create_topic([1, 2])
     with_flush_policy(world, 0)
@@ -268,7 +268,7 @@ async def test_a_client_that_goes_while_its_records_are_flushed_leaves_nothing_b
 # --- acks=all -----------------------------------------------------------------------------------------------------
 
 
-def test_acks_all_with_a_lone_replica_is_answered_at_once(world: World) -> None:
+def test_acks_all_with_one_replica_responds_immediately(world: World) -> None:
     world.create_topic([1])
     assert answers(answer(world, request((0, batch("a")), acks=-1)))[0].base_offset == 0
 
@@ -289,7 +289,7 @@ async def test_acks_all_waits_for_the_followers(world: World) -> None:
     assert len(purgatory) == 0
 
 
-async def test_acks_all_gives_up_after_the_requests_timeout(world: World) -> None:
+async def test_acks_all_times_out_after_the_request_timeout(world: World) -> None:
     purgatory = world[1].with_purgatory()
     world.create_topic([1, 2])
     response = answer(world, request((0, batch("a")), acks=-1, timeout_ms=500))
@@ -300,7 +300,7 @@ async def test_acks_all_gives_up_after_the_requests_timeout(world: World) -> Non
     assert data.base_offset == -1
 
 
-async def test_acks_all_is_told_when_the_leader_is_deposed(world: World) -> None:
+async def test_acks_all_fails_when_the_leader_changes(world: World) -> None:
     world[1].with_purgatory()
     world.create_topic([1, 2])
     response = answer(world, request((0, batch("a")), acks=-1))
@@ -309,7 +309,7 @@ async def test_acks_all_is_told_when_the_leader_is_deposed(world: World) -> None
     assert data.error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
 
 
-async def test_acks_all_is_told_when_the_isr_shrinks_below_the_minimum(world: World) -> None:
+async def test_acks_all_is_rejected_below_min_insync_replicas(world: World) -> None:
     world[1].with_purgatory()
     world.create_topic([1, 2], min_isr=2)
     response = answer(world, request((0, batch("a")), acks=-1))
@@ -323,7 +323,7 @@ async def test_acks_all_is_told_when_the_isr_shrinks_below_the_minimum(world: Wo
     assert data.error_code == ErrorCode.NOT_ENOUGH_REPLICAS
 
 
-async def test_acks_all_is_told_when_the_topic_is_deleted(world: World) -> None:
+async def test_acks_all_fails_when_the_topic_is_deleted(world: World) -> None:
     world[1].with_purgatory()
     world.create_topic([1, 2])
     response = answer(world, request((0, batch("a")), acks=-1))
@@ -332,7 +332,7 @@ async def test_acks_all_is_told_when_the_topic_is_deleted(world: World) -> None:
     assert data.error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
 
 
-async def test_a_repeated_batch_waits_for_the_commit_of_the_first(world: World) -> None:
+async def test_duplicate_batch_waits_until_the_original_is_committed(world: World) -> None:
     world[1].with_purgatory()
     world.create_topic([1, 2])
     options = {"producer_id": 7, "producer_epoch": 0, "base_sequence": 0}

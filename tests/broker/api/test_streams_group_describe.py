@@ -9,7 +9,7 @@ from tests.broker.api.test_streams_group_heartbeat import JOINING, brokers_with_
 from tests.coordinator.brokers import Brokers
 
 
-async def test_groups_are_described_each_once() -> None:
+async def test_each_requested_group_is_described_once() -> None:
     async with brokers_with_groups() as brokers:
         brokers.start(1, StreamsGroupHeartbeatRequest(**JOINING), 0)
         asking = StreamsGroupDescribeRequest(group_ids=["g", "g", "h", ""], include_authorized_operations=True)
@@ -24,7 +24,7 @@ async def test_groups_are_described_each_once() -> None:
         assert nameless.error_code == ErrorCode.INVALID_GROUP_ID
 
 
-async def test_without_the_feature_nothing_is_described() -> None:
+async def test_request_is_unsupported_without_the_streams_version_feature() -> None:
     async with Brokers() as brokers:
         asking = StreamsGroupDescribeRequest(group_ids=["g"], include_authorized_operations=False)
         assert brokers.start(1, asking, 0).groups[0].error_code == ErrorCode.UNSUPPORTED_VERSION

@@ -33,7 +33,7 @@ def brokers_with_groups(**settings: str) -> Brokers:
     return brokers
 
 
-async def test_a_member_joins_goes_on_and_leaves() -> None:
+async def test_member_joins_heartbeats_and_leaves() -> None:
     async with brokers_with_groups() as brokers:
         joined = brokers.start(1, StreamsGroupHeartbeatRequest(**JOINING), 0)
         assert (joined.error_code, joined.member_id, joined.heartbeat_interval_ms) == (ErrorCode.NONE, "ada", 5_000)
@@ -66,14 +66,14 @@ async def test_a_member_joins_goes_on_and_leaves() -> None:
         ({"topology": topology(subtopology("0", "a b"))}, ErrorCode.STREAMS_INVALID_TOPOLOGY),
     ],
 )
-async def test_what_cannot_be_is_refused_and_said_why(changed: dict[str, Any], error: ErrorCode) -> None:
+async def test_invalid_heartbeat_is_rejected_with_a_message(changed: dict[str, Any], error: ErrorCode) -> None:
     async with brokers_with_groups() as brokers:
         response = brokers.start(1, StreamsGroupHeartbeatRequest(**{**JOINING, **changed}), 0)
         assert response.error_code == error
         assert response.error_message
 
 
-async def test_without_the_feature_or_the_protocol_nobody_is_served() -> None:
+async def test_request_is_unsupported_if_the_feature_or_protocol_is_disabled() -> None:
     async with Brokers() as brokers:
         response = brokers.start(1, StreamsGroupHeartbeatRequest(**JOINING), 0)
         assert response.error_code == ErrorCode.UNSUPPORTED_VERSION
@@ -82,7 +82,7 @@ async def test_without_the_feature_or_the_protocol_nobody_is_served() -> None:
         assert response.error_code == ErrorCode.UNSUPPORTED_VERSION
 
 
-async def test_internal_topics_are_there_with_the_next_heartbeat_or_it_is_said_why_not() -> None:
+async def test_internal_topics_are_created_or_the_failure_is_reported() -> None:
     async with brokers_with_groups() as brokers:
         brokers.world[1].broker.controller = brokers.controller
         counting = {**JOINING, "topology": topology(subtopology("0", TOPIC, changelogs=("changes",)))}

@@ -27,7 +27,7 @@ async def test_a_member_gets_its_assignment_in_every_version(version: int) -> No
 
 
 @pytest.mark.parametrize("fields", [{}, {"protocol_type": "consumer"}, {"protocol_name": "range"}])
-async def test_from_version_5_on_type_and_name_are_required(fields: dict[str, str]) -> None:
+async def test_version_5_requires_protocol_type_and_name(fields: dict[str, str]) -> None:
     async with Brokers() as brokers:
         member = await brokers.joined("g")
         response = await brokers.call(1, sync(member.member_id, **fields), 5)
@@ -42,7 +42,7 @@ async def test_from_version_5_on_type_and_name_are_required(fields: dict[str, st
         ({"generation_id": 7}, ErrorCode.ILLEGAL_GENERATION),
     ],
 )
-async def test_what_does_not_fit_is_refused(fields: dict[str, Any], error: ErrorCode) -> None:
+async def test_invalid_sync_is_rejected(fields: dict[str, Any], error: ErrorCode) -> None:
     async with Brokers() as brokers:
         member = await brokers.joined("g")
         assert (await brokers.call(1, sync(member.member_id, **fields), 3)).error_code == error

@@ -46,7 +46,7 @@ async def answered_only_after_catching_up(admin: Admin, asking: asyncio.Future[A
     return await asking
 
 
-async def test_a_new_topic_can_be_used_when_the_answer_is_there(admin: Admin) -> None:
+async def test_create_topics_waits_until_the_broker_sees_the_topic(admin: Admin) -> None:
     admin.behind = True
     asking = asyncio.ensure_future(admin.ask(create_topics, creation("orders")))
     response = await answered_only_after_catching_up(admin, asking)
@@ -54,7 +54,7 @@ async def test_a_new_topic_can_be_used_when_the_answer_is_there(admin: Admin) ->
     assert admin.broker.image.topics.get("orders") is not None
 
 
-async def test_many_topics_are_made_some_at_a_time_and_answered_together(admin: Admin) -> None:
+async def test_many_topics_are_created_in_batches_with_one_response(admin: Admin) -> None:
     names = [f"topic-{n}" for n in range(7)]
     request = CreateTopicsRequest(topics=[new_topic(name, budgets.CREATE_TOPICS_PARTITIONS // 2, 1) for name in names])
     response = await admin.ask(create_topics, request)
@@ -62,20 +62,20 @@ async def test_many_topics_are_made_some_at_a_time_and_answered_together(admin: 
     assert [len(asked.topics) for asked in admin.channel.asked] == [2, 2, 2, 1]
 
 
-async def test_a_topic_named_twice_is_refused_however_far_apart(admin: Admin) -> None:
+async def test_duplicate_topic_is_rejected_across_batches(admin: Admin) -> None:
     names = ["twice", *(f"topic-{n}" for n in range(3)), "twice"]
     request = CreateTopicsRequest(topics=[new_topic(name, budgets.CREATE_TOPICS_PARTITIONS, 1) for name in names])
     response = await admin.ask(create_topics, request)
     assert {t.name for t in response.topics if t.error_code == ErrorCode.INVALID_REQUEST} == {"twice"}
 
 
-async def test_the_answer_comes_when_the_clients_time_is_over(admin: Admin) -> None:
+async def test_metadata_wait_ends_at_the_request_timeout(admin: Admin) -> None:
     admin.behind = True
     response = await admin.ask(create_topics, creation("orders", timeout_ms=30))
     assert response.topics[0].error_code == ErrorCode.NONE
 
 
-async def test_refusals_and_dry_runs_are_answered_at_once(admin: Admin) -> None:
+async def test_errors_and_validate_only_do_not_wait_for_metadata(admin: Admin) -> None:
     admin.behind = True
     response = await admin.ask(create_topics, creation("orders", validate_only=True))
     assert response.topics[0].error_code == ErrorCode.NONE
@@ -84,12 +84,12 @@ async def test_refusals_and_dry_runs_are_answered_at_once(admin: Admin) -> None:
 
 
 @pytest.mark.parametrize("version", range(2, 8))
-async def test_every_version_of_create_topics(admin: Admin, version: int) -> None:
+async def test_create_topics_succeeds_in_every_version(admin: Admin, version: int) -> None:
     response = await admin.ask(create_topics, creation(f"topic-{version}"), version)
     assert response.topics[0].error_code == ErrorCode.NONE
 
 
-async def test_a_deleted_topic_is_gone_when_the_answer_is_there(admin: Admin) -> None:
+async def test_delete_topics_waits_until_the_broker_sees_the_deletion(admin: Admin) -> None:
     admin.with_topic("orders", 1, 1)
     admin.behind = True
     request = DeleteTopicsRequest(
@@ -101,7 +101,7 @@ async def test_a_deleted_topic_is_gone_when_the_answer_is_there(admin: Admin) ->
     assert admin.broker.image.topics.get("orders") is None
 
 
-async def test_new_partitions_are_there_when_the_answer_is(admin: Admin) -> None:
+async def test_create_partitions_waits_until_the_broker_sees_them(admin: Admin) -> None:
     admin.with_topic("orders", 1, 1)
     admin.behind = True
     topic = CreatePartitionsRequest.Topic(name="orders", count=3, assignments=None)
@@ -112,7 +112,7 @@ async def test_new_partitions_are_there_when_the_answer_is(admin: Admin) -> None
     assert len(admin.broker.image.topics.get("orders").partitions) == 3
 
 
-async def test_other_requests_are_passed_on(admin: Admin) -> None:
+async def test_other_admin_requests_are_forwarded(admin: Admin) -> None:
     admin.with_topic("orders", assignments=[[1, 2]])
     elect = ElectLeadersRequest(topic_partitions=[ElectLeadersRequest.TopicPartitions(topic="orders", partitions=[0])])
     response = await admin.ask(elect_leaders, elect)
@@ -134,7 +134,7 @@ async def test_other_requests_are_passed_on(admin: Admin) -> None:
     assert (await admin.ask(update_features, UpdateFeaturesRequest(feature_updates=[]))).error_code == ErrorCode.NONE
 
 
-async def test_without_a_controller_everything_times_out(admin: Admin) -> None:
+async def test_requests_time_out_without_a_controller(admin: Admin) -> None:
     admin.channel.is_there = False
     response = await admin.ask(create_topics, creation("orders"))
     assert [t.error_code for t in response.topics] == [ErrorCode.REQUEST_TIMED_OUT]

@@ -80,7 +80,9 @@ async def offsets(brokers: Brokers, *, stable: bool = False) -> list[tuple[int, 
 
 
 @pytest.mark.parametrize("version", range(6))
-async def test_offsets_count_when_the_transaction_commits(brokers: Brokers, verifier: Verifier, version: int) -> None:
+async def test_offsets_become_visible_when_the_transaction_commits(
+    brokers: Brokers, verifier: Verifier, version: int
+) -> None:
     assert errors(await brokers.call(1, commit(0), version)) == [NONE]
     assert errors(await brokers.call(1, commit(1), version)) == [NONE]
     assert verifier.asked == [("t", PRODUCER, EPOCH, version == 5)], "once in a transaction"
@@ -90,7 +92,7 @@ async def test_offsets_count_when_the_transaction_commits(brokers: Brokers, veri
     assert await offsets(brokers, stable=True) == [(10, NONE), (11, NONE)]
 
 
-async def test_aborted_offsets_never_count_and_the_next_transaction_is_asked_for(
+async def test_aborted_offsets_are_dropped_and_the_next_transaction_is_verified(
     brokers: Brokers, verifier: Verifier
 ) -> None:
     assert errors(await brokers.call(1, commit(0), 3)) == [NONE]
@@ -102,7 +104,7 @@ async def test_aborted_offsets_never_count_and_the_next_transaction_is_asked_for
     assert await offsets(brokers, stable=True) == [(-1, NONE), (-1, NONE)]
 
 
-async def test_what_does_not_exist_is_refused_and_the_rest_committed(brokers: Brokers, verifier: Verifier) -> None:
+async def test_unknown_partitions_are_rejected_and_the_rest_committed(brokers: Brokers, verifier: Verifier) -> None:
     assert errors(await brokers.call(1, commit(0, 5), 5)) == [NONE, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION]
     assert errors(await brokers.call(1, commit(0, topic="ghost"), 5)) == [ErrorCode.UNKNOWN_TOPIC_OR_PARTITION]
     assert errors(await brokers.call(1, commit(0, group_id=""), 5)) == [ErrorCode.INVALID_GROUP_ID]
@@ -120,7 +122,7 @@ async def test_what_does_not_exist_is_refused_and_the_rest_committed(brokers: Br
         (ErrorCode.INVALID_PRODUCER_EPOCH, 5, ErrorCode.INVALID_PRODUCER_EPOCH),
     ],
 )
-async def test_a_refusal_of_the_coordinator_is_told_as_the_producer_knows_it(
+async def test_verification_error_is_mapped_for_the_request_version(
     brokers: Brokers, verifier: Verifier, said: ErrorCode, version: int, told: ErrorCode
 ) -> None:
     verifier.says = said

@@ -50,7 +50,7 @@ def write(world: World, sequence: int = 0, *, producer_id: int = 7, epoch: int =
     world[1].produce("a", transactional=True, producer_id=producer_id, producer_epoch=epoch, base_sequence=sequence)
 
 
-async def test_an_aborted_transaction_lets_readers_go_on() -> None:
+async def test_markers_advance_the_last_stable_offset() -> None:
     world = world_of()
     world.create_topic([1])
     write(world)
@@ -63,7 +63,7 @@ async def test_an_aborted_transaction_lets_readers_go_on() -> None:
     assert [a.producer_id for a in partition.log.aborted_transactions(0, 4)] == [7]
 
 
-async def test_all_in_sync_replicas_have_it_before_the_answer() -> None:
+async def test_response_waits_for_all_in_sync_replicas() -> None:
     world = world_of(2)
     world.create_topic([1, 2])
     answer = asyncio.ensure_future(start(world, marker(0)))
@@ -73,7 +73,7 @@ async def test_all_in_sync_replicas_have_it_before_the_answer() -> None:
     assert errors(await answer) == {(7, "t", 0): ErrorCode.NONE}
 
 
-async def test_each_partition_is_refused_for_itself() -> None:
+async def test_errors_are_reported_per_partition() -> None:
     world = world_of(2)
     world.create_topic([1])
     world.create_topic([2, 1], name="followed")
@@ -85,7 +85,7 @@ async def test_each_partition_is_refused_for_itself() -> None:
     }
 
 
-async def test_a_marker_comes_twice_but_ends_no_other_transaction() -> None:
+async def test_duplicate_marker_is_accepted_but_cannot_end_a_later_transaction() -> None:
     world = world_of()
     world.create_topic([1])
     write(world)
@@ -95,7 +95,7 @@ async def test_a_marker_comes_twice_but_ends_no_other_transaction() -> None:
     assert list(errors(start(world, told)).values()) == [ErrorCode.INVALID_PRODUCER_EPOCH]
 
 
-async def test_before_epochs_rose_the_same_one_ends_each_transaction() -> None:
+async def test_version_1_markers_may_reuse_the_producer_epoch() -> None:
     world = world_of()
     world.create_topic([1])
     for sequence in range(2):
@@ -105,7 +105,7 @@ async def test_before_epochs_rose_the_same_one_ends_each_transaction() -> None:
     assert world[1].partition().last_stable_offset == 4
 
 
-async def test_a_coordinator_that_was_replaced_is_fenced() -> None:
+async def test_stale_coordinator_epoch_is_fenced() -> None:
     world = world_of()
     world.create_topic([1])
     start(world, marker(0, coordinator_epoch=4))
@@ -113,5 +113,5 @@ async def test_a_coordinator_that_was_replaced_is_fenced() -> None:
     assert list(errors(late).values()) == [ErrorCode.TRANSACTION_COORDINATOR_FENCED]
 
 
-async def test_no_markers_are_no_work() -> None:
+async def test_empty_request_returns_no_results() -> None:
     assert errors(start(world_of())) == {}

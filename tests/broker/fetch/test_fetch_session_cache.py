@@ -68,7 +68,7 @@ class Reader:
         return plan
 
 
-def test_a_full_request_makes_a_session_and_the_next_names_only_changes(world: World) -> None:
+def test_full_request_creates_a_session_for_incremental_requests(world: World) -> None:
     reader = Reader(world, FetchSessions())
     plan = reader.ask(0, 1, 2)
     assert plan.session is not None
@@ -88,7 +88,7 @@ def test_partitions_are_added_and_forgotten(world: World) -> None:
     assert sorted(entry.index for entry in plan.session.entries.values()) == [1, 3]
 
 
-def test_a_new_isr_is_no_news_to_followers() -> None:
+def test_isr_change_does_not_mark_follower_partitions_ready() -> None:
     world = World(3)
     world.create_topic([1, 2, 3], partitions=2)
     world.replicate()
@@ -100,7 +100,7 @@ def test_a_new_isr_is_no_news_to_followers() -> None:
     assert [entry.index for entry in session.ready] == [0]
 
 
-def test_a_session_from_which_all_was_forgotten_ends(world: World) -> None:
+def test_session_closes_when_all_partitions_are_forgotten(world: World) -> None:
     sessions = FetchSessions()
     reader = Reader(world, sessions)
     reader.ask(0)
@@ -109,7 +109,7 @@ def test_a_session_from_which_all_was_forgotten_ends(world: World) -> None:
     assert len(sessions) == 0
 
 
-def test_unknown_sessions_and_wrong_epochs_are_refused(world: World) -> None:
+def test_unknown_session_and_wrong_epoch_are_rejected(world: World) -> None:
     reader = Reader(world, FetchSessions())
     reader.ask(0)
     reader.epoch += 1
@@ -118,13 +118,13 @@ def test_unknown_sessions_and_wrong_epochs_are_refused(world: World) -> None:
     assert reader.ask().error is ErrorCode.FETCH_SESSION_ID_NOT_FOUND
 
 
-def test_a_session_keeps_to_names_or_to_ids(world: World) -> None:
+def test_session_cannot_mix_topic_names_and_ids(world: World) -> None:
     reader = Reader(world, FetchSessions())
     reader.ask(0, version=NAMES_VERSION)
     assert reader.ask(version=IDS_VERSION).error is ErrorCode.FETCH_SESSION_TOPIC_ID_ERROR
 
 
-def test_a_new_full_request_ends_the_old_session(world: World) -> None:
+def test_new_full_request_replaces_the_old_session(world: World) -> None:
     sessions = FetchSessions()
     reader = Reader(world, sessions)
     first = reader.ask(0).session
@@ -136,7 +136,7 @@ def test_a_new_full_request_ends_the_old_session(world: World) -> None:
     assert len(sessions) == 1
 
 
-def test_epoch_minus_one_ends_the_session_and_wants_none(world: World) -> None:
+def test_final_epoch_closes_the_session_without_creating_one(world: World) -> None:
     sessions = FetchSessions()
     reader = Reader(world, sessions)
     reader.ask(0)
@@ -145,7 +145,7 @@ def test_epoch_minus_one_ends_the_session_and_wants_none(world: World) -> None:
     assert len(sessions) == 0
 
 
-def test_requests_before_version_7_know_no_sessions(world: World) -> None:
+def test_versions_before_7_create_no_session(world: World) -> None:
     assert Reader(world, FetchSessions()).ask(0, version=6).session is None
 
 
@@ -158,7 +158,7 @@ def test_epochs_wrap_to_one(world: World) -> None:
     assert session.epoch == 1
 
 
-def test_partitions_that_move_make_their_entries_ready(world: World) -> None:
+def test_append_marks_the_session_entry_ready(world: World) -> None:
     reader = Reader(world, FetchSessions())
     plan = reader.ask(0, 1)
     session = plan.session
@@ -175,7 +175,7 @@ def test_partitions_that_move_make_their_entries_ready(world: World) -> None:
     assert not session.ready
 
 
-def test_a_dropped_session_watches_nothing(world: World) -> None:
+def test_dropped_session_stops_watching_partitions(world: World) -> None:
     sessions = FetchSessions()
     plan = Reader(world, sessions).ask(0)
     assert plan.session is not None
@@ -186,9 +186,7 @@ def test_a_dropped_session_watches_nothing(world: World) -> None:
     assert world[1].partition().watchers == ()
 
 
-def test_a_large_session_that_was_dropped_lets_go_with_the_next_fetches(
-    world: World, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_large_dropped_session_is_cleaned_up_by_later_fetches(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(budgets, "FETCH_SESSION_CLEANUP_PARTITIONS", 3)
     sessions, replicas = FetchSessions(), world[1].replicas
     plans = [Reader(world, sessions).ask(0, 1, 2, 3) for _ in range(2)]
@@ -205,9 +203,7 @@ def test_a_large_session_that_was_dropped_lets_go_with_the_next_fetches(
     assert watching == [2, 0, 0]
 
 
-def test_a_reader_that_begins_again_and_again_leaves_no_more_and_more_behind(
-    world: World, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_recreating_large_sessions_does_not_leak_watchers(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(budgets, "FETCH_SESSION_CLEANUP_PARTITIONS", 1)
     reader, replicas, watching = Reader(world, FetchSessions()), world[1].replicas, []
     for _ in range(6):
@@ -221,13 +217,13 @@ def test_a_reader_that_begins_again_and_again_leaves_no_more_and_more_behind(
 # --- limits -------------------------------------------------------------------------------------------------------
 
 
-def test_a_full_cache_gives_no_session(world: World) -> None:
+def test_full_cache_creates_no_session(world: World) -> None:
     sessions = FetchSessions(slots=2)
     readers = [Reader(world, sessions) for _ in range(3)]
     assert [reader.ask(0).session is not None for reader in readers] == [True, True, False]
 
 
-def test_a_session_that_was_idle_for_two_minutes_makes_room(world: World) -> None:
+def test_session_idle_for_two_minutes_can_be_evicted(world: World) -> None:
     sessions = FetchSessions(slots=2)
     first, second, third = (Reader(world, sessions) for _ in range(3))
     first.ask(0)
@@ -239,7 +235,7 @@ def test_a_session_that_was_idle_for_two_minutes_makes_room(world: World) -> Non
     assert first.ask().error is ErrorCode.NONE
 
 
-def test_followers_push_consumers_out_but_not_each_other(world: World) -> None:
+def test_followers_evict_consumers_but_not_other_followers(world: World) -> None:
     sessions = FetchSessions(slots=2)
     consumer = Reader(world, sessions)
     consumer.ask(0)
@@ -248,7 +244,7 @@ def test_followers_push_consumers_out_but_not_each_other(world: World) -> None:
     assert consumer.ask().error is ErrorCode.FETCH_SESSION_ID_NOT_FOUND
 
 
-def test_a_follower_that_begins_anew_ends_its_sessions_with_the_same_partitions(world: World) -> None:
+def test_new_follower_session_closes_its_overlapping_sessions(world: World) -> None:
     sessions = FetchSessions()
     follower, its_other_fetcher, another = (Reader(world, sessions, replica_id=node) for node in (2, 2, 3))
     follower.ask(0, 1)
@@ -262,7 +258,7 @@ def test_a_follower_that_begins_anew_ends_its_sessions_with_the_same_partitions(
     ]
 
 
-def test_so_does_one_that_names_them_later(world: World) -> None:
+def test_adding_a_partition_closes_the_overlapping_follower_session(world: World) -> None:
     """A follower with thousands of partitions adds them over several requests."""
     sessions = FetchSessions()
     lost, follower, its_other_fetcher = (Reader(world, sessions, replica_id=2) for _ in range(3))
@@ -277,7 +273,7 @@ def test_so_does_one_that_names_them_later(world: World) -> None:
     ]
 
 
-def test_after_a_long_silence_a_follower_is_looked_at_everywhere(world: World) -> None:
+def test_all_partitions_are_rechecked_after_a_long_follower_pause(world: World) -> None:
     """The follower may have been fenced meanwhile, and it never lists an idle partition again."""
     follower = Reader(world, FetchSessions(), replica_id=2)
     follower.ask(0, 1).session.ready.clear()
@@ -286,7 +282,7 @@ def test_after_a_long_silence_a_follower_is_looked_at_everywhere(world: World) -
     assert len(follower.ask().entries) == 2
 
 
-def test_of_two_living_brokers_with_one_id_the_successor_keeps_its_session(world: World) -> None:
+def test_stale_broker_epoch_cannot_close_the_session_of_a_newer_one(world: World) -> None:
     sessions = FetchSessions()
     former, successor = (Reader(world, sessions, replica_id=2, broker_epoch=epoch) for epoch in (7, 8))
     former.ask(0)

@@ -52,7 +52,7 @@ async def until(condition: Callable[[], bool]) -> None:
             await asyncio.sleep(0.001)
 
 
-async def test_all_who_ask_together_are_given_the_same() -> None:
+async def test_concurrent_requests_share_one_response() -> None:
     clerk = Clerk()
     asking = [clerk.asks() for _ in range(100)]
     clerk.may_go_on.set()
@@ -62,7 +62,7 @@ async def test_all_who_ask_together_are_given_the_same() -> None:
     assert (code(later), clerk.made) == (1, 1)
 
 
-async def test_it_is_made_anew_when_topics_have_moved_but_not_for_a_new_offset() -> None:
+async def test_topic_change_invalidates_the_cache_but_a_new_offset_does_not() -> None:
     clerk = Clerk()
     clerk.may_go_on.set()
     await clerk.asks()
@@ -72,7 +72,7 @@ async def test_it_is_made_anew_when_topics_have_moved_but_not_for_a_new_offset()
     assert code(await clerk.asks()) == 2
 
 
-async def test_an_answer_that_metadata_overtook_is_given_to_who_asked_before_and_not_kept() -> None:
+async def test_outdated_response_goes_to_earlier_requests_and_is_not_cached() -> None:
     clerk = Clerk()
     before = clerk.asks()
     clerk.image = clerk.image._replace(topics=TopicsImage({}, {}))
@@ -84,7 +84,7 @@ async def test_an_answer_that_metadata_overtook_is_given_to_who_asked_before_and
     assert code(kept) == 2
 
 
-async def test_what_nobody_waits_for_is_not_begun() -> None:
+async def test_build_is_skipped_when_all_requests_are_cancelled() -> None:
     clerk = Clerk()
     first = clerk.asks("first")
     given_up, shared = [clerk.asks("second") for _ in range(3)], [clerk.asks("third") for _ in range(2)]
@@ -97,7 +97,7 @@ async def test_what_nobody_waits_for_is_not_begun() -> None:
     assert code(await clerk.asks("second")) == 3
 
 
-async def test_the_oldest_go_when_there_is_no_room(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_oldest_response_is_evicted_at_the_size_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     clerk = Clerk()
     clerk.may_go_on.set()
     size = (await clerk.asks("first")).size
@@ -109,7 +109,7 @@ async def test_the_oldest_go_when_there_is_no_room(monkeypatch: pytest.MonkeyPat
     assert code(await clerk.asks("first")) == 4
 
 
-async def test_a_failure_reaches_all_and_is_not_kept() -> None:
+async def test_failure_reaches_all_requests_and_is_not_cached() -> None:
     clerk = Clerk()
 
     def fail() -> ListGroupsResponse:
@@ -124,7 +124,7 @@ async def test_a_failure_reaches_all_and_is_not_kept() -> None:
     assert code(await clerk.asks()) == 1
 
 
-async def test_however_often_metadata_move_no_more_than_one_answer_waits_to_be_made() -> None:
+async def test_frequent_metadata_changes_queue_at_most_one_rebuild() -> None:
     clerk = Clerk()
     asking = [clerk.asks()]
     for _ in range(20):

@@ -81,7 +81,7 @@ def aiokafka(servers: str, is_found: Callable[[], bool]) -> None:
     asyncio.run(consume())
 
 
-def test_clients_that_are_sent_where_nobody_listens_are_told_of(tmp_path: Path) -> None:
+def test_unreachable_advertised_address_is_logged_once_per_client(tmp_path: Path) -> None:
     def story(client: Callable[[str, Callable[[], bool]], None]) -> str:
         port, nobody = free_port(HOST), free_port(HOST)
         with broker(tmp_path / client.__name__, port, f"{HOST}:{nobody}") as serving:
@@ -93,7 +93,7 @@ def test_clients_that_are_sent_where_nobody_listens_are_told_of(tmp_path: Path) 
             assert said.count(f"Client 'shop' at {HOST} was given the advertised address {HOST}:NOBODY {LINE}") == 1
 
 
-def test_while_somebody_is_waited_for_nobody_may_more_than_before(tmp_path: Path) -> None:
+def test_pending_check_does_not_bypass_authorization(tmp_path: Path) -> None:
     port, nobody = free_port(HOST), free_port(HOST)
     authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
     batch = build_batch([Record(0, 0, None, b"x")])
@@ -132,7 +132,7 @@ def cluster(home: Path, sent_to: int) -> Iterator[tuple[Running, str]]:
         yield serving, ",".join(f"{HOST}:{asked + i}" for i in range(3))
 
 
-def test_in_a_cluster_the_broker_that_is_needed_tells_of_them(tmp_path: Path) -> None:
+def test_unreachable_advertised_address_is_logged_in_a_cluster(tmp_path: Path) -> None:
     nobody = row_of_ports()
     with cluster(tmp_path, nobody) as (serving, servers):
         config = {"bootstrap.servers": servers, "client.id": "reader", "log_level": 0, "group.id": "a"}
@@ -144,7 +144,7 @@ def test_in_a_cluster_the_broker_that_is_needed_tells_of_them(tmp_path: Path) ->
         assert re.search(rf"Client 'reader' at {HOST} was given the advertised address {HOST}:\d+ {LINE}", serving.said)
 
 
-def test_in_a_cluster_nobody_is_told_of_who_goes_to_other_brokers(tmp_path: Path) -> None:
+def test_clients_that_connect_to_other_brokers_are_not_logged(tmp_path: Path) -> None:
     first = row_of_ports()
     with ExitStack() as stack:
         doors = [stack.enter_context(RecordingProxy(first + i)) for i in range(3)]
@@ -198,7 +198,7 @@ def everybody_at_work(servers: str) -> Iterator[None]:
     del idle_confluent
 
 
-def test_whoever_gets_on_is_not_and_neither_are_commands(tmp_path: Path) -> None:
+def test_working_clients_and_cli_commands_are_not_logged(tmp_path: Path) -> None:
     """A port forwarder hides from the broker that clients connect to the advertised address."""
     port = free_port(HOST)
     servers = f"{HOST}:{port}"

@@ -40,7 +40,7 @@ async def scene() -> AsyncIterator[Scene]:
     await scene.close()
 
 
-async def test_who_is_over_the_quota_is_answered_then_muted_and_its_neighbours_are_not(scene: Scene) -> None:
+async def test_client_over_quota_is_muted_after_its_response_and_others_are_not(scene: Scene) -> None:
     dispatcher = scene.listener.dispatcher
     dispatcher.set_middleware(Layer.QUOTAS, throttling(ManualClock(), {PRODUCED: 1.0}))
     reader, writer = await scene.connect()
@@ -57,7 +57,7 @@ async def test_who_is_over_the_quota_is_answered_then_muted_and_its_neighbours_a
     assert scene.started == [1, 4]
 
 
-async def test_after_a_while_the_muted_client_goes_on(scene: Scene) -> None:
+async def test_muted_client_resumes_after_the_throttle_time(scene: Scene) -> None:
     ticks = count(1000, 0.1)  # Each clock read advances the time. This quota throttles for at most a second.
     held = Throttling(lambda: next(ticks), configured())
     held.follow({TEST: {TIME: 1e-6}})
@@ -69,7 +69,7 @@ async def test_after_a_while_the_muted_client_goes_on(scene: Scene) -> None:
     assert await correlation_ids(reader, 2) == [2, 3]
 
 
-async def test_only_what_has_a_quota_has_something_around_it() -> None:
+async def test_only_apis_with_a_quota_are_wrapped() -> None:
     def handler(*_: Any) -> Any: ...
 
     guarded = {
@@ -111,7 +111,7 @@ def size(response: FetchResponse) -> int:
     return sum(len(data.records or b"") for topic in response.responses for data in topic.partitions)
 
 
-async def test_a_fetch_over_the_quota_is_empty_and_its_session_loses_nothing() -> None:
+async def test_throttled_fetch_is_empty_and_keeps_its_session_state() -> None:
     world = World(1)
     held = throttling(world.clock, {CONSUMED: 300.0})  # 3000 bytes in ten seconds
     world.create_topic([1])
@@ -130,7 +130,7 @@ async def test_a_fetch_over_the_quota_is_empty_and_its_session_loses_nothing() -
     assert (later.throttle_time_ms, size(later)) == (0, size(first))
 
 
-async def test_a_batch_larger_than_a_whole_window_allows_is_had_and_waited_for() -> None:
+async def test_batch_larger_than_the_quota_window_is_returned_then_throttled() -> None:
     world = World(1)
     held = throttling(world.clock, {CONSUMED: 10.0})
     world.create_topic([1])
@@ -141,7 +141,7 @@ async def test_a_batch_larger_than_a_whole_window_allows_is_had_and_waited_for()
     assert size(await ask(world, held, 0, (0, -1))) == 0
 
 
-def test_an_encoded_answer_is_told_how_long_where_its_version_can_say_it() -> None:
+def test_throttle_time_is_patched_into_an_encoded_response() -> None:
     response = MetadataResponse(brokers=[], topics=[], cluster_id="c", controller_id=1)
     for version, told in ((2, 0), (3, 77), (12, 77)):
         encoded = EncodedResponse(response, version).throttled(version, 77)
@@ -156,7 +156,7 @@ def connect(rates: ConnectionRates, host: str, now: float, listener: str = "A") 
     return rates.broken_by(listener, host, now) or rates.wait_s(listener, now)
 
 
-def test_connections_over_the_rate_wait_in_line_or_are_closed() -> None:
+def test_connections_over_the_rate_are_delayed_or_closed() -> None:
     rates = ConnectionRates(configured(), "INTERNAL")
     rates.configure(1, {})
     waits = [connect(rates, "10.0.0.1", 100.0) for _ in range(30)]
@@ -167,7 +167,7 @@ def test_connections_over_the_rate_wait_in_line_or_are_closed() -> None:
     assert connect(rates, "10.0.0.1", 100.0, "INTERNAL") == 0
 
 
-def test_an_address_has_the_rate_of_its_quota_or_the_default() -> None:
+def test_ip_address_uses_its_own_rate_quota_or_the_default() -> None:
     rates = ConnectionRates(configured(), None)
     quotas = {("ip", "::ffff:10.0.0.1"): 2.0, ("ip", None): 1.0}
     rates.follow({frozenset({entity}): {"connection_creation_rate": rate} for entity, rate in quotas.items()})
@@ -179,7 +179,7 @@ def test_an_address_has_the_rate_of_its_quota_or_the_default() -> None:
     assert {connect(rates, "10.0.0.1", 400.0) for _ in range(40)} == {0.0}
 
 
-async def test_a_connection_that_comes_too_soon_is_served_later_or_closed() -> None:
+async def test_listener_delays_or_closes_connections_over_the_rate() -> None:
     admission = Admission(configured(max_connection_creation_rate="1"))
     scene = await Scene().open(admission=admission)
     try:

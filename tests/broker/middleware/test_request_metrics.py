@@ -29,7 +29,7 @@ def timing(scene: Scene, clock: ManualClock) -> Requests:
     return requests
 
 
-async def test_answers_keep_their_order_and_all_are_counted(scene: Scene) -> None:
+async def test_responses_keep_their_order_and_all_requests_are_counted(scene: Scene) -> None:
     requests = timing(scene, ManualClock())
     reader, writer = await scene.connect()
     writer.write(b"".join(produce(number) for number in range(3)) + list_groups(3) + heartbeat(4) + list_groups(5))
@@ -59,7 +59,7 @@ def start(scene: Scene, number: int, waited_s: float = 0.0) -> bool:
     return True
 
 
-async def test_about_ten_a_second_are_timed_however_many_come(scene: Scene) -> None:
+async def test_about_ten_requests_per_second_are_timed_at_any_load(scene: Scene) -> None:
     clock = ManualClock()
     requests = timing(scene, clock)
     assert [number for number in range(1, 70) if start(scene, number)] == [1, 2, 4, 8, 16, 32, 64]
@@ -73,7 +73,7 @@ async def test_about_ten_a_second_are_timed_however_many_come(scene: Scene) -> N
     assert requests.timed["ListGroups"][-1] == (clock.monotonic(), 0.5, 0.0, 0.0, 0.0, 0.0)
 
 
-async def test_what_is_not_served_is_not_counted(scene: Scene) -> None:
+async def test_unsupported_requests_are_not_counted(scene: Scene) -> None:
     requests = timing(scene, ManualClock())
     peer = Peer(1, "PLAINTEXT", "127.0.0.1", "127.0.0.1", 1)
     frame = bytearray(framed(ApiVersionsRequest(), 0, 1)[4:])

@@ -26,7 +26,7 @@ class Story:
 THREE = AppendResult(base_offset=7, last_offset=9)
 
 
-def test_a_topic_is_counted_by_its_name_and_its_id() -> None:
+def test_topic_is_counted_by_name_and_by_id() -> None:
     story = Story("orders")
     for _ in range(2):
         story.meter.appended("orders", 50, THREE)
@@ -40,7 +40,7 @@ def test_a_topic_is_counted_by_its_name_and_its_id() -> None:
     assert (counts.bytes_in, counts.bytes_out, counts.fetches, counts.failed_fetches) == (100, 120, 2, 1)
 
 
-def test_what_is_gone_stays_in_the_sum_and_names_cost_nothing() -> None:
+def test_deleted_and_unknown_topics_count_in_the_total_in_bounded_memory() -> None:
     story = Story("orders")
     story.meter.appended("orders", 50, THREE)
     for number in range(3 * SPARE):

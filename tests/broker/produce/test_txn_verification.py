@@ -79,7 +79,7 @@ def records(sequence: int = 0, *, producer_id: int = 7, epoch: int = 0) -> bytes
     return bytes(made)
 
 
-async def test_a_transactions_first_records_wait_for_its_coordinator() -> None:
+async def test_first_records_of_a_transaction_wait_for_verification() -> None:
     producer = Producer()
     producer.coordinator.gate.clear()
     reply = producer.start((0, records()), (2, records()))
@@ -93,7 +93,7 @@ async def test_a_transactions_first_records_wait_for_its_coordinator() -> None:
     assert producer.ends == [1, 0, 1]
 
 
-async def test_a_coordinator_here_holds_up_nothing() -> None:
+async def test_local_coordinator_verifies_synchronously() -> None:
     producer = Producer()
     said = {("t", 0): ErrorCode.NONE, ("t", 1): ErrorCode.PRODUCER_FENCED}
     producer.coordinator.confirm = lambda *_, **__: said  # type: ignore[assignment,method-assign]
@@ -103,7 +103,7 @@ async def test_a_coordinator_here_holds_up_nothing() -> None:
     assert producer.ends == [1, 0, 0]
 
 
-async def test_later_records_of_the_transaction_ask_nobody() -> None:
+async def test_partition_is_verified_once_per_transaction() -> None:
     producer = Producer()
     await producer.send((0, records()))
     assert isinstance(producer.start((0, records(1))), ProduceResponse)
@@ -112,7 +112,7 @@ async def test_later_records_of_the_transaction_ask_nobody() -> None:
     assert producer.ends == [3, 1, 0]
 
 
-async def test_older_producers_add_partitions_themselves() -> None:
+async def test_partitions_are_only_verified_before_version_12() -> None:
     producer = Producer(version=11)
     assert await producer.send((0, records())) == [ErrorCode.NONE]
     assert [add for *_, add in producer.coordinator.asked] == [False]
@@ -121,7 +121,7 @@ async def test_older_producers_add_partitions_themselves() -> None:
     assert unverified.coordinator.asked == []
 
 
-async def test_newer_producers_have_them_added_whatever_is_configured() -> None:
+async def test_newer_versions_add_partitions_even_with_verification_disabled() -> None:
     producer = Producer(version=13, verify=False)
     assert await producer.send((0, records())) == [ErrorCode.NONE]
     assert len(producer.coordinator.asked) == 1
@@ -139,7 +139,7 @@ async def test_newer_producers_have_them_added_whatever_is_configured() -> None:
         (ErrorCode.INVALID_PRODUCER_EPOCH, ("INVALID_PRODUCER_EPOCH",) * 3),
     ],
 )
-async def test_what_the_coordinator_says_reads_as_each_version_expects(said: ErrorCode, told: tuple[str, ...]) -> None:
+async def test_coordinator_error_is_mapped_for_the_request_version(said: ErrorCode, told: tuple[str, ...]) -> None:
     for version, name in zip((10, 11, 12), told, strict=True):
         producer = Producer(version=version)
         producer.coordinator.errors[1] = said
@@ -147,7 +147,7 @@ async def test_what_the_coordinator_says_reads_as_each_version_expects(said: Err
         assert producer.ends == [1, 0, 0], "what was confirmed is written"
 
 
-async def test_a_transaction_that_ended_meanwhile_gets_nothing_more() -> None:
+async def test_transaction_aborted_during_verification_rejects_the_records() -> None:
     producer = Producer()
     producer.coordinator.gate.clear()
     answer = asyncio.ensure_future(producer.start((0, records())))
@@ -159,19 +159,19 @@ async def test_a_transaction_that_ended_meanwhile_gets_nothing_more() -> None:
     assert response.responses[0].partition_responses[0].error_code == ErrorCode.INVALID_TXN_STATE
 
 
-async def test_one_request_is_of_one_producer() -> None:
+async def test_request_with_several_producer_ids_is_rejected() -> None:
     producer = Producer()
     answers = await producer.send((0, records()), (1, records(producer_id=8)), (2, bytes(batch("plain"))))
     assert answers == [ErrorCode.INVALID_PRODUCER_ID_MAPPING] * 2 + [ErrorCode.NONE]
 
 
-async def test_who_wants_no_answer_gets_none() -> None:
+async def test_acks_0_is_verified_without_a_response() -> None:
     producer = Producer()
     assert await producer.start((0, records()), acks=0) is None
     assert producer.ends == [1, 0, 0]
 
 
-async def test_no_request_overtakes_one_that_waits_for_the_coordinator() -> None:
+async def test_later_requests_wait_for_a_pending_verification() -> None:
     scene = Scene()
     handler = scene._later(ProduceResponse(responses=[]))
     scene._later = lambda _: lambda *asked: InTurn(handler(*asked))  # type: ignore[assignment,method-assign]

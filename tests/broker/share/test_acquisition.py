@@ -6,40 +6,40 @@ from blumfeld.broker.share.delivery_state import RELEASE
 from tests.broker.share.story import Story
 
 
-def test_batches_are_not_cut() -> None:
+def test_batches_are_acquired_whole() -> None:
     story = Story((0, 9), (10, 19), (20, 29))
     assert story.fetch(most=5) == [(0, 9, 1)]
     assert story.fetch("bob", most=15) == [(10, 29, 1)]
 
 
-def test_unless_the_number_is_a_limit() -> None:
+def test_strict_record_limit_splits_batches() -> None:
     story = Story((0, 9), (10, 19))
     assert story.fetch(most=5, strict=True) == [(0, 4, 1)]
     assert story.fetch("bob", most=5, strict=True) == [(5, 9, 1)]
 
 
-def test_records_that_are_best_acknowledged_together() -> None:
+def test_acquired_ranges_follow_the_batch_size() -> None:
     story = Story((0, 4), (5, 9), (10, 14))
     assert story.fetch(size=5) == [(0, 4, 1), (5, 9, 1), (10, 14, 1)]
 
 
-def test_no_more_are_in_flight_than_allowed() -> None:
+def test_in_flight_records_are_limited() -> None:
     story = Story(*((n, n) for n in range(10)), max_in_flight=4)
     assert story.fetch() == [(0, 3, 1)]
     assert story.fetch("bob") == []
 
 
-def test_holes_are_nobodys() -> None:
+def test_offset_gaps_do_not_split_the_acquired_range() -> None:
     story = Story((5, 6), (10, 11))
     assert story.fetch() == [(5, 11, 1)]
 
 
-def test_aborted_records_are_passed_over() -> None:
+def test_aborted_records_are_skipped() -> None:
     story = Story((0, 1), (2, 3), (4, 5), aborted=[(2, 3)])
     assert story.fetch() == [(0, 1, 1), (4, 5, 1)]
 
 
-def test_what_fails_again_and_again_comes_in_smaller_parts_and_at_last_alone() -> None:
+def test_repeatedly_released_records_are_delivered_in_smaller_ranges() -> None:
     story = Story((0, 15), max_deliveries=5)
     sizes = []
     while parts := story.fetch():

@@ -12,7 +12,7 @@ NONE, INVALID = ErrorCode.NONE, ErrorCode.INVALID_RECORD_STATE
 AVAILABLE, ACKNOWLEDGED, ARCHIVED = 0, 2, 4
 
 
-def test_what_is_accepted_is_done_with_when_it_is_written() -> None:
+def test_accept_takes_effect_once_it_is_persisted() -> None:
     story = Story((0, 9))
     story.fetch()
     assert story.say(0, 4, ACCEPT) is NONE
@@ -21,7 +21,7 @@ def test_what_is_accepted_is_done_with_when_it_is_written() -> None:
     assert (story.deliveries.start, story.deliveries.in_flight) == (5, 5)
 
 
-def test_each_record_may_end_in_its_own_way() -> None:
+def test_each_record_may_have_its_own_acknowledge_type() -> None:
     story = Story((0, 3))
     story.fetch()
     assert story.say(0, 3, ACCEPT, RELEASE, REJECT, GAP) is NONE
@@ -30,7 +30,7 @@ def test_each_record_may_end_in_its_own_way() -> None:
     assert story.fetch("bob") == [(1, 1, 2)]
 
 
-def test_a_word_that_cannot_be_written_does_not_count() -> None:
+def test_acknowledgement_is_rolled_back_if_the_write_fails() -> None:
     story = Story((0, 3))
     story.fetch()
     story.say(0, 3, ACCEPT)
@@ -39,7 +39,7 @@ def test_a_word_that_cannot_be_written_does_not_count() -> None:
     assert story.say(0, 3, ACCEPT) is NONE, "it may be said again"
 
 
-def test_a_word_that_could_not_be_written_in_time_leaves_the_record_to_others() -> None:
+def test_failed_write_after_lock_expiry_releases_the_records() -> None:
     story = Story((0, 3))
     story.fetch()
     story.say(0, 3, ACCEPT)
@@ -51,7 +51,7 @@ def test_a_word_that_could_not_be_written_in_time_leaves_the_record_to_others() 
     assert story.fetch("bob") == [(0, 3, 2)]
 
 
-def test_one_write_at_a_time() -> None:
+def test_only_one_state_write_is_in_flight() -> None:
     story = Story((0, 9))
     story.fetch()
     story.say(0, 4, ACCEPT)
@@ -71,7 +71,9 @@ def test_one_write_at_a_time() -> None:
     ],
     ids=["of another member", "beyond the end", "given back already"],
 )
-def test_words_that_are_refused(first: int, last: int, kinds: list[int], member: str, expected: ErrorCode) -> None:
+def test_invalid_acknowledgements_are_rejected(
+    first: int, last: int, kinds: list[int], member: str, expected: ErrorCode
+) -> None:
     story = Story((0, 9))
     story.fetch()
     story.say(5, 9, RELEASE)
@@ -80,7 +82,7 @@ def test_words_that_are_refused(first: int, last: int, kinds: list[int], member:
     assert story.say(0, 4, ACCEPT) is NONE, "nothing of it was taken"
 
 
-def test_a_lock_that_runs_out_leaves_the_record_to_others() -> None:
+def test_expired_lock_releases_the_records() -> None:
     story = Story((0, 1))
     story.fetch()
     story.pass_ms(LOCK_MS - 1)
@@ -90,7 +92,7 @@ def test_a_lock_that_runs_out_leaves_the_record_to_others() -> None:
     assert story.say(0, 1, ACCEPT) is INVALID
 
 
-def test_a_lock_may_be_renewed_where_that_is_allowed() -> None:
+def test_lock_can_be_renewed_if_enabled() -> None:
     story = Story((0, 1))
     story.fetch()
     story.pass_ms(LOCK_MS - 1)
@@ -102,7 +104,7 @@ def test_a_lock_may_be_renewed_where_that_is_allowed() -> None:
     assert forbidding.say(0, 1, RENEW) is INVALID
 
 
-def test_who_is_gone_leaves_its_records_to_others() -> None:
+def test_departed_member_releases_its_records() -> None:
     story = Story((0, 3))
     story.fetch()
     story.deliveries.release("ada", story.limits)
@@ -110,7 +112,7 @@ def test_who_is_gone_leaves_its_records_to_others() -> None:
     assert story.fetch("bob") == [(0, 3, 2)]
 
 
-def test_after_the_last_delivery_a_record_is_given_up() -> None:
+def test_record_is_archived_at_the_delivery_limit() -> None:
     story = Story((0, 0), (1, 1), max_deliveries=2)
     for deliveries in (1, 2):
         assert story.fetch(most=1) == [(0, 0, deliveries)]
@@ -119,7 +121,7 @@ def test_after_the_last_delivery_a_record_is_given_up() -> None:
     assert story.fetch(most=1) == [(1, 1, 1)]
 
 
-def test_another_leader_goes_on_with_what_is_kept() -> None:
+def test_new_leader_resumes_from_the_persisted_state() -> None:
     saved = [Saved(10, 12, ACKNOWLEDGED, 1), Saved(13, 13, AVAILABLE, 3), Saved(16, 17, ARCHIVED, 5)]
     story = Story((0, 14), (15, 19), start=10, saved=saved)
     assert story.deliveries.start == 13
@@ -135,7 +137,7 @@ def test_another_leader_goes_on_with_what_is_kept() -> None:
     assert story.deliveries.start == 20
 
 
-def test_the_log_may_lose_its_beginning() -> None:
+def test_log_start_offset_may_pass_acquired_records() -> None:
     story = Story((0, 9))
     story.fetch()
     story.deliveries.begin_at(5)
@@ -145,7 +147,7 @@ def test_the_log_may_lose_its_beginning() -> None:
     assert story.deliveries.start == 10
 
 
-def test_a_late_word_about_records_that_the_log_has_lost_does_not_count() -> None:
+def test_late_acknowledgement_of_records_missing_from_the_log_is_rejected() -> None:
     """The records may be in the next leader's log, and that leader only sees the persisted state."""
     story = Story((0, 3), (4, 6), (7, 9))
     assert story.fetch("ada", 1) + story.fetch("ada", 1) == [(0, 3, 1), (4, 6, 1)]
@@ -155,7 +157,7 @@ def test_a_late_word_about_records_that_the_log_has_lost_does_not_count() -> Non
     assert story.say(4, 6, ACCEPT) is INVALID
 
 
-def test_a_late_word_about_records_before_the_start_counts_when_the_start_is_written() -> None:
+def test_late_acknowledgement_below_the_start_offset_waits_for_its_write() -> None:
     story = Story((0, 3), (4, 9))
     story.fetch("ada", 1)
     story.pass_ms(LOCK_MS)

@@ -45,7 +45,7 @@ class States:
         await asyncio.sleep(0)
 
 
-async def test_a_partition_whose_state_comes_when_nobody_fetches_any_more_is_let_go() -> None:
+async def test_partition_loaded_after_its_last_session_ended_is_unloaded() -> None:
     world, states = World(1), States()
     topic_id = world.create_topic([1])
     sharing = Sharing(world.clock, load(profile="test"), world[1].replicas, cast(Any, states))
@@ -57,7 +57,7 @@ async def test_a_partition_whose_state_comes_when_nobody_fetches_any_more_is_let
     await sharing.stop()
 
 
-async def test_who_asks_while_the_broker_stops_is_sent_away() -> None:
+async def test_open_after_stop_returns_not_leader() -> None:
     """A partition opened after the stop would never be closed."""
     world, states = World(1), States()
     topic_id = world.create_topic([1])
@@ -68,7 +68,7 @@ async def test_who_asks_while_the_broker_stops_is_sent_away() -> None:
     assert len(states.asked) == 1
 
 
-async def test_who_led_in_between_may_have_given_records_out() -> None:
+async def test_state_is_dropped_if_another_broker_led_in_between() -> None:
     world, states = World(2), States()
     topic_id = world.create_topic([1, 2])
     sharing = Sharing(world.clock, load(profile="test"), world[1].replicas, cast(Any, states))
@@ -87,7 +87,7 @@ async def test_who_led_in_between_may_have_given_records_out() -> None:
     await sharing.stop()
 
 
-async def test_members_wait_for_what_is_not_taken() -> None:
+async def test_waiting_member_acquires_records_released_by_another() -> None:
     world, states = World(1), States()
     topic_id = world.create_topic([1])
     config, purgatory = load(profile="test"), world[1].with_purgatory()

@@ -19,7 +19,7 @@ def test_each_request_carries_the_next_epoch() -> None:
     assert sessions.go_on(BOB, 1) is ErrorCode.SHARE_SESSION_NOT_FOUND
 
 
-def test_epochs_begin_again_after_the_last() -> None:
+def test_epoch_wraps_to_one() -> None:
     sessions = ShareSessions(10)
     session = sessions.open(ADA, HERE)
     assert isinstance(session, ShareSession)
@@ -28,7 +28,7 @@ def test_epochs_begin_again_after_the_last() -> None:
     assert session.epoch == 1
 
 
-def test_there_are_so_many_and_no_more() -> None:
+def test_session_count_is_limited() -> None:
     sessions = ShareSessions(1)
     sessions.open(ADA, HERE)
     assert sessions.open(BOB, HERE) is ErrorCode.SHARE_SESSION_LIMIT_REACHED
@@ -37,7 +37,7 @@ def test_there_are_so_many_and_no_more() -> None:
     assert isinstance(sessions.open(BOB, HERE), ShareSession)
 
 
-def test_a_session_lives_with_its_connection() -> None:
+def test_sessions_are_tracked_by_connection_and_group() -> None:
     sessions = ShareSessions(10)
     sessions.open(ADA, HERE)
     sessions.open(BOB, THERE)
@@ -49,7 +49,7 @@ def test_a_session_lives_with_its_connection() -> None:
     assert not sessions.has_members("g")
 
 
-def test_partitions_come_and_go() -> None:
+def test_partitions_are_added_and_forgotten() -> None:
     session = ShareSession(ADA, HERE)
     change(session, [(b"t", 0), (b"t", 1)], [])
     change(session, [(b"t", 2)], [(b"t", 0), (b"t", 9)])

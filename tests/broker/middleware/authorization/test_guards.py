@@ -28,7 +28,7 @@ from blumfeld.protocol.keys import ApiKey
 from blumfeld.security.authorizer import Authorizer
 
 
-def test_no_api_is_served_without_a_guard_unless_it_is_free() -> None:
+def test_every_api_has_an_authorization_check_unless_exempt() -> None:
     for key in SERVED:
         assert key in FREE or callable(guard_of(ApiKey(key)))
     for key, row in OF_CONTROLLERS.items():
@@ -38,19 +38,19 @@ def test_no_api_is_served_without_a_guard_unless_it_is_free() -> None:
             assert callable(guard_of_reading(key))
 
 
-def test_all_that_a_controller_listener_serves_can_be_asked() -> None:
+def test_every_controller_api_can_be_wrapped_with_authorization() -> None:
     authorizer = Authorizer((), everybody=False, tell=print)
     for api in controller_table(authorizer).values():
         assert callable(ControllerAuthorization(authorizer).wrap_handler(api.key, api.load()))
 
 
 @pytest.mark.parametrize("refused", ["", "a", "d", "ad", "bc", "abcd"])
-def test_refusals_stand_where_they_were_asked(refused: str) -> None:
+def test_denied_items_keep_their_position_in_the_response(refused: str) -> None:
     allowed, others = sorted_out("abcd", lambda part: part not in refused, str.upper)
     assert woven(allowed, others) == [part.upper() if part in refused else part for part in "abcd"]
 
 
-def test_who_becomes_a_super_user_is_asked_no_more() -> None:
+def test_new_super_user_is_no_longer_checked() -> None:
     seen = []
     access: list[Any] = ["some", None]
     authorizer = cast("Authorizer", SimpleNamespace(access_of=lambda *_: access.pop(0)))
@@ -63,6 +63,6 @@ def test_who_becomes_a_super_user_is_asked_no_more() -> None:
     assert seen == ["some", None]
 
 
-def test_a_handler_may_answer_less_than_it_was_asked() -> None:
+def test_handler_may_return_fewer_items_than_requested() -> None:
     _, refused = sorted_out("abcd", lambda part: part in "ab", str.upper)
     assert woven(["ab"], refused) == ["ab", "C", "D"]
