@@ -147,7 +147,7 @@ async def test_connection_limits_can_be_changed_at_runtime(scenes: list[Scene]) 
     await scene.until(lambda: len(admission) == 2)
     admission.reconfigure(configured(max_connections="5", max_connections_per_ip_overrides="nonsense"))
     reader, _ = await scene.connect()
-    assert await is_closed(reader), "what makes no sense changes nothing"
+    assert await is_closed(reader), "an invalid config changes nothing"
 
 
 # --- connections.max.idle.ms -----------------------------------------------------------------------------------

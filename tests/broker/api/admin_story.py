@@ -44,7 +44,7 @@ class Channel:
     def _answer(self, request: Request, version: int | None) -> Any:
         self.asked.append(request)
         if not self.is_there:
-            raise ControllerUnavailable("nobody leads")
+            raise ControllerUnavailable("no active controller")
         answer = self._admin.controller.send(request, version)
         if not self._admin.behind:
             self._admin.catch_up()

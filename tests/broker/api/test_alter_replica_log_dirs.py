@@ -158,7 +158,7 @@ def test_move_resumes_after_a_restart(end: str) -> None:
         (place,) = await scene.places()
         target, other = (path for path in (A, B, C) if path != place.directory)
         assert await scene.ask(other) is ErrorCode.NONE
-        assert await scene.ask(target) is ErrorCode.NONE, "somewhere else after all"
+        assert await scene.ask(target) is ErrorCode.NONE, "the destination can be changed"
         await asyncio.sleep(3)
         current, copy = await scene.places()
         assert current == place
@@ -171,7 +171,9 @@ def test_move_resumes_after_a_restart(end: str) -> None:
         await node.start()
         assert [each.directory for each in await scene.places()] == [place.directory, target]
         if end == "stop":
-            assert await scene.ask(place.directory) is ErrorCode.NONE, "it shall stay where it is"
+            assert await scene.ask(place.directory) is ErrorCode.NONE, (
+                "a move to the current directory cancels the move"
+            )
             assert await scene.places() == [place]
             assert await scene.ask(target) is ErrorCode.NONE
         await scene.configure(RATE, None)
@@ -222,7 +224,7 @@ def test_invalid_moves_are_rejected() -> None:
         assert await scene.ask("/nowhere") is ErrorCode.LOG_DIR_NOT_FOUND
         assert await scene.ask(A, "unknown") is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
         assert await scene.ask(A, "n" * 215) is ErrorCode.INVALID_TOPIC_EXCEPTION
-        assert await scene.ask(C) is ErrorCode.INVALID_REPLICA_ASSIGNMENT, "it is cordoned"
+        assert await scene.ask(C) is ErrorCode.INVALID_REPLICA_ASSIGNMENT, "the directory is cordoned"
         (place,) = await scene.places()
         other = A if place.directory == B else B
         await scene.fail(other)

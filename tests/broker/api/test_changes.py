@@ -92,9 +92,9 @@ async def test_response_waits_until_the_broker_has_applied_the_change(
     assert not await is_answered(task)
     admin.catch_up()
     assert await is_answered(task)
-    assert await is_answered(asyncio.create_task(admin.ask(handler, request_))), "nothing new is to come"
+    assert await is_answered(asyncio.create_task(admin.ask(handler, request_))), "a no-op change does not wait"
     if refused is not None:
-        assert await is_answered(asyncio.create_task(admin.ask(handler, refused))), "nor what was refused"
+        assert await is_answered(asyncio.create_task(admin.ask(handler, refused))), "a rejected change does not wait"
 
 
 @pytest.mark.parametrize(

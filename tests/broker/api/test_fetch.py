@@ -86,7 +86,7 @@ def ask(world: World, asked: FetchRequest, *, version: int = 12, broker: int = 1
 
 
 def parts(response: Any) -> list[_Answer]:
-    assert isinstance(response, FetchResponse), "answered by plain return"
+    assert isinstance(response, FetchResponse), "expected a synchronous response"
     assert response.error_code == ErrorCode.NONE
     return [data for topic in response.responses for data in topic.partitions]
 
@@ -222,7 +222,7 @@ def test_first_batch_is_returned_even_if_it_exceeds_the_limits(world: World) -> 
     world[1].produce("x" * 1000, index=1)
     first, second = parts(ask(world, request((0, 0), (1, 0), max_bytes=10, partition_max_bytes=10)))
     assert len(values(first)) == 1
-    assert values(second) == [], "that is for the first partition with records alone"
+    assert values(second) == [], "only the first partition with records may exceed the limits"
 
 
 def test_partition_and_response_size_limits_apply(world: World) -> None:
@@ -272,7 +272,7 @@ async def test_large_response_is_built_in_time_slices(world: World) -> None:
     assert len(found) == budgets.FETCH_PARTITIONS + 5
     world[1].broker.pace = usual_pace
     few = ask(world, request(*((index, 0) for index in range(budgets.FETCH_PARTITIONS + 5)), max_bytes=1000))
-    assert len(parts(few)) == budgets.FETCH_PARTITIONS + 5, "little is answered at once"
+    assert len(parts(few)) == budgets.FETCH_PARTITIONS + 5, "a small response is synchronous"
 
 
 @pytest.mark.parametrize("partitions", [1, budgets.FETCH_PARTITIONS + 5, 150])
@@ -301,7 +301,7 @@ def test_zero_or_negative_limit_still_returns_the_first_batch(
     for asked in (request((0, 0), max_bytes=limit), request((0, 0), partition_max_bytes=limit)):
         (data,) = parts(ask(world, asked))
         assert (data.error_code, len(values(data))) == (ErrorCode.NONE, 1)
-    assert not caplog.records, "nothing is damaged"
+    assert not caplog.records, "no corruption is logged"
 
 
 def test_fetch_max_bytes_caps_the_response(world: World) -> None:
@@ -448,7 +448,7 @@ def test_incremental_response_includes_only_changed_partitions(world: World) -> 
     (data,) = parts(ask(world, request(session=(session, 2))))
     assert (data.partition_index, values(data)) == (1, ["a"])
     (data,) = parts(ask(world, request(session=(session, 3))))
-    assert values(data) == ["a"], "the reader did not say that it has them"
+    assert values(data) == ["a"], "the fetch offset has not advanced"
     assert parts(ask(world, request((1, 1), session=(session, 4)))) == []
 
 
@@ -574,7 +574,7 @@ async def test_unreadable_transaction_index_fails_the_fetch_but_not_the_append(
     world[1].partition().log.active.txn_index.exists = True  # The file does not exist.
     assert world[1].produce("a").error is ErrorCode.NONE
     (data,) = await waited(waiting)
-    assert (data.error_code, data.records) == (ErrorCode.NONE, b""), "it is to ask again: a thread has to read"
+    assert (data.error_code, data.records) == (ErrorCode.NONE, b""), "the client must retry so that a thread reads it"
     (data,) = await waited(ask(world, request((0, 0), isolation=1)))
     assert (data.error_code, data.records) == (ErrorCode.KAFKA_STORAGE_ERROR, b"")
     (data,) = parts(ask(world, request((0, 0))))
@@ -717,7 +717,7 @@ async def test_high_watermark_is_sent_immediately_to_followers_that_serve_reads(
     (data,) = parts(follow(2, (session, 2), max_wait_ms=10_000))
     assert (values(data), data.high_watermark) == ([], 2), "without waiting for more records"
     waiting = follow(None, (session, 3), max_wait_ms=10_000)
-    assert not waiting.done(), "once is enough"
+    assert not waiting.done(), "an unchanged high watermark is not sent again"
     waiting.cancel()
 
 

@@ -20,7 +20,7 @@ async def test_heartbeat_validates_the_group_and_generation(version: int) -> Non
             ("", 1, ErrorCode.INVALID_GROUP_ID),
         ):
             beat = HeartbeatRequest(group_id=group_id, generation_id=generation, member_id=member.member_id)
-            assert brokers.start(1, beat, version).error_code == error, "answered at once"
+            assert brokers.start(1, beat, version).error_code == error, "expected a synchronous response"
 
 
 async def test_wrong_broker_returns_not_coordinator() -> None:

@@ -52,7 +52,7 @@ def ask(
         topics=[ListOffsetsRequest.Topic(name="t", partitions=[asked])],
     )
     response = list_offsets(world[broker].broker, context(ApiKey.LIST_OFFSETS, version), request)
-    assert isinstance(response, ListOffsetsResponse), "all of it is in memory"
+    assert isinstance(response, ListOffsetsResponse), "expected a synchronous response"
     return response.topics[0].partitions[0]
 
 
@@ -196,7 +196,7 @@ def ask_all(
 
 def begin(*args: Any, **options: Any) -> asyncio.Future[ListOffsetsResponse]:
     response = ask_all(*args, **options)
-    assert not isinstance(response, ListOffsetsResponse), "it has to be waited for"
+    assert not isinstance(response, ListOffsetsResponse), "expected an asynchronous response"
     return asyncio.ensure_future(response)
 
 

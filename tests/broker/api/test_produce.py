@@ -50,7 +50,7 @@ def answer(world: World, asked: ProduceRequest, *, version: int = 9, broker: int
 
 
 def answers(response: Any) -> list[ProduceResponse.Topic.Partition]:
-    assert isinstance(response, ProduceResponse), "answered by plain return"
+    assert isinstance(response, ProduceResponse), "expected a synchronous response"
     return [data for topic in response.responses for data in topic.partition_responses]
 
 
@@ -143,7 +143,7 @@ def test_only_the_admin_client_may_produce_to_internal_topics(world: World) -> N
 def test_transactional_batch_requires_a_transactional_id(world: World) -> None:
     world.create_topic([1])
     (data,) = answers(answer(world, request((0, batch("a")), transactional_id="x")))
-    assert data.error_code == ErrorCode.NONE, "the batch is of no transaction"
+    assert data.error_code == ErrorCode.NONE, "the batch is not transactional"
     transactional = batch("a", producer_id=1, producer_epoch=0, base_sequence=0, transactional=True)
     (data,) = answers(answer(world, request((0, transactional))))
     assert data.error_code == ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED
@@ -222,9 +222,9 @@ async def test_flush_policy_delays_the_response_until_the_flush(world: World) ->
         (data,) = answers(await asyncio.wait_for(asked, 60))
         log = world[1].partition().log
         assert (data.error_code, data.base_offset) == (ErrorCode.NONE, log.recovery_point - 1)
-    assert answer(world, request((0, batch("a")), acks=0)) is None, "nobody waits"
+    assert answer(world, request((0, batch("a")), acks=0)) is None, "acks=0 does not wait"
     world[1].logs.flush()
-    assert log.recovery_point == log.log_end_offset == 3, "but it is flushed"
+    assert log.recovery_point == log.log_end_offset == 3, "the records are still flushed"
 
 
 async def test_failed_flush_fails_only_the_affected_partition(world: World) -> None:

@@ -85,7 +85,7 @@ async def test_offsets_become_visible_when_the_transaction_commits(
 ) -> None:
     assert errors(await brokers.call(1, commit(0), version)) == [NONE]
     assert errors(await brokers.call(1, commit(1), version)) == [NONE]
-    assert verifier.asked == [("t", PRODUCER, EPOCH, version == 5)], "once in a transaction"
+    assert verifier.asked == [("t", PRODUCER, EPOCH, version == 5)], "verified once per transaction"
     assert await offsets(brokers) == [(-1, NONE), (-1, NONE)]
     assert await offsets(brokers, stable=True) == [(-1, ErrorCode.UNSTABLE_OFFSET_COMMIT)] * 2
     end(brokers, committed=True)

@@ -156,7 +156,7 @@ def test_clients_that_connect_to_other_brokers_are_not_logged(tmp_path: Path) ->
                 blumfeld("topics", "list", "-b", server)
                 ask_and_leave(server, "health check")
                 ask_and_leave(server, "the last", FindCoordinatorRequest(coordinator_keys=["a"]))
-            wait_until(told_of(serving), "the last one is told of", PATIENCE_S)
+            wait_until(told_of(serving), "the last client is logged", PATIENCE_S)
             assert serving.said.count(LINE) == 1
             assert "client 'the last' at" in serving.said
 
@@ -209,7 +209,7 @@ def test_working_clients_and_cli_commands_are_not_logged(tmp_path: Path) -> None
                 blumfeld(*command, "-b", servers)
             ask_and_leave(servers, "the last")
             wait_until(
-                told_of(serving), "the last one is told of", PATIENCE_S
+                told_of(serving), "the last client is logged", PATIENCE_S
             )  # It is logged only if no earlier client was.
             assert "client 'the last' at" in serving.said
 

@@ -144,7 +144,7 @@ async def test_coordinator_error_is_mapped_for_the_request_version(said: ErrorCo
         producer = Producer(version=version)
         producer.coordinator.errors[1] = said
         assert await producer.send((0, records()), (1, records())) == [ErrorCode.NONE, ErrorCode[name]]
-        assert producer.ends == [1, 0, 0], "what was confirmed is written"
+        assert producer.ends == [1, 0, 0], "the verified partition is written"
 
 
 async def test_transaction_aborted_during_verification_rejects_the_records() -> None:

@@ -36,7 +36,7 @@ def test_acknowledgement_is_rolled_back_if_the_write_fails() -> None:
     story.say(0, 3, ACCEPT)
     story.write(succeeded=False)
     assert story.fetch("bob") == []
-    assert story.say(0, 3, ACCEPT) is NONE, "it may be said again"
+    assert story.say(0, 3, ACCEPT) is NONE, "the acknowledgement can be retried"
 
 
 def test_failed_write_after_lock_expiry_releases_the_records() -> None:
@@ -46,7 +46,7 @@ def test_failed_write_after_lock_expiry_releases_the_records() -> None:
     change = story.deliveries.take_change()
     assert change is not None
     story.pass_ms(LOCK_MS)
-    assert story.fetch("bob") == [], "it may have been written"
+    assert story.fetch("bob") == [], "the write may still succeed"
     story.deliveries.written(story.limits, story.now_ms, succeeded=False)
     assert story.fetch("bob") == [(0, 3, 2)]
 
@@ -69,7 +69,7 @@ def test_only_one_state_write_is_in_flight() -> None:
         (0, 99, [ACCEPT], "ada", ErrorCode.INVALID_REQUEST),
         (5, 9, [ACCEPT], "ada", INVALID),
     ],
-    ids=["of another member", "beyond the end", "given back already"],
+    ids=["acquired by another member", "beyond the end", "already released"],
 )
 def test_invalid_acknowledgements_are_rejected(
     first: int, last: int, kinds: list[int], member: str, expected: ErrorCode
@@ -79,7 +79,7 @@ def test_invalid_acknowledgements_are_rejected(
     story.say(5, 9, RELEASE)
     story.write()
     assert story.say(first, last, *kinds, member=member) is expected
-    assert story.say(0, 4, ACCEPT) is NONE, "nothing of it was taken"
+    assert story.say(0, 4, ACCEPT) is NONE, "the rejected acknowledgement had no effect"
 
 
 def test_expired_lock_releases_the_records() -> None:
@@ -141,7 +141,7 @@ def test_log_start_offset_may_pass_acquired_records() -> None:
     story = Story((0, 9))
     story.fetch()
     story.deliveries.begin_at(5)
-    assert story.say(0, 4, ACCEPT) is NONE, "too late, and nobody's business any more"
+    assert story.say(0, 4, ACCEPT) is NONE, "deleted records are ignored"
     assert story.say(3, 9, ACCEPT) is NONE
     story.write()
     assert story.deliveries.start == 10
@@ -170,7 +170,7 @@ def test_late_acknowledgement_below_the_start_offset_waits_for_its_write() -> No
     assert change.start_offset == 4
     story.deliveries.written(story.limits, story.now_ms, succeeded=False)
     assert story.say(0, 3, ACCEPT) is NONE
-    assert story.deliveries.has_changes, "it is not written yet"
+    assert story.deliveries.has_changes, "the start offset is not persisted yet"
     story.write()
     assert story.say(0, 3, ACCEPT) is NONE
     assert not story.deliveries.has_changes

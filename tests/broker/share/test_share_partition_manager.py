@@ -77,7 +77,7 @@ async def test_state_is_dropped_if_another_broker_led_in_between() -> None:
     await states.answer()
     for _ in range(2):
         world.elect(1, [1, 2])
-        assert sharing.of_group("g") == [shared], "it has led all the time"
+        assert sharing.of_group("g") == [shared], "leadership was uninterrupted"
     world.deaf.add(1)
     world.elect(2, [1, 2])
     world.elect(1, [1, 2])

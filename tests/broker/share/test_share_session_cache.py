@@ -32,7 +32,7 @@ def test_session_count_is_limited() -> None:
     sessions = ShareSessions(1)
     sessions.open(ADA, HERE)
     assert sessions.open(BOB, HERE) is ErrorCode.SHARE_SESSION_LIMIT_REACHED
-    assert isinstance(sessions.open(ADA, THERE), ShareSession), "one's own gives way"
+    assert isinstance(sessions.open(ADA, THERE), ShareSession), "a member replaces its own session"
     sessions.close(ADA)
     assert isinstance(sessions.open(BOB, HERE), ShareSession)
 
