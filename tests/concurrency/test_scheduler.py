@@ -1,4 +1,4 @@
-"""Who works next: each line has its part of the time, whoever stands in the others."""
+"""Tests that the scheduler shares the event loop fairly between its queues."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from blumfeld.env.clock import ManualClock
 
 
 class Worker:
-    """Notes when it is called, and works for a while each time."""
+    """A worker that records each call and advances the clock by `each_s`."""
 
     def __init__(self, office: Office, name: str, each_s: float, times: int = 1, errand: int = OTHERS) -> None:
         self.office, self.name, self.each_s, self.left, self.errand = office, name, each_s, times, errand
@@ -50,7 +50,7 @@ async def test_an_idle_loop_has_room_for_everybody_until_a_burst_is_over() -> No
     began = clock.monotonic()
     clock.advance(BURST_S + 0.001)
     turns.worked(began, clock.monotonic())
-    clock.advance(BURST_S * 10)  # others had the processor, or the loop something else to do
+    clock.advance(BURST_S * 10)  # The process was descheduled, or the loop did other work.
     assert not turns.may_work(worker, clock.monotonic())
     await asyncio.sleep(0)
     assert turns.may_work(worker, clock.monotonic())
@@ -71,7 +71,7 @@ async def test_a_record_need_not_wait_until_all_sockets_are_read() -> None:
     began = clock.monotonic()
     clock.advance(BURST_S)
     turns.worked(began, clock.monotonic())
-    assert not turns.may_work(producer, clock.monotonic())  # records have half a burst
+    assert not turns.may_work(producer, clock.monotonic())  # Produce gets an extra half burst.
 
 
 async def test_nobody_passes_those_who_stand_in_line_however_long_it_takes_them_to_line_up() -> None:

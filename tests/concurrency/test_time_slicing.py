@@ -1,4 +1,4 @@
-"""Long work: at once while it is short, the rest in turns, in the order in which it came."""
+"""Tests for splitting long work into time slices."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Links: negotiated, pipelined, and precise about how they fail."""
+"""Tests for version negotiation, pipelining and failure reporting in the node client."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ LIST = ListOffsetsRequest(replica_id=-1, topics=[])
 
 
 class SilentNetwork(RealNetwork):
-    """Connection attempts get no answer at all."""
+    """A network on which every connection attempt times out."""
 
     async def connect(self, host: str, port: int, protocol_factory: Any, timeout: float, *, tls: Any = None) -> Any:
         await asyncio.sleep(timeout)
@@ -237,7 +237,7 @@ async def test_a_broken_connection_is_made_again_when_needed() -> None:
 
 
 async def test_a_connection_that_ends_as_its_first_answer_comes_is_made_again() -> None:
-    """As where a process stood still until the answer was there and its time was over."""
+    """This happens if the process is paused until both the response and the timeout are due."""
 
     class Network(RealNetwork):
         made = 0
