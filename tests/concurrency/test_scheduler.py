@@ -42,7 +42,7 @@ class Office:
                 await asyncio.sleep(0)
 
 
-async def test_an_idle_loop_has_room_for_everybody_until_a_burst_is_over() -> None:
+async def test_idle_loop_runs_work_inline_until_the_burst_is_used_up() -> None:
     office = Office()
     turns, clock = office.turns, office.clock
     worker = Worker(office, "one", 0.0)
@@ -56,7 +56,7 @@ async def test_an_idle_loop_has_room_for_everybody_until_a_burst_is_over() -> No
     assert turns.may_work(worker, clock.monotonic())
 
 
-async def test_a_record_need_not_wait_until_all_sockets_are_read() -> None:
+async def test_produce_may_run_inline_after_the_burst_is_used_up() -> None:
     office = Office()
     turns, clock = office.turns, office.clock
     member, producer = Worker(office, "member", 0.0), Worker(office, "producer", 0.0, errand=RECORDS)
@@ -74,7 +74,7 @@ async def test_a_record_need_not_wait_until_all_sockets_are_read() -> None:
     assert not turns.may_work(producer, clock.monotonic())  # Produce gets an extra half burst.
 
 
-async def test_nobody_passes_those_who_stand_in_line_however_long_it_takes_them_to_line_up() -> None:
+async def test_new_work_never_overtakes_queued_workers() -> None:
     office = Office()
     turns, clock = office.turns, office.clock
     other = Worker(office, "other", 0.0)
@@ -88,7 +88,7 @@ async def test_nobody_passes_those_who_stand_in_line_however_long_it_takes_them_
     assert turns.may_work(other, clock.monotonic())
 
 
-async def test_who_asks_for_little_waits_for_none_of_those_who_ask_for_much() -> None:
+async def test_short_requests_are_interleaved_with_long_ones() -> None:
     office = Office()
     for _ in range(50):
         office.with_worker("reader", BURST_S * 2, errand=LONG)
@@ -98,7 +98,7 @@ async def test_who_asks_for_little_waits_for_none_of_those_who_ask_for_much() ->
     assert office.called[:60] == ["producer", "member", "reader"] * 20
 
 
-async def test_a_record_does_not_wait_for_a_thousand_who_ask_for_little() -> None:
+async def test_produce_does_not_wait_behind_a_thousand_short_requests() -> None:
     office = Office()
     for _ in range(1000):
         office.with_worker("member", BURST_S / 10)
@@ -107,7 +107,7 @@ async def test_a_record_does_not_wait_for_a_thousand_who_ask_for_little() -> Non
     assert office.called[0] == "producer"
 
 
-async def test_between_two_bursts_the_loop_looks_at_its_sockets() -> None:
+async def test_event_loop_runs_between_bursts() -> None:
     office = Office()
     looks: list[int] = []
     for name in ("first", "second"):
@@ -117,7 +117,7 @@ async def test_between_two_bursts_the_loop_looks_at_its_sockets() -> None:
     assert looks == [1]
 
 
-async def test_those_who_come_and_come_keep_nobody_waiting() -> None:
+async def test_new_workers_do_not_starve_old_ones() -> None:
     office = Office()
     old = office.with_worker("old", BURST_S * 2, times=100, errand=LONG)
     for times in range(1, 10):
@@ -127,7 +127,7 @@ async def test_those_who_come_and_come_keep_nobody_waiting() -> None:
         assert old.left == 100 - times
 
 
-async def test_a_loop_that_was_late_is_noted_by_how_much() -> None:
+async def test_event_loop_stall_is_recorded_with_its_duration() -> None:
     clock = ManualClock()
     stalls = Stalls(clock.monotonic)
     stalls.watch(clock.monotonic())
@@ -138,7 +138,7 @@ async def test_a_loop_that_was_late_is_noted_by_how_much() -> None:
     assert str(stalls) == "< 10 ms: 1"
 
 
-async def test_a_loop_that_is_late_often_says_so_once() -> None:
+async def test_frequent_stalls_are_reported_once() -> None:
     clock, said = ManualClock(), []
     stalls = Stalls(clock.monotonic, lambda: said.append(sum(stalls.counts)))
     async with asyncio.timeout(60):

@@ -30,13 +30,13 @@ class Office:
                 await asyncio.sleep(0)
 
 
-async def test_short_work_is_done_when_the_call_returns() -> None:
+async def test_short_work_completes_synchronously() -> None:
     office = Office()
     office.pace.do(office.work("a", 100))
     assert len(office.done) == 100
 
 
-async def test_of_long_work_the_rest_comes_in_turns_and_what_follows_waits_for_it() -> None:
+async def test_long_work_is_sliced_and_later_work_waits_for_it() -> None:
     office = Office()
     office.pace.do(office.work("long", 3, budgets.DEFAULT_SLICE_S * 2))
     office.pace.do(office.work("short", 1))
@@ -48,7 +48,7 @@ async def test_of_long_work_the_rest_comes_in_turns_and_what_follows_waits_for_i
     assert meanwhile == [2]
 
 
-async def test_who_fails_holds_nobody_up() -> None:
+async def test_failed_work_does_not_block_later_work() -> None:
     office = Office()
 
     def failing() -> Iterator[None]:
@@ -61,7 +61,7 @@ async def test_who_fails_holds_nobody_up() -> None:
     assert office.done == ["next0"]
 
 
-async def test_after_the_end_no_step_is_taken() -> None:
+async def test_no_work_runs_after_stop() -> None:
     office = Office()
     office.pace.do(office.work("long", 3, budgets.DEFAULT_SLICE_S * 2))
     await office.pace.stop()
@@ -70,7 +70,7 @@ async def test_after_the_end_no_step_is_taken() -> None:
     assert office.done == ["long0"]
 
 
-async def test_who_waits_for_a_result_is_given_it_at_once_or_in_turns_and_no_more_is_done_when_he_has_gone() -> None:
+async def test_result_is_immediate_or_a_future_and_cancellation_stops_the_work() -> None:
     office = Office()
 
     def counting(name: str, steps: int, step_s: float) -> Generator[None, None, str]:
@@ -89,7 +89,7 @@ async def test_who_waits_for_a_result_is_given_it_at_once_or_in_turns_and_no_mor
     assert [name for name in office.done if name.startswith("gone")] == ["gone0"]
 
 
-async def test_who_waits_for_a_result_is_told_of_the_failure() -> None:
+async def test_result_future_propagates_the_exception() -> None:
     office = Office()
 
     def failing() -> Generator[None, None, None]:
@@ -102,7 +102,7 @@ async def test_who_waits_for_a_result_is_told_of_the_failure() -> None:
         await waiting
 
 
-async def test_who_waits_for_work_in_its_order_is_told_when_it_is_done_or_has_failed() -> None:
+async def test_ordered_work_returns_its_result_or_exception() -> None:
     office = Office()
 
     def counting(name: str, steps: int) -> Generator[None, None, str]:

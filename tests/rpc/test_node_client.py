@@ -57,7 +57,7 @@ def peer(**options: Any) -> Peer:
     )
 
 
-def test_links_work_on_uvloop_too() -> None:
+def test_client_works_on_uvloop() -> None:
     uvloop = pytest.importorskip("uvloop")
 
     async def ask() -> None:
@@ -82,7 +82,7 @@ async def test_versions_are_negotiated_before_anything_is_sent() -> None:
         link.close()
 
 
-async def test_a_version_is_the_highest_that_both_know_and_never_above_the_callers_ceiling() -> None:
+async def test_highest_common_version_is_used_up_to_max_version() -> None:
     async with listening(peer(versions={ApiKey.FETCH: (4, 99)})) as node:
         link = Link(ENV, "127.0.0.1", node.port)
         assert await link.version_for(FetchRequest) == FetchRequest.VERSIONS.high
@@ -91,7 +91,7 @@ async def test_a_version_is_the_highest_that_both_know_and_never_above_the_calle
         link.close()
 
 
-async def test_a_peer_with_older_api_versions_is_asked_again() -> None:
+async def test_api_versions_is_retried_with_an_older_version() -> None:
     node = peer()
     node.versions[ApiKey.API_VERSIONS] = (0, 2)
     async with listening(node):
@@ -101,7 +101,7 @@ async def test_a_peer_with_older_api_versions_is_asked_again() -> None:
         link.close()
 
 
-async def test_what_the_peer_does_not_serve_is_not_sent() -> None:
+async def test_request_unsupported_by_the_peer_is_not_sent() -> None:
     async with listening(peer(versions={ApiKey.FETCH: (90, 99)})) as node:
         link = Link(ENV, "127.0.0.1", node.port)
         with pytest.raises(UnsupportedByPeer, match="Fetch versions 90 to 99"):
@@ -123,7 +123,7 @@ async def test_requests_are_pipelined_and_share_one_connection() -> None:
         link.close()
 
 
-async def test_what_has_no_answer_was_handled_when_telling_it_returns() -> None:
+async def test_request_without_a_response_is_confirmed_by_a_follow_up_request() -> None:
     node = Peer({ApiKey.PRODUCE: (3, 9)}, {ApiKey.PRODUCE: lambda request: None})
     async with listening(node):
         link = Link(ENV, "127.0.0.1", node.port)
@@ -134,7 +134,7 @@ async def test_what_has_no_answer_was_handled_when_telling_it_returns() -> None:
             await link.tell(ProduceRequest(acks=0, timeout_ms=1, topic_data=[]))
 
 
-async def test_large_answers_arrive_whole() -> None:
+async def test_large_responses_arrive_intact() -> None:
     records = bytes(range(256)) * 20_000
     answer = FetchResponse(
         responses=[
@@ -163,14 +163,14 @@ async def free_port() -> int:
         return node.port
 
 
-async def test_a_refusal_is_told_from_every_other_failure() -> None:
+async def test_connection_refused_has_its_own_error() -> None:
     port = await free_port()
     with pytest.raises(Refused):
         await Link(ENV, "127.0.0.1", port).send(FETCH)
     assert isinstance(await probe(ENV, "127.0.0.1", port), Refused)
 
 
-async def test_a_host_that_does_not_answer_is_unreachable_but_has_not_refused() -> None:
+async def test_connect_timeout_is_unreachable_but_not_refused() -> None:
     link = Link(SILENT, "nowhere", 9, connect_timeout_ms=30)
     with pytest.raises(Unreachable) as failure:
         await link.send(FETCH)
@@ -178,7 +178,7 @@ async def test_a_host_that_does_not_answer_is_unreachable_but_has_not_refused() 
 
 
 @pytest.mark.parametrize(("host", "port"), [("controller..local", 9093), ("a" * 64, 9093), ("127.0.0.1", 70_000)])
-async def test_what_is_no_address_cannot_be_reached_either(host: str, port: int) -> None:
+async def test_invalid_address_is_unreachable(host: str, port: int) -> None:
     with pytest.raises(Unreachable):
         await Link(ENV, host, port).connect()
     assert isinstance(await probe(ENV, host, port), Unreachable)
@@ -189,7 +189,7 @@ async def test_a_listening_peer_passes_the_probe() -> None:
         assert await probe(ENV, "127.0.0.1", node.port) is None
 
 
-async def test_a_peer_that_accepts_but_never_answers_times_out() -> None:
+async def test_request_without_a_response_times_out() -> None:
     async with listening(peer(fetch=lambda request: None)) as node:
         link = Link(ENV, "127.0.0.1", node.port)
         with pytest.raises(TimedOut):
@@ -210,7 +210,7 @@ async def test_a_timeout_of_one_request_fails_the_others_on_that_connection() ->
             await patient
 
 
-async def test_a_broken_connection_fails_all_in_flight_and_is_told_once() -> None:
+async def test_lost_connection_fails_in_flight_requests_and_is_reported_once() -> None:
     lost: list[Link] = []
     node = peer(fetch=lambda request: None)
     async with listening(node):
@@ -226,7 +226,7 @@ async def test_a_broken_connection_fails_all_in_flight_and_is_told_once() -> Non
         assert not link.connected
 
 
-async def test_a_broken_connection_is_made_again_when_needed() -> None:
+async def test_lost_connection_is_reopened_on_the_next_request() -> None:
     node = peer(fetch=lambda request: CUT)
     async with listening(node):
         link = Link(ENV, "127.0.0.1", node.port)
@@ -236,7 +236,7 @@ async def test_a_broken_connection_is_made_again_when_needed() -> None:
         link.close()
 
 
-async def test_a_connection_that_ends_as_its_first_answer_comes_is_made_again() -> None:
+async def test_connection_closed_during_the_first_response_is_reopened() -> None:
     """This happens if the process is paused until both the response and the timeout are due."""
 
     class Network(RealNetwork):
@@ -258,7 +258,7 @@ async def test_a_connection_that_ends_as_its_first_answer_comes_is_made_again() 
         link.close()
 
 
-async def test_closing_is_not_losing() -> None:
+async def test_close_does_not_call_on_lost() -> None:
     lost: list[Link] = []
     async with listening(peer(fetch=lambda request: None)) as node:
         link = Link(ENV, "127.0.0.1", node.port, on_lost=lost.append)
@@ -271,7 +271,7 @@ async def test_closing_is_not_losing() -> None:
         assert lost == []
 
 
-async def test_closing_while_connecting_fails_who_waits() -> None:
+async def test_close_while_connecting_fails_waiting_requests() -> None:
     link = Link(SILENT, "nowhere", 9)
     sending = asyncio.ensure_future(link.send(FETCH))
     await asyncio.sleep(0.01)
@@ -280,7 +280,7 @@ async def test_closing_while_connecting_fails_who_waits() -> None:
         await sending
 
 
-async def test_a_cancelled_request_leaves_the_others_alone() -> None:
+async def test_cancelled_request_does_not_affect_the_others() -> None:
     node = peer()
     async with listening(node):
         node.delay_s = 0.02
@@ -294,7 +294,7 @@ async def test_a_cancelled_request_leaves_the_others_alone() -> None:
         link.close()
 
 
-async def test_an_answer_that_makes_no_sense_breaks_the_connection() -> None:
+async def test_malformed_response_closes_the_connection() -> None:
     node = peer()
     async with listening(node):
         link = Link(ENV, "127.0.0.1", node.port)
@@ -307,7 +307,7 @@ async def test_an_answer_that_makes_no_sense_breaks_the_connection() -> None:
         assert not link.connected
 
 
-async def test_who_is_not_let_in_tries_again_only_after_a_while() -> None:
+async def test_failed_authentication_is_retried_after_a_backoff() -> None:
     node, codes = peer(), [ErrorCode.SASL_AUTHENTICATION_FAILED, ErrorCode.NONE]
     node.versions |= {ApiKey.SASL_HANDSHAKE: (0, 1), ApiKey.SASL_AUTHENTICATE: (0, 2)}
     node.answers[ApiKey.SASL_HANDSHAKE] = lambda _: SaslHandshakeResponse(error_code=0, mechanisms=["PLAIN"])
