@@ -194,7 +194,7 @@ async def test_request_without_a_response_times_out() -> None:
         link = Link(ENV, "127.0.0.1", node.port)
         with pytest.raises(TimedOut):
             await link.send(FETCH, timeout_ms=30)
-        assert not link.connected, "late answers cannot come"
+        assert not link.connected, "a timeout closes the connection"
         await link.send(LIST)
         assert len(node.transports) == 2
         link.close()
