@@ -23,7 +23,7 @@ JAAS = "listener.name.client.plain.sasl.jaas.config"
 
 
 def node(protocol: str, ports: tuple[int, int] = (39511, 39512)) -> dict[str, str]:
-    """Return the properties of a combined node whose listener CLIENT has that security protocol."""
+    """Return the properties of a combined node whose CLIENT listener uses `protocol`."""
     return {
         "process.roles": "broker,controller",
         "node.id": "1",
@@ -46,7 +46,7 @@ def write_properties(path: Path, properties: Mapping[str, str]) -> str:
 
 
 def started(environment: Mapping[str, str], file: str | None = None) -> Config:
-    """Return the configuration after the checks of a start, including those of each listener. Raises ConfigError."""
+    """Return the configuration after running all start-up checks, including each listener's. Raises ConfigError."""
     config = resolve(Request(config_file=file), environment, dry=True).config
     for endpoint in bound_endpoints(config):
         if endpoint.security_protocol.startswith("SASL_"):

@@ -1,4 +1,4 @@
-"""`blumfeld up` as a user starts it: to its end, where it fails, or until it serves."""
+"""Helpers that run `blumfeld up` as a process, either until it is ready or until it fails."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ IMPATIENT_S = 2.0
 
 
 def with_port(arguments: Sequence[str]) -> list[str]:
-    """`up ARGUMENTS`, on a free port unless they name one; a directory that has its ports keeps them."""
+    """Return the `up` arguments, adding `--port 0` unless a port, plan or listener is given."""
     named = {"--port", "--plan"} & set(arguments) or any(a.startswith("listeners=") for a in arguments)
     return ["up", *arguments, *(() if named else ("--port", "0"))]
 
 
 class MountedBroker(BrokerProcess):
-    """A broker process among mounts of its own."""
+    """A broker process that runs in a private mount namespace."""
 
     mounts: Mounts | None = None
 
@@ -33,7 +33,7 @@ class MountedBroker(BrokerProcess):
 
 
 class Running:
-    """A broker that serves, and what talks to it."""
+    """A running broker process and a client connected to it."""
 
     def __init__(self, process: BrokerProcess, kafka: Kafka) -> None:
         self.process = process
@@ -44,13 +44,13 @@ class Running:
         return self.process.tail(200)
 
     def impatient(self) -> Kafka:
-        """What gives up soon, for what is to be refused."""
+        """Return a client with a short timeout, for requests that are expected to fail."""
         return Kafka(self.kafka.bootstrap_servers, timeout_s=IMPATIENT_S)
 
 
 @contextmanager
 def running(scratch: Path, *arguments: str, mounts: Mounts | None = None, timeout_s: float = 30.0) -> Iterator[Running]:
-    """`blumfeld up ARGUMENTS`, stopped at the end; its output is in `scratch/log`."""
+    """Run `blumfeld up ARGUMENTS` for the duration of the block. The output goes to the file `log`."""
     process = MountedBroker(
         with_port(arguments), ready_file=str(scratch / "ready"), log_file=str(scratch / "log"), on_line=None
     )
@@ -65,7 +65,7 @@ def running(scratch: Path, *arguments: str, mounts: Mounts | None = None, timeou
 
 
 def refused(*arguments: str, mounts: Mounts | None = None, exit_code: int = 1) -> str:
-    """What `blumfeld up ARGUMENTS` says where it does not start; no traceback is among it."""
+    """Run `blumfeld up ARGUMENTS`, assert that it fails without a traceback, and return its output."""
     command = [sys.executable, "-m", "blumfeld", *with_port(arguments)]
     done = subprocess.run(
         command if mounts is None else mounts.command(command),
@@ -82,7 +82,7 @@ def refused(*arguments: str, mounts: Mounts | None = None, exit_code: int = 1) -
 
 
 def contents(directory: Path, leave_out: Sequence[str] = (".lock",)) -> dict[str, bytes]:
-    """Every file below a directory, to see that nothing changed."""
+    """Return the contents of every file under `directory`, for checking that nothing changed."""
     return {
         str(path.relative_to(directory)): path.read_bytes()
         for path in sorted(directory.rglob("*"))

@@ -1,8 +1,8 @@
-"""Some hosts with a network between them, all on this machine: names, addresses and cables of a test's own.
+"""Simulates several hosts and a network on one machine, using namespaces.
 
-Each host is a network namespace with a name (UTS), `/etc/hosts` and name server of its own, joined to the others by a
-bridge. All of them live in namespaces that one waiting process holds open: nothing is left behind however the test
-ends, and where the kernel lets users have namespaces no rights are needed.
+Each host is a network namespace with its own host name, `/etc/hosts` and resolver settings, attached to a bridge. One
+idle process keeps the namespaces alive, so nothing is left behind however the test ends. No privileges are needed if
+the kernel allows user namespaces.
 """
 
 from __future__ import annotations
@@ -52,12 +52,12 @@ sys.stdin.read()
 
 
 class Hosts:
-    """`with Hosts(tmp_path, "kafka-1", "kafka-2") as hosts:` a command as `hosts.command` has it runs on one of them.
+    """A context manager that creates the hosts. Use `command` or `run` to execute a program on one of them.
 
     Args:
-        files: a directory for what the hosts have in /etc.
-        known: the names that each host finds in its /etc/hosts, beside its own; the others by default. All else is
-            asked of a name server that never answers.
+        files: A directory for the hosts' /etc files.
+        known: For each host, the other names in its /etc/hosts; all hosts by default. Any other name goes to a DNS
+            server that never responds.
     """
 
     def __init__(self, files: Path, *names: str, known: Mapping[str, Sequence[str]] | None = None) -> None:
@@ -108,13 +108,13 @@ class Hosts:
                 process.communicate(timeout=TIMEOUT_S)
 
     def command(self, name: str, command: Sequence[str]) -> list[str]:
-        """`command`, run on that host, by the process that starts it."""
+        """Wrap `command` so that it runs on the named host, keeping the same process ID."""
         files = str(self._files / name)
         entering = ["ip", "netns", "exec", name, "unshare", "--uts", "--mount", "sh", "-ec", _ENTER, "sh", name, files]
         return self._enter([*entering, *command])
 
     def run(self, name: str, *command: str) -> str:
-        """What `command` prints on that host; it has to succeed."""
+        """Run `command` on the named host, assert that it succeeds, and return its output."""
         done = subprocess.run(
             self.command(name, command), capture_output=True, text=True, timeout=TIMEOUT_S, check=False
         )
@@ -122,11 +122,11 @@ class Hosts:
         return done.stdout
 
     def cut_off(self, name: str) -> None:
-        """Pull the cable: nothing reaches that host, and nobody is told."""
+        """Take the host's link down, so that its packets are dropped silently."""
         self._link(name, "down")
 
     def join(self, name: str) -> None:
-        """Put it back."""
+        """Bring the host's link up again."""
         self._link(name, "up")
 
     def _link(self, name: str, state: str) -> None:

@@ -1,4 +1,4 @@
-"""A host and its names as a test has them, in place of the system's."""
+"""A fake name resolver for tests."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from blumfeld.env.names import Names, UnknownHost, is_address
 
 
 class KnownNames(Names):
-    """The names of one host.
+    """The name resolution of one simulated host.
 
     Args:
-        table: name → address.
-        own_name: this host's canonical name; None where it does not know itself.
-        address: its address in the network, beside loopback.
+        table: Addresses by host name.
+        own_name: The host's canonical name, or None if it has none.
+        address: The host's non-loopback address.
     """
 
     __slots__ = ("_address", "_own_name", "_table", "asked")
@@ -26,7 +26,7 @@ class KnownNames(Names):
         self._own_name = own_name
         self._address = address
         self.asked: list[str] = []
-        """What was looked up."""
+        """The names that were looked up."""
 
     async def addresses(self, host: str) -> list[str]:
         if is_address(host):

@@ -1,7 +1,7 @@
-"""File systems of a test's own: small ones, read-only ones, seen by nobody else.
+"""Provides private mounts for tests, such as small or read-only file systems.
 
-They live in a mount namespace that a waiting process holds open, so no rights are needed where the kernel lets users
-have namespaces, and nothing is left behind however the test ends.
+The mounts exist in a mount namespace that an idle process keeps alive, so nothing is left behind however the test ends.
+No privileges are needed if the kernel allows user namespaces.
 """
 
 from __future__ import annotations
@@ -17,10 +17,10 @@ TIMEOUT_S = 30.0
 
 
 class Mounts:
-    """`with Mounts("mount …") as mounts:` a command as `mounts.command` has it runs among these mounts."""
+    """A context manager that creates a mount namespace. Use `command` to run a program in it."""
 
     def __init__(self, script: str) -> None:
-        """`script`: shell commands that mount."""
+        """Store `script`, the shell commands that set up the mounts."""
         self._script = script
         self._holder: subprocess.Popen[bytes] | None = None
 
@@ -50,12 +50,12 @@ class Mounts:
         self._holder.communicate(timeout=TIMEOUT_S)
 
     def command(self, command: Sequence[str]) -> list[str]:
-        """`command`, run among these mounts."""
+        """Wrap `command` so that it runs in the mount namespace."""
         assert self._holder is not None
         enter = ["nsenter", "--preserve-credentials", "--user", "--mount", f"--target={self._holder.pid}"]
         return [*enter, "--", *command]
 
     def path(self, path: Path) -> Path:
-        """The path by which this process sees what is at `path` among these mounts."""
+        """Return a path through which this process can access `path` inside the namespace."""
         assert self._holder is not None
         return Path(f"/proc/{self._holder.pid}/root{path}")

@@ -1,4 +1,4 @@
-"""Files and variables written for Bitnami's image secure the broker as they do there."""
+"""Tests that files and variables written for Bitnami's image secure the broker in the same way."""
 
 from __future__ import annotations
 

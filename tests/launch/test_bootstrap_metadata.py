@@ -1,4 +1,4 @@
-"""Users and access control lists that a new cluster begins with."""
+"""Tests the features, users and ACLs in a new cluster's bootstrap metadata."""
 
 from __future__ import annotations
 

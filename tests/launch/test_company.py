@@ -1,4 +1,4 @@
-"""Nobody notices a heavy neighbour: the loop of a node is not held while others ask for much."""
+"""Tests that a flood of expensive Metadata requests does not block a node's event loop."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from blumfeld.protocol.messages.create_topics import CreateTopicsRequest
 
 TOPICS, PARTITIONS = 500, 4
 HELD_MS = 100
-"""Far more than a turn takes, also where others use the machine; all these topics described anew take longer."""
+"""Far longer than one scheduler turn on a busy machine, but shorter than describing all topics uncached."""
 PATIENCE_S = 60
 
 
@@ -33,7 +33,7 @@ async def node() -> AsyncIterator[Node]:
 
 
 async def ask_for_everything(node: Node, times: int) -> list[bytes]:
-    """Many questions at once; the answers to the first two."""
+    """Pipeline `times` Metadata requests for all topics and return the first two responses."""
     reader, writer = await asyncio.open_connection(node.host, node.port)
     writer.write(ALL_TOPICS * times)
     answers = [await reader.readexactly(int.from_bytes(await reader.readexactly(4), "big")) for _ in range(2)]

@@ -1,7 +1,7 @@
-"""Compose files written for Apache Kafka's own image start with only the image changed.
+"""Tests that Compose files written for Apache Kafka's image work with only the image name changed.
 
-Their environments are those of Apache Kafka's examples (one combined node; controllers and brokers apart); host names
-of containers and their ports are replaced, since these are local processes.
+The environments come from Apache Kafka's examples: one combined node, and separate controllers and brokers. Host names
+and ports are replaced because the services run as local processes.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ COMMON = {
 
 
 class Services:
-    """The services of a compose file, as processes."""
+    """The services of a Compose file, run as local processes."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
@@ -174,7 +174,7 @@ def test_controllers_and_brokers_apart(services: Services) -> None:
 
 @pytest.mark.parametrize(("name", "nodes"), [("apache", [1]), ("confluent", [1]), ("bitnami", [0, 1, 2])])
 def test_files_for_other_images_describe_the_nodes_that_are_meant(name: str, nodes: list[int]) -> None:
-    """Where there is an engine, `test_image.py` runs them."""
+    """`test_image.py` runs these files if a container engine is available."""
     file = Path(__file__).parent / "compose" / f"{name}.yml"
     found = yaml.safe_load(file.read_text())["services"].values()
     image = {**image_environment(), "BLUMFELD_MOUNTED_CONFIG": str(file.with_suffix("") / "server.properties")}

@@ -1,4 +1,4 @@
-"""Many connections to one broker process: a thousand at once, and thousands that come and go."""
+"""Tests a broker process with a thousand concurrent connections and with heavy connection churn."""
 
 from __future__ import annotations
 
@@ -29,11 +29,11 @@ PATIENCE_S = 100.0
 
 
 class Serving(NamedTuple):
-    """One broker with a topic and a coordinator, to which nobody is connected."""
+    """An idle broker with one topic and a group coordinator."""
 
     cluster: Cluster
     idle_files: int
-    """How many files it holds then; 0 where nobody can tell."""
+    """The number of open file descriptors while idle, or 0 if /proc is unavailable."""
 
 
 @pytest.fixture(scope="module")
@@ -81,14 +81,14 @@ async def test_a_thousand_connections_at_once_are_served(serving: Serving) -> No
 
 
 def poll() -> FetchRequest:
-    """A fetch that would wait a minute."""
+    """Build a Fetch request that waits for up to a minute."""
     partition = FetchRequest.Topic.Partition(partition=0, fetch_offset=0, partition_max_bytes=1 << 20)
     topics = [FetchRequest.Topic(topic="steady", partitions=[partition])]
     return FetchRequest(max_wait_ms=60_000, min_bytes=1, topics=topics)
 
 
 def join(number: int) -> JoinGroupRequest:
-    """A member that joins and is never heard of again."""
+    """Build a JoinGroup request for a member that never sends a heartbeat."""
     return JoinGroupRequest(
         group_id=f"g{number % 10}",
         session_timeout_ms=200,
@@ -100,7 +100,7 @@ def join(number: int) -> JoinGroupRequest:
 
 
 def beginning(number: int) -> bytes:
-    """What a connection says before it is gone: nothing, a piece of a frame, or a request in progress."""
+    """Return the last bytes a connection sends: nothing, a partial frame, or a long-running request."""
     match number % 5:
         case 0:
             return b""
@@ -115,7 +115,7 @@ def beginning(number: int) -> bytes:
 
 
 def come_and_go(cluster: Cluster, count: int) -> None:
-    """So many connections that are answered once, begin something, and are gone."""
+    """Open `count` connections that each complete one request, start another, and are then reset."""
     raise_limit()
     address = (cluster.broker.host, cluster.broker.port)
     hello = framed(ApiVersionsRequest(), 0, 1)
@@ -127,7 +127,7 @@ def come_and_go(cluster: Cluster, count: int) -> None:
             assert channel.recv(1 << 16)
             channel.sendall(beginning(number))
         for channel in channels:
-            channel.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))  # a reset, not a goodbye
+            channel.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))  # close with a TCP reset
             channel.close()
 
 
@@ -139,7 +139,7 @@ def test_thousands_that_come_and_go_leave_nothing_behind(serving: Serving, count
         pytest.skip("memory and files of a process are read from /proc")
     cluster, pid = serving.cluster, serving.cluster.broker.pid
     grown = []
-    for _ in range(ROUNDS):  # what the most at once took stays with the allocator; a leak would grow with every round
+    for _ in range(ROUNDS):  # the allocator keeps the peak usage, but a leak would grow in every round
         memory = rss_bytes(pid)
         come_and_go(cluster, count)
         wait_until(lambda: open_files(pid) <= serving.idle_files, "all are gone", PATIENCE_S)
@@ -153,7 +153,7 @@ def test_thousands_that_come_and_go_leave_nothing_behind(serving: Serving, count
 
 
 def raise_limit() -> None:
-    """This process needs its own end of every connection."""
+    """Raise this process's open file limit, because it holds the client end of every connection."""
     resource = pytest.importorskip("resource")
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft < 2 * AT_ONCE:
@@ -161,7 +161,7 @@ def raise_limit() -> None:
 
 
 def test_answers_that_nobody_reads_cost_no_memory_of_their_size(tmp_path: Path) -> None:
-    """16 connections ask 4 times for 55 MiB each (fetch.max.bytes), and take the first bytes."""
+    """Each of 16 connections requests 55 MiB (fetch.max.bytes) four times and reads only the size prefix."""
     if not Path("/proc/self/status").exists():
         pytest.skip("the memory of a process is read from /proc")
     with Cluster(data=tmp_path) as cluster, ExitStack() as stack:

@@ -1,7 +1,7 @@
-"""Dockerfile and docker-compose.yml, as far as a machine without a Docker engine can tell.
+"""Tests the Dockerfile and docker-compose.yml without a container engine.
 
-Every name and port in them is known to the options table, and the entry point runs with exactly that environment as
-three local processes: only addresses are replaced, since containers have their own.
+Every variable must be a known property. The services run as three local processes with their exact environments, except
+that addresses are replaced.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ PATIENCE_S = 60.0
 
 
 def dockerfile() -> list[tuple[str, str]]:
-    """(instruction, arguments) of every line, continued lines joined."""
+    """Return the Dockerfile as (instruction, arguments) pairs, with continued lines joined."""
     text = (ROOT / "Dockerfile").read_text().replace("\\\n", " ")
     lines = [line.strip() for line in text.splitlines()]
     return [(line.split(None, 1)[0], line.split(None, 1)[1]) for line in lines if line and not line.startswith("#")]
@@ -64,7 +64,7 @@ def environments(services: Mapping[str, Any]) -> dict[str, dict[str, str]]:
 
 
 def test_the_image_is_slim_not_root_and_starts_the_broker() -> None:
-    instructions = dict(dockerfile())  # the last of each
+    instructions = dict(dockerfile())  # keeps the last occurrence of each instruction
     assert all(arguments.split()[0].endswith("-slim") for name, arguments in dockerfile() if name == "FROM")
     assert instructions["USER"] not in ("root", "0")
     assert instructions["ENTRYPOINT"] == f'["{Path(ENTRY_POINT).name}"]'
@@ -97,19 +97,19 @@ def test_every_variable_is_a_property_and_every_port_is_listened_on(services: Ma
 
 
 class Local(NamedTuple):
-    """The services as local processes, by where each of their ports is here."""
+    """The services as local processes, with the local port for each container port."""
 
     ports: Mapping[tuple[str, str], int]
     environments: list[Mapping[str, str]]
 
     def all_at(self, port: str) -> list[str]:
-        """The addresses of all services' listeners on that port."""
+        """Return the local address of container port `port` for every service."""
         return [f"127.0.0.1:{number}" for (_, inside), number in self.ports.items() if inside == port]
 
 
 @pytest.fixture
 def local(services: Mapping[str, Any], tmp_path: Path) -> Iterator[Local]:
-    """The services' entry points as local processes."""
+    """The services, running as local processes."""
     given = environments(services)
     taken: set[int] = set()
     ports: dict[tuple[str, str], int] = {}
@@ -124,7 +124,7 @@ def local(services: Mapping[str, Any], tmp_path: Path) -> Iterator[Local]:
         mine = {k: _localized(v, name, ports) for k, v in environment.items()}
         mine["KAFKA_LOG_DIRS"] = str(tmp_path / name)
         environment_of.append(mine)
-        log = open(tmp_path / f"{name}.log", "wb")  # noqa: SIM115  the child has it
+        log = open(tmp_path / f"{name}.log", "wb")  # noqa: SIM115  closed by the with statement below
         with log:
             children.append(
                 subprocess.Popen(
@@ -151,7 +151,7 @@ def local(services: Mapping[str, Any], tmp_path: Path) -> Iterator[Local]:
 
 
 def _localized(value: str, own: str, ports: Mapping[tuple[str, str], int]) -> str:
-    """Addresses of containers as addresses of this machine; everything else stays."""
+    """Replace container addresses in `value` with local addresses."""
     value = re.sub(r"(broker-\d):(\d+)", lambda m: f"127.0.0.1:{ports[m[1], m[2]]}", value)
     value = re.sub(r"//(?:0\.0\.0\.0)?:(\d+)", lambda m: f"//127.0.0.1:{ports[own, m[1]]}", value)
     return re.sub(r"localhost:\d+", f"127.0.0.1:{ports[own, '9094']}", value)

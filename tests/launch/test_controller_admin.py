@@ -1,4 +1,4 @@
-"""Admin requests that a controller listener answers itself (KIP-919)."""
+"""Tests admin requests that a controller listener handles directly (KIP-919)."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Data directories that are full, read-only, taken, of somebody else, or damaged, as a user meets them.
+"""Tests data directories that are full, read-only, locked, damaged or owned by another cluster.
 
-What cannot be started says in its last line what is wrong and what to do, exits with 1, and has changed nothing; what
-fails while it serves loses nothing that was acknowledged.
+A failed start prints the cause and the fix in its last line, exits with code 1, and changes nothing. A failure while
+the broker is running loses no acknowledged records.
 """
 
 from __future__ import annotations
@@ -23,19 +23,19 @@ EXIT_FAULT = 70
 
 @contextmanager
 def small_disk(directory: Path, size: str = "3m") -> Iterator[Mounts]:
-    """A file system of that size at `directory`."""
+    """Mount a tmpfs of the given size at `directory`."""
     directory.mkdir()
     with Mounts(f"mount -t tmpfs -o size={size} tmpfs '{directory}'") as mounts:
         yield mounts
 
 
 def read_only(directory: Path) -> Mounts:
-    """`directory` as it is, but nobody may write there."""
+    """Return mounts in which `directory` is read-only."""
     return Mounts(f"mount --bind '{directory}' '{directory}'\nmount -o remount,bind,ro '{directory}'")
 
 
 def kept(root: Path) -> Path:
-    """A data directory that a broker has left, with a record in it."""
+    """Create the data directory of a stopped broker that holds one record."""
     data = root / "data"
     with running(root, "--data", str(data)) as broker:
         broker.kafka.topic("t")
@@ -48,7 +48,7 @@ def assert_serves(data: Path, root: Path, *values: bytes) -> None:
         assert [record.value for record in broker.kafka.consume("t")] == list(values)
 
 
-# What cannot be started.
+# Failures at start-up
 
 
 def test_a_second_process_on_a_directory_is_refused_and_the_first_serves_on(tmp_path: Path) -> None:
@@ -129,7 +129,7 @@ def test_a_full_disk_keeps_a_broker_from_starting_and_nothing_is_lost(tmp_path: 
 
 
 def fill(path: Path) -> None:
-    """Take all the room there is."""
+    """Write to `path` until the disk is full."""
     with path.open("wb", buffering=0) as ballast:
         for size in (1 << 16, 1 << 12, 1):
             try:
@@ -151,11 +151,11 @@ def test_a_metadata_log_that_does_not_read_is_refused(tmp_path: Path) -> None:
     assert_serves(data, tmp_path, b"kept")
 
 
-# What fails while it serves.
+# Failures while the broker is running
 
 
 def produce_until_full(broker: Running, topic: str, partition: int) -> int:
-    """How many records were acknowledged; what was refused may be there as well."""
+    """Produce until the disk is full and return the acknowledged count. Failed writes may also be stored."""
     acknowledged = 0
     with broker.impatient() as kafka:
         for count in range(10_000):
@@ -197,7 +197,7 @@ def partitions_in(directory: Path) -> list[int]:
 
 
 def one_record_each(broker: Running) -> None:
-    """In each partition of the topic `t`."""
+    """Create topic `t` and produce one record to each of its four partitions."""
     broker.kafka.topic("t", partitions=4)
     for partition in range(4):
         broker.kafka.produce("t", b"kept", partition=partition)
@@ -277,7 +277,7 @@ def test_damage_in_flushed_data_takes_the_partition_offline_until_a_human_decide
     good = log.read_bytes()
     log.write_bytes(good[:10_000] + b"damage" + good[10_006:])
     damaged = log.read_bytes()
-    for _ in range(2):  # and stays so over restarts
+    for _ in range(2):  # the partition stays offline across restarts
         (data / "1" / ".kafka_cleanshutdown").unlink(missing_ok=True)
         with running(tmp_path, "--data", str(data)) as broker:
             said = broker.said

@@ -1,4 +1,4 @@
-"""`--data` that names a part of what is kept: refused with what it is and which was likely meant."""
+"""Tests that a `--data` path inside existing data is rejected with a suggestion of the right path."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.launch.test_resolution import found
 
 
 def kept(home: Path, brokers: int) -> Path:
-    """What a cluster leaves behind, as far as it tells one place from another."""
+    """Create a minimal cluster data directory, with only the files that identify each level."""
     plan = Plan.make(brokers=brokers, data=str(home))
     plan.save(str(home / PLAN_FILE))
     for node in plan.nodes:

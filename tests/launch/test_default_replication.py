@@ -1,4 +1,4 @@
-"""Default replication factors in clusters of real processes whose size no plan states."""
+"""Tests default replication factors in clusters whose size is not known in advance."""
 
 from __future__ import annotations
 

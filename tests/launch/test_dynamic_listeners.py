@@ -1,4 +1,4 @@
-"""Dynamic changes of `listeners`, and the addresses that listeners are advertised under."""
+"""Tests dynamic changes to `listeners` and the addresses that listeners advertise."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ JAAS = "listener.name.login.plain.sasl.jaas.config"
 
 
 def alter(address: str, changes: dict[str, str | None]) -> None:
-    """Set dynamic configs of broker 1. None deletes one."""
+    """Set dynamic configs of broker 1. A value of None deletes the config."""
     entries = [
         ConfigEntry(name, value, incremental_operation=AlterConfigOpType["DELETE" if value is None else "SET"])
         for name, value in changes.items()

@@ -1,4 +1,4 @@
-"""Which controllers form a new quorum, and which wait for one."""
+"""Tests which controllers form a new quorum and which wait to join one."""
 
 from __future__ import annotations
 

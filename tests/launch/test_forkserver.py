@@ -1,4 +1,4 @@
-"""Processes that are forked behave as if they had been started by their command."""
+"""Tests that forked brokers behave like processes started from the command line."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ except RuntimeError:
     signal.pause()  # as a test that goes on
 """
 MASTER = "import subprocess, sys; subprocess.run([sys.executable, '-c', sys.argv[1]])"
-"""As pytest with a worker of pytest-xdist."""
+"""Starts a child process, as pytest starts a pytest-xdist worker."""
 
 needs_pidfd = pytest.mark.skipif(not hasattr(os, "pidfd_open"), reason="the system tells of no other process's end")
 pytestmark = pytest.mark.skipif(not CAN_FORK, reason="brokers are forked on Linux only")
@@ -79,9 +79,10 @@ def test_as_if_it_had_been_started(tmp_path: Path, monkeypatch: pytest.MonkeyPat
     assert broker.stop() == 0
     found = nursery(os.environ)
     if found is not None and Path("/proc/self/task").exists():
-        assert len(list(Path(f"/proc/{found.pid}/task").iterdir())) == 1  # what has threads can't fork safely
+        # a process with several threads cannot fork safely
+        assert len(list(Path(f"/proc/{found.pid}/task").iterdir())) == 1
 
-    monkeypatch.setenv("PYTHONSAFEPATH", "1")  # an interpreter wants to know that when it begins
+    monkeypatch.setenv("PYTHONSAFEPATH", "1")  # read at interpreter start-up, so the broker cannot be forked
     broker.start()
     assert isinstance(broker._child, subprocess.Popen)
     broker.wait_ready(PATIENCE_S)
@@ -89,7 +90,7 @@ def test_as_if_it_had_been_started(tmp_path: Path, monkeypatch: pytest.MonkeyPat
 
 
 def test_who_asked_may_be_gone_before_there_is_a_child(tmp_path: Path) -> None:
-    begun = Nursery(os.environ)  # it imports while it is asked
+    begun = Nursery(os.environ)  # the requests arrive while the server is still importing
     with (tmp_path / "log").open("ab") as log:
         gone = begun.fork(["--version"], os.environ, log.fileno(), str(tmp_path / "first"))
         gone.stdin.close()
@@ -102,7 +103,7 @@ def test_who_asked_may_be_gone_before_there_is_a_child(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("has_master", [False, pytest.param(True, marks=needs_pidfd)])
 def test_nothing_is_left_of_who_was_killed(has_master: bool) -> None:
-    """Neither a process that was paused, nor where there is a fork of the one that was killed, nor a worker of it."""
+    """This must hold for paused brokers, for an owner that has forked, and for a pytest-xdist worker."""
     program = [MASTER, OWNER] if has_master else [OWNER]
     environment = {**os.environ, **({"PYTEST_XDIST_WORKER": "gw0"} if has_master else {})}
     owner = subprocess.Popen(
@@ -128,7 +129,7 @@ def test_nothing_is_left_of_who_was_killed(has_master: bool) -> None:
 
 
 def is_there(pid: int, port: int, scratch: str) -> bool:
-    """Whether something is left of a broker."""
+    """Return whether a broker's process, port or temporary directory still exists."""
     with socket.socket() as client:
         if Path(scratch).exists() or client.connect_ex(("127.0.0.1", port)) == 0:
             return True

@@ -1,4 +1,4 @@
-"""Who a new quorum's first voters are, where nobody says it."""
+"""Tests formatting, and how a new quorum's initial voters are chosen when none are configured."""
 
 from __future__ import annotations
 
@@ -141,7 +141,7 @@ def test_a_node_that_lost_its_directory_is_another_replica_unless_all_did(tmp_pa
 
 
 def test_one_of_two_nodes_that_lost_its_directory_votes_by_its_former_id(tmp_path: Path) -> None:
-    """The other one is not elected without it; but nobody is to take its empty logs for those that it had."""
+    """The other voter needs its vote, but its empty logs must not be mistaken for the lost ones."""
     home, env = tmp_path / "data", Env.real()
     plan = Plan.make(brokers=2, data=str(home))
     plan.keep(str(home))
@@ -171,7 +171,7 @@ def test_a_format_that_was_interrupted_is_done_again() -> None:
     config = load(settings=[f"{name}={value}" for name, value in {**QUICK_START, "log.dirs": "/data"}.items()])
 
     def format_it() -> None:
-        plan = Plan.configured(config, None, "durable")  # with ids of its own each time
+        plan = Plan.configured(config, None, "durable")  # generates new IDs on each call
         format_node(plan, 1, config, env, voters=None, ignore_formatted=False)
 
     disk.inject(errno.ENOSPC, "open", META_PROPERTIES)

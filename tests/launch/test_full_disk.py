@@ -1,4 +1,4 @@
-"""A start on a full disk names the file or directory and the fix."""
+"""Tests that the start-up error for a full disk names the path and the fix."""
 
 from __future__ import annotations
 

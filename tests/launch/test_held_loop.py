@@ -1,7 +1,7 @@
-"""No request holds the event loop, however much it asks for: measured by the CPU time of what the loop calls.
+"""Tests that large requests do not block the event loop, by measuring the CPU time of each callback.
 
-CPU time says little less on a busy machine than on a quiet one. The bound is several times what a turn takes, and far
-below what each of these requests takes as a whole.
+CPU time is nearly independent of machine load. The limit is several times the length of a scheduler turn, and far below
+the total time that each request needs.
 """
 
 from __future__ import annotations
@@ -43,13 +43,13 @@ TOPIC = "wide"
 
 
 class Watch:
-    """What the loop calls, and how long that takes, in ms of CPU."""
+    """A monitor that records the event loop callback with the highest CPU time, in milliseconds."""
 
     def __init__(self) -> None:
         self.longest = (0.0, "")
 
     async def held_by(self, ask: Callable[..., Any], *arguments: Any) -> tuple[float, str]:
-        """What took the loop longest when that was asked. Once it is short enough: others only add to it."""
+        """Run the call and return its slowest callback. Retry while over the limit, as noise only adds time."""
         found = []
         for _ in range(TRIES):
             self.longest = (0.0, "")
@@ -70,7 +70,7 @@ class Watch:
 
 @pytest.fixture
 def watch(monkeypatch: pytest.MonkeyPatch) -> Iterator[Watch]:
-    """Collects garbage as a serving process does: a look at all that the tests have made takes far longer."""
+    """A callback monitor, with the broker's GC settings because a full collection of test objects is slow."""
     watch, thresholds = Watch(), gc.get_threshold()
     monkeypatch.setattr(asyncio.Handle, "_run", watch.timed(asyncio.Handle._run))
     interpreter.resume()
@@ -81,7 +81,7 @@ def watch(monkeypatch: pytest.MonkeyPatch) -> Iterator[Watch]:
 
 @pytest.fixture
 async def node() -> AsyncIterator[Node]:
-    """In memory: a busy disk takes minutes to close thousands of logs."""
+    """An in-memory node, because closing thousands of logs can take minutes on a busy disk."""
     plan = Plan.make(brokers=1, profile="test")
     config = load(profile="test", planned=plan.properties(1), settings=["blumfeld.metrics.port=0"])
     node = Node(plan, 1, config, lambda what: None)
@@ -107,7 +107,7 @@ def produce(raw: Raw, partitions: int) -> None:
         (answer,) = raw.ask(ProduceRequest(acks=1, timeout_ms=1000, topic_data=wanted), 9).responses
         if not any(partition.error_code for partition in answer.partition_responses):
             return
-        assert time.monotonic() < deadline, answer.partition_responses[-1]  # its leader may not be there yet
+        assert time.monotonic() < deadline, answer.partition_responses[-1]  # the partition may have no leader yet
 
 
 def fetch(raw: Raw, partitions: int) -> None:
@@ -116,7 +116,7 @@ def fetch(raw: Raw, partitions: int) -> None:
         for index in range(partitions)
     ]
     wanted = FetchRequest.Topic(topic=TOPIC, partitions=asked)
-    for epoch in (-1, 0):  # without a session, and with one
+    for epoch in (-1, 0):  # without and with a fetch session
         request = FetchRequest(
             max_wait_ms=0,
             min_bytes=1,
@@ -159,7 +159,7 @@ async def test_requests_about_thousands_of_partitions(node: Node, watch: Watch) 
         await asyncio.to_thread(produce, raw, PARTITIONS)
         await asyncio.to_thread(find_coordinator, raw)
         for ask in (produce, fetch, commit, list_offsets):
-            await asyncio.to_thread(ask, raw, 1)  # what is imported when it is first asked for
+            await asyncio.to_thread(ask, raw, 1)  # warm up lazy imports
             held_ms, by = await watch.held_by(ask, raw, PARTITIONS)
             assert held_ms < HELD_MS, f"{ask.__name__} held the loop for {held_ms:.1f} ms: {by}"
 
@@ -178,7 +178,7 @@ async def test_metrics_of_thousands_of_partitions_and_groups(node: Node, watch: 
         await asyncio.to_thread(find_coordinator, raw)
         for number in range(GROUPS):
             await asyncio.to_thread(commit, raw, 10, f"group {number}")
-    await asyncio.to_thread(scrape)  # imports what it takes
+    await asyncio.to_thread(scrape)  # warm up lazy imports
     held_ms, by = await watch.held_by(scrape)
     assert held_ms < HELD_MS, f"a scrape held the loop for {held_ms:.1f} ms: {by}"
 

@@ -1,4 +1,4 @@
-"""Members of share groups do not hold the event loop, however many partitions they have; see `test_held_loop.py`."""
+"""Tests that share group requests for thousands of partitions do not block the event loop."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from tests.raw import Raw
 __all__ = ["node", "watch"]
 
 PARTITIONS = 2000
-"""In one piece, each of these requests would hold the loop for longer than the bound."""
+"""Enough partitions that each request would exceed the limit if it were processed without yielding."""
 MEMBER = "ada"
 
 
@@ -52,7 +52,7 @@ class Member:
         self.raw.ask(IncrementalAlterConfigsRequest(resources=[group], validate_only=False), 1)
 
     def join(self) -> None:
-        """Until it has all partitions."""
+        """Send heartbeats until all partitions are assigned."""
         epoch, owned = 0, 0
         deadline = time.monotonic() + PATIENCE_S
         while owned < PARTITIONS:
@@ -69,7 +69,7 @@ class Member:
             time.sleep(0.05)
 
     def fetch(self) -> None:
-        """Until it has a record of each partition."""
+        """Fetch until a record of every partition is acquired."""
         asked = [
             ShareFetchRequest.Topic.Partition(partition_index=i, acknowledgement_batches=[]) for i in range(PARTITIONS)
         ]
@@ -118,7 +118,7 @@ class Member:
             topics=[kind(topic_id=self.topic_id, partitions=asked)],
         )
         (topic,) = self.raw.ask(request, 1).responses
-        late = {ErrorCode.INVALID_RECORD_STATE}  # a busy machine may take longer than records are locked
+        late = {ErrorCode.INVALID_RECORD_STATE}  # the acquisition locks may expire on a busy machine
         assert {ErrorCode(part.error_code) for part in topic.partitions} <= {ErrorCode.NONE, *late}
 
     def describe(self) -> None:
@@ -133,7 +133,7 @@ async def test_members_with_thousands_of_partitions(node: Node, watch: Watch) ->
         await asyncio.to_thread(produce, raw, PARTITIONS)
         await asyncio.to_thread(find_coordinator, raw)
         held: dict[str, list[tuple[float, str]]] = {}
-        for turn in range(TRIES):  # until each was short enough once: others only add to it
+        for turn in range(TRIES):  # retry until each step was under the limit once, as noise only adds time
             member = await asyncio.to_thread(Member, raw, f"group {turn}")
             await asyncio.to_thread(member.begin_at_the_oldest)
             for ask in (member.join, member.fetch, member.describe, member.acknowledge):

@@ -1,6 +1,6 @@
-"""Nodes on hosts of their own, each with a properties file that names no host for a listener, and a client beside them.
+"""Tests nodes on separate simulated hosts, with listeners that specify no host name.
 
-The hosts have names, cables that can be pulled, and a name server that never answers.
+The hosts have their own names, links that can be taken down, and a DNS server that never responds.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ CLIENT = "laptop"
 CLUSTER_ID = "4L6g3nShT-eMCtK--X86sw"
 PATIENCE_S = 60.0
 STOP_S = 20.0
-"""A container's engine would have lost its patience before; a name that is looked up here takes a minute and a half."""
+"""Stop timeout. It is longer than a container engine's grace period, but shorter than a 90 s DNS timeout."""
 PROPERTIES = """
 process.roles=broker,controller
 node.id={id}
@@ -63,11 +63,11 @@ while read < count:
 consumer.close()  # the next one would wait for it
 print(read)
 """
-"""One round of a client: as many brokers are alive, thirty records more go to all partitions, a group reads all."""
+"""A client script that waits for a broker count, produces 30 records, and consumes all records in a group."""
 
 
 class HostedNode(BrokerProcess):
-    """A node of the cluster on its host."""
+    """A cluster node that runs on a simulated host."""
 
     def __init__(self, hosts: Hosts, home: Path, name: str, **properties: str) -> None:
         self._hosts = hosts
@@ -85,7 +85,7 @@ class HostedNode(BrokerProcess):
         return self._hosts.command(self.name, super().command())
 
     def has_said(self, text: str) -> None:
-        """Wait until it has."""
+        """Wait until the node's log contains `text`."""
         wait_until(lambda: text in self.tail(1000), f"{self.name} says {text!r}", PATIENCE_S)
 
 
@@ -119,7 +119,8 @@ def test_three_hosts_are_a_cluster_that_a_fourth_uses_while_one_is_cut_off(tmp_p
             node.wait_ready(PATIENCE_S)
         named, read = client_round(hosts, 3, 30)
         assert len(set(named.split())) == 3
-        assert set(named.split()) <= {*NODES, *hosts.addresses.values()}  # who was asked is named as it was dialled
+        # a broker advertises the address that was dialed
+        assert set(named.split()) <= {*NODES, *hosts.addresses.values()}
         assert read == "30"
         hosts.cut_off("kafka-3")
         assert client_round(hosts, 2, 60)[1] == "60"
@@ -142,7 +143,7 @@ def test_nodes_that_are_cut_off_say_so_and_stop_at_once(tmp_path: Path) -> None:
             node.wait_ready(PATIENCE_S)
         for node in nodes:
             hosts.cut_off(node.name)
-        for node in nodes:  # who had led, and who had followed
+        for node in nodes:  # both the former leader and the followers
             node.has_said(
                 "Waiting for a leader of the metadata quorum (an election needs 2 of the controllers [1, 2, 3])"
             )

@@ -1,9 +1,9 @@
-"""The image in a container engine: its own compose file, and files written for other images with only `image` changed.
+"""Runs the image in a container engine, with its own Compose file and with files written for other images.
 
-    docker build -t blumfeld . && BLUMFELD_COMPOSE="docker compose" make test ARGS="-n 0 tests/launch/test_image.py"
+Build the image with `docker build -t blumfeld .`, set BLUMFELD_COMPOSE to `docker compose` or `podman-compose`, and run
+`make test ARGS="-n 0 tests/launch/test_image.py"`.
 
-Not run without that variable (`podman-compose` will do as well), because it takes ports of this machine: 9092, 9101 and
-19092 to 39094.
+The tests are skipped without that variable, because they bind fixed host ports: 9092, 9101 and 19092 to 39094.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from blumfeld.testing import Kafka
 COMPOSE = shlex.split(os.environ.get("BLUMFELD_COMPOSE", ""))
 ENGINE = COMPOSE[0].removesuffix("-compose") if COMPOSE else ""
 TIMES = int(os.environ.get("BLUMFELD_TIMES", "2"))
-"""How often each project is stopped, taken down and started again."""
+"""The number of times each project is stopped, removed and started again."""
 ROOT = Path(__file__).parents[2]
 FOREIGN = Path(__file__).parent / "compose"
 PATIENCE_S = 120.0
@@ -39,14 +39,14 @@ def run(*command: str) -> str:
 
 
 class Project:
-    """The containers of one compose file."""
+    """The containers of one Compose file."""
 
     def __init__(self, name: str, file: Path) -> None:
         self._compose = [*COMPOSE, "-p", f"blumfeld-{name}", "-f", str(file)]
         self._label = f"label=com.docker.compose.project=blumfeld-{name}"
 
     def up(self) -> None:
-        """Started, and containers that only do something first have done it."""
+        """Start the project and wait for its init containers to finish."""
         run(*self._compose, "up", "-d")
         for name in self._containers():
             if "first" in name:
@@ -56,7 +56,7 @@ class Project:
         run(*self._compose, "down", *options)
 
     def stop(self) -> dict[str, str]:
-        """The exit code of each container."""
+        """Stop the project and return each container's exit code."""
         run(*self._compose, "stop")
         return {name: run(ENGINE, "inspect", name, "--format", "{{.State.ExitCode}}") for name in self._containers()}
 

@@ -1,4 +1,4 @@
-"""KAFKA_CREATE_TOPICS: topics that are there when the broker is ready."""
+"""Tests that the topics in KAFKA_CREATE_TOPICS exist when the broker is ready."""
 
 from __future__ import annotations
 

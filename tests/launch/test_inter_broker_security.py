@@ -1,4 +1,4 @@
-"""Nodes that show each other who they are: replication, the quorum, transactions, and clients' requests passed on."""
+"""Tests authentication between nodes for replication, the quorum, transactions and forwarded requests."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ BY_SCRAM = {
 
 @pytest.mark.parametrize("properties", [BY_PLAIN, BY_CERTIFICATE, BY_SCRAM], ids=["plain", "certificate", "scram"])
 def test_nodes_let_each_other_in(tmp_path: Path, properties: dict[str, str]) -> None:
-    """Access control shows as whom they come: nobody else may replicate, vote or register."""
+    """Only super users may replicate, vote or register, so success proves that nodes get the right principal."""
     clients = {
         "sasl.enabled.mechanisms": "PLAIN",
         "listener.name.clients.plain.sasl.jaas.config": plain_users("-", "-", admin="a", guest="g"),
@@ -84,7 +84,7 @@ def test_nodes_let_each_other_in(tmp_path: Path, properties: dict[str, str]) -> 
 
         admin = AdminClient(client("admin"))
         admin.create_topics([NewTopic("t", 3, 3)])["t"].result(PATIENCE_S)
-        # A request that a broker passes on is the client's own, at whichever node the controller is.
+        # A forwarded request is authorized as the client, whichever node is the active controller.
         for node in (1, 2, 3):
             guest = AdminClient({**client("guest"), "bootstrap.servers": f"127.0.0.1:{trio.ports[node, 'CLIENTS']}"})
             with pytest.raises(KafkaException) as refusal:
@@ -149,7 +149,7 @@ def test_a_node_with_a_wrong_secret_says_who_refuses_it(tmp_path: Path) -> None:
 
 
 def access(tmp_path: Path, *, is_alone: bool, **properties: str) -> GivesAccess:
-    """How a broker with a SASL_SSL listener is let in by the others."""
+    """Return the outbound security settings of a broker with a SASL_SSL inter-broker listener."""
     settings = {
         **Certificates(tmp_path).server_properties(),
         "listeners": "SASL_SSL://:1,CONTROLLER://:2",
@@ -189,14 +189,14 @@ def test_what_cannot_work_is_refused_at_the_start(tmp_path: Path, changes: dict[
     with pytest.raises(ConfigError, match=said) as refusal:
         access(tmp_path, is_alone=False, **{**ALL, **changes})
     assert "secret" not in str(refusal.value)
-    access(tmp_path, is_alone=True, **{**ALL, **changes})  # who has nobody to dial need not know how
+    access(tmp_path, is_alone=True, **{**ALL, **changes})  # a single node needs no outbound credentials
 
 
 async def test_what_is_shown_is_renewed(tmp_path: Path) -> None:
     shown = access(tmp_path, is_alone=False, **ALL)
     first = shown.now()
     assert shown.now() is first
-    renewed = Path(Certificates(tmp_path).server)  # writes all files again
+    renewed = Path(Certificates(tmp_path).server)  # rewrites all certificate files
     assert renewed.exists()
     for _ in range(500):
         if shown.now() is not first:

@@ -1,4 +1,4 @@
-"""A data directory keeps its profile, settings and properties file, but never an open control port."""
+"""Tests that a data directory saves its profile, settings and properties file, but never an open control port."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def child(data: Path, node: int) -> Config:
 
 @pytest.fixture(params=["one broker", "three brokers", "log directory"])
 def data(request: pytest.FixtureRequest, tmp_path: Path) -> Path:
-    """Return a data directory of each kind."""
+    """A data directory of each kind."""
     path = tmp_path / "data"
     if request.param == "log directory":
         path.mkdir()

@@ -1,4 +1,4 @@
-"""Inputs that resemble unenforceable security settings, and leave no listener open, do not stop the start."""
+"""Tests that harmless inputs which resemble unenforceable security settings do not fail the start."""
 
 from __future__ import annotations
 

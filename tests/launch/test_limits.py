@@ -1,4 +1,4 @@
-"""Limits of a whole broker process: memory, open files."""
+"""Tests the memory and open file limits of a broker process."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ MIB = 1 << 20
 
 
 def append(raw: Raw, topic: str, size: int) -> int:
-    """Append one record of `size` bytes; the error code."""
+    """Produce one record of `size` bytes and return the error code."""
     batch = build_batch([Record(0, int(time.time() * 1000), b"k", bytes(size))])
     partition = ProduceRequest.Topic.Partition(index=0, records=batch)
     data = ProduceRequest.Topic(name=topic, partition_data=[partition])
@@ -34,7 +34,7 @@ def append(raw: Raw, topic: str, size: int) -> int:
 
 
 def commit(raw: Raw, topic: str) -> int:
-    """Commit an offset from outside a group; the error code."""
+    """Commit an offset without joining the group and return the error code."""
     partition = OffsetCommitRequest.Topic.Partition(partition_index=0, committed_offset=1, committed_metadata="")
     request = OffsetCommitRequest(
         group_id="group", member_id="", topics=[OffsetCommitRequest.Topic(name=topic, partitions=[partition])]
@@ -57,7 +57,7 @@ def test_a_broker_in_memory_refuses_more_than_it_may_keep_and_goes_on_when_topic
     with Cluster(config={"blumfeld.memory.max.bytes": str(8 * MIB)}) as cluster:
         full, other = cluster.kafka.topic(), cluster.kafka.topic()
         with Raw(cluster.bootstrap_servers) as raw:
-            raw.ask(FindCoordinatorRequest(key="group"), 1)  # makes the offsets topic
+            raw.ask(FindCoordinatorRequest(key="group"), 1)  # creates the offsets topic
             wait_until(lambda: commit(raw, full) == ErrorCode.NONE)
             taken = 0
             while append(raw, full, 500_000) == ErrorCode.NONE:
@@ -102,7 +102,7 @@ def test_segment_files_take_half_of_what_the_process_may_open(limit: int | None,
 
 
 def test_connections_leave_descriptors_for_the_logs(tmp_path: Path) -> None:
-    """However many clients come, every partition can be written, and no directory goes offline."""
+    """With too many clients, every partition stays writable and no log directory goes offline."""
     resource = pytest.importorskip("resource")
     if not hasattr(resource, "prlimit"):
         pytest.skip("the limits of another process can't be set here")

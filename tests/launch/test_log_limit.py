@@ -1,4 +1,4 @@
-"""Every statement may write so many lines in a while, and says how many it left out."""
+"""Tests that each log statement is rate limited and reports how many lines were suppressed."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from blumfeld.launch.log_limit import BURST, INTERVAL_S, LogLimit
 
 
 class Scene:
-    """A logger whose handler is limited, by a clock that stands still."""
+    """A logger with a rate-limited handler and a manual clock."""
 
     def __init__(self) -> None:
         self.clock = ManualClock()

@@ -1,4 +1,4 @@
-"""One node in this process: what it does beside serving."""
+"""Tests the background work and shutdown of an in-process node."""
 
 from __future__ import annotations
 

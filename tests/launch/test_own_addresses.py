@@ -1,4 +1,4 @@
-"""Where others are told to find a node, by what its configuration and its host's names say."""
+"""Tests how a node derives its advertised address from its configuration and host names."""
 
 from __future__ import annotations
 
@@ -99,7 +99,7 @@ async def test_a_controller_on_loopback_is_refused_where_others_are_elsewhere() 
     await check_controllers(names, EVERYWHERE, VOTERS)
     await check_controllers(
         names, here, "controller.quorum.voters=1@10.9.0.7:9093"
-    )  # itself, behind an address it lacks
+    )  # the node itself, behind a translated address
     await check_controllers(names, here, "controller.quorum.voters=1@kafka-1:9093,2@kafka-1:9193,3@unheard-of:9093")
 
 

@@ -1,4 +1,4 @@
-"""Plans: ports, identities, and what a directory keeps between starts."""
+"""Tests cluster plans: ports, node identities, and their persistence across restarts."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def test_free_ports_are_distinct_and_below_those_of_outgoing_connections() -> No
 
 
 def between(monkeypatch: pytest.MonkeyPatch, first: int, last: int) -> None:
-    """Ports are picked from these only."""
+    """Restrict port selection to the range from `first` to `last`."""
     monkeypatch.setattr(ports, "FIRST_PORT", first)
     monkeypatch.setattr(ports, "LAST_PORT", last)
 

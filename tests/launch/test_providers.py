@@ -1,4 +1,4 @@
-"""Config providers and `${name}` in JAAS files: the provided value authenticates, the placeholder never does."""
+"""Tests config providers and `${name}` in JAAS files: the resolved value authenticates, the placeholder never does."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""One broker grows to three controllers, as docs/guides/quorum.md says; the first one goes; disks are lost and replaced."""
+"""Tests growing a quorum from one to three controllers, removing voters, and replacing lost disks."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def ask(port: int, request: Request) -> Any:
 
 
 def voters(port: int) -> dict[int, bytes]:
-    """The directories of the quorum's voters, by node."""
+    """Return the directory ID of each voter, by node ID."""
     topic = DescribeQuorumRequest.Topic
     asked = topic(topic_name=METADATA_TOPIC, partitions=[topic.Partition(partition_index=0)])
     try:
@@ -54,7 +54,7 @@ def voters(port: int) -> dict[int, bytes]:
 
 
 class Shop:
-    """`blumfeld up --data shop`, and who joins it."""
+    """A cluster that starts as `blumfeld up --data shop`, and the nodes that join it."""
 
     def __init__(self, home: Path) -> None:
         self.home = home
@@ -67,7 +67,7 @@ class Shop:
         return port
 
     def write(self, node: int) -> str:
-        """Its properties, as printed there."""
+        """Write the node's properties as shown in the quorum guide and return the path."""
         listeners = ",".join(f"{name}://{HOST}:{self.ports[node, name]}" for name in ("PLAINTEXT", "CONTROLLER"))
         lines = [
             f"listeners={listeners}",
@@ -147,7 +147,7 @@ def test_one_broker_grows_to_three_controllers(shop: Shop, tmp_path: Path) -> No
 
 
 def test_a_broker_of_a_cluster_that_lost_its_directory_takes_its_own_place(tmp_path: Path) -> None:
-    """Its votes of before were lost with it: it must not be taken for the one that gave them."""
+    """Its earlier votes were lost with the directory, so it must not keep its old voter identity."""
     with Cluster(brokers=3, data=tmp_path, timeout_s=READY_S) as cluster:
         topic = cluster.kafka.topic(partitions=3)
         wait_for_isr(cluster, topic)
@@ -163,7 +163,7 @@ def test_a_broker_of_a_cluster_that_lost_its_directory_takes_its_own_place(tmp_p
 
 
 def start_static(shop: Shop, *nodes: int) -> None:
-    """Brokers that are the voters of `controller.quorum.voters`."""
+    """Start combined nodes that form a static quorum with `controller.quorum.voters`."""
     addresses = {node: f"{HOST}:{shop.ports[node, 'CONTROLLER']}" for node in nodes}
     for node in nodes:
         settings = {
@@ -185,7 +185,7 @@ def kraft_version(port: int) -> int:
 
 
 def raise_kraft_version(port: int, *, validate_only: bool = False) -> str | None:
-    """None, or why not."""
+    """Upgrade kraft.version to 1. Return the error message, or None on success."""
     update = UpdateFeaturesRequest.FeatureUpdate(feature="kraft.version", max_version_level=1, upgrade_type=1)
     response = ask(port, UpdateFeaturesRequest(feature_updates=[update], validate_only=validate_only))
     return response.error_message if response.error_code else None

@@ -1,4 +1,4 @@
-"""The ready file of a node that serves, and of one that does not."""
+"""Tests when the ready file is written and removed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Configurations as users write them, in real broker processes."""
+"""Tests realistic user configurations with real broker processes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`blumfeld recover` and the accidents that it repairs, with real processes."""
+"""Tests `blumfeld recover` and the failures that it repairs, with real processes."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def flip(path: Path, position: int) -> None:
 
 @contextmanager
 def started(data: Path, *arguments: str) -> Iterator[str]:
-    """Start a data directory on the ports that it keeps, and yield its bootstrap servers."""
+    """Start a data directory on its saved ports and yield its bootstrap servers."""
     process = BrokerProcess(["up", "--data", str(data), *arguments], ready_file=f"{data}.ready", log_file=f"{data}.log")
     process.start()
     try:
@@ -260,7 +260,7 @@ def kill(trio: Trio, *nodes: int) -> None:
 
 
 def variables(trio: Trio, node: int) -> dict[str, str]:
-    """Describe a node as a container's environment does."""
+    """Return the node's properties as `KAFKA_*` environment variables."""
     properties = (line.partition("=") for line in trio.write(node).read_text().splitlines())
     return {f"KAFKA_{name.upper().replace('.', '_')}": value for name, _, value in properties if value}
 
@@ -337,7 +337,8 @@ def test_a_copy_of_one_node_runs_beside_its_cluster(trio: Trio, tmp_path: Path) 
     (tmp_path / "copy").mkdir()
     shutil.copytree(trio.home / "1", tmp_path / "copy" / "1")
     trio.start()
-    with Trio(tmp_path / "copy", trio.listeners, trio.properties) as copy:  # it still names the original's voters
+    # the copy's configuration still lists the original's voters
+    with Trio(tmp_path / "copy", trio.listeners, trio.properties) as copy:
         recover("copy", "--config", copy.write(1), "--execute")
         copy.start(1)
         copy.wait_ready()

@@ -1,4 +1,4 @@
-"""What a start would use, from everything that was said."""
+"""Tests how options, variables and files resolve to a node's effective configuration."""
 
 from __future__ import annotations
 
@@ -112,7 +112,7 @@ def test_data_are_found_where_an_image_left_them(kept: str, tmp_path: Path) -> N
 
 
 def test_data_are_found_where_0_1_0_put_them_beside_data(file: str, tmp_path: Path) -> None:
-    """There log.dirs won over --data, and a path with a comma became two."""
+    """In 0.1.0, log.dirs overrode --data, and a path with a comma was split into two."""
     for data, configured, directory in (("home", file, "logs"), ("a,b", None, "a")):
         home = f"{tmp_path}/{data}"
         plan = found(data=home).plan
@@ -147,7 +147,8 @@ def test_who_is_told_localhost_alone_need_not_be_served_elsewhere() -> None:
     localhost, host = ({"KAFKA_ADVERTISED_LISTENERS": f"PLAINTEXT://{name}:9092"} for name in ("localhost", "broker"))
     for brokers in None, 3:
         assert listeners(localhost, brokers=brokers) == "PLAINTEXT://localhost:9092"
-        assert listeners(localhost | image, brokers=brokers) == "PLAINTEXT://:9092"  # whose port is published
+        # a container's published port needs all interfaces
+        assert listeners(localhost | image, brokers=brokers) == "PLAINTEXT://:9092"
         assert listeners(host, brokers=brokers) == "PLAINTEXT://:9092"
 
 

@@ -1,4 +1,4 @@
-"""Nodes that are broker or controller alone (`process.roles`), as processes, and the directories they start from."""
+"""Tests broker-only and controller-only nodes (`process.roles`), and `blumfeld format`."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ PATIENCE_S = 60.0
 
 
 def formatted(*arguments: str) -> str:
-    """What `blumfeld format ARGUMENTS` prints."""
+    """Run `blumfeld format ARGUMENTS` and return its output."""
     done = subprocess.run(
         [sys.executable, "-m", "blumfeld", "format", *arguments],
         capture_output=True,
@@ -93,7 +93,7 @@ class Split:
             process.wait_ready(READY_S)
 
     def stop(self) -> list[int]:
-        """Brokers first: nobody could let them go without controllers."""
+        """Stop the brokers first, because their controlled shutdown needs the controllers."""
         return [self.processes[node].stop() for node in (*BROKERS, *CONTROLLERS)]
 
     @property
@@ -111,7 +111,7 @@ class Split:
         return asyncio.run(ask())
 
     def active(self, other_than: int = -1) -> int:
-        """The active controller, as a broker knows it; waits until there is one, which is another than that."""
+        """Wait for an active controller other than `other_than` and return its ID."""
         topic = DescribeQuorumRequest.Topic
         asked = topic(topic_name="__cluster_metadata", partitions=[topic.Partition(partition_index=0)])
         found = -1

@@ -1,4 +1,4 @@
-"""Secrets given everywhere where they may be given, and searched in all that a cluster writes, says and answers."""
+"""Passes secrets through every possible input and checks that none appears in files, logs or responses."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ PATIENCE_S = 60
 
 
 class Planted:
-    """Secrets by where they were planted."""
+    """Random secrets, keyed by the input through which each was passed."""
 
     def __init__(self) -> None:
         self.secrets: dict[str, bytes] = {}
@@ -40,7 +40,7 @@ class Planted:
         return secret
 
     def found_in(self, text: bytes) -> list[str]:
-        """Which of them are there, as they are, in base64 or in hexadecimal digits."""
+        """Return the keys of the secrets that occur in `text` verbatim, in base64 or in hexadecimal."""
         return [
             where
             for where, secret in self.secrets.items()

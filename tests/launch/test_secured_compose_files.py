@@ -1,5 +1,7 @@
-"""Compose files with logins and encryption, as the images of Bitnami, Confluent and Apache have them: two nodes each,
-which have to let each other in. Host names are replaced, and so are paths below /etc/kafka/secrets."""
+"""Tests two-node clusters with the SASL and TLS settings of Bitnami's, Confluent's and Apache's Compose files.
+
+Host names and paths under /etc/kafka/secrets are replaced with local ones.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +20,7 @@ __all__ = ["services"]
 
 
 def of_bitnami(directory: Path) -> tuple[dict[str, str], dict[str, str]]:
-    """Users in variables; controllers log in, too."""
+    """Return node and client settings with users in variables and SASL between controllers."""
     nodes = {
         "KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP": (
             "CONTROLLER:SASL_PLAINTEXT,INTERNAL:SASL_PLAINTEXT,CLIENT:SASL_PLAINTEXT"
@@ -41,7 +43,7 @@ def of_bitnami(directory: Path) -> tuple[dict[str, str], dict[str, str]]:
 
 
 def of_confluent(directory: Path) -> tuple[dict[str, str], dict[str, str]]:
-    """Logins in a file that KAFKA_OPTS names."""
+    """Return node and client settings with users in a JAAS file named in KAFKA_OPTS."""
     logins = directory / "kafka_server_jaas.conf"
     logins.write_text(f"KafkaServer {{\n  {plain_users('admin', 'secret', admin='secret', alice='a')}\n}};\n")
     certificates = Certificates(directory)
@@ -64,7 +66,7 @@ def of_confluent(directory: Path) -> tuple[dict[str, str], dict[str, str]]:
 
 
 def of_apache(directory: Path) -> tuple[dict[str, str], dict[str, str]]:
-    """Certificates on both sides, of names that nobody checks."""
+    """Return node and client settings for mutual TLS without host name verification."""
     certificates = Certificates(directory)
     stores = {f"KAFKA_{name.upper().replace('.', '_')}": v for name, v in certificates.server_properties().items()}
     nodes = {

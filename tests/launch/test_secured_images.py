@@ -1,4 +1,4 @@
-"""Real clients against broker processes that are configured as for Apache's and Bitnami's images."""
+"""Tests real clients against broker processes that are configured as for Apache's and Bitnami's images."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from tests.security.tls.test_trust_stores_with_keys import key_entry
 
 __all__ = ["services"]
 
-# An unprivileged user cannot create /bitnami, so the namespace gets a root that repeats the real one.
+# An unprivileged user cannot create /bitnami, so the namespace gets a new root that mirrors the real one.
 ROOT_WITH_BITNAMI = """
 mkdir '{root}'
 mount -t tmpfs tmpfs '{root}'

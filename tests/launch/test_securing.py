@@ -1,4 +1,4 @@
-"""A cluster in use moves from plaintext to SASL_SSL in three rolling restarts, as the security guide describes."""
+"""Moves a cluster under load from plaintext to SASL_SSL in three rolling restarts, as in the security guide."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ PROTOCOLS = "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,BROKERS:SASL_SSL,CONTROLLE
 
 
 def voters_listen(trio: Trio) -> dict[int, set[str]]:
-    """By which listeners the voters are known."""
+    """Return the listener names of each voter."""
     known = voters_known_at(trio.ports[1, "PLAINTEXT"])
     return {node: {address.partition("://")[0] for address in addresses} for node, addresses in known.items()}
 
 
 class Reader:
-    """A member of a group that reads all the time."""
+    """A group member that consumes continuously in a background thread."""
 
     def __init__(self, servers: str, topic: str) -> None:
         self.values: list[int] = []
@@ -70,17 +70,17 @@ def test_a_plain_cluster_is_secured_by_rolling_restarts(tmp_path: Path) -> None:
             topic = kafka.topic(partitions=1)
             with SteadyProducer(servers, topic) as producer:
                 reader = Reader(servers, topic)
-                # 1. New listeners beside the old ones.
+                # 1. Add the secure listeners.
                 trio.properties = {**security, "inter.broker.listener.name": "PLAINTEXT"}
                 trio.listeners = ("PLAINTEXT", "CONTROLLER", "BROKERS", "CONTROLLER_SECURE")
                 trio.roll()
                 both = {key: {"CONTROLLER", "CONTROLLER_SECURE"} for key in NODES}
                 wait_until(lambda: voters_listen(trio) == both, "the voters are known by both", PATIENCE_S)
-                # 2. Nodes use the new ones.
+                # 2. Switch inter-node traffic to the secure listeners.
                 trio.properties["inter.broker.listener.name"] = "BROKERS"
                 trio.listeners = ("PLAINTEXT", "CONTROLLER_SECURE", "CONTROLLER", "BROKERS")
                 trio.roll()
-                # 3. The old one goes.
+                # 3. Remove the plaintext controller listener.
                 trio.listeners = ("PLAINTEXT", "CONTROLLER_SECURE", "BROKERS")
                 trio.roll()
                 secure = {key: {"CONTROLLER_SECURE"} for key in NODES}

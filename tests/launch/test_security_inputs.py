@@ -113,7 +113,7 @@ APPLIED_VARIABLES = {
 
 _OAUTH = {"KAFKA_SASL_ENABLED_MECHANISMS": "OAUTHBEARER"}
 REFUSED: list[tuple[str, dict[str, str]]] = [
-    # the name that the error must mention, and the variables beside those of a SASL_SSL listener
+    # (text that the error must contain, variables added to those of a SASL_SSL listener)
     *(
         (name, {variable_of(name): JAVA})
         for name in (
@@ -168,7 +168,7 @@ _ZOOKEEPER = "there is no ZooKeeper to connect to"
 _JMX = "there is no JMX port"
 _CLIENT_FILES = "only affects the producer.properties and consumer.properties that Bitnami's image writes"
 HARMLESS_PROPERTIES = {
-    # Each is accepted with a warning. A name that ends in a dot stands for all options without effect below it.
+    # Each is accepted with a warning. A name ending in a dot covers all ignored options with that prefix.
     "client.quota.callback.class": "limits rates, not access",
     "early.start.listeners": "opens listeners earlier; here client listeners wait for the ACLs",
     "sasl.client.callback.handler.class": _OUTBOUND,

@@ -1,4 +1,4 @@
-"""A broker that is told to end: once, or by everybody at once."""
+"""Tests a broker that receives repeated termination signals."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.launch.brokers import running
 
 
 def test_a_broker_that_is_told_to_end_again_and_again_ends_cleanly(tmp_path: Path) -> None:
-    """`timeout` tells its child, and then the group that the child is in."""
+    """`timeout`, for example, signals its child and then the child's process group."""
 
     def has_ended() -> bool:
         broker.process.signal(signal.SIGTERM)

@@ -1,4 +1,4 @@
-"""What a stranger gets of a broker that wants to know who comes: from outside, at each of its ports."""
+"""Tests what an unauthenticated client can do on each port of a secured broker."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def test_a_stranger_is_answered_nothing_but_the_way_to_a_login(
 
 
 def test_strangers_fill_no_memory(guarded: Guarded) -> None:
-    """Each begins a message of a login that is as large as may be, and never ends it."""
+    """Each connection starts a SASL message of the maximum size and never completes it."""
     before = rss_bytes(guarded.cluster.broker.pid)
     with ExitStack() as stack:
         connections = [stack.enter_context(Raw(guarded.addresses["SASL_PLAINTEXT"])) for _ in range(4 * MOST_LARGE)]

@@ -1,4 +1,4 @@
-"""`blumfeld up --brokers 3` as a user sees it: one log, brokers that are killed and started again, a clean end."""
+"""Tests the supervisor of `blumfeld up --brokers N`: combined logs, restarts and clean shutdown."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def supervised(home: Path, *arguments: str, in_memory: bool = False) -> Iterator
 
 
 def starts(home: Path, node: int) -> int:
-    """How often that node said that it serves."""
+    """Return how many times the node has logged that it is ready."""
     said = (home / "log").read_text()
     return len(re.findall(rf"^node {node} \| blumfeld \S+  node {node}  ready", said, re.MULTILINE))
 
@@ -138,7 +138,7 @@ def test_whose_memory_is_gone_is_another_voter_where_others_can_elect_a_leader(
     assert kept.nodes[1:] == plan.nodes[1:]
 
 
-# Children that do as the test says.
+# Fake child processes
 
 NEVER_READY = "import sys; sys.stdin.read()"
 ENDS = "import sys; print('no reason'); sys.exit(3)"
@@ -172,7 +172,7 @@ def signals() -> Iterator[None]:
 
 
 def supervisor(home: Path, monkeypatch: pytest.MonkeyPatch, *programs: str, python: str = sys.executable) -> Supervisor:
-    """A supervisor whose children run these programs, the last one by that interpreter."""
+    """Return a supervisor whose children run `programs`. The last child uses the interpreter `python`."""
 
     def command(self: BrokerProcess) -> list[str]:
         node_id = int(self._arguments[-1])
@@ -216,7 +216,7 @@ def test_nodes_are_told_in_order_whoever_is_ready_first(tmp_path: Path, monkeypa
 
 
 class Unread(io.StringIO):
-    """Output whose reader has gone."""
+    """An output stream whose reader has closed the pipe."""
 
     def write(self, text: str) -> int:
         raise BrokenPipeError
@@ -229,7 +229,7 @@ def test_output_that_nobody_reads_ends_nobody(tmp_path: Path, monkeypatch: pytes
     assert all_of_them.start() is not None
     wait_until(lambda: "line 999" in (tmp_path / "2.log").read_text(), "all lines are in the log", READY_S)
     threading.Timer(1.0, os.kill, (os.getpid(), signal.SIGTERM)).start()
-    all_of_them.watch()  # the first one ends meanwhile
+    all_of_them.watch()  # the first child exits during this call
     assert all_of_them.stop() == 0
 
 

@@ -1,4 +1,4 @@
-"""User-written files mean the same in every common encoding."""
+"""Tests that user-written files are read the same in every common encoding."""
 
 from __future__ import annotations
 

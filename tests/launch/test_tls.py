@@ -1,4 +1,4 @@
-"""A broker whose clients speak TLS: others' libraries, our own commands, and what is said where it cannot be."""
+"""Tests TLS listeners with third-party clients and Blumfeld's commands, including error messages."""
 
 from __future__ import annotations
 
@@ -32,11 +32,11 @@ PATIENCE_S = 60
 
 
 class Served(NamedTuple):
-    """One broker with a plain listener and one with TLS."""
+    """A broker with a plaintext listener and a TLS listener."""
 
     broker: Running
     address: str
-    """Of the one with TLS."""
+    """The address of the TLS listener."""
     certificates: Certificates
 
 
@@ -118,7 +118,7 @@ def test_records_go_through(served: Served, client: Any) -> None:
 
 
 def blumfeld(served: Served, tmp_path: Path, *arguments: str, **properties: str) -> subprocess.CompletedProcess[str]:
-    """A command with a file for --command-config."""
+    """Run a `blumfeld` command with TLS settings in a `--command-config` file."""
     given = {
         "security.protocol": "SSL",
         "ssl.truststore.type": "PEM",
@@ -156,7 +156,7 @@ def connected(address: str, certificates: Certificates) -> ssl.SSLSocket:
 
 
 def number(address: str, certificates: Certificates) -> Any:
-    """Of the certificate that who connects is shown."""
+    """Return the serial number of the certificate that the listener presents."""
     with connected(address, certificates) as connection:
         return (connection.getpeercert() or {})["serialNumber"]
 

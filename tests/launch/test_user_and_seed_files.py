@@ -1,4 +1,4 @@
-"""User files and seed files, as people write and save them."""
+"""Tests encodings, comments and duplicate keys in user files and seed files."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""Three nodes, each controller and broker, in processes with properties of their own, which may change from start to
-start."""
+"""Runs three combined nodes as processes, with properties that can change between restarts."""
 
 from __future__ import annotations
 
@@ -25,12 +24,12 @@ DIRECTORIES = {1: "AAAAAAAAQAC5AAAAAAAAAQ", 2: "AAAAAAAAQAC5AAAAAAAAAg", 3: "AAA
 
 
 def plain_users(user: str, password: str, **users: str) -> str:
-    """A broker's login module: who it is itself, and whom it lets in."""
+    """Return a PLAIN JAAS entry with the broker's own credentials and the users that it accepts."""
     return jaas("PLAIN", username=user, password=password, **{f"user_{name}": users[name] for name in users})
 
 
 def voters_known_at(port: int) -> dict[int, set[str]]:
-    """The voters' listeners as `NAME://host:port`; none where nobody there knows."""
+    """Return each voter's listeners as `NAME://host:port`, or nothing if the node cannot describe the quorum."""
     topic = DescribeQuorumRequest.Topic
     request = DescribeQuorumRequest(
         topics=[topic(topic_name=METADATA_TOPIC, partitions=[topic.Partition(partition_index=0)])]
@@ -52,8 +51,10 @@ def voters_known_at(port: int) -> dict[int, set[str]]:
 
 
 class Trio:
-    """`listeners`: their names, in the order of `ports`; `properties`: of all nodes. A name that begins with CONTROLLER
-    is a controller's."""
+    """Three combined broker and controller nodes that share listener names and properties.
+
+    A listener whose name starts with CONTROLLER is a controller listener.
+    """
 
     def __init__(self, home: Path, listeners: tuple[str, ...], properties: Mapping[str, str]) -> None:
         self.home = home
@@ -65,10 +66,10 @@ class Trio:
         self.listeners = listeners
         self.properties = dict(properties)
         self.own: dict[int, dict[str, str]] = {node: {} for node in NODES}
-        """Properties of one node alone."""
+        """Property overrides for each node."""
 
     def listen(self, node: int, listeners: tuple[str, ...], taken: set[int] | None = None) -> None:
-        """Have ports for these."""
+        """Allocate ports for any of these listeners that have none yet."""
         taken = set(self.ports.values()) if taken is None else taken
         for name in listeners:
             if (node, name) not in self.ports:
@@ -79,7 +80,7 @@ class Trio:
         return ",".join(f"{HOST}:{self.ports[node, listener]}" for node in NODES)
 
     def format(self, *arguments: str) -> None:
-        """Make a quorum that can change, whose voters are all three."""
+        """Format the nodes as a dynamic quorum in which all three are voters."""
         controller = next(name for name in self.listeners if name.startswith("CONTROLLER"))
         voters = ",".join(f"{n}@{HOST}:{self.ports[n, controller]}:{DIRECTORIES[n]}" for n in NODES)
         for node in NODES:
@@ -90,7 +91,7 @@ class Trio:
             assert done.returncode == 0, done.stderr
 
     def write(self, node: int) -> Path:
-        """Its server.properties."""
+        """Write the node's server.properties and return its path."""
         controllers = [name for name in self.listeners if name.startswith("CONTROLLER")]
         properties = {
             "node.id": str(node),
@@ -125,7 +126,7 @@ class Trio:
             process.wait_ready(READY_S)
 
     def roll(self) -> None:
-        """One after the other begins anew, with today's listeners and properties."""
+        """Restart the nodes one at a time with the current listeners and properties."""
         for node in NODES:
             self.listen(node, self.listeners)
         for node in NODES:

@@ -1,4 +1,4 @@
-"""Logins in the file that KAFKA_OPTS names."""
+"""Tests the JAAS file named in KAFKA_OPTS."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Key stores as the images of others have them mounted."""
+"""Tests key stores that are mounted as for Apache's and Bitnami's images."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Continued lines and escapes in `KAFKA_*` values."""
+"""Tests line continuations and escapes in `KAFKA_*` values."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Access control lists in words."""
+"""Tests the parsing of `--acl` options."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from blumfeld.security.acls import Operation, PatternType, Permission, ResourceT
 
 
 def said(text: str) -> set[str]:
-    """Each ACL in short: `User:alice read topic orders`; what is usual is left out."""
+    """Return each ACL in the short form `User:alice read topic orders`, omitting defaults."""
     return {
         " ".join(
             [

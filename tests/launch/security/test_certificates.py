@@ -1,4 +1,4 @@
-"""`up --tls`: a CA of the cluster's own, which stays, and files by which clients get in."""
+"""Tests the persistent CA and the client config files that `up --tls` creates."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Clusters that let in only clients that show something: what nodes are told, and who can read what is kept."""
+"""Tests the node configuration and file permissions of secured clusters."""
 
 from __future__ import annotations
 

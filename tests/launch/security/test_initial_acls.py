@@ -1,4 +1,4 @@
-"""`up --acl`: what a cluster is told, now and when it starts again."""
+"""Tests `up --acl` on the first start and on restarts."""
 
 from __future__ import annotations
 

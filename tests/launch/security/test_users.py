@@ -1,4 +1,4 @@
-"""Users that `up --user` lets in: how they are given, what is kept of them, and what clients are told."""
+"""Tests how `up --user` reads users, stores them and writes client config files."""
 
 from __future__ import annotations
 

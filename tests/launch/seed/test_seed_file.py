@@ -1,4 +1,4 @@
-"""Seeds: files as people write and save them, what is wrong with them, and clusters that begin with one."""
+"""Tests seed file formats, error messages, and clusters that start from a seed."""
 
 from __future__ import annotations
 
