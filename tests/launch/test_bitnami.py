@@ -42,7 +42,7 @@ def image(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
 
 
 @pytest.mark.parametrize("directory", ["mount", "config", "config/kraft"])
-def test_a_mounted_properties_file(tmp_path: Path, image: dict[str, str], directory: str) -> None:
+def test_mounted_properties_file_is_applied(tmp_path: Path, image: dict[str, str], directory: str) -> None:
     write_properties(tmp_path / directory / "server.properties", SASL)
     config = started({**image, "KAFKA_CFG_NUM_PARTITIONS": "7"})
     assert parse_listeners(config).broker[0].security_protocol == "SASL_PLAINTEXT"
@@ -116,7 +116,7 @@ def mount_certificates(directory: Path) -> Certificates:
 
 
 @pytest.mark.parametrize("protocol", ["SSL", "SASL_SSL"])
-def test_client_auth_of_one_listener(tmp_path: Path, image: dict[str, str], protocol: str) -> None:
+def test_client_auth_can_be_required_for_one_listener(tmp_path: Path, image: dict[str, str], protocol: str) -> None:
     files = mount_certificates(tmp_path / "mount" / "certs")
     properties = {
         **node("SSL"),
@@ -133,7 +133,7 @@ def test_client_auth_of_one_listener(tmp_path: Path, image: dict[str, str], prot
 
 
 @pytest.mark.parametrize("in_file", [False, True])
-def test_client_auth_beside_stores_in_properties(tmp_path: Path, in_file: bool) -> None:
+def test_client_auth_variable_applies_to_stores_set_in_properties(tmp_path: Path, in_file: bool) -> None:
     files = Certificates(tmp_path)
     Path(files.ca).write_text(files.authority.certificate, encoding="utf-16")  # as PowerShell's `>` writes it
     properties = {**node("SSL"), "ssl.keystore.type": "PEM", "ssl.keystore.location": files.server}
@@ -188,7 +188,7 @@ def test_sasl_listener_names_keep_their_underscore(tmp_path: Path) -> None:
         ("MY_OWN_SCRAM_SHA_512_SASL_JAAS_CONFIG", "my_own.scram-sha-512.sasl.jaas.config"),
     ],
 )
-def test_listener_names_in_variables(variable: str, name: str) -> None:
+def test_listener_names_are_recognized_in_variables(variable: str, name: str) -> None:
     environment = {"KAFKA_LISTENER_SECURITY_PROTOCOL_MAP": "SASL:SASL_SSL,MY_OWN:SSL"}
     assert f"listener.name.{name}" in environment_properties({**environment, f"KAFKA_LISTENER_NAME_{variable}": "x"})
 

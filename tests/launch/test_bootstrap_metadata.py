@@ -26,7 +26,7 @@ from blumfeld.security.sasl.scram import KINDS
 ENV = Env.in_memory()
 
 
-def test_a_user_is_written_as_what_proves_the_password_and_read_again() -> None:
+def test_scram_credential_round_trips_through_bootstrap_metadata() -> None:
     user = parse_user('SCRAM-SHA-512=[name=alice,password="se cret",iterations=8192]', ENV.entropy)
     kind = KINDS["SCRAM-SHA-512"]
     salted = kind.salted("se cret", user.salt, 8192)
@@ -36,7 +36,7 @@ def test_a_user_is_written_as_what_proves_the_password_and_read_again() -> None:
     assert read_first_records(ENV.disk, "/data") == [*feature_records(first_levels()), user]
 
 
-def test_a_cluster_may_begin_with_the_features_of_an_older_apache_kafka() -> None:
+def test_feature_levels_can_follow_an_older_release() -> None:
     levels = parse_levels("4.0", ["share.version=1", "transaction.version=0"])
     assert levels == {"metadata.version": 25, "group.version": 1, "share.version": 1}
     make_durable_directories(ENV.disk, "/older")
@@ -57,12 +57,12 @@ def test_a_cluster_may_begin_with_the_features_of_an_older_apache_kafka() -> Non
         ("3.9", "eligible.leader.replicas.version=1", "requires metadata.version 23"),
     ],
 )
-def test_features_that_cannot_be_are_said(release: str | None, feature: str, says: str) -> None:
+def test_invalid_feature_levels_are_rejected(release: str | None, feature: str, says: str) -> None:
     with pytest.raises(StartError, match=says):
         parse_levels(release, [feature])
 
 
-def test_properties_may_say_whom_a_cluster_begins_with() -> None:
+def test_create_users_property_yields_scram_records() -> None:
     users = "SCRAM-SHA-256=[name=alice,password=a]\nSCRAM-SHA-512=[name=bob,password=b]\n"
     config = load(settings=[f"blumfeld.create.users={users}", "log.dirs=/nowhere"])
     found = first_records(config, ENV)
@@ -70,7 +70,7 @@ def test_properties_may_say_whom_a_cluster_begins_with() -> None:
     assert first_records(load(settings=["log.dirs=/nowhere"]), ENV) == ()
 
 
-def test_properties_may_say_who_may_do_what_in_a_new_cluster() -> None:
+def test_create_acls_property_yields_deduplicated_acl_records() -> None:
     acls = "".join(
         f"User:alice\tallow\t{operation}\ttopic\torders\tprefixed\t*\n" for operation in ("read", "write", "read")
     )
@@ -85,7 +85,7 @@ def test_properties_may_say_who_may_do_what_in_a_new_cluster() -> None:
 @pytest.mark.parametrize(
     "line", ["alice", "User:a\tallow\tfly\ttopic\to\tliteral\t*", "User:a\tallow\tread\ttopic\to\tmatch\t*"]
 )
-def test_what_is_no_acl_is_said(line: str) -> None:
+def test_invalid_acl_line_is_rejected(line: str) -> None:
     with pytest.raises(StartError, match="literal or prefixed"):
         parse_acl(line, ENV.entropy)
 
@@ -102,7 +102,7 @@ def test_what_is_no_acl_is_said(line: str) -> None:
         ("SCRAM-SHA-256=[name=a,saltedpassword=eA==]", "salt and saltedpassword"),
     ],
 )
-def test_what_is_no_user_is_said_without_the_password(text: str, says: str) -> None:
+def test_invalid_user_is_rejected_without_revealing_the_password(text: str, says: str) -> None:
     with pytest.raises(StartError, match=says) as error:
         parse_user(text, ENV.entropy)
     assert "topsecret" not in str(error.value)

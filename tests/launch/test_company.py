@@ -41,7 +41,7 @@ async def ask_for_everything(node: Node, times: int) -> list[bytes]:
     return answers
 
 
-async def test_the_loop_serves_others_while_many_ask_for_everything(node: Node) -> None:
+async def test_metadata_flood_does_not_block_the_event_loop(node: Node) -> None:
     client = ClusterClient(Env.real(), f"{node.host}:{node.port}", client_id="test", timeout_s=PATIENCE_S)
     wanted = [
         CreateTopicsRequest.Topic(

@@ -104,7 +104,7 @@ def services(tmp_path: Path) -> Iterator[Services]:
         child.wait()
 
 
-def test_one_combined_node(services: Services) -> None:
+def test_single_combined_node_example(services: Services) -> None:
     host, inside, controller = services.port(), services.port(), services.port()
     services.start(
         "broker",
@@ -128,7 +128,7 @@ def test_one_combined_node(services: Services) -> None:
     assert services.stop("broker") == 0
 
 
-def test_controllers_and_brokers_apart(services: Services) -> None:
+def test_separate_controllers_and_brokers_example(services: Services) -> None:
     controllers = {f"controller-{n}": services.port() for n in (1, 2, 3)}
     voters = ",".join(f"{n}@localhost:{port}" for n, port in enumerate(controllers.values(), 1))
     for n, (name, port) in enumerate(controllers.items(), 1):
@@ -173,7 +173,7 @@ def test_controllers_and_brokers_apart(services: Services) -> None:
 
 
 @pytest.mark.parametrize(("name", "nodes"), [("apache", [1]), ("confluent", [1]), ("bitnami", [0, 1, 2])])
-def test_files_for_other_images_describe_the_nodes_that_are_meant(name: str, nodes: list[int]) -> None:
+def test_compose_files_of_other_images_resolve_to_the_expected_nodes(name: str, nodes: list[int]) -> None:
     """`test_image.py` runs these files if a container engine is available."""
     file = Path(__file__).parent / "compose" / f"{name}.yml"
     found = yaml.safe_load(file.read_text())["services"].values()

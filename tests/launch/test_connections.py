@@ -66,7 +66,7 @@ async def reply_id(reader: asyncio.StreamReader) -> int:
     return correlation_id
 
 
-async def test_a_thousand_connections_at_once_are_served(serving: Serving) -> None:
+async def test_thousand_concurrent_connections_are_served(serving: Serving) -> None:
     raise_limit()
     async with asyncio.timeout(PATIENCE_S):
         channels = await asyncio.gather(*(connect(serving.cluster) for _ in range(AT_ONCE)))
@@ -134,7 +134,7 @@ def come_and_go(cluster: Cluster, count: int) -> None:
 @pytest.mark.parametrize(
     ("count", "most_bytes"), [(2_000, 4 << 20), pytest.param(10_000, 12 << 20, marks=pytest.mark.full)]
 )
-def test_thousands_that_come_and_go_leave_nothing_behind(serving: Serving, count: int, most_bytes: int) -> None:
+def test_connection_churn_leaks_no_memory_or_file_descriptors(serving: Serving, count: int, most_bytes: int) -> None:
     if not Path("/proc/self/fd").exists():
         pytest.skip("memory and files of a process are read from /proc")
     cluster, pid = serving.cluster, serving.cluster.broker.pid
@@ -160,7 +160,7 @@ def raise_limit() -> None:
         resource.setrlimit(resource.RLIMIT_NOFILE, (min(hard, 4 * AT_ONCE), hard))
 
 
-def test_answers_that_nobody_reads_cost_no_memory_of_their_size(tmp_path: Path) -> None:
+def test_unread_fetch_responses_are_not_buffered_in_memory(tmp_path: Path) -> None:
     """Each of 16 connections requests 55 MiB (fetch.max.bytes) four times and reads only the size prefix."""
     if not Path("/proc/self/status").exists():
         pytest.skip("the memory of a process is read from /proc")

@@ -63,7 +63,7 @@ def environments(services: Mapping[str, Any]) -> dict[str, dict[str, str]]:
     }
 
 
-def test_the_image_is_slim_not_root_and_starts_the_broker() -> None:
+def test_image_is_slim_runs_as_non_root_and_starts_the_broker() -> None:
     instructions = dict(dockerfile())  # keeps the last occurrence of each instruction
     assert all(arguments.split()[0].endswith("-slim") for name, arguments in dockerfile() if name == "FROM")
     assert instructions["USER"] not in ("root", "0")
@@ -75,7 +75,7 @@ def test_the_image_is_slim_not_root_and_starts_the_broker() -> None:
         assert all((ROOT / path).exists() for path in source)
 
 
-def test_every_variable_is_a_property_and_every_port_is_listened_on(services: Mapping[str, Any]) -> None:
+def test_compose_variables_are_known_and_published_ports_have_listeners(services: Mapping[str, Any]) -> None:
     for name, environment in environments(services).items():
         properties = environment_properties({k: v for k, v in environment.items() if k not in NOT_KAFKA})
         assert not [p for p in properties if p not in BROKER_OPTIONS]
@@ -161,7 +161,7 @@ def in_sync(kafka: Kafka, topic: str, partition: int) -> bool:
     return kafka.isr(topic, partition) == [1, 2, 3]
 
 
-def test_three_processes_with_that_environment_are_a_cluster(local: Local) -> None:
+def test_compose_environments_form_a_three_broker_cluster(local: Local) -> None:
     with Kafka(",".join(local.all_at("9094")), timeout_s=PATIENCE_S) as kafka:
         topic = kafka.topic(partitions=3)
         for partition in range(3):
@@ -172,7 +172,7 @@ def test_three_processes_with_that_environment_are_a_cluster(local: Local) -> No
         assert len(kafka.consume(topic)) == 3
 
 
-def test_the_health_check_tells_a_node_that_serves_from_one_that_does_not(local: Local) -> None:
+def test_health_check_passes_only_for_a_running_node(local: Local) -> None:
     check = json.loads(dict(dockerfile())["HEALTHCHECK"].partition("CMD")[2])
 
     def code(environment: Mapping[str, str], *options: str) -> int:
@@ -191,7 +191,7 @@ def test_the_health_check_tells_a_node_that_serves_from_one_that_does_not(local:
     assert code(nobody, *patient) == 1
 
 
-def test_a_node_that_was_started_with_options_is_found_by_its_ready_file(tmp_path: Path) -> None:
+def test_health_check_finds_the_port_through_the_ready_file(tmp_path: Path) -> None:
     ready, port = tmp_path / "ready.json", free_port("127.0.0.1")
     environment = {**os.environ, "BLUMFELD_READY_FILE": str(ready), "KAFKA_LISTENERS": "PLAINTEXT://127.0.0.1:1"}
     install(str(tmp_path))

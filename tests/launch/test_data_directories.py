@@ -51,7 +51,7 @@ def assert_serves(data: Path, root: Path, *values: bytes) -> None:
 # Failures at start-up
 
 
-def test_a_second_process_on_a_directory_is_refused_and_the_first_serves_on(tmp_path: Path) -> None:
+def test_locked_directory_is_rejected_and_its_broker_keeps_running(tmp_path: Path) -> None:
     data = tmp_path / "data"
     with running(tmp_path, "--data", str(data)) as broker:
         broker.kafka.topic("t")
@@ -68,7 +68,7 @@ def test_a_second_process_on_a_directory_is_refused_and_the_first_serves_on(tmp_
 
 
 @pytest.mark.parametrize("name", ["cluster.id", "node.id"])
-def test_a_directory_of_another_cluster_or_node_is_refused(tmp_path: Path, name: str) -> None:
+def test_directory_of_another_cluster_or_node_is_rejected(tmp_path: Path, name: str) -> None:
     data = kept(tmp_path)
     properties = data / "1" / "meta.properties"
     ours = properties.read_text()
@@ -88,7 +88,7 @@ def test_a_directory_of_another_cluster_or_node_is_refused(tmp_path: Path, name:
 
 
 @pytest.mark.parametrize("part", ["", "1", "1/__cluster_metadata-0"])
-def test_a_read_only_directory_is_refused(tmp_path: Path, part: str) -> None:
+def test_read_only_directory_is_rejected(tmp_path: Path, part: str) -> None:
     data = kept(tmp_path)
     before = contents(data, leave_out=(".lock", ".kafka_cleanshutdown"))
     with read_only(data / part) as mounts:
@@ -98,7 +98,7 @@ def test_a_read_only_directory_is_refused(tmp_path: Path, part: str) -> None:
     assert_serves(data, tmp_path, b"kept")
 
 
-def test_a_file_in_the_place_of_a_directory_is_refused(tmp_path: Path) -> None:
+def test_file_in_place_of_log_directory_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "data").mkdir()
     (tmp_path / "data" / "1").write_text("mine")
     said = refused("--data", str(tmp_path / "data"))
@@ -108,14 +108,14 @@ def test_a_file_in_the_place_of_a_directory_is_refused(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("size", ["4k", "20k", "24k"])
-def test_a_disk_without_room_for_a_new_broker_is_refused(tmp_path: Path, size: str) -> None:
+def test_disk_too_small_for_a_new_broker_fails_the_start(tmp_path: Path, size: str) -> None:
     with small_disk(tmp_path / "disk", size) as mounts:
         said = refused("--data", str(tmp_path / "disk"), "--port", "0", mounts=mounts)
     assert "No space left on device" in said.splitlines()[-1]
     assert f"{tmp_path}/disk" in said.splitlines()[-1]
 
 
-def test_a_full_disk_keeps_a_broker_from_starting_and_nothing_is_lost(tmp_path: Path) -> None:
+def test_full_disk_fails_the_start_without_data_loss(tmp_path: Path) -> None:
     data = kept(tmp_path)
     with small_disk(tmp_path / "disk") as mounts:
         inside = mounts.path(tmp_path / "disk")
@@ -139,7 +139,7 @@ def fill(path: Path) -> None:
                 continue
 
 
-def test_a_metadata_log_that_does_not_read_is_refused(tmp_path: Path) -> None:
+def test_unparsable_quorum_state_fails_the_start(tmp_path: Path) -> None:
     data = kept(tmp_path)
     state = data / "1" / "__cluster_metadata-0" / "quorum-state"
     good = state.read_bytes()
@@ -168,7 +168,7 @@ def produce_until_full(broker: Running, topic: str, partition: int) -> int:
     raise AssertionError("the disk is larger than that")
 
 
-def test_a_disk_that_fills_up_stops_the_broker_and_everything_acknowledged_is_there_again(tmp_path: Path) -> None:
+def test_full_disk_stops_the_broker_without_losing_acknowledged_records(tmp_path: Path) -> None:
     with small_disk(tmp_path / "disk") as mounts:
         ballast = mounts.path(tmp_path / "disk") / "ballast"
         ballast.write_bytes(bytes(BALLAST))
@@ -207,7 +207,7 @@ def leaderless(broker: Running) -> list[int]:
     return [partition for partition, leader in broker.kafka.leaders("t").items() if leader < 0]
 
 
-def test_a_directory_that_fails_goes_offline_and_the_rest_serves(tmp_path: Path) -> None:
+def test_failed_log_directory_goes_offline_and_others_keep_serving(tmp_path: Path) -> None:
     with small_disk(tmp_path / "disk") as mounts:
         second = tmp_path / "disk" / "logs"
         ballast = mounts.path(tmp_path / "disk") / "ballast"
@@ -235,7 +235,7 @@ def test_a_directory_that_fails_goes_offline_and_the_rest_serves(tmp_path: Path)
             assert len(broker.kafka.consume("t")) >= acknowledged + 2
 
 
-def test_a_directory_that_cannot_be_opened_is_offline_and_the_rest_serves(tmp_path: Path) -> None:
+def test_unwritable_log_directory_starts_offline_and_others_serve(tmp_path: Path) -> None:
     arguments = two_directories(tmp_path, tmp_path / "second")
     with running(tmp_path, *arguments) as broker:
         one_record_each(broker)
@@ -251,7 +251,7 @@ def test_a_directory_that_cannot_be_opened_is_offline_and_the_rest_serves(tmp_pa
         assert [record.value for record in broker.kafka.consume("t")] == [b"kept"] * 4
 
 
-def test_a_voter_whose_first_directory_is_offline_votes_on_by_a_metadata_log_elsewhere(tmp_path: Path) -> None:
+def test_voter_with_separate_metadata_dir_survives_offline_first_log_dir(tmp_path: Path) -> None:
     arguments = [*two_directories(tmp_path, tmp_path / "second"), "--set", f"metadata.log.dir={tmp_path}/metadata"]
     first = tmp_path / "first"
     with running(tmp_path, *arguments) as broker:
@@ -266,7 +266,7 @@ def test_a_voter_whose_first_directory_is_offline_votes_on_by_a_metadata_log_els
         assert f"Cannot read this controller's directory ID from {first}" in refused(*arguments, mounts=mounts)
 
 
-def test_damage_in_flushed_data_takes_the_partition_offline_until_a_human_decides(tmp_path: Path) -> None:
+def test_corrupt_flushed_segment_keeps_partition_offline_until_repaired(tmp_path: Path) -> None:
     data = tmp_path / "data"
     with running(tmp_path, "--data", str(data)) as broker:
         for topic in ("t", "sound"):

@@ -26,7 +26,7 @@ def kept(home: Path, brokers: int) -> Path:
 
 
 @pytest.mark.parametrize("place", ["1/orders-0", "1/new"])
-def test_within_a_brokers_logs_the_place_of_the_cluster_is_named(place: str, tmp_path: Path) -> None:
+def test_path_inside_a_log_directory_suggests_the_data_directory(place: str, tmp_path: Path) -> None:
     home = kept(tmp_path / "data", 1)
     with pytest.raises(PlanError, match=f"inside a broker's log directory. Use --data {home}$"):
         found(data=str(home / place))
@@ -35,20 +35,20 @@ def test_within_a_brokers_logs_the_place_of_the_cluster_is_named(place: str, tmp
         found(data=str(home / place))
 
 
-def test_one_of_several_brokers_is_started_as_such(tmp_path: Path) -> None:
+def test_log_directory_of_a_multi_broker_cluster_suggests_node_option(tmp_path: Path) -> None:
     home = kept(tmp_path / "data", 3)
     with pytest.raises(PlanError, match=f"--data {home} to start all brokers, and add --node 2 to start only this one"):
         found(data=str(home / "2"))
     assert found(data=str(kept(tmp_path / "alone", 1) / "1")).node_id == 1
 
 
-def test_a_copied_partition_is_no_place_for_a_broker(tmp_path: Path) -> None:
+def test_partition_directory_is_rejected_as_data_directory(tmp_path: Path) -> None:
     copy = shutil.copytree(kept(tmp_path / "data", 1) / "1" / "orders-0", tmp_path / "copy")
     with pytest.raises(PlanError, match="is the log of one partition"):
         found(data=str(copy))
 
 
-def test_logs_without_their_plan_get_no_new_one(tmp_path: Path) -> None:
+def test_missing_plan_file_is_not_recreated_over_existing_logs(tmp_path: Path) -> None:
     with running(tmp_path, "--data", str(tmp_path / "data")) as broker:
         broker.kafka.produce("t", b"kept")
     (tmp_path / "data" / PLAN_FILE).unlink()
@@ -60,7 +60,7 @@ def test_logs_without_their_plan_get_no_new_one(tmp_path: Path) -> None:
         assert [record.value for record in broker.kafka.consume("t")] == [b"kept"]
 
 
-def test_other_files_beside_are_no_reason(tmp_path: Path) -> None:
+def test_unrelated_files_in_the_data_directory_are_allowed(tmp_path: Path) -> None:
     (tmp_path / "README").write_text("mine")
     kept(tmp_path / "other", 1)
     assert found(data=str(tmp_path)).node_id == 1

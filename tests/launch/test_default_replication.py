@@ -65,7 +65,7 @@ def min_isr(address: str, topic: str) -> str:
     return str(future.result(TIMEOUT_S)["min.insync.replicas"].value)
 
 
-def test_internal_topics_and_new_topics_follow_the_brokers_that_join(nodes: Nodes) -> None:
+def test_default_replication_grows_as_brokers_join(nodes: Nodes) -> None:
     nodes.start(9, "controller")
     nodes.start(1)
     with Kafka(nodes.address(1), timeout_s=TIMEOUT_S) as kafka:
@@ -86,7 +86,7 @@ def test_internal_topics_and_new_topics_follow_the_brokers_that_join(nodes: Node
         assert kafka.committed("billing") == {("before", 0): 7}
 
 
-def test_three_controllers_do_not_raise_the_factor_of_one_broker() -> None:
+def test_controller_count_does_not_raise_default_replication_factor() -> None:
     voters = ",".join(f"{node}@{HOST}:{21000 + node}" for node in (7, 8, 9))
     settings = ("node.id=1", "process.roles=broker", f"controller.quorum.voters={voters}")
     config = resolve(Request(settings=settings), {}, dry=True).config

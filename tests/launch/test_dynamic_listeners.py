@@ -46,7 +46,7 @@ def is_open(port: int) -> bool:
         return probe.connect_ex((HOST, port)) == 0
 
 
-def test_removed_ports_close_and_added_ones_serve_also_after_a_restart(tmp_path: Path) -> None:
+def test_listener_changes_open_and_close_ports_and_survive_restart(tmp_path: Path) -> None:
     main, old, new = (free_port(HOST) for _ in range(3))
     address, first = f"{HOST}:{main}", f"PLAINTEXT://{HOST}:{main}"
     arguments = ["--data", str(tmp_path / "data"), "--set", f"listener.security.protocol.map={PROTOCOLS}"]

@@ -89,7 +89,7 @@ def test_format_uses_the_initial_controllers_property(tmp_path: Path, monkeypatc
     assert f"directory.id={DIRECTORY_IDS[1]}" in (tmp_path / "not-there-yet" / "meta.properties").read_text()
 
 
-def test_a_refused_format_leaves_the_kept_settings_unchanged(tmp_path: Path) -> None:
+def test_rejected_format_leaves_saved_settings_unchanged(tmp_path: Path) -> None:
     arguments = ["format", "--data", str(tmp_path)]
     assert CliRunner().invoke(cli, arguments).exit_code == 0
     before = contents(tmp_path)
@@ -97,12 +97,12 @@ def test_a_refused_format_leaves_the_kept_settings_unchanged(tmp_path: Path) -> 
     assert contents(tmp_path) == before
 
 
-def test_invalid_initial_controllers_are_refused(tmp_path: Path) -> None:
+def test_invalid_initial_controllers_are_rejected(tmp_path: Path) -> None:
     error = refused("--data", str(tmp_path / "data"), "--set", "blumfeld.initial.controllers=1@a:9093")
     assert "KAFKA_INITIAL_CONTROLLERS" in error
 
 
-def test_bitnamis_variable_names_the_first_voters(tmp_path: Path) -> None:
+def test_kafka_initial_controllers_variable_sets_the_initial_voters(tmp_path: Path) -> None:
     with Trio(tmp_path, ("PLAINTEXT", "CONTROLLER"), {}) as trio:
         voters = ",".join(f"{n}@{HOST}:{trio.ports[n, 'CONTROLLER']}:{DIRECTORY_IDS[n]}" for n in NODES)
         for node in NODES:

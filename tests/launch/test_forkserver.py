@@ -56,7 +56,7 @@ def process(directory: Path, *arguments: str) -> BrokerProcess:
     )
 
 
-def test_as_if_it_had_been_started(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_forked_broker_behaves_like_a_spawned_process(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("KAFKA_NUM_PARTITIONS", "many")
     broker = process(tmp_path, "--data", "here")
@@ -89,7 +89,7 @@ def test_as_if_it_had_been_started(tmp_path: Path, monkeypatch: pytest.MonkeyPat
     assert broker.stop() == 0
 
 
-def test_who_asked_may_be_gone_before_there_is_a_child(tmp_path: Path) -> None:
+def test_fork_server_survives_a_request_abandoned_before_the_fork(tmp_path: Path) -> None:
     begun = Nursery(os.environ)  # the requests arrive while the server is still importing
     with (tmp_path / "log").open("ab") as log:
         gone = begun.fork(["--version"], os.environ, log.fileno(), str(tmp_path / "first"))
@@ -102,7 +102,7 @@ def test_who_asked_may_be_gone_before_there_is_a_child(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("has_master", [False, pytest.param(True, marks=needs_pidfd)])
-def test_nothing_is_left_of_who_was_killed(has_master: bool) -> None:
+def test_brokers_and_their_files_are_cleaned_up_when_the_owner_is_killed(has_master: bool) -> None:
     """This must hold for paused brokers, for an owner that has forked, and for a pytest-xdist worker."""
     program = [MASTER, OWNER] if has_master else [OWNER]
     environment = {**os.environ, **({"PYTEST_XDIST_WORKER": "gw0"} if has_master else {})}

@@ -56,26 +56,26 @@ def voters(**properties: str) -> list[int]:
 
 
 @pytest.mark.parametrize("servers", ["localhost:9093", "127.0.0.1:9093", f"{socket.gethostname()}:9093", ""])
-def test_a_node_whose_bootstrap_servers_name_nobody_else_is_a_quorum(servers: str) -> None:
+def test_node_is_sole_voter_if_bootstrap_servers_name_only_itself(servers: str) -> None:
     assert voters(controller_quorum_bootstrap_servers=servers) == [1]
 
 
-def test_an_advertised_address_is_our_own() -> None:
+def test_advertised_address_counts_as_the_nodes_own() -> None:
     advertised = "PLAINTEXT://here:9092,CONTROLLER://here:19093"
     assert voters(advertised_listeners=advertised, controller_quorum_bootstrap_servers="here:19093") == [1]
 
 
 @pytest.mark.parametrize("servers", ["elsewhere:9093", "localhost:9094", "localhost:9093,elsewhere:9093"])
-def test_where_others_are_named_the_quorum_is_not_ours_to_make(servers: str) -> None:
+def test_no_initial_voters_if_bootstrap_servers_name_other_nodes(servers: str) -> None:
     assert voters(controller_quorum_bootstrap_servers=servers) == []
 
 
-def test_neither_a_broker_alone_nor_a_static_quorum_has_first_voters() -> None:
+def test_no_initial_voters_for_broker_only_node_or_static_quorum() -> None:
     assert voters(process_roles="broker", listeners="PLAINTEXT://:9092", advertised_listeners="") == []
     assert voters(controller_quorum_voters="1@localhost:9093", controller_quorum_bootstrap_servers="") == []
 
 
-def test_the_nodes_of_a_plan_are_voters() -> None:
+def test_all_planned_nodes_are_initial_voters() -> None:
     plan = Plan.make(brokers=3)
     config = load(profile="dev", brokers=3, planned=plan.properties(2))
     found = first_voters(plan, 2, config, DIRECTORY)
@@ -86,7 +86,7 @@ def test_the_nodes_of_a_plan_are_voters() -> None:
     ]
 
 
-def test_a_metadata_log_that_is_there_keeps_its_voters() -> None:
+def test_existing_metadata_log_gets_no_bootstrap_checkpoint() -> None:
     env, plan = Env.in_memory(), Plan.make()
     config = load(profile="dev", planned=plan.properties(1))
     directory = metadata_directory(config)
@@ -101,7 +101,7 @@ def test_a_metadata_log_that_is_there_keeps_its_voters() -> None:
 
 
 @pytest.mark.parametrize("seed", range(10))
-def test_what_is_formatted_survives_a_power_cut_with_its_directories(seed: int) -> None:
+def test_formatted_directories_survive_power_loss(seed: int) -> None:
     disk, plan = FaultyDisk(seed), Plan.make(brokers=3, data="/new/data")
     env = Env(SystemClock(), SeededEntropy(seed), disk, RealNetwork())
     config = load(profile="durable", brokers=3, planned=plan.properties(1))
@@ -115,7 +115,7 @@ def test_what_is_formatted_survives_a_power_cut_with_its_directories(seed: int) 
         assert disk.exists(f"/new/data/{node}/__cluster_metadata-0/{0:020}-{0:010}.checkpoint")
 
 
-def test_a_node_that_lost_its_directory_is_another_replica_unless_all_did(tmp_path: Path) -> None:
+def test_lost_directory_gets_a_new_id_unless_all_directories_were_lost(tmp_path: Path) -> None:
     home, env = tmp_path / "data", Env.real()
     plan = Plan.make(brokers=3, data=str(home))
 
@@ -140,7 +140,7 @@ def test_a_node_that_lost_its_directory_is_another_replica_unless_all_did(tmp_pa
     assert identities() == planned
 
 
-def test_one_of_two_nodes_that_lost_its_directory_votes_by_its_former_id(tmp_path: Path) -> None:
+def test_one_of_two_voters_votes_with_its_former_id_after_directory_loss(tmp_path: Path) -> None:
     """The other voter needs its vote, but its empty logs must not be mistaken for the lost ones."""
     home, env = tmp_path / "data", Env.real()
     plan = Plan.make(brokers=2, data=str(home))
@@ -154,7 +154,7 @@ def test_one_of_two_nodes_that_lost_its_directory_votes_by_its_former_id(tmp_pat
     assert found["directory.id"] != uuid_to_text(planned)
 
 
-def test_a_controller_that_names_others_may_begin_alone() -> None:
+def test_standalone_format_ignores_other_bootstrap_servers() -> None:
     given = {**QUICK_START, "controller.quorum.bootstrap.servers": "localhost:9093,elsewhere:9093", "log.dirs": "/data"}
     config = load(settings=[f"{name}={value}" for name, value in given.items()])
     env = Env(SystemClock(), SeededEntropy(1), FaultyDisk(1), RealNetwork())
@@ -165,7 +165,7 @@ def test_a_controller_that_names_others_may_begin_alone() -> None:
     assert found.voters.ids == {1}
 
 
-def test_a_format_that_was_interrupted_is_done_again() -> None:
+def test_interrupted_format_can_be_repeated() -> None:
     disk = FaultyDisk(1)
     env = Env(SystemClock(), SeededEntropy(1), disk, RealNetwork())
     config = load(settings=[f"{name}={value}" for name, value in {**QUICK_START, "log.dirs": "/data"}.items()])
@@ -184,7 +184,7 @@ def test_a_format_that_was_interrupted_is_done_again() -> None:
     assert [uuid_to_text(voter.key.directory_id) for voter in found.voters] == [identity["directory.id"]]
 
 
-def test_initial_controllers_are_written_as_for_apache_kafkas_tool() -> None:
+def test_initial_controllers_use_apache_kafka_syntax() -> None:
     first, second = uuid_to_text(DIRECTORY), uuid_to_text(DIRECTORY[::-1])
     found = parse_initial_controllers(f"2@[::1]:9093:{second},1@host:9093:{first}")
     assert [(v.id, v.key.directory_id, *v.endpoints[0][1:]) for v in found] == [
@@ -194,6 +194,6 @@ def test_initial_controllers_are_written_as_for_apache_kafkas_tool() -> None:
 
 
 @pytest.mark.parametrize("text", ["", "1", "1@host:9093", "x@host:1:{}", "1@host:{}", "1@host:1:{},1@other:2:{}"])
-def test_initial_controllers_written_wrongly_are_refused(text: str) -> None:
+def test_malformed_initial_controllers_are_rejected(text: str) -> None:
     with pytest.raises(StartError, match="id@host:port:directory-id"):
         parse_initial_controllers(text.replace("{}", uuid_to_text(DIRECTORY)))

@@ -153,7 +153,7 @@ def find_coordinator(raw: Raw) -> None:
         time.sleep(0.05)
 
 
-async def test_requests_about_thousands_of_partitions(node: Node, watch: Watch) -> None:
+async def test_requests_for_thousands_of_partitions_do_not_block_the_loop(node: Node, watch: Watch) -> None:
     with Raw(f"{node.host}:{node.port}", PATIENCE_S) as raw:
         await asyncio.to_thread(create, raw, PARTITIONS)
         await asyncio.to_thread(produce, raw, PARTITIONS)
@@ -164,7 +164,7 @@ async def test_requests_about_thousands_of_partitions(node: Node, watch: Watch) 
             assert held_ms < HELD_MS, f"{ask.__name__} held the loop for {held_ms:.1f} ms: {by}"
 
 
-async def test_metrics_of_thousands_of_partitions_and_groups(node: Node, watch: Watch) -> None:
+async def test_scraping_thousands_of_partitions_and_groups_does_not_block_the_loop(node: Node, watch: Watch) -> None:
     def scrape() -> None:
         assert node.metrics is not None
         with urlopen(node.metrics, timeout=PATIENCE_S) as answer:
@@ -183,7 +183,7 @@ async def test_metrics_of_thousands_of_partitions_and_groups(node: Node, watch: 
     assert held_ms < HELD_MS, f"a scrape held the loop for {held_ms:.1f} ms: {by}"
 
 
-async def test_generations_of_a_thousand_members(node: Node, watch: Watch) -> None:
+async def test_rebalance_of_a_thousand_members_does_not_block_the_loop(node: Node, watch: Watch) -> None:
     with ExitStack() as stack:
         connections = [
             stack.enter_context(await asyncio.to_thread(Raw, f"{node.host}:{node.port}", PATIENCE_S))
@@ -200,7 +200,7 @@ async def test_generations_of_a_thousand_members(node: Node, watch: Watch) -> No
         assert held_ms < HELD_MS, f"describing groups held the loop for {held_ms:.1f} ms: {by}"
 
 
-async def test_snapshots_of_many_batches(node: Node, watch: Watch) -> None:
+async def test_snapshot_of_many_batches_does_not_block_the_loop(node: Node, watch: Watch) -> None:
     with Kafka(f"{node.host}:{node.port}") as kafka:
         await kafka.aio.topic(TOPIC)
         batch = build_batch([Record(0, int(time.time() * 1000), None, b"value")])

@@ -127,7 +127,7 @@ class Member:
         assert len(found.topics[0].partitions) == PARTITIONS
 
 
-async def test_members_with_thousands_of_partitions(node: Node, watch: Watch) -> None:
+async def test_share_requests_for_thousands_of_partitions_do_not_block_the_loop(node: Node, watch: Watch) -> None:
     with Raw(f"{node.host}:{node.port}", PATIENCE_S) as raw:
         await asyncio.to_thread(create, raw, PARTITIONS)
         await asyncio.to_thread(produce, raw, PARTITIONS)

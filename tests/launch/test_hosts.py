@@ -108,7 +108,7 @@ def cluster_id(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.slow
-def test_three_hosts_are_a_cluster_that_a_fourth_uses_while_one_is_cut_off(tmp_path: Path) -> None:
+def test_cluster_on_three_hosts_serves_a_remote_client_during_a_partition(tmp_path: Path) -> None:
     with (
         Hosts(tmp_path / "etc", *NODES, CLIENT) as hosts,
         stopped_at_the_end(*(HostedNode(hosts, tmp_path, name) for name in NODES)) as nodes,
@@ -132,7 +132,7 @@ def test_three_hosts_are_a_cluster_that_a_fourth_uses_while_one_is_cut_off(tmp_p
 
 
 @pytest.mark.slow
-def test_nodes_that_are_cut_off_say_so_and_stop_at_once(tmp_path: Path) -> None:
+def test_isolated_nodes_log_the_missing_quorum_and_stop_promptly(tmp_path: Path) -> None:
     with (
         Hosts(tmp_path / "etc", *NODES) as hosts,
         stopped_at_the_end(*(HostedNode(hosts, tmp_path, name) for name in NODES)) as nodes,
@@ -150,7 +150,7 @@ def test_nodes_that_are_cut_off_say_so_and_stop_at_once(tmp_path: Path) -> None:
         assert [node.stop(STOP_S) for node in nodes] == [0, 0, 0]
 
 
-def test_a_node_says_for_whom_it_waits_and_stops_though_their_names_do_not_resolve(
+def test_node_logs_why_peers_are_unreachable_and_stops_despite_hanging_dns(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with (
@@ -170,7 +170,7 @@ def test_a_node_says_for_whom_it_waits_and_stops_though_their_names_do_not_resol
         assert [first.stop(STOP_S), second.stop(STOP_S)] == [0, 0]
 
 
-def test_a_controller_that_the_others_cannot_find_is_refused(tmp_path: Path) -> None:
+def test_loopback_controller_listener_is_rejected_with_remote_voters(tmp_path: Path) -> None:
     with Hosts(tmp_path / "etc", *NODES) as hosts:
         here = "PLAINTEXT://:9092,CONTROLLER://localhost:9093"
         with stopped_at_the_end(HostedNode(hosts, tmp_path, "kafka-1", listeners=here)) as (node,):

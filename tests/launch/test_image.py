@@ -82,7 +82,7 @@ def project(request: pytest.FixtureRequest) -> Iterator[Project]:
     indirect=["project"],
     ids=["own", "apache", "confluent", "bitnami"],
 )
-def test_what_was_produced_is_there_after_down_and_up_and_stopping_ends_with_0(project: Project, ports: str) -> None:
+def test_records_survive_down_and_up_and_containers_exit_with_0(project: Project, ports: str) -> None:
     addresses = ",".join(f"localhost:{port}" for port in ports.split())
     project.up()
     for count in range(TIMES):

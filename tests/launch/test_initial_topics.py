@@ -12,7 +12,7 @@ from tests.launch.brokers import running
 TOPICS = "orders:3:1,users:1:1:compact,plain"
 
 
-def test_topics_are_there_at_the_start_and_kept_by_the_next(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_initial_topics_exist_at_first_start_and_after_restart(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("KAFKA_CREATE_TOPICS", TOPICS)
     for _ in range(2):
         with Cluster(data=tmp_path) as cluster:
@@ -21,7 +21,7 @@ def test_topics_are_there_at_the_start_and_kept_by_the_next(tmp_path: Path, monk
             cluster.kafka.produce("orders", b"kept")
 
 
-def test_every_broker_of_a_cluster_may_be_told() -> None:
+def test_every_broker_knows_the_initial_topics_when_ready() -> None:
     with Cluster(brokers=3, config={"blumfeld.create.topics": "orders:3:3"}) as cluster:
         for broker in cluster.brokers.values():
             with Kafka(f"{broker.host}:{broker.port}") as kafka:
@@ -31,7 +31,9 @@ def test_every_broker_of_a_cluster_may_be_told() -> None:
         assert kafka.topics() == ["orders"]
 
 
-def test_what_cannot_be_made_is_warned_of_and_the_rest_is_made(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_invalid_entries_are_logged_and_valid_topics_are_created(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv("KAFKA_CREATE_TOPICS", "bad/name\norders:2:1\norders:9:1\nmany:1:3\nshred:1:1:sometimes\nlast")
     monkeypatch.setenv("KAFKA_CREATE_TOPICS_SEPARATOR", "$'\n'")
     with running(tmp_path) as broker:

@@ -62,7 +62,7 @@ BY_SCRAM = {
 
 
 @pytest.mark.parametrize("properties", [BY_PLAIN, BY_CERTIFICATE, BY_SCRAM], ids=["plain", "certificate", "scram"])
-def test_nodes_let_each_other_in(tmp_path: Path, properties: dict[str, str]) -> None:
+def test_nodes_authenticate_to_each_other(tmp_path: Path, properties: dict[str, str]) -> None:
     """Only super users may replicate, vote or register, so success proves that nodes get the right principal."""
     clients = {
         "sasl.enabled.mechanisms": "PLAIN",
@@ -117,7 +117,7 @@ def test_nodes_let_each_other_in(tmp_path: Path, properties: dict[str, str]) -> 
 
 
 @pytest.mark.full
-def test_a_node_with_a_wrong_secret_says_who_refuses_it(tmp_path: Path) -> None:
+def test_node_with_wrong_password_logs_which_peer_rejects_it(tmp_path: Path) -> None:
     secured = {**BY_PLAIN, "inter.broker.listener.name": "BROKERS", "sasl.enabled.mechanisms": "PLAIN"}
     secured["listener.security.protocol.map"] = "CLIENTS:PLAINTEXT,BROKERS:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT"
     refusal = "refuses the login by PLAIN: Authentication failed: Invalid username or password"
@@ -185,14 +185,16 @@ ALL = {
         ({"ssl__truststore__location": "/nowhere"}, "ssl.truststore.location"),
     ],
 )
-def test_what_cannot_work_is_refused_at_the_start(tmp_path: Path, changes: dict[str, str], said: str) -> None:
+def test_invalid_inter_broker_security_is_rejected_at_startup(
+    tmp_path: Path, changes: dict[str, str], said: str
+) -> None:
     with pytest.raises(ConfigError, match=said) as refusal:
         access(tmp_path, is_alone=False, **{**ALL, **changes})
     assert "secret" not in str(refusal.value)
     access(tmp_path, is_alone=True, **{**ALL, **changes})  # a single node needs no outbound credentials
 
 
-async def test_what_is_shown_is_renewed(tmp_path: Path) -> None:
+async def test_outbound_tls_context_is_reloaded_when_certificates_change(tmp_path: Path) -> None:
     shown = access(tmp_path, is_alone=False, **ALL)
     first = shown.now()
     assert shown.now() is first

@@ -50,7 +50,7 @@ def data(request: pytest.FixtureRequest, tmp_path: Path) -> Path:
     return path
 
 
-def test_settings_are_kept_until_they_are_changed(data: Path) -> None:
+def test_settings_persist_until_changed(data: Path) -> None:
     start(data, profile="durable", settings=(FOREVER, "num.partitions=4"))
     config = start(data, settings=("num.partitions=5",))
     assert (config["log.retention.ms"], config["num.partitions"], config["min.insync.replicas"]) == (-1, 5, 2)
@@ -59,7 +59,7 @@ def test_settings_are_kept_until_they_are_changed(data: Path) -> None:
     assert (config["log.retention.ms"], config["num.partitions"], config["min.insync.replicas"]) == (-1, 1, 1)
 
 
-def test_the_config_file_is_kept_and_must_exist(data: Path, tmp_path: Path) -> None:
+def test_config_file_path_persists_and_the_file_must_exist(data: Path, tmp_path: Path) -> None:
     file = tmp_path / "server.properties"
     file.write_text(FOREVER)
     start(data, config_file=str(file))
@@ -87,7 +87,7 @@ def test_an_open_control_port_is_not_inherited(data: Path, tmp_path: Path, sourc
     assert start(data, **choices[source])[CONTROL_PORT] == 0
 
 
-def test_one_node_keeps_its_own_settings_until_the_cluster_replaces_them(tmp_path: Path) -> None:
+def test_per_node_settings_persist_until_cluster_settings_replace_them(tmp_path: Path) -> None:
     start(tmp_path, brokers=3, port=0, settings=("num.partitions=4",))
     start(tmp_path, node=2, settings=(FOREVER,), unset=("num.partitions",))
     assert start(tmp_path, node=2)["log.retention.ms"] == -1
@@ -98,14 +98,14 @@ def test_one_node_keeps_its_own_settings_until_the_cluster_replaces_them(tmp_pat
     assert child(tmp_path, 2)["log.retention.ms"] == 5000
 
 
-def test_listeners_of_several_brokers_are_kept(tmp_path: Path) -> None:
+def test_listeners_of_several_brokers_persist(tmp_path: Path) -> None:
     start(tmp_path, brokers=2, settings=("listeners=PLAINTEXT://127.0.0.2:21000",))
     start(tmp_path)
     start(tmp_path, port=0)
     assert child(tmp_path, 2).list("listeners")[0] == "PLAINTEXT://127.0.0.2:21001"
 
 
-def test_the_log_directory_of_a_single_broker_shares_the_settings_of_its_cluster(tmp_path: Path) -> None:
+def test_single_broker_log_directory_shares_its_clusters_settings(tmp_path: Path) -> None:
     plan = Plan.make(data=str(tmp_path), settings=(FOREVER,))
     plan.keep(str(tmp_path))
     (tmp_path / "1").mkdir()
@@ -155,7 +155,7 @@ def test_old_records_survive_a_restart_without_flags(tmp_path: Path) -> None:
     assert "both set and unset" in refused("--data", data, "--set", FOREVER, "--unset", "log.retention.ms", exit_code=2)
 
 
-def test_a_node_that_properties_describe_keeps_them_in_its_log_directory(tmp_path: Path) -> None:
+def test_node_started_from_properties_saves_them_in_its_log_directory(tmp_path: Path) -> None:
     file = tmp_path / "server.properties"
     file.write_text(f"log.dirs={tmp_path / 'logs'}\n{FOREVER}\n")
     with running(tmp_path, "--config", str(file)):
@@ -163,7 +163,7 @@ def test_a_node_that_properties_describe_keeps_them_in_its_log_directory(tmp_pat
     assert "here: -1" in blumfeld("config", "log.retention.ms", "--data", str(tmp_path / "logs")).stdout
 
 
-def test_a_test_cluster_keeps_the_settings_and_still_has_a_control_port(tmp_path: Path) -> None:
+def test_test_cluster_uses_saved_settings_and_still_has_a_control_port(tmp_path: Path) -> None:
     start(tmp_path, port=0, profile="durable", settings=(FOREVER,))
     with Cluster(data=tmp_path, config={"num.partitions": 4}) as cluster:
         assert cluster.faults() == []
@@ -173,7 +173,7 @@ def test_a_test_cluster_keeps_the_settings_and_still_has_a_control_port(tmp_path
 
 
 @pytest.mark.parametrize("brokers", [1, pytest.param(2, marks=pytest.mark.full)])
-def test_a_failed_start_leaves_the_kept_settings_unchanged(tmp_path: Path, brokers: int) -> None:
+def test_failed_start_leaves_saved_settings_unchanged(tmp_path: Path, brokers: int) -> None:
     start(tmp_path, brokers=brokers, port=0, settings=(FOREVER,))
     before = Plan.load(str(tmp_path / PLAN_FILE))
     with socket.create_server(("127.0.0.1", 0)) as busy:
@@ -183,14 +183,14 @@ def test_a_failed_start_leaves_the_kept_settings_unchanged(tmp_path: Path, broke
     assert Plan.load(str(tmp_path / PLAN_FILE)) == before
 
 
-def test_a_test_cluster_does_not_keep_a_setting_that_failed_its_start(tmp_path: Path) -> None:
+def test_test_cluster_does_not_save_a_setting_that_failed_its_start(tmp_path: Path) -> None:
     start(tmp_path, port=0, settings=(FOREVER,))
     with pytest.raises(StartFailed, match=r"num\.partitions"):
         Cluster(data=tmp_path, config={"num.partitions": "many"}).start()
     assert Plan.load(str(tmp_path / PLAN_FILE)).settings == (FOREVER,)
 
 
-def test_a_variable_that_a_kept_setting_overrides_is_reported(data: Path) -> None:
+def test_variable_overridden_by_a_saved_setting_is_reported(data: Path) -> None:
     start(data, settings=("log.retention.ms=5000", "num.partitions=4"))
     kept = resolve(Request(data=str(data)), {"KAFKA_LOG_RETENTION_MS": "-1", "KAFKA_NUM_PARTITIONS": "4"}).kept
     assert kept is not None
@@ -199,7 +199,7 @@ def test_a_variable_that_a_kept_setting_overrides_is_reported(data: Path) -> Non
     assert "--unset log.retention.ms" in warning
 
 
-def test_format_keeps_its_settings_unless_it_is_refused(tmp_path: Path) -> None:
+def test_format_saves_its_settings_only_on_success(tmp_path: Path) -> None:
     assert blumfeld("format", "--data", str(tmp_path), "--profile", "durable", "--set", FOREVER).returncode == 0
     assert "nothing was changed" in blumfeld("format", "--data", str(tmp_path), "--set", "log.retention.ms=5").stderr
     assert blumfeld("format", "--data", str(tmp_path), "--ignore-formatted").returncode == 0

@@ -29,7 +29,7 @@ def jaas_option(path: Path, password: str) -> dict[str, str]:
     return {"KAFKA_OPTS": f"-Djava.security.auth.login.config={path}"}
 
 
-def test_kafkas_sample_file_restricts_nothing(
+def test_unread_properties_file_fails_the_start_only_if_it_restricts_access(
     tmp_path: Path, image: dict[str, str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     unread = tmp_path / "etc" / "server.properties"
@@ -44,7 +44,7 @@ def test_kafkas_sample_file_restricts_nothing(
 
 
 @pytest.mark.parametrize("password", ["a${b}c", "a${b:c}d", "x${#!}", "${x"])
-def test_a_generated_password_in_a_jaas_file(tmp_path: Path, password: str) -> None:
+def test_jaas_password_that_resembles_a_placeholder_is_literal(tmp_path: Path, password: str) -> None:
     config = started({**SASL, **jaas_option(tmp_path / "jaas", password)})
     assert accepts_password(config, "sam", password)
     assert not accepts_password(config, "sam", "ac")

@@ -53,7 +53,7 @@ def log_lines(cluster: Cluster, containing: str) -> list[str]:
     return [line for line in Path(cluster.broker.process.log_file).read_text().splitlines() if containing in line]
 
 
-def test_a_broker_in_memory_refuses_more_than_it_may_keep_and_goes_on_when_topics_are_deleted() -> None:
+def test_memory_limit_rejects_produce_until_topics_are_deleted() -> None:
     with Cluster(config={"blumfeld.memory.max.bytes": str(8 * MIB)}) as cluster:
         full, other = cluster.kafka.topic(), cluster.kafka.topic()
         with Raw(cluster.bootstrap_servers) as raw:
@@ -82,7 +82,7 @@ print(raise_open_files(), *resource.getrlimit(resource.RLIMIT_NOFILE))
 """
 
 
-def test_the_soft_limit_of_open_files_goes_up_to_the_hard_one() -> None:
+def test_soft_open_file_limit_is_raised_to_the_hard_limit() -> None:
     pytest.importorskip("resource")
     run = subprocess.run([sys.executable, "-c", FROM_256_FILES], capture_output=True, check=True, text=True)
     answered, soft, hard = run.stdout.split()
@@ -93,7 +93,7 @@ def test_the_soft_limit_of_open_files_goes_up_to_the_hard_one() -> None:
 @pytest.mark.parametrize(
     ("limit", "files"), [(None, 16384), (32768, 16384), (8190, 4095), (1024, 512), (128, 64), (20, 64)]
 )
-def test_segment_files_take_half_of_what_the_process_may_open(limit: int | None, files: int) -> None:
+def test_segment_files_get_half_of_the_open_file_limit(limit: int | None, files: int) -> None:
     config = bound_open_files(load(), limit)
     assert config.int("blumfeld.max.open.files") == files
     assert config.origin("blumfeld.max.open.files") == (

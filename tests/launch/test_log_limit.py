@@ -46,20 +46,20 @@ def scene() -> Iterator[Scene]:
     scene.logger.removeHandler(scene.handler)
 
 
-def test_a_burst_is_written_and_no_line_more(scene: Scene) -> None:
+def test_lines_beyond_the_burst_are_suppressed(scene: Scene) -> None:
     scene.complain(BURST)
     assert len(scene.lines) == BURST
     scene.complain(1)
     assert len(scene.lines) == BURST
 
 
-def test_statements_have_limits_of_their_own_and_tracebacks_count(scene: Scene) -> None:
+def test_limit_is_per_statement_and_applies_to_tracebacks(scene: Scene) -> None:
     scene.complain(BURST + 1)
     scene.fail(BURST + 100)
     assert scene.stream.getvalue().count("Traceback") == BURST
 
 
-def test_after_a_while_it_goes_on_and_says_what_was_left_out(scene: Scene) -> None:
+def test_logging_resumes_after_the_interval_with_a_suppressed_count(scene: Scene) -> None:
     scene.complain(BURST + 7)
     scene.clock.advance(INTERVAL_S)
     scene.complain(2)

@@ -17,7 +17,7 @@ from blumfeld.storage.directories.checkpoint import CLEAN_SHUTDOWN, decode_clean
 from blumfeld.storage.log_manager import LogManager
 
 
-async def test_a_turn_of_the_logs_that_fails_does_not_end_the_others(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_log_maintenance_continues_after_a_failed_run(monkeypatch: pytest.MonkeyPatch) -> None:
     turns: list[int] = []
 
     def turn(self: LogManager, now_ms: int) -> None:
@@ -35,7 +35,7 @@ async def test_a_turn_of_the_logs_that_fails_does_not_end_the_others(monkeypatch
     await node.stop()
 
 
-async def test_a_node_that_stops_while_it_takes_over_its_partitions_is_known_to_have_stopped_cleanly(
+async def test_stop_during_partition_startup_is_a_clean_shutdown(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     begun = asyncio.Event()
@@ -60,7 +60,7 @@ async def test_a_node_that_stops_while_it_takes_over_its_partitions_is_known_to_
     assert decode_clean_shutdown(home.disk.read_file(f"{home.path}/{CLEAN_SHUTDOWN}")) == epoch
 
 
-async def test_a_node_that_stopped_leaves_no_connection_to_the_others() -> None:
+async def test_stopped_node_closes_its_connections_to_other_nodes() -> None:
     plan = Plan.make(brokers=3, profile="test")
     nodes = [
         Node(plan, node_id, load(profile="test", brokers=3, planned=plan.properties(node_id)), lambda what: None)

@@ -34,34 +34,34 @@ async def host(names: KnownNames, *settings: str) -> str:
     ],
     ids=["nobody can join", "a host is named", "advertised", "voters here", "quorum here"],
 )
-async def test_on_one_machine_no_name_is_looked_up(settings: list[str]) -> None:
+async def test_no_dns_lookup_when_the_host_name_is_not_needed(settings: list[str]) -> None:
     names = KnownNames(own_name="kafka-1.example", address="10.9.0.1")
     assert await host(names, *settings) == "127.0.0.1"
     assert names.asked == []
 
 
-async def test_a_node_among_others_has_its_canonical_name() -> None:
+async def test_node_with_remote_peers_advertises_its_canonical_name() -> None:
     assert await host(KnownNames(NETWORK, own_name="kafka-1.example", address="10.9.0.1"), EVERYWHERE, VOTERS) == (
         "kafka-1.example"
     )
 
 
 @pytest.mark.parametrize("own_name", [None, "localhost", "debian", "unheard-of", "kafka-2"])
-async def test_a_name_that_is_no_use_to_others_gives_way_to_the_address_towards_them(own_name: str | None) -> None:
+async def test_unusable_host_name_falls_back_to_the_address_facing_the_peers(own_name: str | None) -> None:
     assert await host(KnownNames(NETWORK, own_name=own_name, address="10.9.0.1"), EVERYWHERE, VOTERS) == "10.9.0.1"
 
 
-async def test_where_no_name_resolves_it_is_said(caplog: pytest.LogCaptureFixture) -> None:
+async def test_warning_is_logged_when_no_name_resolves(caplog: pytest.LogCaptureFixture) -> None:
     await host(KnownNames(), EVERYWHERE, VOTERS)
     assert "Set advertised.listeners" in caplog.text
 
 
-async def test_a_controller_that_others_may_find_later() -> None:
+async def test_controller_without_peers_uses_its_host_name_or_loopback() -> None:
     assert await host(KnownNames(NETWORK, own_name="kafka-1", address="10.9.0.1"), EVERYWHERE) == "kafka-1"
     assert await host(KnownNames(), EVERYWHERE) == "127.0.0.1"
 
 
-def test_only_every_interface_needs_a_host() -> None:
+def test_only_wildcard_listeners_get_the_host_name() -> None:
     bound = [Endpoint("A", "", 1, "PLAINTEXT"), Endpoint("B", "0.0.0.0", 2, "PLAINTEXT"), Endpoint("C", "c", 3, "SSL")]
     assert [str(end) for end in told(bound, "kafka-1")] == ["A://kafka-1:1", "B://kafka-1:2", "C://c:3"]
 
@@ -78,7 +78,7 @@ def test_only_every_interface_needs_a_host() -> None:
         ("kafka-1:9093,kafka-2:9093", False),
     ],
 )
-async def test_a_node_knows_its_own_address_among_the_bootstrap_servers(servers: str, is_own: bool) -> None:
+async def test_node_recognizes_its_own_address_in_bootstrap_servers(servers: str, is_own: bool) -> None:
     config = load(settings=[CONTROLLER, EVERYWHERE, f"controller.quorum.bootstrap.servers={servers}"])
     names = KnownNames(NETWORK, own_name="kafka-1", address="10.9.0.1")
     assert await is_own_quorum(config, parse_listeners(config), names) == is_own
@@ -89,7 +89,7 @@ async def check_controllers(names: KnownNames, *settings: str) -> None:
     await check_controllers_are_found(config, parse_listeners(config), 1, names)
 
 
-async def test_a_controller_on_loopback_is_refused_where_others_are_elsewhere() -> None:
+async def test_loopback_controller_is_rejected_if_other_voters_are_remote() -> None:
     names = KnownNames(NETWORK, address="10.9.0.1")
     here = "listeners=PLAINTEXT://:9092,CONTROLLER://localhost:9093"
     with pytest.raises(
@@ -121,7 +121,7 @@ def controller(node_id: int, host: str) -> ControllerRegistration:
     ],
     ids=["by its listener", "by the same address", "by its controller"],
 )
-async def test_a_broker_on_loopback_is_refused_where_another_is_elsewhere(
+async def test_loopback_broker_is_rejected_if_another_broker_is_remote(
     others: list[BrokerRegistration], controllers: list[ControllerRegistration]
 ) -> None:
     names = KnownNames(NETWORK, address="10.9.0.1")
@@ -134,7 +134,7 @@ async def test_a_broker_on_loopback_is_refused_where_another_is_elsewhere(
     await check_brokers_meet(cluster, 1, own._replace(host="kafka-1"), names)
 
 
-async def test_brokers_of_one_machine_and_those_that_are_gone_refuse_nobody() -> None:
+async def test_loopback_broker_is_accepted_with_local_or_fenced_peers() -> None:
     names = KnownNames(NETWORK, address="10.9.0.1")
     others = [broker(2, "localhost", 9192), broker(3, "kafka-1", 9292), broker(4, "kafka-2", fenced=True)]
     cluster = ClusterImage({b.id: b for b in others}, {2: controller(2, "kafka-1")})

@@ -21,13 +21,13 @@ from blumfeld.launch.ready import Ready, ReadyBroker
 from tests.launch.brokers import refused
 
 
-def test_brokers_follow_the_first_port() -> None:
+def test_broker_ports_are_consecutive() -> None:
     plan = Plan.make(brokers=3, port=19092)
     assert [(node.id, node.port) for node in plan.nodes] == [(1, 19092), (2, 19093), (3, 19094)]
     assert len({node.controller_port for node in plan.nodes} | {19092, 19093, 19094}) == 6
 
 
-def test_free_ports_are_distinct_and_below_those_of_outgoing_connections() -> None:
+def test_free_ports_are_distinct_and_below_the_ephemeral_range() -> None:
     plan = Plan.make(brokers=5)
     found = {port for node in plan.nodes for port in (node.port, node.controller_port)}
     assert len(found) == 10
@@ -49,7 +49,7 @@ def test_a_port_in_use_is_not_free(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="ports are claimed by names of Linux's abstract sockets")
-def test_what_one_process_has_picked_no_other_picks(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_two_processes_never_pick_the_same_port(monkeypatch: pytest.MonkeyPatch) -> None:
     first = free_port("127.0.0.1") // 200 * 200
     between(monkeypatch, first, first + 199)
     mine = [free_port("127.0.0.1") for _ in range(40)]
@@ -62,13 +62,13 @@ def test_what_one_process_has_picked_no_other_picks(monkeypatch: pytest.MonkeyPa
     assert len({*mine, *map(int, done.stdout.split())}) == 80
 
 
-def test_only_the_last_picks_are_claimed() -> None:
+def test_port_reservations_are_bounded() -> None:
     for _ in range(MAX_CLAIMS + 10):
         free_port("127.0.0.1")
     assert len(ports._claims) == (MAX_CLAIMS if sys.platform == "linux" else 0)
 
 
-def test_a_directory_keeps_its_cluster(tmp_path: Path) -> None:
+def test_saved_plan_keeps_cluster_id_and_nodes(tmp_path: Path) -> None:
     data = str(tmp_path)
     first = Plan.make(brokers=3, data=data, settings=("a=b",))
     first.save(str(tmp_path / PLAN_FILE))
@@ -80,7 +80,7 @@ def test_a_directory_keeps_its_cluster(tmp_path: Path) -> None:
     assert [node.port for node in Plan.make(data=data, port=20000).nodes] == [20000, 20001, 20002]
 
 
-def test_another_number_of_brokers_is_refused(tmp_path: Path) -> None:
+def test_different_broker_count_is_rejected(tmp_path: Path) -> None:
     Plan.make(brokers=3, data=str(tmp_path)).save(str(tmp_path / PLAN_FILE))
     with pytest.raises(PlanError, match=r"cluster of 3 broker.*omit --brokers"):
         Plan.make(brokers=1, data=str(tmp_path))
@@ -100,7 +100,7 @@ def test_another_number_of_brokers_is_refused(tmp_path: Path) -> None:
         b'{"nodes": [{"id": 1}]}',
     ],
 )
-def test_a_plan_that_does_not_read_is_refused(tmp_path: Path, damaged: bytes) -> None:
+def test_unparsable_plan_is_rejected_and_left_unchanged(tmp_path: Path, damaged: bytes) -> None:
     (tmp_path / PLAN_FILE).write_bytes(damaged)
     with pytest.raises(
         PlanError, match=f"{tmp_path}/{PLAN_FILE} is not a valid cluster plan .*Restore it from a backup"
@@ -110,7 +110,7 @@ def test_a_plan_that_does_not_read_is_refused(tmp_path: Path, damaged: bytes) ->
 
 
 @pytest.mark.parametrize(("name", "value"), [("port", '"x"'), ("controller_port", "null"), ("directory_id", '"short"')])
-def test_a_plan_with_a_field_that_makes_no_sense_is_refused(tmp_path: Path, name: str, value: str) -> None:
+def test_plan_with_invalid_field_is_rejected(tmp_path: Path, name: str, value: str) -> None:
     file = tmp_path / PLAN_FILE
     Plan.make(data=str(tmp_path), port=9092).save(str(file))
     text = re.sub(rf'"{name}": [^,\n]+', f'"{name}": {value}', file.read_text())
@@ -119,9 +119,7 @@ def test_a_plan_with_a_field_that_makes_no_sense_is_refused(tmp_path: Path, name
         Plan.load(str(file))
 
 
-def test_a_plan_that_was_saved_survives_a_power_cut_unless_it_is_temporary(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_saved_plan_is_synced_to_disk_unless_temporary(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     synced = []
     monkeypatch.setattr(RealDisk, "sync_directory", lambda self, path: synced.append(path))
     plan, path = Plan.make(), str(tmp_path / "new" / PLAN_FILE)
@@ -132,7 +130,7 @@ def test_a_plan_that_was_saved_survives_a_power_cut_unless_it_is_temporary(
     assert Plan.load(path).is_temporary
 
 
-def test_a_node_that_the_plan_does_not_have() -> None:
+def test_unknown_node_id_is_rejected() -> None:
     with pytest.raises(PlanError, match="Broker 4 does not exist: this cluster has brokers 1 to 3"):
         Plan.make(brokers=3).node(4)
 
@@ -155,7 +153,7 @@ def test_a_configured_node_takes_the_cluster_id_of_its_directory(tmp_path: Path)
     assert (plan.cluster_id, plan.nodes[0].id, plan.nodes[0].port) == ("AAAAAAAAQAC5AAAAAAAAAA", 7, 9092)
 
 
-def test_a_ready_file_is_whole_or_not_there(tmp_path: Path) -> None:
+def test_ready_file_round_trips_without_leaving_temporary_files(tmp_path: Path) -> None:
     path = str(tmp_path / "ready.json")
     assert Ready.read(path) is None
     ready = Ready("id", (ReadyBroker(1, 11, "127.0.0.1", 9092), ReadyBroker(2, 12, "::1", 9093)))
@@ -165,12 +163,12 @@ def test_a_ready_file_is_whole_or_not_there(tmp_path: Path) -> None:
     assert [p.name for p in tmp_path.iterdir()] == ["ready.json"]
 
 
-def test_another_node_id_than_the_planned_one_is_refused() -> None:
+def test_node_id_that_contradicts_the_plan_is_rejected() -> None:
     said = refused("--brokers", "2", "--set", "node.id=7")
     assert "node.id: '7' (--set) is not allowed" in said
     assert "this is node 1" in said
 
 
-def test_a_cluster_id_that_meta_properties_cannot_keep_is_refused() -> None:
+def test_cluster_id_that_meta_properties_cannot_store_is_rejected() -> None:
     with pytest.raises(ConfigError, match="CLUSTER_ID"):
         Plan.configured(load(profile="none"), "back\\slash", "none")

@@ -122,7 +122,7 @@ def test_an_overridden_placeholder_need_not_resolve(tmp_path: Path) -> None:
     assert started({"KAFKA_NUM_PARTITIONS": "3"}, str(file)).int("num.partitions") == 3
 
 
-def test_client_properties() -> None:
+def test_providers_resolve_in_client_properties() -> None:
     properties = {"config.providers": "env", "bootstrap.servers": "${env:HOST}:${env:PORT}"}
     assert resolve_providers(properties, {"HOST": "a", "PORT": "1"}, "file")["bootstrap.servers"] == "a:1"
 
@@ -143,7 +143,7 @@ def test_dynamic_configs_take_neither_placeholders_nor_plugins(name: str, text: 
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "latin-1"])
-def test_system_properties_in_a_jaas_file(tmp_path: Path, encoding: str) -> None:
+def test_system_properties_are_expanded_in_a_jaas_file(tmp_path: Path, encoding: str) -> None:
     text = f'// Grüße\nKafkaServer {{ {PLAIN} user_sam="${{sam.password}}" user_ada="grün"; }};\n'
     (file := tmp_path / "jaas.conf").write_text(text, encoding=encoding)
     options = f"-Djava.security.auth.login.config={file}"
@@ -155,6 +155,6 @@ def test_system_properties_in_a_jaas_file(tmp_path: Path, encoding: str) -> None
         started({**SASL, "KAFKA_OPTS": options})
 
 
-def test_java_options() -> None:
+def test_system_properties_are_parsed_from_java_options() -> None:
     environment = {"JAVA_TOOL_OPTIONS": "-Da=0 -Dz=9", "KAFKA_OPTS": """-Xmx1g -Da=1 -Db="2 3" '-Dc=4 5' -Dd==x -De="""}
     assert system_properties(environment) == {"a": "1", "b": "2 3", "c": "4 5", "d": "=x", "e": "", "z": "9"}

@@ -146,7 +146,7 @@ def test_one_broker_grows_to_three_controllers(shop: Shop, tmp_path: Path) -> No
         assert "Traceback" not in shop.processes[node].tail(1000)
 
 
-def test_a_broker_of_a_cluster_that_lost_its_directory_takes_its_own_place(tmp_path: Path) -> None:
+def test_voter_that_lost_its_directory_rejoins_with_a_new_directory_id(tmp_path: Path) -> None:
     """Its earlier votes were lost with the directory, so it must not keep its old voter identity."""
     with Cluster(brokers=3, data=tmp_path, timeout_s=READY_S) as cluster:
         topic = cluster.kafka.topic(partitions=3)
@@ -191,7 +191,7 @@ def raise_kraft_version(port: int, *, validate_only: bool = False) -> str | None
     return response.error_message if response.error_code else None
 
 
-def test_a_static_quorum_becomes_one_that_can_change(shop: Shop) -> None:
+def test_static_quorum_upgrades_to_a_dynamic_quorum(shop: Shop) -> None:
     port = shop.ports[FIRST, "PLAINTEXT"]
     start_static(shop, FIRST)
     assert voters(port) == {FIRST: ZERO_UUID}
@@ -207,7 +207,7 @@ def test_a_static_quorum_becomes_one_that_can_change(shop: Shop) -> None:
 
 
 @pytest.mark.full
-def test_three_static_voters_tell_their_leader_who_they_are(shop: Shop) -> None:
+def test_three_static_voters_report_directory_ids_for_the_upgrade(shop: Shop) -> None:
     port = shop.ports[FIRST, "PLAINTEXT"]
     start_static(shop, 1, 2, 3)
     why_not = raise_kraft_version(port)

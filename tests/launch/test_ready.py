@@ -16,7 +16,7 @@ from tests.launch.brokers import START_TIMEOUT_S, refused, running
 CLEAN_SHUTDOWN = ".kafka_cleanshutdown"
 
 
-def test_what_an_earlier_run_left_proves_nothing_of_one_that_does_not_start(tmp_path: Path) -> None:
+def test_failed_start_removes_a_stale_ready_file(tmp_path: Path) -> None:
     ready = tmp_path / "ready.json"
     for brokers in "1", "2":
         ready.write_text("{}")
@@ -28,21 +28,21 @@ def test_what_an_earlier_run_left_proves_nothing_of_one_that_does_not_start(tmp_
 
 
 @pytest.mark.parametrize("brokers", ["1", "2"])
-def test_a_ready_file_goes_with_what_it_speaks_of(tmp_path: Path, brokers: str) -> None:
+def test_ready_file_is_removed_on_shutdown(tmp_path: Path, brokers: str) -> None:
     with running(tmp_path, "--brokers", brokers) as broker:
         assert (tmp_path / "ready").exists()
         assert broker.process.stop() == 0
         assert not (tmp_path / "ready").exists()
 
 
-def test_a_ready_file_that_cannot_be_written_ends_the_node_cleanly(tmp_path: Path) -> None:
+def test_unwritable_ready_file_stops_the_node_cleanly(tmp_path: Path) -> None:
     said = refused("--data", str(tmp_path / "data"), "--ready-file", str(tmp_path / "missing" / "ready.json"))
     assert f"{tmp_path}/missing/ready.json" in said
     assert (tmp_path / "data" / "1" / CLEAN_SHUTDOWN).exists()
 
 
 @pytest.mark.parametrize("stdout", ["nobody reads", "closed"])
-def test_a_broker_whose_greeting_nobody_hears_serves_and_stops_cleanly(tmp_path: Path, stdout: str) -> None:
+def test_broker_runs_and_stops_cleanly_with_broken_stdout(tmp_path: Path, stdout: str) -> None:
     ready, data = tmp_path / "ready.json", tmp_path / "data"
     reader, writer = os.pipe()
     os.close(reader)

@@ -37,7 +37,7 @@ def authenticate(port: int, user: str, password: str) -> int:
         return int(raw.ask(SaslAuthenticateRequest(auth_bytes=f"\0{user}\0{password}".encode()), 1).error_code)
 
 
-def test_a_file_at_bitnamis_path_with_a_provided_password(services: Services, tmp_path: Path) -> None:
+def test_bitnami_properties_file_with_password_from_a_config_provider(services: Services, tmp_path: Path) -> None:
     port, controller = services.port(), services.port()
     placeholder = "${env:SAM_PASSWORD}"
     properties = {
@@ -138,7 +138,9 @@ def test_a_policy_class_stops_the_start() -> None:
         ("utf-8-sig", "Größe", "\n"),
     ],
 )
-def test_encodings_of_a_properties_file(tmp_path: Path, encoding: str, comment: str, line_end: str) -> None:
+def test_properties_file_is_read_in_common_encodings(
+    tmp_path: Path, encoding: str, comment: str, line_end: str
+) -> None:
     lines = ["num.partitions=7", f"# {comment}", *(f"{name}={text}" for name, text in node("PLAINTEXT").items())]
     (file := tmp_path / "server.properties").write_bytes(
         line_end.join([*lines, "log.retention.hours=48"]).encode(encoding)
@@ -148,13 +150,13 @@ def test_encodings_of_a_properties_file(tmp_path: Path, encoding: str, comment: 
 
 
 @pytest.mark.parametrize("line", ["log.retention.hours=0", "log.roll.ms=0", "replica.lag.time.max.ms=100"])
-def test_values_that_kafka_refuses(tmp_path: Path, line: str) -> None:
+def test_values_that_apache_kafka_rejects_are_rejected(tmp_path: Path, line: str) -> None:
     name, _, text = line.partition("=")
     with pytest.raises(ConfigError, match=name):
         started({}, write_properties(tmp_path / "server.properties", {**node("PLAINTEXT"), name: text}))
 
 
-def test_a_file_for_zookeeper_is_refused_with_the_fix(tmp_path: Path) -> None:
+def test_zookeeper_config_is_rejected_with_the_fix(tmp_path: Path) -> None:
     properties = {"broker.id": "0", "log.dirs": "kafka-logs", "zookeeper.connect": "localhost:2181"}
     with pytest.raises(ConfigError, match=r"process\.roles=broker,controller"):
         started({}, write_properties(tmp_path / "server.properties", properties))

@@ -79,7 +79,7 @@ def data(killed_broker: Path, tmp_path: Path) -> Path:
     return Path(shutil.copytree(killed_broker, tmp_path / "data"))
 
 
-def test_a_lone_broker_reports_a_flipped_bit_and_recover_corrects_it(data: Path, tmp_path: Path) -> None:
+def test_single_broker_reports_a_flipped_bit_and_recover_corrects_it(data: Path, tmp_path: Path) -> None:
     flip(data / "1" / METADATA / SEGMENT, -5)
     damaged = (data / "1" / METADATA / SEGMENT).read_bytes()
     error = refused("--data", str(data))
@@ -120,13 +120,13 @@ def test_strays_are_restored_without_replacing_a_live_log(data: Path, tmp_path: 
         assert values(broker.kafka, "old-orders") == [VALUES[0], b"more"]
 
 
-def test_a_directory_without_data_is_refused(tmp_path: Path) -> None:
+def test_directory_without_data_is_rejected(tmp_path: Path) -> None:
     assert "no node's data was found" in recover("quorum", "--data", tmp_path, "--execute", exit_code=1)
     assert list(tmp_path.iterdir()) == []
     assert "--data" in recover("strays", exit_code=2)
 
 
-def test_a_copy_that_links_to_its_original_is_refused(data: Path, tmp_path: Path) -> None:
+def test_copy_that_links_to_its_original_is_rejected(data: Path, tmp_path: Path) -> None:
     copy = tmp_path / "copy"
     copy.mkdir()
     shutil.copy(data / "cluster.json", copy)
@@ -217,7 +217,7 @@ def test_a_copy_gets_the_new_cluster_id_in_a_separate_metadata_directory(data: P
     assert [cluster_id in path.read_text() for path in data.glob("*/meta.properties")] == [True, True]
 
 
-def test_a_copy_that_names_the_metadata_directory_of_its_running_original_is_refused(tmp_path: Path) -> None:
+def test_copy_using_the_metadata_directory_of_its_running_original_is_rejected(tmp_path: Path) -> None:
     setting = f"metadata.log.dir={tmp_path / 'metadata'}"
     with started(tmp_path / "original", "--port", "0", "--set", setting):
         copy = shutil.copytree(tmp_path / "original" / "1", tmp_path / "copy")
@@ -308,7 +308,7 @@ def test_two_blank_voters_that_start_first_destroy_nothing(trio: Trio) -> None:
 
 
 @pytest.mark.full
-def test_two_blank_voters_follow_a_survivor_that_runs_and_a_waiting_one_says_why(trio: Trio) -> None:
+def test_two_blank_voters_wait_for_and_follow_a_running_survivor(trio: Trio) -> None:
     for node in "23":
         shutil.rmtree(trio.home / node)
     trio.start(1)
@@ -323,7 +323,7 @@ def test_two_blank_voters_follow_a_survivor_that_runs_and_a_waiting_one_says_why
 
 
 @pytest.mark.full
-def test_a_damaged_voter_heals_itself(trio: Trio) -> None:
+def test_voter_with_damaged_metadata_log_recovers_automatically(trio: Trio) -> None:
     flip(trio.home / "1" / METADATA / SEGMENT, -5)
     trio.start()
     trio.wait_ready()

@@ -33,7 +33,7 @@ def file(tmp_path: Path) -> str:
     return str(path)
 
 
-def test_the_command_line_wins_over_the_environment_and_that_over_the_file(file: str, tmp_path: Path) -> None:
+def test_command_line_overrides_environment_which_overrides_file(file: str, tmp_path: Path) -> None:
     config = found(config_file=file).config
     assert (config.text("listeners"), config.origin("listeners")) == ("PLAINTEXT://:19092", file)
     environment = {"KAFKA_LISTENERS": "PLAINTEXT://:1", "KAFKA_NUM_PARTITIONS": "5", "KAFKA_LOG_DIRS": "/elsewhere"}
@@ -47,7 +47,7 @@ def test_the_command_line_wins_over_the_environment_and_that_over_the_file(file:
     assert (config.int("num.partitions"), resolved.node_id) == (6, 7)
 
 
-def test_several_brokers_share_a_file_each_at_its_own_place(file: str, tmp_path: Path) -> None:
+def test_brokers_sharing_a_file_get_their_own_port_and_log_directory(file: str, tmp_path: Path) -> None:
     second = found(config_file=file, brokers=2, node_id=2).config
     assert (second.node_id, second.int("num.partitions")) == (2, 4)
     assert second.list("listeners")[0] == "PLAINTEXT://:19093"
@@ -63,7 +63,7 @@ def test_several_brokers_share_a_file_each_at_its_own_place(file: str, tmp_path:
         ("[::1]:9404", "[::1]:9404", "[::1]:9405"),
     ],
 )
-def test_metrics_of_each_broker_are_at_the_next_port(tmp_path: Path, given: str, first: str, second: str) -> None:
+def test_metrics_ports_are_consecutive(tmp_path: Path, given: str, first: str, second: str) -> None:
     settings = (f"blumfeld.metrics.port={given}",)
     for node_id, text in ((1, first), (2, second)):
         config = found(brokers=2, data=str(tmp_path / "data"), node_id=node_id, settings=settings).config
@@ -71,12 +71,12 @@ def test_metrics_of_each_broker_are_at_the_next_port(tmp_path: Path, given: str,
 
 
 @pytest.mark.parametrize("wrong", ["x", "127.0.0.1", "1:2:3", "70000", "host:"])
-def test_a_place_for_metrics_that_is_none(wrong: str) -> None:
+def test_invalid_metrics_address_is_rejected(wrong: str) -> None:
     with pytest.raises(ConfigError, match="it must be a port, or HOST:PORT"):
         found(settings=(f"blumfeld.metrics.port={wrong}",))
 
 
-def test_what_an_image_says_gives_way_to_a_file(file: str, tmp_path: Path) -> None:
+def test_mounted_file_overrides_image_defaults(file: str, tmp_path: Path) -> None:
     image = {"BLUMFELD_DEFAULT_LISTENERS": "PLAINTEXT://0.0.0.0:9092", "BLUMFELD_MOUNTED_DATA": f"{tmp_path}/image"}
     assert found(image).config.text("listeners") == "PLAINTEXT://0.0.0.0:9092"
     assert found(image).config.log_dirs == [f"{tmp_path}/image"]
@@ -85,7 +85,7 @@ def test_what_an_image_says_gives_way_to_a_file(file: str, tmp_path: Path) -> No
     assert found(image, brokers=3, node_id=3).config.list("listeners")[0] == "PLAINTEXT://0.0.0.0:9094"
 
 
-def test_an_images_place_for_data_gives_way_to_log_dir_unless_it_has_some(tmp_path: Path) -> None:
+def test_log_dir_overrides_image_data_directory_unless_that_has_data(tmp_path: Path) -> None:
     environment = {"BLUMFELD_MOUNTED_DATA": f"{tmp_path}/image", "KAFKA_LOG_DIR": f"{tmp_path}/own"}
     config = found(environment).config
     assert (config.log_dirs, list(unserved.advice(config))) == ([f"{tmp_path}/own"], [])
@@ -98,7 +98,7 @@ def test_an_images_place_for_data_gives_way_to_log_dir_unless_it_has_some(tmp_pa
 
 
 @pytest.mark.parametrize("kept", ["meta.properties", PLAN_FILE])
-def test_data_are_found_where_an_image_left_them(kept: str, tmp_path: Path) -> None:
+def test_existing_data_is_found_in_any_image_data_directory(kept: str, tmp_path: Path) -> None:
     places = {"BLUMFELD_MOUNTED_DATA": f"{tmp_path}/other:{tmp_path}/old:{tmp_path}/last"}
     assert found(places).config.log_dirs == [f"{tmp_path}/last"]
     (tmp_path / "old").mkdir()
@@ -111,7 +111,7 @@ def test_data_are_found_where_an_image_left_them(kept: str, tmp_path: Path) -> N
         assert found(places).config.log_dirs == [f"{tmp_path}/old"]
 
 
-def test_data_are_found_where_0_1_0_put_them_beside_data(file: str, tmp_path: Path) -> None:
+def test_data_written_by_0_1_0_outside_the_data_directory_is_found(file: str, tmp_path: Path) -> None:
     """In 0.1.0, log.dirs overrode --data, and a path with a comma was split into two."""
     for data, configured, directory in (("home", file, "logs"), ("a,b", None, "a")):
         home = f"{tmp_path}/{data}"
@@ -125,21 +125,21 @@ def test_data_are_found_where_0_1_0_put_them_beside_data(file: str, tmp_path: Pa
             assert kept[0] == f"{tmp_path}/{directory}"
 
 
-def test_a_profile_counts_for_one_broker_of_a_cluster_too(tmp_path: Path) -> None:
+def test_profile_applies_when_starting_one_node_of_a_cluster(tmp_path: Path) -> None:
     found(data=str(tmp_path), brokers=2).plan.keep(str(tmp_path))
     for asked, profile in ((None, "dev"), ("test", "test")):
         config = found(data=str(tmp_path), node_id=2, profile=asked).config
         assert config.origin("group.initial.rebalance.delay.ms") == f"profile {profile}"
 
 
-def test_listeners_follow_from_advertised_ones() -> None:
+def test_listeners_are_derived_from_advertised_listeners() -> None:
     assert found(TWO_DOORS).config.list("listeners") == ["INSIDE://:29092", "OUTSIDE://:9092"]
     image = {"BLUMFELD_DEFAULT_LISTENERS": "PLAINTEXT://0.0.0.0:9092"}
     mapped = found({**image, "KAFKA_ADVERTISED_LISTENERS": "PLAINTEXT://localhost:29092"}).config
     assert [text.rpartition(":")[2] for text in mapped.list("listeners")] == ["9092", "29092"]
 
 
-def test_who_is_told_localhost_alone_need_not_be_served_elsewhere() -> None:
+def test_localhost_advertised_listener_binds_loopback_outside_containers() -> None:
     def listeners(environment: dict[str, str], **request: object) -> str:
         return found(environment, **request).config.list("listeners")[0]
 
@@ -152,7 +152,7 @@ def test_who_is_told_localhost_alone_need_not_be_served_elsewhere() -> None:
         assert listeners(host, brokers=brokers) == "PLAINTEXT://:9092"
 
 
-def test_variables_of_other_images_mean_the_same() -> None:
+def test_bitnami_variables_set_node_id_and_cluster_id() -> None:
     resolved = found(
         {
             "KAFKA_CFG_NODE_ID": "0",
@@ -166,7 +166,7 @@ def test_variables_of_other_images_mean_the_same() -> None:
     assert (resolved.node_id, resolved.plan.cluster_id) == (0, "4L6g3nShT-eMCtK--X86sw")
 
 
-def test_several_nodes_do_not_start_as_several_clusters(tmp_path: Path) -> None:
+def test_multi_node_config_does_not_start_as_separate_clusters(tmp_path: Path) -> None:
     for data in None, str(tmp_path):
         with pytest.raises(ConfigError, match=r"broker\.id=2 suggests several"):
             found({"KAFKA_BROKER_ID": "2", "KAFKA_ZOOKEEPER_CONNECT": "zookeeper:2181"}, data=data)
@@ -177,7 +177,7 @@ def test_several_nodes_do_not_start_as_several_clusters(tmp_path: Path) -> None:
         found({"KAFKA_CONTROLLER_QUORUM_VOTERS": "1@a:9093,2@b:9093"}, brokers=3)
 
 
-def test_a_directory_with_a_comma_keeps_its_records(tmp_path: Path) -> None:
+def test_data_directory_with_a_comma_keeps_its_records(tmp_path: Path) -> None:
     data = tmp_path / "a,b"
     for count in 1, 2:
         with running(tmp_path, "--data", str(data)) as broker:

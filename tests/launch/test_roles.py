@@ -161,7 +161,7 @@ def split(home: Path, how: str) -> Iterator[Split]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("how", ["controller.quorum.voters", "controller.quorum.bootstrap.servers"])
-def test_brokers_and_controllers_apart_are_a_cluster(tmp_path: Path, how: str) -> None:
+def test_separate_brokers_and_controllers_survive_failover(tmp_path: Path, how: str) -> None:
     with split(tmp_path, how) as nodes, Kafka(nodes.bootstrap_servers, timeout_s=PATIENCE_S) as kafka:
         topic = kafka.topic(partitions=1)
         kafka.wait_until(lambda: kafka.isr(topic) == list(BROKERS), "everybody is in sync")
@@ -197,7 +197,7 @@ def test_brokers_and_controllers_apart_are_a_cluster(tmp_path: Path, how: str) -
         assert "Traceback" not in logs
 
 
-def test_a_controller_alone_is_healthy_once_it_listens(tmp_path: Path) -> None:
+def test_controller_only_node_is_healthy_once_it_listens(tmp_path: Path) -> None:
     port = free_port(HOST)
     node = {"node.id": "9", "process.roles": "controller", "listeners": f"{NAME}://:{port}", "log.dirs": str(tmp_path)}
     given = options({**node, "controller.listener.names": NAME, "controller.quorum.voters": f"9@{HOST}:{port}"})
@@ -220,7 +220,7 @@ def test_a_controller_alone_is_healthy_once_it_listens(tmp_path: Path) -> None:
         assert process.stop() == 0
 
 
-def test_roles_that_contradict_the_quorum_are_refused(tmp_path: Path) -> None:
+def test_roles_that_contradict_the_quorum_are_rejected(tmp_path: Path) -> None:
     def said(**properties: str) -> str:
         given = {"node.id": "1", "log.dirs": str(tmp_path / "data"), "controller.listener.names": NAME}
         given |= {name.replace("_", "."): value for name, value in properties.items()}
@@ -236,7 +236,7 @@ def test_roles_that_contradict_the_quorum_are_refused(tmp_path: Path) -> None:
     assert not (tmp_path / "data").exists()
 
 
-def test_a_whole_cluster_is_formatted_and_then_started(tmp_path: Path) -> None:
+def test_formatted_cluster_starts_with_its_cluster_id(tmp_path: Path) -> None:
     data = tmp_path / "data"
     printed = formatted("--brokers", "3", "--data", str(data), "--cluster-id", CLUSTER_ID)
     assert printed.count(f"of cluster {CLUSTER_ID}") == 3
@@ -262,7 +262,7 @@ def test_a_whole_cluster_is_formatted_and_then_started(tmp_path: Path) -> None:
     assert all(kept[name] == before[name] for name in before if name.endswith("meta.properties"))
 
 
-def test_what_is_formatted_is_left_alone(tmp_path: Path) -> None:
+def test_format_leaves_formatted_directories_unchanged(tmp_path: Path) -> None:
     first, second = tmp_path / "a", tmp_path / "b"
     node = {"node.id": "7", "listeners": "PLAINTEXT://127.0.0.1:0", "log.dirs": str(first)}
     formatted("--cluster-id", CLUSTER_ID, *options(node))
@@ -284,7 +284,7 @@ def test_a_cluster_id_need_not_be_a_uuid(tmp_path: Path, cluster_id: str) -> Non
     assert decode_properties((tmp_path / "meta.properties").read_bytes())["cluster.id"] == cluster_id
 
 
-def test_a_listener_that_cannot_encrypt_is_refused_before_anything_is_written(tmp_path: Path) -> None:
+def test_ssl_listener_without_key_store_is_rejected_before_writing_data(tmp_path: Path) -> None:
     node = {"node.id": "1", "log.dirs": str(tmp_path / "data"), "listeners": "SSL://127.0.0.1:0"}
     said = refused("--profile", "durable", *options({**node, "security.inter.broker.protocol": "SSL"}))
     assert "ssl.keystore.location: no value (default) is not allowed" in said
@@ -302,7 +302,7 @@ def test_a_listener_that_cannot_encrypt_is_refused_before_anything_is_written(tm
         (("--set", "node.id=1"), "Nothing to format: set log.dirs"),
     ],
 )
-def test_a_format_that_makes_no_sense_is_refused(arguments: tuple[str, ...], wanted: str) -> None:
+def test_invalid_format_options_are_rejected(arguments: tuple[str, ...], wanted: str) -> None:
     command = [sys.executable, "-m", "blumfeld", "format", *arguments]
     done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
     assert done.returncode in (1, 2)

@@ -55,7 +55,7 @@ def logged_in(address: str, user: str, password: str) -> Raw:
     return connection
 
 
-def test_secrets_are_in_nothing_that_a_cluster_writes_says_and_answers(tmp_path: Path) -> None:
+def test_secrets_do_not_leak_into_files_logs_or_responses(tmp_path: Path) -> None:
     planted, data, file = Planted(), tmp_path / "data", tmp_path / "server.properties"
     password = planted.new("jaas in a file")
     certificates = Certificates(tmp_path)
@@ -156,7 +156,7 @@ def test_secrets_are_in_nothing_that_a_cluster_writes_says_and_answers(tmp_path:
         lambda secret: parse_jaas(f'x.PlainLoginModule required username=a password="{secret};'),
     ],
 )
-def test_errors_have_no_secret_that_is_written_wrongly(refused: Callable[[str], object]) -> None:
+def test_parse_errors_do_not_reveal_secrets(refused: Callable[[str], object]) -> None:
     with pytest.raises((ConfigError, JaasError)) as error:
         refused("x5ecret")
     assert "5ecret" not in str(error.value)

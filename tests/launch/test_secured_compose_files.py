@@ -87,7 +87,7 @@ def of_apache(directory: Path) -> tuple[dict[str, str], dict[str, str]]:
 
 
 @pytest.mark.parametrize("image", [of_bitnami, of_confluent, of_apache])
-def test_nodes_and_clients_are_let_in(services: Services, tmp_path: Path, image: object) -> None:
+def test_nodes_and_clients_authenticate(services: Services, tmp_path: Path, image: object) -> None:
     nodes, client = image(tmp_path)  # type: ignore[operator]
     controller = services.port()
     clients = [services.port() for _ in range(2)]

@@ -91,7 +91,7 @@ def two_listeners(services: Services, first: str, second: str) -> tuple[int, int
     )
 
 
-def test_a_properties_file_mounted_at_bitnamis_path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_properties_file_mounted_at_bitnami_path_is_enforced(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     port = free_port("127.0.0.1", set())
     properties = {
         **node("SASL_PLAINTEXT", (port, free_port("127.0.0.1", {port}))),
@@ -116,7 +116,7 @@ def test_a_properties_file_mounted_at_bitnamis_path(tmp_path: Path, monkeypatch:
             broker.stop()
 
 
-def test_client_authentication_of_one_listener(services: Services, tmp_path: Path) -> None:
+def test_client_certificate_is_required_on_one_listener_only(services: Services, tmp_path: Path) -> None:
     files = mount_certificates(tmp_path / "config" / "certs")
     (tmp_path / "other").mkdir()
     stranger = Certificates(tmp_path / "other").client
@@ -135,7 +135,7 @@ def test_client_authentication_of_one_listener(services: Services, tmp_path: Pat
     assert produces(client, tls(files))
 
 
-def test_a_trust_store_with_a_key(services: Services, tmp_path: Path) -> None:
+def test_key_entry_in_trust_store_trusts_only_its_own_certificate(services: Services, tmp_path: Path) -> None:
     files = Certificates(tmp_path)
     _, external, properties = two_listeners(services, "PLAINTEXT", "SSL")
     stores = files.server_properties(

@@ -50,7 +50,7 @@ class Reader:
 
 
 @pytest.mark.full
-def test_a_plain_cluster_is_secured_by_rolling_restarts(tmp_path: Path) -> None:
+def test_plaintext_cluster_is_secured_by_rolling_restarts(tmp_path: Path) -> None:
     secrets = plain_users("node", "secret", node="secret")
     security = {
         **Certificates(tmp_path).server_properties(),

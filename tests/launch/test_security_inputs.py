@@ -243,7 +243,7 @@ def test_every_security_option_and_variable_is_classified() -> None:
 
 
 @pytest.mark.parametrize("prefix", ["KAFKA_", "KAFKA_CFG_"])
-def test_applied_properties(prefix: str) -> None:
+def test_security_properties_reach_the_configuration(prefix: str) -> None:
     config = resolve(Request(), variables({**node("SSL"), **APPLIED_PROPERTIES}, prefix), dry=True).config
     assert {name: value_of(config, name) for name in APPLIED_PROPERTIES} == APPLIED_PROPERTIES
     assert all(BROKER_OPTIONS[name].effect for name in APPLIED_PROPERTIES.keys() - OF_AUTHORIZERS)
@@ -252,7 +252,9 @@ def test_applied_properties(prefix: str) -> None:
 @pytest.mark.parametrize(
     "variable", [*APPLIED_VARIABLES, *(name for name in FILE_VARIABLES if name[:-5] in APPLIED_VARIABLES)]
 )
-def test_applied_variables(files: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, variable: str) -> None:
+def test_security_variables_reach_the_configuration(
+    files: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, variable: str
+) -> None:
     monkeypatch.setattr(mounted_keys, "SECRETS", str(files))
     monkeypatch.setattr(mounted_keys, "CERTIFICATES", (str(files),))
     row = APPLIED_VARIABLES.get(variable) or APPLIED_VARIABLES[variable.removesuffix("_FILE")]
@@ -271,7 +273,9 @@ def test_applied_variables(files: Path, tmp_path: Path, monkeypatch: pytest.Monk
 
 
 @pytest.mark.parametrize(("name", "environment"), REFUSED)
-def test_refused(files: Path, secured: dict[str, str], name: str, environment: dict[str, str]) -> None:
+def test_unenforceable_security_settings_are_rejected(
+    files: Path, secured: dict[str, str], name: str, environment: dict[str, str]
+) -> None:
     given = {variable: value.replace("DIR", str(files)) for variable, value in environment.items()}
     with pytest.raises(ConfigError, match=re.escape(name)):
         started({**secured, **given})

@@ -9,7 +9,7 @@ from tests.cluster_e2e.story import wait_until
 from tests.launch.brokers import running
 
 
-def test_a_broker_that_is_told_to_end_again_and_again_ends_cleanly(tmp_path: Path) -> None:
+def test_repeated_sigterm_still_shuts_down_cleanly(tmp_path: Path) -> None:
     """`timeout`, for example, signals its child and then the child's process group."""
 
     def has_ended() -> bool:

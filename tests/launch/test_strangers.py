@@ -30,7 +30,7 @@ def guarded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Guarded]:
 
 
 @pytest.mark.parametrize(("listener", "table"), [("SASL_PLAINTEXT", SERVED), ("CONTROLLER", controller_table())])
-def test_a_stranger_is_answered_nothing_but_the_way_to_a_login(
+def test_only_api_versions_and_sasl_handshake_are_served_before_authentication(
     guarded: Guarded, listener: str, table: dict[int, object]
 ) -> None:
     answered = set()
@@ -48,7 +48,7 @@ def test_a_stranger_is_answered_nothing_but_the_way_to_a_login(
         assert connection.ask(SaslHandshakeRequest(mechanism="PLAIN"), 1).error_code == 0
 
 
-def test_strangers_fill_no_memory(guarded: Guarded) -> None:
+def test_unauthenticated_connections_use_bounded_memory(guarded: Guarded) -> None:
     """Each connection starts a SASL message of the maximum size and never completes it."""
     before = rss_bytes(guarded.cluster.broker.pid)
     with ExitStack() as stack:
@@ -62,7 +62,7 @@ def test_strangers_fill_no_memory(guarded: Guarded) -> None:
         assert rss_bytes(guarded.cluster.broker.pid) - before < 2 * MOST_LARGE * (512 << 10)
 
 
-def test_the_control_port_reads_nothing_of_who_does_not_know_its_secret(guarded: Guarded) -> None:
+def test_control_port_rejects_a_wrong_secret_before_reading_the_body(guarded: Guarded) -> None:
     url = guarded.cluster.control(1).url
     assert url is not None
     port = int(url.split(":")[2].partition("/")[0])
@@ -71,7 +71,7 @@ def test_the_control_port_reads_nothing_of_who_does_not_know_its_secret(guarded:
         assert b" 403 " in connection.recv(4096)
 
 
-def test_a_listener_that_cannot_be_guarded_as_it_is_to_be_stops_the_start() -> None:
+def test_sasl_listener_that_cannot_be_secured_fails_the_start() -> None:
     for protocol, properties, says in (
         ("SASL_PLAINTEXT", {}, "GSSAPI (Kerberos) is not"),
         ("SASL_PLAINTEXT", {"sasl.enabled.mechanisms": "PLAIN"}, "listener.name.in.plain.sasl.jaas.config"),

@@ -55,7 +55,7 @@ def in_sync(kafka: Kafka, topic: str) -> list[int]:
     return sorted(kafka.isr(topic))
 
 
-def test_a_broker_that_was_killed_is_started_by_hand_and_the_others_go_on(tmp_path: Path) -> None:
+def test_killed_broker_can_be_restarted_manually_while_others_serve(tmp_path: Path) -> None:
     with supervised(tmp_path) as (process, ready), Kafka(ready.bootstrap_servers, timeout_s=READY_S) as kafka:
         topic = kafka.topic(partitions=1)
         kafka.produce(topic, b"before")
@@ -79,7 +79,7 @@ def test_a_broker_that_was_killed_is_started_by_hand_and_the_others_go_on(tmp_pa
         assert process.stop() == 0
 
 
-def test_a_broker_that_was_killed_is_started_again_where_that_was_asked_for(tmp_path: Path) -> None:
+def test_restart_option_restarts_a_killed_broker(tmp_path: Path) -> None:
     with (
         supervised(tmp_path, "--restart") as (process, ready),
         Kafka(ready.bootstrap_servers, timeout_s=READY_S) as kafka,
@@ -93,7 +93,7 @@ def test_a_broker_that_was_killed_is_started_again_where_that_was_asked_for(tmp_
 
 
 @pytest.mark.full
-def test_a_broker_whose_memory_is_gone_comes_back_as_another_voter(tmp_path: Path) -> None:
+def test_restarted_in_memory_broker_rejoins_with_a_new_directory_id(tmp_path: Path) -> None:
     with (
         supervised(tmp_path, "--restart", in_memory=True) as (process, ready),
         Kafka(ready.bootstrap_servers, timeout_s=READY_S) as kafka,
@@ -109,7 +109,7 @@ def test_a_broker_whose_memory_is_gone_comes_back_as_another_voter(tmp_path: Pat
 
 
 @pytest.mark.full
-def test_one_of_three_in_memory_brings_the_others_back(tmp_path: Path) -> None:
+def test_one_surviving_in_memory_broker_restores_the_other_two(tmp_path: Path) -> None:
     with (
         supervised(tmp_path, "--restart", in_memory=True) as (process, ready),
         Kafka(ready.bootstrap_servers, timeout_s=READY_S) as kafka,
@@ -126,7 +126,7 @@ def test_one_of_three_in_memory_brings_the_others_back(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("brokers", "serving", "is_another"), [(2, 1, False), (3, 2, True), (3, 1, False)])
-def test_whose_memory_is_gone_is_another_voter_where_others_can_elect_a_leader(
+def test_in_memory_node_gets_new_directory_id_only_if_a_majority_remains(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, brokers: int, serving: int, is_another: bool
 ) -> None:
     monkeypatch.setattr(Supervisor, "_serving", serving)
@@ -188,7 +188,7 @@ def assert_none_runs(supervisor: Supervisor) -> None:
 
 
 @pytest.mark.usefixtures("signals")
-def test_one_that_ends_before_it_is_ready_ends_the_start_whoever_else_is_waited_for(
+def test_child_that_exits_before_ready_fails_the_start_immediately(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     all_of_them = supervisor(tmp_path, monkeypatch, NEVER_READY, ENDS)
@@ -197,7 +197,7 @@ def test_one_that_ends_before_it_is_ready_ends_the_start_whoever_else_is_waited_
     assert_none_runs(all_of_them)
 
 
-def test_nodes_are_told_in_order_whoever_is_ready_first(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_ready_file_lists_nodes_in_id_order(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     slow = ["1", "1", "2"]
 
     def poll(child: BrokerProcess) -> Ready | None:
@@ -223,7 +223,7 @@ class Unread(io.StringIO):
 
 
 @pytest.mark.usefixtures("signals")
-def test_output_that_nobody_reads_ends_nobody(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_broken_stderr_does_not_stop_the_children(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     all_of_them = supervisor(tmp_path, monkeypatch, READY_AND_ENDS, TALKS)
     monkeypatch.setattr(sys, "stderr", Unread())
     assert all_of_them.start() is not None
@@ -234,7 +234,7 @@ def test_output_that_nobody_reads_ends_nobody(tmp_path: Path, monkeypatch: pytes
 
 
 @pytest.mark.usefixtures("signals")
-def test_all_have_said_their_first_lines_before_all_are_ready(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_startup_banners_are_forwarded_before_start_returns(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     said = []
 
     def say_slowly(node_id: int, line: str) -> None:
@@ -251,7 +251,7 @@ def test_all_have_said_their_first_lines_before_all_are_ready(tmp_path: Path, mo
 
 
 @pytest.mark.usefixtures("signals")
-def test_a_stop_is_heard_before_all_are_ready(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_sigterm_during_startup_stops_all_children(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     all_of_them = supervisor(tmp_path, monkeypatch, NEVER_READY, NEVER_READY)
     timer = threading.Timer(0.3, os.kill, (os.getpid(), signal.SIGTERM))
     timer.start()
@@ -261,7 +261,7 @@ def test_a_stop_is_heard_before_all_are_ready(tmp_path: Path, monkeypatch: pytes
 
 
 @pytest.mark.usefixtures("signals")
-def test_one_that_is_never_ready_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_startup_timeout_names_the_node_that_is_not_ready(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(launch, "START_TIMEOUT_S", 0.3)
     all_of_them = supervisor(tmp_path, monkeypatch, READY_AND_ENDS, NEVER_READY)
     with pytest.raises(StartFailed, match="node 2 is not ready after"):
@@ -270,9 +270,7 @@ def test_one_that_is_never_ready_is_named(tmp_path: Path, monkeypatch: pytest.Mo
 
 
 @pytest.mark.usefixtures("signals")
-def test_one_that_cannot_even_be_started_leaves_none_of_the_others(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_spawn_failure_stops_the_other_children(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     all_of_them = supervisor(tmp_path, monkeypatch, NEVER_READY, NEVER_READY, python="/there/is/none")
     with pytest.raises(FileNotFoundError):
         all_of_them.start()
@@ -280,16 +278,14 @@ def test_one_that_cannot_even_be_started_leaves_none_of_the_others(
 
 
 @pytest.mark.usefixtures("signals")
-def test_where_all_ended_by_themselves_the_end_is_not_a_clean_one(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_exit_code_is_nonzero_when_all_children_failed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     all_of_them = supervisor(tmp_path, monkeypatch, READY_AND_ENDS, READY_AND_ENDS)
     assert all_of_them.start() is not None
     all_of_them.watch()
     assert all_of_them.stop() == 70
 
 
-def test_a_busy_port_of_one_is_said_at_once(tmp_path: Path) -> None:
+def test_busy_port_of_one_node_is_reported_immediately(tmp_path: Path) -> None:
     data = tmp_path / "data"
     plan = Plan.make(brokers=2, data=str(data))
     plan.save(str(data / PLAN_FILE))

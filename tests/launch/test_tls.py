@@ -113,7 +113,7 @@ def by_aiokafka(served: Served, topic: str) -> list[bytes]:
 
 
 @pytest.mark.parametrize("client", [by_kafka_python, by_confluent, by_aiokafka])
-def test_records_go_through(served: Served, client: Any) -> None:
+def test_records_round_trip_over_tls(served: Served, client: Any) -> None:
     assert client(served, served.broker.kafka.topic()) == VALUES
 
 
@@ -133,7 +133,7 @@ def blumfeld(served: Served, tmp_path: Path, *arguments: str, **properties: str)
     return subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
 
 
-def test_our_own_commands(served: Served, tmp_path: Path) -> None:
+def test_commands_connect_over_tls_and_explain_handshake_failures(served: Served, tmp_path: Path) -> None:
     topic = served.broker.kafka.topic()
     listed = blumfeld(served, tmp_path, "topics", "--json")
     assert topic in {found["topic"] for found in json.loads(listed.stdout)}, listed.stderr
@@ -161,7 +161,7 @@ def number(address: str, certificates: Certificates) -> Any:
         return (connection.getpeercert() or {})["serialNumber"]
 
 
-def test_a_certificate_is_renewed_by_config_for_good_and_connections_stand(tmp_path: Path) -> None:
+def test_dynamic_certificate_change_persists_and_keeps_connections_open(tmp_path: Path) -> None:
     certificates = Certificates(tmp_path)
     address = f"127.0.0.1:{free_port('127.0.0.1')}"
     listeners = f"listeners=PLAINTEXT://127.0.0.1:0,SSL://{address}"
@@ -185,16 +185,14 @@ def test_a_certificate_is_renewed_by_config_for_good_and_connections_stand(tmp_p
         assert number(address, certificates) == second
 
 
-def test_a_listener_that_cannot_be_set_up_stops_the_start(tmp_path: Path) -> None:
+def test_missing_key_store_fails_the_start(tmp_path: Path) -> None:
     listeners = ("--set", "listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0")
     assert "ssl.keystore.location: no value (default) is not allowed" in refused(*listeners)
     properties = {**Certificates(tmp_path).server_properties(), "ssl.keystore.location": str(tmp_path / "none.pem")}
     assert "No such file or directory" in refused(*listeners, *as_settings(properties))
 
 
-def test_a_plain_broker_imports_nothing_of_all_that_guards_others(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_plaintext_broker_does_not_import_security_modules(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PYTHONPROFILEIMPORTTIME", "1")
     with running(tmp_path) as broker:
         topic = broker.kafka.topic()

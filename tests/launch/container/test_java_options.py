@@ -32,7 +32,7 @@ def served(path: Path, listener: str) -> object:
     return serve_mechanisms(listener, config, Env.real(), SecurityImage)["PLAIN"]()
 
 
-def test_its_sections_are_the_listeners(tmp_path: Path) -> None:
+def test_jaas_file_sections_apply_to_their_listeners(tmp_path: Path) -> None:
     path = tmp_path / "jaas.conf"
     path.write_text(TEXT)
     assert served(path, "OUTER").step(b"\0alice\0secret").principal.name == "alice"
@@ -40,7 +40,7 @@ def test_its_sections_are_the_listeners(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("text", "says"), [(None, "No such file"), ("KafkaServer { x }", "`required` behind x")])
-def test_one_that_does_not_read_is_named_where_it_matters(tmp_path: Path, text: str | None, says: str) -> None:
+def test_missing_or_invalid_jaas_file_is_named_in_the_error(tmp_path: Path, text: str | None, says: str) -> None:
     path = tmp_path / "jaas.conf"
     if text is not None:
         path.write_text(text)

@@ -21,7 +21,7 @@ def properties(environment: dict[str, str]) -> dict[str, object]:
     }
 
 
-def test_files_of_apaches_image(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_key_store_variables_of_apache_image(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(mounted_keys, "SECRETS", str(tmp_path))
     (tmp_path / "credentials").write_text("secret\n")
     given = {
@@ -39,7 +39,7 @@ def test_files_of_apaches_image(tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
         properties({**SSL, **given})
 
 
-def test_files_of_bitnamis_image(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_key_store_files_of_bitnami_image(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(mounted_keys, "CERTIFICATES", (str(tmp_path / "none"), str(tmp_path)))
     for name in ("keystore.jks", "keystore.pem", "keystore.key", "truststore.pem"):
         (tmp_path / f"kafka.{name}").write_text(name)

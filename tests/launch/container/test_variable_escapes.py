@@ -22,7 +22,7 @@ from tests.launch.admission import JAAS, PLAIN, accepts_password, node, principa
         (r"user_sam=a\nb;", r"a\nb"),
     ],
 )
-def test_jaas(options: str, password: str) -> None:
+def test_escapes_in_jaas_config(options: str, password: str) -> None:
     properties = {**node("SASL_PLAINTEXT"), "sasl.enabled.mechanisms": "PLAIN", JAAS: f"{PLAIN} {options}"}
     config = started(variables(properties))
     assert accepts_password(config, "sam", password)
@@ -31,7 +31,7 @@ def test_jaas(options: str, password: str) -> None:
 
 @pytest.mark.parametrize("line_end", ["\n", "\\n", "\\\n", "\\n\\\n"])
 @pytest.mark.parametrize("rule", [r"RULE:^CN=(\\w+)$/$1/,DEFAULT", r"RULE:^CN=(\w+)$/$1/,DEFAULT"])
-def test_pem_and_mapping_rules(tmp_path: Path, line_end: str, rule: str) -> None:
+def test_escapes_in_pem_values_and_mapping_rules(tmp_path: Path, line_end: str, rule: str) -> None:
     files = Certificates(tmp_path)
     issued = files.authority.issue("localhost")
     texts = {
@@ -66,7 +66,7 @@ def test_pem_and_mapping_rules(tmp_path: Path, line_end: str, rule: str) -> None
         ("KAFKA_BROKER_RACK", r"z\u00fcrich", "zürich"),
     ],
 )
-def test_other_values(variable: str, value: str, applied: str | None) -> None:
+def test_escapes_are_applied_except_in_passwords_and_paths(variable: str, value: str, applied: str | None) -> None:
     assert with_escapes_applied({variable: value}) == {variable: applied or value}
 
 

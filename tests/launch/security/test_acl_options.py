@@ -57,7 +57,7 @@ def said(text: str) -> set[str]:
         ("'CN=a, O=b' --topic t", {"User:CN=a, O=b all topic t"}),
     ],
 )  # fmt: skip
-def test_words_and_the_acls_they_stand_for(text: str, rules: set[str]) -> None:
+def test_options_expand_to_the_expected_acls(text: str, rules: set[str]) -> None:
     assert said(text) == rules
 
 
@@ -83,6 +83,6 @@ def test_words_and_the_acls_they_stand_for(text: str, rules: set[str]) -> None:
         ("alice --topic 't", "No closing quotation"),
     ],
 )
-def test_what_is_missing_is_said(text: str, message: str) -> None:
+def test_invalid_options_are_rejected_with_the_reason(text: str, message: str) -> None:
     with pytest.raises(click.BadParameter, match=message.replace("?", r"\?")):
         rules_of(text)

@@ -16,7 +16,7 @@ from blumfeld.testing import Kafka
 from tests.launch.brokers import running
 
 
-def test_the_certificate_is_for_this_host_and_for_what_is_advertised(tmp_path: Path) -> None:
+def test_certificate_covers_local_and_advertised_hosts_and_ca_is_reused(tmp_path: Path) -> None:
     authorities = set()
     for _ in range(2):
         guard = Guard(str(tmp_path / "guard"))
@@ -30,7 +30,7 @@ def test_the_certificate_is_for_this_host_and_for_what_is_advertised(tmp_path: P
     assert not [path for path in tmp_path.rglob("*") if path.stat().st_mode & 0o077]
 
 
-def test_a_cluster_with_tls_keeps_it(tmp_path: Path) -> None:
+def test_tls_stays_enabled_after_restart_without_flags(tmp_path: Path) -> None:
     data = tmp_path / "data"
     for arguments in (("--brokers", "2", "--tls"), ()):
         with running(tmp_path, "--data", str(data), *arguments):

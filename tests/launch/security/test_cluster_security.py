@@ -17,7 +17,7 @@ from blumfeld.security.oauth.claims import Rules, bearer
 from blumfeld.security.oauth.key_sets import FileKeys, verified
 
 
-def test_all_nodes_of_a_plan_are_guarded_also_at_the_next_start(tmp_path: Path) -> None:
+def test_all_planned_nodes_stay_secured_after_restart(tmp_path: Path) -> None:
     data = str(tmp_path / "data")
     for again in (False, True):
         guard = Guard.beside(data)
@@ -38,7 +38,7 @@ def test_all_nodes_of_a_plan_are_guarded_also_at_the_next_start(tmp_path: Path) 
         assert "CLIENTS:SASL_PLAINTEXT" in config.str("listener.security.protocol.map")
 
 
-def test_only_the_owner_can_read_it(tmp_path: Path) -> None:
+def test_security_files_are_readable_only_by_the_owner(tmp_path: Path) -> None:
     guard = Guard.beside(str(tmp_path))
     with Issuer(guard):
         guard.save()
@@ -49,7 +49,7 @@ def test_only_the_owner_can_read_it(tmp_path: Path) -> None:
     assert set(json.loads((directory / "nodes.json").read_text()).values()).isdisjoint(guard.files.values())
 
 
-def test_a_guard_in_memory_goes_with_its_command_and_other_listeners_are_refused() -> None:
+def test_temporary_security_files_are_removed_and_custom_listeners_rejected() -> None:
     with Guard.beside(None) as guard, Issuer(guard):
         with pytest.raises(ConfigError, match="omitted with --user, --oauth or --tls"):
             resolve(Request(settings=("listeners=PLAINTEXT://127.0.0.1:9999",), guard=guard), {})
@@ -58,7 +58,7 @@ def test_a_guard_in_memory_goes_with_its_command_and_other_listeners_are_refused
     assert not Path(guard.directory).exists()
 
 
-async def test_tokens_that_are_printed_are_those_of_the_issuer(tmp_path: Path) -> None:
+async def test_signed_token_verifies_against_the_issuer_key(tmp_path: Path) -> None:
     guard = Guard.beside(str(tmp_path))
     with Issuer(guard):
         guard.save()
@@ -68,7 +68,9 @@ async def test_tokens_that_are_printed_are_those_of_the_issuer(tmp_path: Path) -
     assert bearer(claims, Rules((AUDIENCE,), "blumfeld"), claims["iat"] * 1000).name == "alice"
 
 
-def test_where_a_running_clusters_guard_is(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_security_directory_of_running_cluster_is_found_by_port(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))
     with Signposts("/there", [9092, 9093]):
         assert guard_at(9093) == "/there"

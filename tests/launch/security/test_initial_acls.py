@@ -14,7 +14,7 @@ from blumfeld.launch.security.initial_acls import permit
 RULES = rules_of("alice --consumer --topic orders --group g")
 
 
-def test_acls_go_into_the_metadata_that_a_cluster_begins_with_and_stay(tmp_path: Path) -> None:
+def test_initial_acls_persist_and_cannot_be_changed_by_flags(tmp_path: Path) -> None:
     guard = Guard.beside(str(tmp_path))
     permit(guard, RULES, is_new=True)
     assert guard.nodes["super.users"] == "User:nodes"
@@ -28,6 +28,6 @@ def test_acls_go_into_the_metadata_that_a_cluster_begins_with_and_stay(tmp_path:
         permit(Guard.beside(str(tmp_path)), RULES[:1], is_new=False)
 
 
-def test_a_cluster_without_acls_gets_none_later(tmp_path: Path) -> None:
+def test_acls_cannot_be_enabled_on_an_existing_cluster(tmp_path: Path) -> None:
     with pytest.raises(StartError, match="Choose another --data"):
         permit(Guard.beside(str(tmp_path)), RULES, is_new=False)

@@ -19,7 +19,7 @@ from blumfeld.testing import Kafka
 from tests.launch.brokers import running
 
 
-def test_passwords_come_in_three_ways(tmp_path: Path) -> None:
+def test_passwords_come_from_option_prompt_or_file(tmp_path: Path) -> None:
     (tmp_path / "users").write_text("carol:c:d\n\ndave:e \n")
     found = read_users(["alice:secret", "bob", f"@{tmp_path}/users"], lambda name: f"of {name}")
     assert found == {"alice": "secret", "bob": "of bob", "carol": "c:d", "dave": "e "}
@@ -35,7 +35,7 @@ def saved(directory: Path, users: dict[str, str], mechanism: str | None = None, 
     return guard
 
 
-def test_scram_users_begin_with_a_cluster_and_stay(tmp_path: Path) -> None:
+def test_scram_users_persist_and_cannot_be_changed_by_flags(tmp_path: Path) -> None:
     guard = saved(tmp_path, {"alice": 's"e\\c ü', "bob": "b"})
     nodes = json.loads((tmp_path / "nodes.json").read_text())
     users = [parse_user(line, SystemEntropy()) for line in nodes["blumfeld.create.users"].splitlines()]
@@ -50,7 +50,7 @@ def test_scram_users_begin_with_a_cluster_and_stay(tmp_path: Path) -> None:
             saved(tmp_path, users, mechanism, is_new=False)
 
 
-def test_plain_users_may_come_later(tmp_path: Path) -> None:
+def test_plain_users_can_be_added_on_restart(tmp_path: Path) -> None:
     saved(tmp_path, {"alice": "a"}, "PLAIN")
     nodes = saved(tmp_path, {"zoë, the": "b"}, is_new=False).nodes
     (module,) = parse_jaas(nodes["listener.name.clients.plain.sasl.jaas.config"])
@@ -58,12 +58,14 @@ def test_plain_users_may_come_later(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["zoë", "a,b", "a]"])
-def test_names_that_scram_can_not_have_are_said(tmp_path: Path, name: str) -> None:
+def test_unsupported_scram_user_names_are_rejected(tmp_path: Path, name: str) -> None:
     with pytest.raises(StartError, match="Use --sasl plain for other names"):
         saved(tmp_path, {name: "x"})
 
 
-def test_a_cluster_that_was_guarded_stays_so(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_authentication_stays_required_after_restart_without_flags(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     data, secret = tmp_path / "data", "se cret"
     monkeypatch.setenv("BLUMFELD_PASSWORD", secret)
     for arguments in (("--brokers", "2", "--user", "alice"), ()):

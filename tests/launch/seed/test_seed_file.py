@@ -56,7 +56,7 @@ records = ["no", { key = "table 4", value = "1.10", headers = { waiter = "Ada" }
     ],
     ids=["yaml", "from Windows", "UTF-16", "toml", "toml from Windows"],
 )
-def test_files_as_people_save_them(tmp_path: Path, name: str, content: bytes) -> None:
+def test_yaml_and_toml_seeds_parse_in_common_encodings(tmp_path: Path, name: str, content: bytes) -> None:
     (tmp_path / name).write_bytes(content)
     seed = read_seed(tmp_path / name)
     orders, empty = seed.topics
@@ -85,7 +85,7 @@ def test_files_as_people_save_them(tmp_path: Path, name: str, content: bytes) ->
         ("users: [alice]", "users.alice: a user needs a password"),
     ],
 )
-def test_mistakes_are_said_with_their_place(tmp_path: Path, content: str, text: str) -> None:
+def test_seed_errors_name_the_file_and_location(tmp_path: Path, content: str, text: str) -> None:
     file = tmp_path / "seed.yaml"
     file.write_text(content)
     with pytest.raises(SeedError) as refused:
@@ -94,7 +94,7 @@ def test_mistakes_are_said_with_their_place(tmp_path: Path, content: str, text: 
     assert str(file) in str(refused.value)
 
 
-def test_a_cluster_of_a_test_begins_with_a_seed(tmp_path: Path) -> None:
+def test_test_cluster_applies_seed_topics_users_and_acls(tmp_path: Path) -> None:
     (tmp_path / "seed.yaml").write_text(YAML)
     with Cluster(seed=tmp_path / "seed.yaml") as cluster:
         assert cluster.kafka.topics() == ["empty", "orders"]
@@ -110,7 +110,7 @@ def test_a_cluster_of_a_test_begins_with_a_seed(tmp_path: Path) -> None:
             alice.produce("orders", "not hers to write")
 
 
-def test_up_is_ready_when_the_seed_is_there_and_adds_it_once(tmp_path: Path) -> None:
+def test_seed_is_applied_once_before_the_broker_is_ready(tmp_path: Path) -> None:
     seed = tmp_path / "seed.json"
     seed.write_text(json.dumps({"topics": {"orders": {"records": ["two coffees"]}}, "users": {"alice": "secret"}}))
     for brokers in ((), ("--brokers", "2")):
@@ -122,7 +122,7 @@ def test_up_is_ready_when_the_seed_is_there_and_adds_it_once(tmp_path: Path) -> 
             assert [json.loads(line)["value"] for line in done.stdout.splitlines()] == ["two coffees"]
 
 
-def test_the_fixture_takes_seeds(kafka: Kafka) -> None:
+def test_kafka_fixture_seeds_topics_once_and_rejects_users(kafka: Kafka) -> None:
     assert kafka.seed({"topics": {"seeded": {"records": ["a tea"]}}}) == ["seeded"]
     assert kafka.seed({"topics": {"seeded": {"records": ["a tea"]}}}) == []
     kafka.assert_produced("seeded", "a tea", times=1)
