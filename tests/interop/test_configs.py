@@ -35,9 +35,9 @@ OTHERWISE = {
     "process.roles": "a controller-only node ignores listeners other than the controller's",
     "controller.quorum.voters": "without configured voters, the node itself is the voter",
     "default.replication.factor": "no topic can be created with fewer than one replica",
-    "leader.replication.throttled.rate": "a dynamic config, which Apache Kafka ignores in a properties file",
-    "follower.replication.throttled.rate": "a dynamic config, which Apache Kafka ignores in a properties file",
-    "replica.alter.log.dirs.io.max.bytes.per.second": "a dynamic config, which Apache Kafka ignores in a properties file",
+    "leader.replication.throttled.rate": "a dynamic config, which Apache Kafka ignores in a file",
+    "follower.replication.throttled.rate": "a dynamic config, which Apache Kafka ignores in a file",
+    "replica.alter.log.dirs.io.max.bytes.per.second": "a dynamic config, which Apache Kafka ignores in a file",
     "replica.selector.class": "Blumfeld does not load Java classes",
     "internal.segment.bytes": "a segment must be large enough for one record",
     **{

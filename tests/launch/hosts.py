@@ -70,7 +70,7 @@ class Hosts:
     def __enter__(self) -> Hosts:
         for tool in ("ip", "unshare", "nsenter"):
             if shutil.which(tool) is None:
-                pytest.skip(f"needs {tool} (iproute2, util-linux) for hosts of its own")
+                pytest.skip(f"needs {tool} (iproute2, util-linux) to create network namespaces")
         script = _SWITCH
         for number, (name, address) in enumerate(self.addresses.items(), 1):
             script += _HOST.format(name=name, number=number, address=address)
@@ -94,7 +94,7 @@ class Hosts:
         assert self._holder.stdout is not None
         if self._holder.stdout.readline() != b"ready\n":
             _, said = self._holder.communicate(timeout=TIMEOUT_S)
-            pytest.skip(f"this system lets nobody have a network in a namespace: {said.decode().strip()}")
+            pytest.skip(f"cannot create a network namespace: {said.decode().strip()}")
         try:
             self._start_name_server()
         except BaseException:

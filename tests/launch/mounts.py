@@ -26,7 +26,7 @@ class Mounts:
 
     def __enter__(self) -> Mounts:
         if shutil.which("unshare") is None or shutil.which("nsenter") is None:
-            pytest.skip("needs unshare and nsenter (util-linux) for a file system of its own")
+            pytest.skip("needs unshare and nsenter (util-linux) to create a mount namespace")
         command = [
             "unshare",
             "--user",
@@ -42,7 +42,7 @@ class Mounts:
         assert self._holder.stdout is not None
         if self._holder.stdout.readline() != b"ready\n":
             _, said = self._holder.communicate(timeout=TIMEOUT_S)
-            pytest.skip(f"this system lets nobody mount in a namespace: {said.decode().strip()}")
+            pytest.skip(f"cannot mount in a user namespace: {said.decode().strip()}")
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -49,7 +49,7 @@ def test_mounted_properties_file_is_applied(tmp_path: Path, image: dict[str, str
     assert accepts_password(config, "sam", "secret")
     assert not accepts_password(config, "sam", "other")
     assert config.int("num.partitions") == 7
-    assert not started({}).is_given("sasl.enabled.mechanisms"), "outside a container the file is not looked for"
+    assert not started({}).is_given("sasl.enabled.mechanisms"), "the mounted file must be ignored outside a container"
 
 
 @pytest.mark.parametrize(

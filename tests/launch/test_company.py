@@ -59,4 +59,4 @@ async def test_metadata_flood_does_not_block_the_event_loop(node: Node) -> None:
     stalls = node.broker._serving[0].turns.stalls
     held = sum(stalls.counts[bisect_left(LATENESS_MS, HELD_MS) + 1 :])
     assert sum(stalls.counts) > 0
-    assert held * 4 <= sum(stalls.counts), f"how late the loop was: {stalls}"
+    assert held * 4 <= sum(stalls.counts), f"event loop stalls: {stalls}"

@@ -153,7 +153,7 @@ def test_separate_controllers_and_brokers_example(services: Services) -> None:
     assert [len(ready[name].brokers) for name in (*controllers, *brokers)] == [0, 0, 0, 1, 1]
     with Kafka(",".join(f"localhost:{port}" for port in brokers.values()), timeout_s=PATIENCE_S) as kafka:
         greeting = f":{controllers['controller-1']}"
-        kafka.wait_until(lambda: greeting in services.log("controller-1"), "it says where it listens")
+        kafka.wait_until(lambda: greeting in services.log("controller-1"), "the controller logs its address")
         topic = kafka.topic(partitions=2, replication_factor=2)
         kafka.wait_until(lambda: kafka.isr(topic) == [4, 5], "both brokers are in sync")
         kafka.produce(topic, b"hello", partition=0)
@@ -163,7 +163,7 @@ def test_separate_controllers_and_brokers_example(services: Services) -> None:
         assert services.stop("controller-1") == 0
         services.start_again("controller-1")
         services.wait_ready()
-        assert services.stop("controller-2") == 0, "the one that was started again is needed from here on"
+        assert services.stop("controller-2") == 0, "controller-2 did not stop cleanly"
         other = kafka.topic(partitions=2, replication_factor=2)
         kafka.produce(other, b"still", partition=1)
         assert [record.value for record in kafka.consume(topic)] == [b"hello"]

@@ -136,17 +136,17 @@ def come_and_go(cluster: Cluster, count: int) -> None:
 )
 def test_connection_churn_leaks_no_memory_or_file_descriptors(serving: Serving, count: int, most_bytes: int) -> None:
     if not Path("/proc/self/fd").exists():
-        pytest.skip("memory and files of a process are read from /proc")
+        pytest.skip("needs /proc to read a process's memory use and open files")
     cluster, pid = serving.cluster, serving.cluster.broker.pid
     grown = []
     for _ in range(ROUNDS):  # the allocator keeps the peak usage, but a leak would grow in every round
         memory = rss_bytes(pid)
         come_and_go(cluster, count)
-        wait_until(lambda: open_files(pid) <= serving.idle_files, "all are gone", PATIENCE_S)
+        wait_until(lambda: open_files(pid) <= serving.idle_files, "all connections are closed", PATIENCE_S)
         grown.append(rss_bytes(pid) - memory)
         if grown[-1] < most_bytes:
             break
-    assert grown[-1] < most_bytes, f"each round of {count} connections took memory: {grown}"
+    assert grown[-1] < most_bytes, f"memory grew in every round of {count} connections: {grown}"
     with Raw(cluster.bootstrap_servers) as raw:
         assert raw.ask(ApiVersionsRequest(), 0).error_code == 0
     assert "Traceback" not in Path(cluster.broker.process.log_file).read_text()
@@ -163,7 +163,7 @@ def raise_limit() -> None:
 def test_unread_fetch_responses_are_not_buffered_in_memory(tmp_path: Path) -> None:
     """Each of 16 connections requests 55 MiB (fetch.max.bytes) four times and reads only the size prefix."""
     if not Path("/proc/self/status").exists():
-        pytest.skip("the memory of a process is read from /proc")
+        pytest.skip("needs /proc to read a process's memory use")
     with Cluster(data=tmp_path) as cluster, ExitStack() as stack:
         topic = cluster.kafka.topic()
         for _ in range(62):

@@ -51,7 +51,9 @@ def image_environment() -> dict[str, str]:
 def services() -> Mapping[str, Any]:
     compose = yaml.safe_load((ROOT / "docker-compose.yml").read_text())
     found: Mapping[str, Any] = compose["services"]
-    assert [name for name, service in found.items() if "build" in service] == ["broker-1"], "one builds for all"
+    assert [name for name, service in found.items() if "build" in service] == ["broker-1"], (
+        "only broker-1 should build the image"
+    )
     assert set(compose["volumes"]) == {volume.split(":")[0] for s in found.values() for volume in s["volumes"]}
     return found
 
@@ -165,7 +167,9 @@ def test_compose_environments_form_a_three_broker_cluster(local: Local) -> None:
     with Kafka(",".join(local.all_at("9094")), timeout_s=PATIENCE_S) as kafka:
         topic = kafka.topic(partitions=3)
         for partition in range(3):
-            kafka.wait_until(partial(in_sync, kafka, topic, partition), f"all are in sync in partition {partition}")
+            kafka.wait_until(
+                partial(in_sync, kafka, topic, partition), f"all replicas of partition {partition} are in sync"
+            )
         assert set(kafka.leaders(topic).values()) == {1, 2, 3}
         for partition in range(3):
             kafka.produce(topic, b"x", partition=partition)

@@ -165,7 +165,7 @@ def produce_until_full(broker: Running, topic: str, partition: int) -> int:
             except ClientError:
                 if "No space left on device" in broker.said:
                     return acknowledged
-    raise AssertionError("the disk is larger than that")
+    raise AssertionError("the disk did not fill up")
 
 
 def test_full_disk_stops_the_broker_without_losing_acknowledged_records(tmp_path: Path) -> None:
@@ -218,7 +218,7 @@ def test_failed_log_directory_goes_offline_and_others_keep_serving(tmp_path: Pat
             lost = partitions_in(mounts.path(second))
             assert len(lost) == 2
             acknowledged = produce_until_full(broker, "t", lost[0])
-            broker.kafka.wait_until(lambda: sorted(leaderless(broker)) == lost, f"{lost} have no leader")
+            broker.kafka.wait_until(lambda: sorted(leaderless(broker)) == lost, f"partitions {lost} have no leader")
             for partition in {0, 1, 2, 3} - set(lost):
                 broker.kafka.produce("t", b"the rest serves", partition=partition)
                 values = [record.value for record in broker.kafka.consume("t", partition=partition)]
@@ -230,7 +230,7 @@ def test_failed_log_directory_goes_offline_and_others_keep_serving(tmp_path: Pat
         assert broker.process.exit_code == 0
         ballast.unlink()
         with running(tmp_path, *arguments, mounts=mounts) as broker:
-            broker.kafka.wait_until(lambda: leaderless(broker) == [], "all have leaders again")
+            broker.kafka.wait_until(lambda: leaderless(broker) == [], "all partitions have leaders again")
             assert len(broker.kafka.consume("t", partition=lost[0])) >= acknowledged > 10
             assert len(broker.kafka.consume("t")) >= acknowledged + 2
 
@@ -243,11 +243,11 @@ def test_unwritable_log_directory_starts_offline_and_others_serve(tmp_path: Path
     assert len(lost) == 2
     with read_only(tmp_path / "second") as mounts, running(tmp_path, *arguments, mounts=mounts) as broker:
         assert f"Log directory {tmp_path}/second is offline" in broker.said
-        broker.kafka.wait_until(lambda: sorted(leaderless(broker)) == lost, f"{lost} have no leader")
+        broker.kafka.wait_until(lambda: sorted(leaderless(broker)) == lost, f"partitions {lost} have no leader")
         for partition in {0, 1, 2, 3} - set(lost):
             assert [record.value for record in broker.kafka.consume("t", partition=partition)] == [b"kept"]
     with running(tmp_path, *arguments) as broker:
-        broker.kafka.wait_until(lambda: leaderless(broker) == [], "all have leaders again")
+        broker.kafka.wait_until(lambda: leaderless(broker) == [], "all partitions have leaders again")
         assert [record.value for record in broker.kafka.consume("t")] == [b"kept"] * 4
 
 
@@ -260,7 +260,7 @@ def test_voter_with_separate_metadata_dir_survives_offline_first_log_dir(tmp_pat
     assert len(lost) == 2
     with read_only(first) as mounts, running(tmp_path, *arguments, mounts=mounts) as broker:
         assert f"Log directory {first} is offline" in broker.said
-        broker.kafka.wait_until(lambda: sorted(leaderless(broker)) == lost, f"{lost} have no leader")
+        broker.kafka.wait_until(lambda: sorted(leaderless(broker)) == lost, f"partitions {lost} have no leader")
     (first / "meta.properties").write_text("version=1")
     with read_only(first) as mounts:
         assert f"Cannot read this controller's directory ID from {first}" in refused(*arguments, mounts=mounts)
@@ -284,11 +284,11 @@ def test_corrupt_flushed_segment_keeps_partition_offline_until_repaired(tmp_path
             assert str(log) in said
             assert "Traceback" not in said
             assert len(broker.kafka.consume("sound")) == 30
-            broker.kafka.wait_until(lambda: leaderless(broker) == [0], "the damaged one has no leader")
+            broker.kafka.wait_until(lambda: leaderless(broker) == [0], "the corrupt partition has no leader")
             with broker.impatient() as kafka, pytest.raises(ClientError):
                 kafka.produce("t", b"more")
         assert log.read_bytes() == damaged
     log.write_bytes(good)
     with running(tmp_path, "--data", str(data)) as broker:
-        broker.kafka.wait_until(lambda: leaderless(broker) == [], "it has a leader again")
+        broker.kafka.wait_until(lambda: leaderless(broker) == [], "the repaired partition has a leader")
         assert len(broker.kafka.consume("t")) == 30

@@ -25,7 +25,7 @@ from blumfeld.testing import Cluster
 clusters = [Cluster().start(), Cluster().start()]
 clusters[1].pause()
 if os.fork() == 0:
-    os.read(0, 1)  # outlives its parent, and has all that it had
+    os.read(0, 1)  # outlives its parent and inherits its file descriptors
     os._exit(0)
 found = [[each.broker.pid, each.broker.port, os.path.dirname(each.broker.process.log_file)] for each in clusters]
 print(json.dumps([os.getpid(), found]), flush=True)
@@ -38,12 +38,12 @@ try:
     clusters[0].start()
     print("started again", flush=True)
 except RuntimeError:
-    signal.pause()  # as a test that goes on
+    signal.pause()  # like a test that keeps running
 """
 MASTER = "import subprocess, sys; subprocess.run([sys.executable, '-c', sys.argv[1]])"
 """Starts a child process, as pytest starts a pytest-xdist worker."""
 
-needs_pidfd = pytest.mark.skipif(not hasattr(os, "pidfd_open"), reason="the system tells of no other process's end")
+needs_pidfd = pytest.mark.skipif(not hasattr(os, "pidfd_open"), reason="needs os.pidfd_open")
 pytestmark = pytest.mark.skipif(not CAN_FORK, reason="brokers are forked on Linux only")
 
 

@@ -161,7 +161,7 @@ async def test_requests_for_thousands_of_partitions_do_not_block_the_loop(node: 
         for ask in (produce, fetch, commit, list_offsets):
             await asyncio.to_thread(ask, raw, 1)  # warm up lazy imports
             held_ms, by = await watch.held_by(ask, raw, PARTITIONS)
-            assert held_ms < HELD_MS, f"{ask.__name__} held the loop for {held_ms:.1f} ms: {by}"
+            assert held_ms < HELD_MS, f"{ask.__name__} blocked the loop for {held_ms:.1f} ms: {by}"
 
 
 async def test_scraping_thousands_of_partitions_and_groups_does_not_block_the_loop(node: Node, watch: Watch) -> None:
@@ -180,7 +180,7 @@ async def test_scraping_thousands_of_partitions_and_groups_does_not_block_the_lo
             await asyncio.to_thread(commit, raw, 10, f"group {number}")
     await asyncio.to_thread(scrape)  # warm up lazy imports
     held_ms, by = await watch.held_by(scrape)
-    assert held_ms < HELD_MS, f"a scrape held the loop for {held_ms:.1f} ms: {by}"
+    assert held_ms < HELD_MS, f"a scrape blocked the loop for {held_ms:.1f} ms: {by}"
 
 
 async def test_rebalance_of_a_thousand_members_does_not_block_the_loop(node: Node, watch: Watch) -> None:
@@ -192,12 +192,12 @@ async def test_rebalance_of_a_thousand_members_does_not_block_the_loop(node: Nod
         await asyncio.to_thread(find_coordinator, connections[0])
         ids = await asyncio.to_thread(next_generation, connections, [""] * MEMBERS)
         held_ms, by = await watch.held_by(next_generation, connections, ids)
-        assert held_ms < HELD_MS, f"a generation held the loop for {held_ms:.1f} ms: {by}"
+        assert held_ms < HELD_MS, f"a rebalance blocked the loop for {held_ms:.1f} ms: {by}"
         request = DescribeGroupsRequest(groups=[GROUP] * 10)
         described = await asyncio.to_thread(connections[0].ask, request, 5)
         assert [len(group.members) for group in described.groups] == [len(ids)] * 10
         held_ms, by = await watch.held_by(connections[0].ask, request, 5)
-        assert held_ms < HELD_MS, f"describing groups held the loop for {held_ms:.1f} ms: {by}"
+        assert held_ms < HELD_MS, f"describing groups blocked the loop for {held_ms:.1f} ms: {by}"
 
 
 async def test_snapshot_of_many_batches_does_not_block_the_loop(node: Node, watch: Watch) -> None:
@@ -214,5 +214,5 @@ async def test_snapshot_of_many_batches_does_not_block_the_loop(node: Node, watc
         control = Control(node.control)
         for verb in ("snapshots/save", "snapshots/restore"):
             held_ms, by = await watch.held_by(lambda verb=verb: control.ask(verb, name="full"))
-            assert held_ms < HELD_MS, f"{verb} held the loop for {held_ms:.1f} ms: {by}"
+            assert held_ms < HELD_MS, f"{verb} blocked the loop for {held_ms:.1f} ms: {by}"
         assert await kafka.aio.offsets(TOPIC) == {0: BATCHES}

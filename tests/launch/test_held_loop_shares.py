@@ -144,4 +144,4 @@ async def test_share_requests_for_thousands_of_partitions_do_not_block_the_loop(
                 break
     for name, found in held.items():
         held_ms, by = min(found)
-        assert held_ms < HELD_MS, f"{name} held the loop for {held_ms:.1f} ms: {by}"
+        assert held_ms < HELD_MS, f"{name} blocked the loop for {held_ms:.1f} ms: {by}"

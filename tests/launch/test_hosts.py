@@ -60,7 +60,7 @@ consumer = KafkaConsumer(topic, bootstrap_servers=servers, group_id="readers", a
 read = 0
 while read < count:
     read += sum(map(len, consumer.poll(1000).values()))
-consumer.close()  # the next one would wait for it
+consumer.close()  # otherwise the next consumer would wait for this member
 print(read)
 """
 """A client script that waits for a broker count, produces 30 records, and consumes all records in a group."""
@@ -86,7 +86,7 @@ class HostedNode(BrokerProcess):
 
     def has_said(self, text: str) -> None:
         """Wait until the node's log contains `text`."""
-        wait_until(lambda: text in self.tail(1000), f"{self.name} says {text!r}", PATIENCE_S)
+        wait_until(lambda: text in self.tail(1000), f"{self.name} logs {text!r}", PATIENCE_S)
 
 
 @contextmanager

@@ -27,7 +27,7 @@ FOREIGN = Path(__file__).parent / "compose"
 PATIENCE_S = 120.0
 
 pytestmark = [
-    pytest.mark.skipif(not COMPOSE, reason="BLUMFELD_COMPOSE names no container engine's compose command"),
+    pytest.mark.skipif(not COMPOSE, reason="BLUMFELD_COMPOSE is not set"),
     pytest.mark.timeout(3600),
 ]
 

@@ -25,7 +25,7 @@ def test_every_broker_knows_the_initial_topics_when_ready() -> None:
     with Cluster(brokers=3, config={"blumfeld.create.topics": "orders:3:3"}) as cluster:
         for broker in cluster.brokers.values():
             with Kafka(f"{broker.host}:{broker.port}") as kafka:
-                assert kafka.topics() == ["orders"], f"broker {broker.id} was ready before it knew"
+                assert kafka.topics() == ["orders"], f"broker {broker.id} was ready before it knew the topic"
         kafka = cluster.kafka
         kafka.wait_until(lambda: kafka.isr("orders") == [1, 2, 3], "every broker is in sync")
         assert kafka.topics() == ["orders"]

@@ -128,11 +128,13 @@ def test_node_with_wrong_password_logs_which_peer_rejects_it(tmp_path: Path) -> 
         )
         trio.own[3] = {to_controllers: plain_users("node", "wrong-secret", node="n-secret")}
         trio.start()
-        wait_until(lambda: "waiting for a leader of the metadata quorum (2 of" in trio.log(3), "it says for whom")
+        wait_until(
+            lambda: "waiting for a leader of the metadata quorum (2 of" in trio.log(3), "node 3 logs that it is waiting"
+        )
         for other in (1, 2):
             assert f"controller {other} at 127.0.0.1:{trio.ports[other, 'CONTROLLER']} {refusal}" in trio.log(3)
             said = [line for line in trio.log(other).splitlines() if "could not log in" in line]
-            assert len(said) <= 2, "as a controller, and as a broker"
+            assert len(said) <= 2, "expected at most one line per role"
             assert "another password for 'node'" in said[0]
         trio.processes[3].stop()
         trio.own[3] = {to_brokers: plain_users("node", "wrong-secret", node="b-secret")}
@@ -142,7 +144,8 @@ def test_node_with_wrong_password_logs_which_peer_rejects_it(tmp_path: Path) -> 
             topic = kafka.topic(partitions=3)
             kafka.produce(topic, b"hello")
             wait_until(
-                lambda: "Cannot authenticate with another node: 127.0.0.1:" in trio.log(3), "it says who refuses it"
+                lambda: "Cannot authenticate with another node: 127.0.0.1:" in trio.log(3),
+                "node 3 logs the authentication failure",
             )
             assert refusal in trio.log(3)
         assert all("secret" not in trio.log(node) for node in (1, 2, 3))

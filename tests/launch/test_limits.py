@@ -45,7 +45,7 @@ def commit(raw: Raw, topic: str) -> int:
 def wait_until(condition: Callable[[], bool], timeout_s: float = 60.0) -> None:
     deadline = time.monotonic() + timeout_s
     while not condition():
-        assert time.monotonic() < deadline, "it did not happen in time"
+        assert time.monotonic() < deadline, "timed out waiting for the condition"
         time.sleep(0.02)
 
 
@@ -66,7 +66,7 @@ def test_memory_limit_rejects_produce_until_topics_are_deleted() -> None:
             for _ in range(20):
                 assert append(raw, full, 500_000) == ErrorCode.KAFKA_STORAGE_ERROR
             assert len(log_lines(cluster, "--data")) == 1
-            assert commit(raw, full) == ErrorCode.NONE, "coordinators have a reserve"
+            assert commit(raw, full) == ErrorCode.NONE, "coordinators must have reserved memory"
             cluster.kafka.delete_topic(full)
             wait_until(lambda: append(raw, other, 500_000) == ErrorCode.NONE)
             assert cluster.kafka.offsets(other) == {0: 1}
@@ -105,7 +105,7 @@ def test_connections_leave_descriptors_for_the_logs(tmp_path: Path) -> None:
     """With too many clients, every partition stays writable and no log directory goes offline."""
     resource = pytest.importorskip("resource")
     if not hasattr(resource, "prlimit"):
-        pytest.skip("the limits of another process can't be set here")
+        pytest.skip("needs resource.prlimit")
     with Cluster(data=tmp_path) as cluster, ExitStack() as clients:
         topic = cluster.kafka.topic(partitions=200)
         good = clients.enter_context(Raw(cluster.bootstrap_servers, 60))

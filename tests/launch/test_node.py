@@ -22,7 +22,7 @@ async def test_log_maintenance_continues_after_a_failed_run(monkeypatch: pytest.
 
     def turn(self: LogManager, now_ms: int) -> None:
         turns.append(now_ms)
-        assert len(turns) != 2, "a defect"
+        assert len(turns) != 2, "injected failure"
 
     monkeypatch.setattr(LogManager, "turn", turn)
     monkeypatch.setattr(launch, "TURN_S", 0.01)

@@ -32,7 +32,7 @@ async def host(names: KnownNames, *settings: str) -> str:
         [EVERYWHERE, "controller.quorum.voters=1@localhost:9093,2@127.0.0.1:9193"],
         [EVERYWHERE, "controller.quorum.bootstrap.servers=localhost:9093"],
     ],
-    ids=["nobody can join", "a host is named", "advertised", "voters here", "quorum here"],
+    ids=["no controller", "explicit host", "advertised", "local voters", "local quorum"],
 )
 async def test_no_dns_lookup_when_the_host_name_is_not_needed(settings: list[str]) -> None:
     names = KnownNames(own_name="kafka-1.example", address="10.9.0.1")

@@ -48,7 +48,7 @@ def test_a_port_in_use_is_not_free(monkeypatch: pytest.MonkeyPatch) -> None:
             free_port("127.0.0.1")
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="ports are claimed by names of Linux's abstract sockets")
+@pytest.mark.skipif(sys.platform != "linux", reason="ports are reserved with Linux abstract sockets")
 def test_two_processes_never_pick_the_same_port(monkeypatch: pytest.MonkeyPatch) -> None:
     first = free_port("127.0.0.1") // 200 * 200
     between(monkeypatch, first, first + 199)

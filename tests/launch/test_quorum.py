@@ -118,7 +118,7 @@ def test_one_broker_grows_to_three_controllers(shop: Shop, tmp_path: Path) -> No
     cluster_id = json.loads((tmp_path / "shop" / PLAN_FILE).read_text())["cluster_id"]
     for node in (SECOND, THIRD):
         shop.start(node, "--config", shop.write(node), cluster_id=cluster_id)
-    wait_until(lambda: shop.voters(at=SECOND).keys() == {1, 2, 3}, "all three vote", READY_S)
+    wait_until(lambda: shop.voters(at=SECOND).keys() == {1, 2, 3}, "all three nodes are voters", READY_S)
 
     def quorum(*arguments: str) -> dict[int, str]:
         command = ("quorum", "-b", f"{HOST}:{shop.ports[SECOND, 'PLAINTEXT']}", "--json", *arguments)
@@ -131,16 +131,22 @@ def test_one_broker_grows_to_three_controllers(shop: Shop, tmp_path: Path) -> No
     assert "leader" in (gone[SECOND], gone[THIRD])
     assert gone.get(FIRST) in ("observer", None)
     with Kafka(f"{HOST}:{shop.ports[THIRD, 'PLAINTEXT']}", timeout_s=READY_S) as kafka:
-        assert [record.value for record in kafka.consume("orders")] == [b"one"], "it serves on"
+        assert [record.value for record in kafka.consume("orders")] == [b"one"], (
+            "the removed voter must keep serving as a broker"
+        )
         kafka.topic("more")
 
-    wait_until(lambda: quorum().get(FIRST) == "observer", "the first one observes", READY_S)
+    wait_until(lambda: quorum().get(FIRST) == "observer", "node 1 is an observer", READY_S)
     assert quorum("--add", f"{FIRST}@{HOST}:{shop.ports[FIRST, 'CONTROLLER']}")[FIRST] == "voter"
     lost = shop.voters(at=SECOND)[THIRD]
     shop.processes[THIRD].kill()
     shutil.rmtree(tmp_path / "shop-3")
     shop.start(THIRD, "--config", shop.write(THIRD), cluster_id=cluster_id)
-    wait_until(lambda: shop.voters(at=SECOND).get(THIRD) not in (lost, None), "it votes with its new disk", READY_S)
+    wait_until(
+        lambda: shop.voters(at=SECOND).get(THIRD) not in (lost, None),
+        "node 3 is a voter with its new directory ID",
+        READY_S,
+    )
     for node in (THIRD, FIRST, SECOND):
         assert shop.processes[node].stop() == 0
         assert "Traceback" not in shop.processes[node].tail(1000)
@@ -155,7 +161,11 @@ def test_voter_that_lost_its_directory_rejoins_with_a_new_directory_id(tmp_path:
         cluster.brokers[3].kill()
         shutil.rmtree(tmp_path / "3")
         cluster.brokers[3].restart()
-        wait_until(lambda: voters(cluster.brokers[1].port).get(3) not in (before[3], None), "it votes anew", READY_S)
+        wait_until(
+            lambda: voters(cluster.brokers[1].port).get(3) not in (before[3], None),
+            "node 3 has a new directory ID",
+            READY_S,
+        )
         after = voters(cluster.brokers[1].port)
         assert {**after, 3: before[3]} == before
         for partition in range(3):
@@ -212,7 +222,7 @@ def test_three_static_voters_report_directory_ids_for_the_upgrade(shop: Shop) ->
     start_static(shop, 1, 2, 3)
     why_not = raise_kraft_version(port)
     assert why_not is None or "has not reported its directory id" in why_not
-    wait_until(lambda: raise_kraft_version(port) is None, "all have told", READY_S)
+    wait_until(lambda: raise_kraft_version(port) is None, "the upgrade succeeds", READY_S)
     known = voters(port)
     assert len(set(known.values()) - {ZERO_UUID}) == 3
     done = blumfeld("quorum", "-b", f"{HOST}:{port}", "--remove", "3")

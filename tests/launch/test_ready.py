@@ -41,7 +41,7 @@ def test_unwritable_ready_file_stops_the_node_cleanly(tmp_path: Path) -> None:
     assert (tmp_path / "data" / "1" / CLEAN_SHUTDOWN).exists()
 
 
-@pytest.mark.parametrize("stdout", ["nobody reads", "closed"])
+@pytest.mark.parametrize("stdout", ["broken pipe", "closed"])
 def test_broker_runs_and_stops_cleanly_with_broken_stdout(tmp_path: Path, stdout: str) -> None:
     ready, data = tmp_path / "ready.json", tmp_path / "data"
     reader, writer = os.pipe()

@@ -164,7 +164,7 @@ def split(home: Path, how: str) -> Iterator[Split]:
 def test_separate_brokers_and_controllers_survive_failover(tmp_path: Path, how: str) -> None:
     with split(tmp_path, how) as nodes, Kafka(nodes.bootstrap_servers, timeout_s=PATIENCE_S) as kafka:
         topic = kafka.topic(partitions=1)
-        kafka.wait_until(lambda: kafka.isr(topic) == list(BROKERS), "everybody is in sync")
+        kafka.wait_until(lambda: kafka.isr(topic) == list(BROKERS), "all replicas are in sync")
         with SteadyProducer(nodes.bootstrap_servers, topic) as producer:
             producer.wait_for_acks(50, PATIENCE_S)
             active = nodes.active()
@@ -178,7 +178,7 @@ def test_separate_brokers_and_controllers_survive_failover(tmp_path: Path, how: 
             for node in (active, leader):
                 nodes.processes[node].start()
                 nodes.processes[node].wait_ready(READY_S)
-            kafka.wait_until(lambda: kafka.isr(topic) == list(BROKERS), "everybody is in sync")
+            kafka.wait_until(lambda: kafka.isr(topic) == list(BROKERS), "all replicas are in sync")
         assert not producer.failed
         found = [int(record.value or b"-1") for record in kafka.consume(topic)]
         assert found == sorted(set(found))

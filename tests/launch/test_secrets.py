@@ -73,12 +73,12 @@ def test_secrets_do_not_leak_into_files_logs_or_responses(tmp_path: Path) -> Non
         "ssl.keystore.certificate.chain": f"-----BEGIN CERTIFICATE{chain}".replace("\n", "\\n"),
         "listener.name.clients.ssl.truststore.password": planted.new("one listener's property"),
         "ssl.trustore.password": planted.new("misspelled property"),
-        "my.own.sink.api": planted.new("somebody's own property"),
+        "my.own.sink.api": planted.new("custom property"),
     }
     file.write_text("".join(f"{name}={value}\n" for name, value in in_file.items()))
     variables = {
         "KAFKA_SASL_OAUTHBEARER_CLIENT_CREDENTIALS_CLIENT_SECRET": planted.new("variable"),
-        "KAFKA_MY_OWN_PASSWORD": planted.new("somebody's own variable"),
+        "KAFKA_MY_OWN_PASSWORD": planted.new("custom variable"),
     }
     options = ["--data", str(data), "--config", str(file), "--brokers", "2", "--profile", "test"]
     options += ["--set", f"ssl.truststore.password={planted.new('option')}"]

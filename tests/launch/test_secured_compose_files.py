@@ -110,7 +110,11 @@ def test_nodes_and_clients_authenticate(services: Services, tmp_path: Path, imag
     with Kafka(f"localhost:{clients[0]}", timeout_s=PATIENCE_S, security=client) as kafka:
         topic = kafka.topic(partitions=2)
         kafka.produce(topic, b"hello")
-        wait_until(lambda: all(sorted(kafka.isr(topic, n)) == [1, 2] for n in range(2)), "they replicate", PATIENCE_S)
+        wait_until(
+            lambda: all(sorted(kafka.isr(topic, n)) == [1, 2] for n in range(2)),
+            "both replicas are in sync",
+            PATIENCE_S,
+        )
         assert [record.value for record in kafka.consume(topic)] == [b"hello"]
     for name in services.children:
         assert "Cannot authenticate with another node" not in services.log(name)

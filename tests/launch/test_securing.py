@@ -75,7 +75,7 @@ def test_plaintext_cluster_is_secured_by_rolling_restarts(tmp_path: Path) -> Non
                 trio.listeners = ("PLAINTEXT", "CONTROLLER", "BROKERS", "CONTROLLER_SECURE")
                 trio.roll()
                 both = {key: {"CONTROLLER", "CONTROLLER_SECURE"} for key in NODES}
-                wait_until(lambda: voters_listen(trio) == both, "the voters are known by both", PATIENCE_S)
+                wait_until(lambda: voters_listen(trio) == both, "the voters have both listeners", PATIENCE_S)
                 # 2. Switch inter-node traffic to the secure listeners.
                 trio.properties["inter.broker.listener.name"] = "BROKERS"
                 trio.listeners = ("PLAINTEXT", "CONTROLLER_SECURE", "CONTROLLER", "BROKERS")
@@ -84,13 +84,17 @@ def test_plaintext_cluster_is_secured_by_rolling_restarts(tmp_path: Path) -> Non
                 trio.listeners = ("PLAINTEXT", "CONTROLLER_SECURE", "BROKERS")
                 trio.roll()
                 secure = {key: {"CONTROLLER_SECURE"} for key in NODES}
-                wait_until(lambda: voters_listen(trio) == secure, "the voters are known by one", PATIENCE_S)
+                wait_until(
+                    lambda: voters_listen(trio) == secure, "the voters have only the secure listener", PATIENCE_S
+                )
                 producer.wait_for_acks(100)
             assert not producer.failed
             assert producer.acknowledged == list(range(len(producer.acknowledged)))
-            wait_until(lambda: len(set(reader.values)) == len(producer.acknowledged), "all is read", PATIENCE_S)
+            wait_until(
+                lambda: len(set(reader.values)) == len(producer.acknowledged), "all records are consumed", PATIENCE_S
+            )
             reader.stop()
             stored = [int(record.value or b"") for record in kafka.consume(topic)]
-            assert stored == producer.acknowledged, "each once, in order"
-            wait_until(lambda: sorted(kafka.isr(topic)) == list(NODES), "all are in sync", PATIENCE_S)
+            assert stored == producer.acknowledged, "records were lost, duplicated or reordered"
+            wait_until(lambda: sorted(kafka.isr(topic)) == list(NODES), "all replicas are in sync", PATIENCE_S)
         assert all("Cannot authenticate with another node" not in trio.log(node) for node in NODES)

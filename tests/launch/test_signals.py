@@ -18,6 +18,6 @@ def test_repeated_sigterm_still_shuts_down_cleanly(tmp_path: Path) -> None:
 
     with running(tmp_path, "--data", str(tmp_path / "data")) as broker:
         broker.kafka.produce("t", b"kept")
-        wait_until(has_ended, "the broker has ended")
+        wait_until(has_ended, "the broker has exited")
         assert broker.process.exit_code == 0
     assert (tmp_path / "data" / "1" / ".kafka_cleanshutdown").exists()

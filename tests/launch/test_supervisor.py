@@ -69,13 +69,13 @@ def test_killed_broker_can_be_restarted_manually_while_others_serve(tmp_path: Pa
             stderr=subprocess.DEVNULL,
         )
         try:
-            wait_until(lambda: in_sync(kafka, topic) == [1, 2, 3], "it is back", READY_S)
+            wait_until(lambda: in_sync(kafka, topic) == [1, 2, 3], "the restarted broker is in sync", READY_S)
         finally:
             again.terminate()
         assert again.wait(READY_S) == 0
         assert [record.value for record in kafka.consume(topic)] == [b"before", b"without it"]
         said = f"node 2 | Exited with code -9; restart it with `blumfeld up --data {tmp_path / 'data'} --node 2`"
-        wait_until(lambda: said in (tmp_path / "log").read_text(), "its end was said", READY_S)
+        wait_until(lambda: said in (tmp_path / "log").read_text(), "the supervisor logs the exit", READY_S)
         assert process.stop() == 0
 
 
@@ -86,8 +86,8 @@ def test_restart_option_restarts_a_killed_broker(tmp_path: Path) -> None:
     ):
         topic = kafka.topic(partitions=1)
         os.kill(ready.brokers[2].pid, signal.SIGKILL)
-        wait_until(lambda: starts(tmp_path, 3) == 2, "it serves again", READY_S)
-        wait_until(lambda: in_sync(kafka, topic) == [1, 2, 3], "it is in sync", READY_S)
+        wait_until(lambda: starts(tmp_path, 3) == 2, "node 3 is ready again", READY_S)
+        wait_until(lambda: in_sync(kafka, topic) == [1, 2, 3], "all replicas are in sync", READY_S)
         assert process.stop() == 0
     assert [starts(tmp_path, node) for node in (1, 2, 3)] == [1, 1, 2]
 
@@ -102,8 +102,12 @@ def test_restarted_in_memory_broker_rejoins_with_a_new_directory_id(tmp_path: Pa
         kafka.produce(topic, b"kept by the others")
         before = voters(ready.brokers[0].port)
         os.kill(ready.brokers[2].pid, signal.SIGKILL)
-        wait_until(lambda: voters(ready.brokers[0].port).get(3) not in (before[3], None), "it votes anew", READY_S)
-        wait_until(lambda: in_sync(kafka, topic) == [1, 2, 3], "it is in sync", READY_S)
+        wait_until(
+            lambda: voters(ready.brokers[0].port).get(3) not in (before[3], None),
+            "node 3 has a new directory ID",
+            READY_S,
+        )
+        wait_until(lambda: in_sync(kafka, topic) == [1, 2, 3], "all replicas are in sync", READY_S)
         assert [record.value for record in kafka.consume(topic)] == [b"kept by the others"]
         assert process.stop() == 0
 
@@ -116,11 +120,11 @@ def test_one_surviving_in_memory_broker_restores_the_other_two(tmp_path: Path) -
     ):
         topic = kafka.topic(partitions=1)
         kafka.produce(topic, b"kept by one")
-        wait_until(lambda: in_sync(kafka, topic) == [1, 2, 3], "all have it", READY_S)
+        wait_until(lambda: in_sync(kafka, topic) == [1, 2, 3], "all replicas are in sync", READY_S)
         for broker in ready.brokers[:2]:
             os.kill(broker.pid, signal.SIGKILL)
-        wait_until(lambda: [starts(tmp_path, node) for node in (1, 2)] == [2, 2], "both serve again", READY_S)
-        wait_until(lambda: in_sync(kafka, topic) == [1, 2, 3], "all have it again", READY_S)
+        wait_until(lambda: [starts(tmp_path, node) for node in (1, 2)] == [2, 2], "both nodes are ready again", READY_S)
+        wait_until(lambda: in_sync(kafka, topic) == [1, 2, 3], "all replicas are in sync again", READY_S)
         assert [record.value for record in kafka.consume(topic)] == [b"kept by one"]
         assert process.stop() == 0
 

@@ -177,7 +177,7 @@ def test_dynamic_certificate_change_persists_and_keeps_connections_open(tmp_path
         with connected(address, certificates) as standing:
             for done in admin.incremental_alter_configs([resource]).values():
                 done.result(PATIENCE_S)
-            wait_until(lambda: number(address, certificates) != first, "the new certificate")
+            wait_until(lambda: number(address, certificates) != first, "the listener presents the new certificate")
             standing.sendall(bytes.fromhex("0000000a 0012 0000 00000007 0000"))  # ApiVersions
             assert standing.recv(8)[4:] == bytes.fromhex("00000007")
         second = number(address, certificates)
