@@ -1,7 +1,4 @@
-"""A log with a history, told in verbs: producers write, transactions end, time passes, the log is compacted.
-
-The plain model beside it remembers every record and its fate, so that a test can say what has to be left.
-"""
+"""A compacted log with a reference model that records every write, so tests can compute the retained records."""
 
 from __future__ import annotations
 
@@ -55,7 +52,7 @@ class History:
         self._sequences: dict[int, int] = {}
         self._epochs: dict[int, int] = {}
 
-    # Verbs.
+    # Actions.
     def write(
         self,
         *records: tuple[bytes | None, bytes | None],
@@ -63,7 +60,7 @@ class History:
         transactional: bool = False,
         codec: int = 0,
     ) -> int:
-        """One batch of (key, value); returns its base offset."""
+        """Append one batch of (key, value) pairs and return its base offset."""
         now_ms = self.clock.time_ms()
         sequence = self._sequences.get(producer_id, 0) if producer_id >= 0 else -1
         batch = build_batch(
@@ -87,11 +84,11 @@ class History:
         return base
 
     def put(self, key: str, value: str | None, **how: Any) -> int:
-        """One record as a batch."""
+        """Append a one-record batch."""
         return self.write((key.encode(), None if value is None else value.encode()), **how)
 
     def end(self, producer_id: int, *, commit: bool, bump: bool = False) -> None:
-        """The producer's transaction ends; `bump`: with the next epoch, as KIP-890 has it."""
+        """Append the producer's transaction marker. With `bump`, it carries the next epoch (KIP-890)."""
         if bump:
             self._epochs[producer_id] = self._epochs.get(producer_id, 0) + 1
             self._sequences[producer_id] = 0
@@ -116,7 +113,7 @@ class History:
             self.log.roll()
 
     def compact(self, *, first_dirty: int = 0, map_bytes: int = 1 << 20) -> Result | None:
-        """One whole round, step after step; None where there is nothing to clean."""
+        """Run a full compaction round. Return None if nothing is cleanable."""
         due = assess(self.log, first_dirty, self.clock.time_ms())
         if due is None:
             return None
@@ -131,7 +128,7 @@ class History:
             step()
 
     def reopen(self, *, clean: bool = True) -> None:
-        """Close the log and open it again; not `clean`: as after a crash that lost nothing."""
+        """Close and reopen the log. Unless `clean`, simulate a crash that loses no data."""
         end, start = self.log.log_end_offset, self.log.log_start_offset
         if clean:
             self.log.close()
@@ -142,9 +139,9 @@ class History:
         )
         assert self.log.log_end_offset == end
 
-    # What is there.
+    # Log contents.
     def batches(self) -> list[RecordBatch]:
-        """Every batch in the log, by reading it to its end."""
+        """Read all batches of the log."""
         found: list[RecordBatch] = []
         offset = self.log.log_start_offset
         while offset < self.log.log_end_offset:
@@ -157,14 +154,14 @@ class History:
         return found
 
     def data(self) -> list[Record]:
-        """Every data record in the log."""
+        """Read all data records of the log."""
         return [record for batch in self.batches() if not batch.is_control for record in read_records(batch)]
 
     def offsets(self) -> list[int]:
         return [record.offset for record in self.data()]
 
     def committed(self) -> list[Record]:
-        """What a read_committed consumer sees."""
+        """Return the records that a read_committed consumer sees."""
         stable = self.log.last_stable_offset
         upcoming = sorted(self.log.aborted_transactions(0, stable), key=lambda aborted: aborted.first_offset)
         aborting: set[int] = set()
@@ -182,7 +179,7 @@ class History:
         return seen
 
     def state(self) -> dict[bytes, bytes]:
-        """The newest committed value of each key."""
+        """Return the latest committed value of each key."""
         state: dict[bytes, bytes] = {}
         for record in self.committed():
             if record.key is None:
@@ -193,9 +190,9 @@ class History:
                 state[record.key] = record.value
         return state
 
-    # What has to be left.
+    # Expected contents.
     def survivors(self, upper: int, *, tombstones: bool) -> list[int]:
-        """The offsets of the data records that one round up to `upper` leaves, by the plain rule."""
+        """Return the offsets that the model retains after compaction up to `upper`."""
         newest: dict[bytes, int] = {}
         for record in self.written:
             if record.offset < upper and record.offset not in self.aborted and record.key is not None:
@@ -214,7 +211,7 @@ class History:
 
 
 def assert_indexes_agree(log: Log) -> None:
-    """Every index entry points at a batch, and says of it what is true."""
+    """Assert that every index entry matches a batch of its segment."""
     for segment in log.segments:
         starts: dict[int, tuple[int, int]] = {}
         largest = -1

@@ -1,4 +1,4 @@
-"""Apache Kafka's own log and tools in one Java process, for the tests that let it judge our files."""
+"""A Java process that runs Apache Kafka's log code and tools on Blumfeld's files."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ GAPS = "Non-consecutive"
 
 
 class KafkaLogs:
-    """`java/Logs.java`, which says what it can be asked."""
+    """A running `java/Logs.java`; that file lists the commands."""
 
     def __init__(self) -> None:
         command = [*java_command(require_java()), str(PROGRAM)]
@@ -41,12 +41,12 @@ class KafkaLogs:
 
 
 def files_of(directory: Path) -> list[Path]:
-    """Every file of a partition that DumpLogSegments can read."""
+    """List the files of a partition that DumpLogSegments can read."""
     return sorted(path for path in directory.iterdir() if path.suffix in FILES)
 
 
 def dump(*files: Path, options: tuple[str, ...] = ("--deep-iteration",), has_gaps: bool = False) -> str:
-    """What DumpLogSegments says of files; fails where it complains. `has_gaps`: offsets are missing, as they should."""
+    """Run DumpLogSegments, assert that it reports no problem, and return its output. `has_gaps` allows offset gaps."""
     names = ",".join(str(file) for file in files)
     said = JavaTools().run("DumpLogSegments", *options, "--files", names)
     for complaint in COMPLAINTS if has_gaps else (*COMPLAINTS, GAPS):

@@ -1,4 +1,4 @@
-"""A log manager that is opened, killed and closed over the same directories, for the tests of it."""
+"""A harness that opens, kills and closes a log manager on the same directories."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ MINUTE_MS = 60_000
 
 
 class Inline(Executor):
-    """Runs everything at once, in the caller's thread."""
+    """An executor that runs tasks immediately in the calling thread."""
 
     def submit(self, fn: Any, /, *args: Any, **kwargs: Any) -> Future[Any]:
         future: Future[Any] = Future()
@@ -31,7 +31,7 @@ class Inline(Executor):
 
 
 class Late(Executor):
-    """Runs what it was given when the test says so."""
+    """An executor that queues tasks until the test calls `run`."""
 
     def __init__(self) -> None:
         self.given: list[tuple[Future[Any], Callable[[], Any]]] = []
@@ -48,7 +48,7 @@ class Late(Executor):
 
 
 class Office:
-    """A manager that is opened, killed and closed over the same directories."""
+    """A log manager that can be restarted or killed on the same directories."""
 
     def __init__(self, disk: Disk, clock: ManualClock, *roots: str) -> None:
         self.disk = disk

@@ -159,7 +159,7 @@ def test_a_segment_rolls_by_the_time_of_its_records(bench: LogBench) -> None:
 def test_a_compacted_segment_takes_no_longer_than_its_records_may_wait(
     bench: LogBench, policy: str, bases: list[int]
 ) -> None:
-    """Kept active for longer, it would keep them from compaction."""
+    """An active segment is never compacted, so it has to roll within that lag."""
     bench.configure(cleanup_policy=(policy,), max_compaction_lag_ms=1000, message_timestamp_after_max_ms=10**9)
     for wait_ms in (0, 1000, 1001):
         bench.append(batch(b"v", timestamp=NOW + wait_ms))

@@ -1,4 +1,4 @@
-"""The common append and the full one decide alike, whatever the batch."""
+"""The fast append path and the fully validating path give the same result for any batch."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ ODD = st.sampled_from([-(2**15), -1, 0, 1, 2, 3, 4, 5, 8, 16, 32, 64, 127])
 
 @st.composite
 def batches(draw: st.DrawFn) -> bytearray:
-    """Mostly good batches, some with one field changed, some cut."""
+    """Generate mostly valid batches, some with one field changed and some truncated."""
     producer = draw(st.sampled_from([-1, -1, 1, 2]))
     identity: dict[str, Any] = {}
     if producer >= 0:
@@ -77,7 +77,7 @@ def state(log: Log) -> Any:
 
 
 def fully(log: Log) -> Log:
-    """Every append of this one is checked in full."""
+    """Disable the log's fast append path."""
     log._plain = log._plain_inside = False
     return log
 
@@ -102,7 +102,7 @@ STEPS = st.tuples(
     st.sampled_from([0, 0, 0, 0, 1]),
     st.sampled_from([0, 0, 0, 0, 1, -1]),
 )
-"""What is written, by which producer, in which epoch, and how far from the sequence that is due."""
+"""The kind of write, producer ID, producer epoch, and distance from the expected sequence."""
 
 
 @settings(max_examples=300, deadline=None)

@@ -1,4 +1,4 @@
-"""Disks that fail: every call, at every point; the log stays consistent and says so."""
+"""A disk error at any call is reported and leaves the log consistent."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def test_a_full_disk() -> None:
 
 @pytest.mark.parametrize("killed", [False, True])
 def test_what_was_cut_off_never_comes_back_in_front_of_a_later_segment(killed: bool) -> None:
-    """A truncation that is in the page cache only, perhaps a new process, a new segment, and a power cut."""
+    """An unsynced truncation is followed by an optional restart, a segment roll and a power loss."""
     for seed in range(300):
         bench, disk = faulty(seed)
         bench.append(sized_batch(1000))
@@ -149,7 +149,7 @@ def test_a_failed_abort_entry_is_found_again_in_the_marker() -> None:
 
 
 def work(bench: LogBench) -> None:
-    """A little of everything; stops at the first disk error."""
+    """Run every kind of log operation, stopping at the first disk error."""
     bench.open()
     for number in range(14):
         data = sized_batch(700, producer_id=1, producer_epoch=0, base_sequence=number, transactional=True)
@@ -200,7 +200,7 @@ def test_an_error_at_any_call_leaves_a_log_that_opens(code: int) -> None:
 
 
 def left_by_a_kill(number: int) -> tuple[LogBench, FaultyDisk, list[int]]:
-    """A log that was killed: several segments, transactions, a torn end, files to be deleted; and its offsets."""
+    """Return a killed log with transactions, a torn tail and pending deletions, its disk, and its offsets."""
     bench, disk = faulty(number)
     bench.open(topic_id=bytes(range(16)))
     for sequence in range(12):
@@ -278,7 +278,7 @@ def test_an_error_at_any_call_of_a_compaction_loses_nothing(code: int) -> None:
 
 @pytest.mark.parametrize("seed", range(10))
 def test_indexes_that_were_built_again_survive_a_power_cut_whole(seed: int) -> None:
-    """No scan would find out that they had lost their end."""
+    """No later scan would notice that their last entries were missing."""
     bench, disk = faulty(seed)
     bench.configure(segment_bytes=3000, index_interval_bytes=0)
     for number in range(9):
@@ -299,7 +299,7 @@ def test_indexes_that_were_built_again_survive_a_power_cut_whole(seed: int) -> N
 
 
 def test_where_no_descriptor_is_left_others_are_closed() -> None:
-    """Too many open files are not the disk's fault: the directory stays online."""
+    """EMFILE is not a disk failure, so the directory stays online."""
     bench, disk = faulty()
     bench.fill(20)
     bench.commit()

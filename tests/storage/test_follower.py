@@ -1,4 +1,4 @@
-"""Appends by a follower: the leader's bytes, as they are."""
+"""A follower appends the leader's bytes unchanged."""
 
 from __future__ import annotations
 
@@ -87,7 +87,7 @@ def test_sequences_and_transactions_are_noted_but_not_judged(bench: LogBench) ->
 
 
 def interleaved() -> list[bytearray]:
-    """Batches at offsets 0 to 7: transactions of three producers begin and are aborted while others are open."""
+    """Return batches at offsets 0 to 7 with overlapping aborted transactions of three producers."""
 
     def write(offset: int, producer_id: int) -> bytearray:
         return batch(b"x", base_offset=offset, producer_id=producer_id, producer_epoch=0, transactional=True)
@@ -120,14 +120,15 @@ def test_transactions_that_come_at_once_end_as_if_they_came_one_by_one(bench: Lo
         (found.producer_id, found.first_offset, found.last_stable_offset) for found in bench.log.active.txn_index.all()
     ]
     assert known == [(3, 0, 1), (1, 1, 2), (2, 2, 5)]
-    for end in range(3, 6):  # however little a reader of committed records is given, it hears of all that was aborted
+    for end in range(3, 6):  # even a short read must list all overlapping aborted transactions
         assert [found.producer_id for found in bench.log.aborted_transactions(0, end)] == [3, 1, 2]
 
 
 def test_the_first_open_transaction_is_that_which_began_first(bench: LogBench) -> None:
     batches = interleaved()
     bench.follow(b"".join(batches[:3]))
-    swapped = bytearray(batches[5])  # producer 3, met first in what follows, begins anew behind producer 4
+    # producer 3 appears first in the append, but its new transaction starts after producer 4's
+    swapped = bytearray(batches[5])
     swapped[0:8] = (5).to_bytes(8, "big")
     other = batch(b"x", base_offset=4, producer_id=4, producer_epoch=0, transactional=True)
     bench.follow(bytes(batches[3]) + bytes(other) + bytes(swapped))

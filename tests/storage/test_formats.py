@@ -1,4 +1,4 @@
-"""The declared layouts and the ones of the hot paths are the same."""
+"""The declarative file formats match the layouts used by the fast paths."""
 
 from __future__ import annotations
 

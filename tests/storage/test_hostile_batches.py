@@ -1,4 +1,4 @@
-"""Batches that are opened on behalf of a client, at the edge of what may be opened."""
+"""Limits on decompressing and decoding client batches."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ MIB = 1 << 20
 
 
 def bomb(size: int, codec: Codec) -> bytearray:
-    """A batch whose records are `size` bytes once they are unpacked."""
+    """Build a batch whose records decompress to `size` bytes."""
     around = len(batch(bytes(size - 20))) - HEADER_SIZE - (size - 20)
     return batch(bytes(size - around), codec=codec, timestamp=NOW)
 

@@ -1,4 +1,4 @@
-"""Apache Kafka's own log and tools over our files, and we over Kafka's."""
+"""Apache Kafka's log code and tools read Blumfeld's files, and Blumfeld reads Kafka's."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def open_log(directory: Path, *, clean: bool, recovery_point: int = 0) -> Log:
 
 
 def fill(log: Log, seed: int) -> None:
-    """All kinds of batches."""
+    """Append random batches of all kinds."""
     rng = random.Random(seed)
     now = SystemClock().time_ms()
     sequences = [0] * 4
@@ -67,7 +67,7 @@ def fill(log: Log, seed: int) -> None:
 
 
 def describe(log: Log, times: list[list[int]]) -> dict[str, Any]:
-    """As the Java program describes a log; `times` says which times to look up."""
+    """Describe a log in the format of the Java program, with lookups of the timestamps in `times`."""
     from blumfeld.protocol.batch import iterate_batches
     from blumfeld.protocol.records import read_records
 
@@ -166,7 +166,7 @@ def test_we_go_on_where_kafka_was_and_kafka_where_we_were(kafka: KafkaLogs, tmp_
 
 
 def compact(log: Log) -> None:
-    """One round over all of it."""
+    """Run one compaction round over the whole log."""
     now_ms = SystemClock().time_ms()
     due = assess(log, 0, now_ms)
     assert due is not None
@@ -175,7 +175,7 @@ def compact(log: Log) -> None:
 
 
 def lose_power(directory: Path) -> None:
-    """What a power cut may leave: a batch torn at the end, and indexes that lost theirs."""
+    """Simulate a power loss: a torn last batch and empty indexes."""
     newest = max(path for path in directory.glob("*.log") if path.stat().st_size)
     with newest.open("ab") as file:
         file.write(bytes(batch(b"torn", base_offset=int(newest.stem) + 1_000))[:-3])

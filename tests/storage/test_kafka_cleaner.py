@@ -1,4 +1,4 @@
-"""Apache Kafka's cleaner and ours over the same logs: the same batches are left, byte for byte in all that they say."""
+"""Apache Kafka's cleaner and Blumfeld's retain the same batches of the same log."""
 
 from __future__ import annotations
 
@@ -33,14 +33,14 @@ def kafka() -> Iterator[KafkaLogs]:
 
 
 class Pair:
-    """Two copies of one log: ours is cleaned by us, theirs by Apache Kafka."""
+    """Two copies of one log, one cleaned by Blumfeld and one by Apache Kafka."""
 
     def __init__(self, root: Path, kafka: KafkaLogs, rng: random.Random) -> None:
         self.ours, self.theirs = root / "ours" / "t-0", root / "theirs" / "t-0"
         self.ours.parent.mkdir()
         self._kafka = kafka
         self._rng = rng
-        self.clock = ManualClock(SystemClock().time_ms())  # Kafka's log asks the system which producers are alive
+        self.clock = ManualClock(SystemClock().time_ms())  # Kafka expires producers by the system clock
         self.history = History(
             disk=RealDisk(),
             directory=str(self.ours),
@@ -54,7 +54,7 @@ class Pair:
         self.first_dirty = 0
 
     def live(self, steps: int) -> None:
-        """Plain and idempotent producers, transactions that commit and abort, tombstones, every codec."""
+        """Write random plain, idempotent and transactional batches with tombstones and every codec."""
         rng, history = self._rng, self.history
         for _ in range(steps):
             producer = rng.choice([-1, -1, 1, 2, 3, 4])
@@ -75,14 +75,14 @@ class Pair:
         return key, None if rng.random() < 0.2 else rng.randbytes(rng.randrange(200))
 
     def settle(self) -> None:
-        """All transactions end, and what was written so far can be cleaned."""
+        """Commit all open transactions and roll, so that everything is cleanable."""
         for producer in sorted(self._transactions):
             self.history.end(producer, commit=True)
         self._transactions.clear()
         self.history.roll()
 
     def clean(self) -> tuple[list[dict[str, Any]], list[dict[str, Any]]]:
-        """One round in each copy; (our batches, theirs)."""
+        """Compact both copies and return Blumfeld's and Kafka's batches."""
         log = self.history.log
         due = assess(log, self.first_dirty, self.clock.time_ms())
         assert due is not None
@@ -97,7 +97,7 @@ class Pair:
         return [as_told(batch) for batch in self.history.batches()], answer["batches"]
 
     def assert_empty_ones(self, ours: list[dict[str, Any]], theirs: list[dict[str, Any]]) -> None:
-        """Theirs are in ours, and ours beyond that end a segment: between two of our segments is no gap."""
+        """Assert that Blumfeld keeps Kafka's empty batches, and others only at the end of a segment."""
         kept = [batch for batch in theirs if not batch["records"]]
         ends = {segment.base_offset for segment in self.history.log.segments}
         for batch in ours:
@@ -111,7 +111,7 @@ def with_records(batches: list[dict[str, Any]]) -> list[dict[str, Any]]:
 
 
 def as_told(batch: RecordBatch) -> dict[str, Any]:
-    """A batch as the Java program tells it."""
+    """Describe a batch in the format of the Java program."""
     records = [
         [
             r.offset,

@@ -1,4 +1,4 @@
-"""The log manager: directories, checkpoints, clean and unclean stops, turns."""
+"""LogManager: directories, checkpoints, clean and unclean shutdown, and periodic tasks."""
 
 from __future__ import annotations
 
@@ -215,7 +215,7 @@ def test_of_many_partitions_that_are_made_anew_checkpoints_forget_all_at_once(of
         assert [line[:4] for line in office.file(name).splitlines()[2:]] == ["t 4 "]
 
 
-# Checkpoints and stops.
+# Checkpoints and shutdown.
 @pytest.mark.parametrize("change", ["truncate", "make anew"])
 def test_a_checkpoint_that_was_to_be_written_before_a_change_does_not_undo_it(office: Office, change: str) -> None:
     office.executor = late = Late()
@@ -433,7 +433,7 @@ def test_a_damaged_log_can_be_deleted(office: Office) -> None:
     assert log.log_end_offset == 0
 
 
-# Turns.
+# Periodic tasks.
 def test_logs_are_flushed_after_flush_ms(office: Office) -> None:
     log = office.manager.create("t", 0, ID_A, {"flush.ms": "3000"})
     lazy = office.manager.create("t", 1, ID_A)

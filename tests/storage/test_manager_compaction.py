@@ -1,4 +1,4 @@
-"""The log manager compacts: rounds in its turns, and checkpoints that survive."""
+"""The log manager schedules compaction and persists the cleaner checkpoint."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def office(disk: Disk, clock: ManualClock, tmp_path: Path) -> Iterator[Office]:
 
 
 def compacted(office: Office, partition: int = 0) -> Log:
-    """A log of a compacted topic with a few keys, written over and over; several segments, all committed."""
+    """Return a committed, compacted log of several segments with a few repeatedly overwritten keys."""
     overrides = {"cleanup.policy": "compact", "internal.segment.bytes": "2000"}
     log = office.manager.create("compacted", partition, ID_A, overrides)
     for number in range(200):
@@ -80,7 +80,7 @@ def test_a_topic_that_is_made_anew_during_a_round_gets_nothing_of_it(office: Off
     made: list[Log] = []
 
     def make_anew(size: int) -> None:
-        if size > 300 and not made:  # what is left of a segment is about to be written
+        if size > 300 and not made:  # the cleaned segment is about to be written
             office.manager.delete("compacted", 0)
             made.append(office.manager.create("compacted", 0, ID_B))
             fill(made[0], 1, clock=office.clock)

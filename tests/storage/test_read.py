@@ -1,4 +1,4 @@
-"""Reads: whole batches, bounded by bytes and offsets, from any place, in one slice."""
+"""Log reads return whole batches, limited by size and by an upper offset."""
 
 from __future__ import annotations
 
@@ -143,7 +143,7 @@ def test_random_reads_equal_what_a_walk_over_everything_gives(bench: LogBench) -
 def expected(
     everything: list[tuple[int, int, bytes]], bench: LogBench, offset: int, max_bytes: int, upper: int | None
 ) -> bytes:
-    """What one segment has to give."""
+    """Return the bytes that a read of one segment should produce."""
     bases = [segment.base_offset for segment in bench.log.segments]
     holder = max(base for base in bases if base <= offset)
     end = min([base for base in bases if base > holder], default=1 << 60)
@@ -162,7 +162,7 @@ def expected(
 # Cold reads.
 @pytest.fixture
 def cold() -> Iterator[LogBench]:
-    """A log on a disk whose reads would always wait."""
+    """A log whose reads always miss the page cache."""
     clock = ManualClock(time_ms=NOW)
     disk = FaultyDisk(1, cold=1.0, clock=clock)
     disk.make_directories("/data")
@@ -237,7 +237,7 @@ def test_a_cold_read_that_a_truncation_overtakes_leads_no_later_one_astray(cold:
     for offset, size in ((2, 900), (3, 900), (4, 900)):
         cold.follow(sized_batch(size, base_offset=offset))
     assert result.cold is not None
-    result.cold()  # it read to the end of what the log was then, which is somewhere within a batch now
+    result.cold()  # the old log end is now in the middle of a batch
     assert cold.read_all(4) == [4]
 
 

@@ -1,4 +1,4 @@
-"""Offsets by time: what ListOffsets asks for."""
+"""Offset lookup by timestamp, as used by ListOffsets."""
 
 from __future__ import annotations
 

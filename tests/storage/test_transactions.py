@@ -11,7 +11,7 @@ from tests.storage.builders import LogBench, batch, marker
 
 
 def write(bench: LogBench, producer_id: int, sequence: int, *, epoch: int = 0, count: int = 1, **options: Any) -> int:
-    """A transactional batch; returns its first offset."""
+    """Append a transactional batch and return its base offset."""
     data = batch(count=count, producer_id=producer_id, producer_epoch=epoch, base_sequence=sequence, transactional=True)
     return bench.append(data, **options).base_offset
 
@@ -130,7 +130,7 @@ def test_a_marker_that_does_not_raise_the_epoch_is_late_under_transaction_versio
 
 @pytest.mark.parametrize("commit", [True, False])
 def test_sequences_of_a_transaction_that_has_ended_confirm_nothing_in_the_next(bench: LogBench, commit: bool) -> None:
-    """librdkafka counts anew from a record that it aborted without knowing that it was written."""
+    """librdkafka reuses the sequence of a record that it aborted without knowing that it was written."""
 
     def sent(sequence: int) -> bytearray:
         return batch(producer_id=1, producer_epoch=0, base_sequence=sequence, transactional=True)

@@ -1,4 +1,4 @@
-"""What a log refuses, and with which error: nothing of a refused append is there afterwards."""
+"""Append validation and its error codes. A rejected append leaves nothing in the log."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def with_crc(data: bytearray) -> bytearray:
 
 
 def patched(at: int, layout: str, value: int, data: bytearray | None = None) -> bytearray:
-    """A batch with one header field changed and a CRC that fits."""
+    """Return a batch with one header field changed and a valid CRC."""
     data = batch(b"a", b"b") if data is None else data
     struct.pack_into(layout, data, at, value)
     return with_crc(data)

@@ -1,4 +1,4 @@
-"""The small text files: what we write is Kafka's, what Kafka writes we read."""
+"""Checkpoint and metadata files use Apache Kafka's text formats."""
 
 from __future__ import annotations
 

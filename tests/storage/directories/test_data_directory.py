@@ -1,4 +1,4 @@
-"""Log directories of a broker: identity, locks, those that fail, and partitions that are out of reach with them."""
+"""Log directories: identity, locking, failures and offline partitions."""
 
 from __future__ import annotations
 
@@ -139,7 +139,7 @@ def test_a_log_in_a_directory_that_is_not_configured_any_more_is_not_made_anew(t
     elsewhere = bytes([9]) * 16
     with pytest.raises(StorageError, match=r"not in log\.dirs"):
         two.manager.create("t", 0, ID_A, directory_id=elsewhere, holds_data=True)
-    assert two.manager.create("t", 0, ID_A, directory_id=elsewhere).log_end_offset == 0  # others have its data
+    assert two.manager.create("t", 0, ID_A, directory_id=elsewhere).log_end_offset == 0  # other replicas have the data
 
 
 def test_copies_of_a_directory_are_refused(two: Office) -> None:
@@ -195,7 +195,7 @@ def test_more_threads_than_files_may_be_open_take_none_from_each_other(
 
 @pytest.mark.parametrize("seed", range(20))
 def test_a_checkpoint_that_a_start_has_read_outlives_a_crash(clock: ManualClock, seed: int) -> None:
-    """A process that could not sync the name of its last checkpoint ends, the next reads it; then the power goes."""
+    """One process fails to sync the checkpoint's directory entry, the next one reads the file, then the power fails."""
     disk = FaultyDisk(seed)
 
     def start() -> DataDirectory:

@@ -1,6 +1,6 @@
-"""Second logs of partitions: which of several is the partition's, and what becomes of a move whose disk fails.
+"""Future logs: choosing among several logs of a partition, and moves between directories that fail.
 
-That nothing is lost on the way is what `tests/sim/storage/moves.py` looks for.
+`tests/sim/storage/moves.py` checks that a move loses no records.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ def two(disk: Disk, clock: ManualClock, tmp_path: Path) -> Iterator[Office]:
 
 
 def moving(two: Office, count: int = 5, copied: int = 3) -> tuple[Log, Log]:
-    """A log in the first directory, and its copy in the second, which has a part of it."""
+    """Return a log in the first directory and its partial copy in the second."""
     first, second = two.manager.directories
     log = two.manager.create("t", 0, ID_A, directory_id=first.id)
     fill(log, copied, clock=two.clock)
@@ -38,7 +38,7 @@ def moving(two: Office, count: int = 5, copied: int = 3) -> tuple[Log, Log]:
 
 
 def names(two: Office, root: int) -> list[str]:
-    """Directories of partitions, but for those that are being deleted."""
+    """List the partition directories that are not marked for deletion."""
     found = two.disk.list(two.roots[root])
     return sorted(name for name in found if name.startswith("t-") and not name.endswith("-delete"))
 
@@ -84,7 +84,7 @@ def test_of_several_logs_of_one_name_the_furthest_is_the_partitions(two: Office)
 
 
 def test_a_log_of_an_earlier_topic_of_that_name_becomes_a_stray(two: Office) -> None:
-    """Its directory was offline when that was deleted."""
+    """Its directory was offline when the earlier topic was deleted."""
     first, second = two.manager.directories
     fill(two.manager.create("t", 0, ID_B, directory_id=first.id), 9, clock=two.clock)
     two.manager.close(1)
@@ -104,7 +104,7 @@ def test_a_copy_is_no_replacement_for_a_log_that_may_come_back(two: Office, hold
     moving(two)
     first, second = two.kill().directories
     first.fail(OSError(errno.EIO, "Input/output error"), "reading")
-    two.manager._logs.clear()  # as it is after a start without that directory
+    two.manager._logs.clear()  # as after a start without that directory
     if holds_data:
         with pytest.raises(StorageError, match=r"t-0 was being moved from log directory .*/a, which is offline"):
             two.manager.create("t", 0, ID_A, directory_id=second.id, holds_data=True)

@@ -1,4 +1,4 @@
-"""A broker in memory at its bound: refused before anything is written, said once, and well again when there is room."""
+"""At its memory limit, an in-memory broker rejects appends and logs one warning until memory is free again."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ KIB = 1024
 
 
 def bounded(room: int) -> tuple[LogBench, MemoryDisk]:
-    """A log on a disk of memory that has room for so many more bytes."""
+    """Return a log on a memory disk that has `room` free bytes."""
     disk = MemoryDisk(clock=ManualClock(time_ms=NOW))
     disk.make_directories("/data")
     bench = LogBench(disk, ManualClock(time_ms=NOW), "/data").configure(index_interval_bytes=1 << 20)

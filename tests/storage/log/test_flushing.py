@@ -1,4 +1,4 @@
-"""Durability: what a flush promises, group commit, clean stops; on a disk that loses whatever was not synced."""
+"""Flushes, group commit and clean shutdown, on a disk that loses unsynced data."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.storage.builders import NOW, LogBench, batch, sized_batch
 
 TOPIC_ID = bytes(range(16))
 PATIENCE_S = 60
-"""How long a sync may take, on a disk that is busy with something else."""
+"""The time allowed for a sync on a busy disk."""
 
 
 def faulty(seed: int) -> LogBench:
@@ -110,7 +110,7 @@ def test_a_failed_flush_takes_the_directory_offline() -> None:
 
 
 def test_a_truncation_that_overtakes_a_flush_is_no_disk_error(bench: LogBench, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The snapshot that the flush is about to sync goes with the segment that began there."""
+    """The truncation deletes the producer snapshot that the flush is about to sync."""
     bench.configure(segment_bytes=4000)
     bench.fill(10)
     path, cuts = Snapshots.path, [3]
@@ -159,7 +159,7 @@ def test_a_log_that_was_never_written_to_leaves_no_more_than_its_first_file(benc
 
 # Group commit.
 class GatedDisk:
-    """A disk whose data files sync only when let through; counts the syncs."""
+    """A disk whose data file syncs are counted and block until the test releases them."""
 
     def __init__(self, disk: Disk) -> None:
         self._disk = disk
@@ -255,7 +255,7 @@ def test_who_gives_up_waiting_does_not_hold_up_the_others(
 def test_a_flush_that_began_within_a_truncation_says_nothing_of_what_came_after(
     disk: Disk, clock: ManualClock, tmp_path: Any, executor: ThreadPoolExecutor, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It saw the old end: what is appended up to there later is not flushed."""
+    """The flush saw the old log end offset, but records appended up to that offset later are not flushed."""
     gated = GatedDisk(disk)
     disk.make_directories(str(tmp_path))
     bench = LogBench(gated, clock, str(tmp_path))

@@ -1,4 +1,4 @@
-"""The history of leader epochs: assignment, look-up, truncation, file."""
+"""The leader epoch cache: assignment, lookup, truncation and the checkpoint file."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def test_a_conflicting_entry_replaces_newer_ones(epoch: int, start: int, entries
     [(-1, (-1, -1)), (0, (0, 5)), (1, (1, 5)), (2, (2, 20)), (3, (2, 20)), (4, (4, 20)), (6, (6, 99)), (7, (-1, -1))],
 )
 def test_where_an_epoch_ends(asked: int, answer: tuple[int, int]) -> None:
-    """As OffsetForLeaderEpoch answers it; epoch 1 had no records, epoch 4 neither."""
+    """The results follow OffsetForLeaderEpoch. Epochs 1 and 3 are not in the cache."""
     epochs = history((2, 5), (4, 20), (6, 21))
     if asked == 4:
         answer = (4, 21)

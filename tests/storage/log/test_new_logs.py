@@ -1,4 +1,4 @@
-"""New logs: when they come to the disk, and what is there then, whatever happens."""
+"""A new log is created on disk lazily, by its first write."""
 
 from __future__ import annotations
 

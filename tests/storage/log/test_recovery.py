@@ -1,4 +1,4 @@
-"""Opening a log: after a clean stop, after a kill, and after damage."""
+"""Opening a log after a clean shutdown, a kill or corruption."""
 
 from __future__ import annotations
 
@@ -125,7 +125,7 @@ def test_only_segments_from_the_recovery_point_on_are_scanned(bench: LogBench) -
     bench.configure(segment_bytes=3000)
     bench.fill(12)
     bench.kill()
-    bench.overwrite(FIRST, 1500, b"\xff")  # where nobody looks
+    bench.overwrite(FIRST, 1500, b"\xff")  # below the recovery point
     log = bench.open(recovery_point=6)
     assert log.log_end_offset == 12
     assert log.recovery_point == 6
@@ -209,7 +209,7 @@ def test_epochs_of_a_file_that_is_behind_or_ahead_of_the_batches(bench: LogBench
     bench.kill()
     bench.write(
         "leader-epoch-checkpoint", b"0\n2\n1 0\n2 3\n"
-    )  # epoch 2 was cut off again, 3 never made it to the file
+    )  # epoch 2 was truncated, and epoch 3 was never checkpointed
     bench.open()
     assert bench.log.epochs.entries == [(1, 0), (3, 2)]
 
@@ -223,7 +223,7 @@ def test_a_log_below_its_start_begins_anew(bench: LogBench) -> None:
 
 
 def test_what_a_crash_brought_back_below_the_start_is_not_missed(bench: LogBench) -> None:
-    """The log had begun anew at its start, which a second power cut undid, and not quite."""
+    """The log had been reset to its start offset, and a second power loss partly undid that."""
     bench.fill(5)
     bench.kill()
     log = bench.open(recovery_point=8, log_start_offset=10)

@@ -1,4 +1,4 @@
-"""What leaves a log at its start, and segments replaced by rewritten ones."""
+"""Deleting old segments and replacing segments with compacted ones."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def fill(bench: LogBench) -> LogBench:
 
 
 def first(count: int) -> object:
-    """A predicate that lets the oldest `count` segments go."""
+    """Return a predicate that selects the oldest `count` segments."""
     asked: list[Segment] = []
 
     def deletable(segment: Segment, following: Segment | None) -> bool:
@@ -127,7 +127,7 @@ def test_a_reader_of_a_deleted_segment_is_told(segmented: LogBench) -> None:
 
 # Replacing.
 def rewrite(log: Log, old: list[Segment], keep: set[int]) -> Segment:
-    """What a compaction does: a `.cleaned` segment with some of the records."""
+    """Write a `.cleaned` segment with the given offsets, as compaction does."""
     new = Segment(log.home, log.directory, old[0].base_offset, log.config, suffix=CLEANED)
     new.create()
     for segment in old:
@@ -220,7 +220,7 @@ def test_a_crash_within_a_replacement_leaves_the_old_or_the_new(seed: int) -> No
     assert bench.read_all()[-2:] == [10, 11]
 
 
-# Threads that compact, beside the log's owner.
+# Races between the cleaner thread and the event loop.
 def test_a_snapshot_that_is_written_while_a_thread_removes_another_is_not_forgotten(segmented: LogBench) -> None:
     log = segmented.log
     rolling = threading.Thread(target=log.roll)
@@ -230,7 +230,7 @@ def test_a_snapshot_that_is_written_while_a_thread_removes_another_is_not_forgot
             found = list(super().__iter__())
             if rolling.ident is None:
                 rolling.start()
-                rolling.join(0.05)  # it may have to wait for us
+                rolling.join(0.05)  # the thread may block on our lock
             return iter(found)
 
     assert log.snapshots.offsets == [3, 6, 9]
@@ -243,7 +243,7 @@ def test_a_snapshot_that_is_written_while_a_thread_removes_another_is_not_forgot
 def test_the_age_of_a_segment_is_known_while_a_thread_gives_it_another_name(
     bench: LogBench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Of records without timestamps the file's counts."""
+    """For records without timestamps, the file's modification time is used."""
     bench.append(batch(timestamp=-1))
     segment, disk = bench.log.active, bench.disk
     ages: list[int] = []
@@ -257,7 +257,7 @@ def test_the_age_of_a_segment_is_known_while_a_thread_gives_it_another_name(
             disk.rename(source, target)
             if asking.ident is None:
                 asking.start()
-                asking.join(0.05)  # it may have to wait for us
+                asking.join(0.05)  # the thread may block on our lock
 
     monkeypatch.setattr(bench.log.home, "disk", Renaming())
     segment.rename("", ".swap")

@@ -1,4 +1,4 @@
-"""Retention: by time, by size, by the log's start, and never what is not committed."""
+"""Retention by time, size and log start offset, limited by the high watermark."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.storage.history import DIRECTORY, History
 
 
 def history_of(segments: int, **config: Any) -> History:
-    """That many segments, each of about 2,000 bytes and a second apart; the last one is active."""
+    """Return a log with this many segments of about 2,000 bytes, written one second apart."""
     history = History(**{"cleanup_policy": ("delete",), "retention_ms": -1, **config})
     while len(history.log.segments) < segments or history.log.active.size < 1_500:
         count = len(history.log.segments)
@@ -92,7 +92,7 @@ def test_nothing_at_or_above_the_high_watermark_goes() -> None:
 
 def test_deleted_files_wait_under_another_name() -> None:
     history = history_of(3, retention_ms=1, file_delete_delay_ms=60_000)
-    history.log.home.disk_is_memory = False  # as on a disk that keeps them
+    history.log.home.disk_is_memory = False  # behave like a real disk
     history.clock.advance(100)
     first = f"{bases(history)[0]:020}.log"
     retention.apply(history.log, history.clock.time_ms())

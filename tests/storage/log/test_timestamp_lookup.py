@@ -1,4 +1,4 @@
-"""Look-ups by time that would stop the event loop: what a thread does instead, and what overtakes it."""
+"""Timestamp lookups that would block the event loop run in a thread and may race with log changes."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ from tests.storage.builders import NOW, LogBench, sized_batch
 
 
 def timed(*timestamps: int, key: bytes = b"k", **options: Any) -> bytearray:
-    """A batch with a record of 300 bytes for each time."""
+    """Build a batch with one 300-byte record per timestamp."""
     records = [Record(i, NOW + t, key, b"x" * 300) for i, t in enumerate(timestamps)]
     return bytearray(build_batch(records, **options))
 
 
 def on_a_disk(cold: float) -> LogBench:
-    """A log whose reads would have to wait as often as that."""
+    """Return a log whose reads miss the page cache with probability `cold`."""
     clock = ManualClock(time_ms=NOW)
     disk = FaultyDisk(1, cold=cold, clock=clock)
     disk.make_directories("/data")
@@ -38,7 +38,7 @@ def on_a_disk(cold: float) -> LogBench:
 
 @pytest.fixture
 def cold() -> Iterator[LogBench]:
-    """Offsets 0…8 in four segments, opened after a clean stop, on a disk whose reads would always wait."""
+    """Offsets 0 to 8 in four segments, reopened after a clean shutdown. Every read misses the page cache."""
     bench = on_a_disk(1.0)
     bench.configure(segment_bytes=1000, file_delete_delay_ms=1000)
     for times in ((10, 20), (30, 5), (25, 40, 35), (60, 50)):
@@ -85,7 +85,7 @@ def test_what_the_thread_has_learnt_is_known_from_then_on(cold: LogBench) -> Non
 
 
 def test_many_times_are_found_by_threads_and_at_once() -> None:
-    """Each answer is checked, wherever it comes from; on a disk that is cold now and then."""
+    """Three in ten reads miss the page cache."""
     rng = random.Random(5)
     mixed = on_a_disk(0.3)
     mixed.configure(segment_bytes=20_000, index_interval_bytes=500, message_timestamp_after_max_ms=10**9)
@@ -106,10 +106,10 @@ def test_many_times_are_found_by_threads_and_at_once() -> None:
     mixed.stop()
 
 
-# What is at hand, and little.
+# Small lookups in cached data.
 @pytest.fixture
 def warm() -> Iterator[LogBench]:
-    """A log on a disk that has everything in memory."""
+    """A log whose reads always hit the page cache."""
     bench = on_a_disk(0.0)
     yield bench
     bench.stop()
@@ -146,7 +146,7 @@ def test_a_batch_of_many_records_is_opened_in_a_thread(warm: LogBench) -> None:
 
 
 def test_a_long_walk_is_for_a_thread(warm: LogBench) -> None:
-    """Where no time is larger than an early one, the time index says nothing for long."""
+    """The time index gets no entries while timestamps stay below an earlier maximum."""
     warm.configure(segment_bytes=1 << 20)
     warm.append(timed(50))
     for _ in range(100):
@@ -161,7 +161,7 @@ def test_a_large_batch_is_for_a_thread(warm: LogBench) -> None:
     assert offset_of(work(warm.log.offset_for_timestamp(NOW))()) == 0
 
 
-# What happens meanwhile.
+# Concurrent log changes.
 def test_appends_and_rolls_meanwhile_change_nothing(cold: LogBench) -> None:
     first, later, largest = (
         cold.log.offset_for_timestamp(NOW + 41),
@@ -221,7 +221,7 @@ def test_records_that_are_deleted_meanwhile_are_no_answer(cold: LogBench) -> Non
 @pytest.mark.parametrize("rounds", [1, 2])
 @pytest.mark.parametrize("files", ["kept", "gone"])
 def test_segments_that_are_compacted_meanwhile(cold: LogBench, files: str, rounds: int) -> None:
-    """After a second round a file of the first has the name under which the thread would find that of the segment."""
+    """After a second round, a file from the first round has the name that the thread would open for the segment."""
     cold.configure(cleanup_policy=("compact",))
     result, read = cold.log.offset_for_timestamp(NOW + 11), cold.log.read(1, 1000)
     for _ in range(rounds):
@@ -254,7 +254,7 @@ def test_no_handle_is_kept_for_a_look_up_that_nobody_does(cold: LogBench) -> Non
     assert [segment.data.pins for segment in cold.log.segments] == [0] * 4
 
 
-# Damage.
+# Disk errors and corruption.
 @pytest.mark.parametrize("where", ["the loop", "a thread"])
 def test_a_disk_error_takes_the_directory_offline(cold: LogBench, where: str) -> None:
     assert isinstance(cold.disk, FaultyDisk)

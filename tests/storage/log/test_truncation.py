@@ -1,4 +1,4 @@
-"""Truncation: what a follower drops, and what is left."""
+"""Log truncation and its effect on segments, epochs, producers and the recovery point."""
 
 from __future__ import annotations
 
@@ -165,7 +165,7 @@ def test_a_flush_that_a_truncation_overtakes_does_not_move_the_recovery_point(be
     file = data.use()
 
     class Overtaken:
-        """The file, with a truncation that happens while it is being synced."""
+        """A file whose `sync` truncates the log."""
 
         def sync(self) -> None:
             file.sync()
@@ -196,7 +196,7 @@ def test_after_a_truncation_the_log_opens_as_it_was(bench: LogBench, stop: str) 
 
 @pytest.mark.parametrize("seed", range(30))
 def test_a_crash_within_a_truncation_leaves_no_hole(seed: int) -> None:
-    """Truncate, fail at some disk call, crash: what is left is a prefix of what was, at least what should stay."""
+    """After a failed truncation and a crash, the log is a prefix that includes all records below the offset."""
     disk = FaultyDisk(seed)
     disk.make_directories("/data")
     disk.sync_directory("/")

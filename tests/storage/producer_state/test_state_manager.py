@@ -1,4 +1,4 @@
-"""Idempotent producers: sequences, duplicates, epochs, and what is remembered of them."""
+"""Producer state of a log: sequences, duplicates, epochs and snapshots."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ OUT_OF_ORDER = ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
 
 
 def sent(sequence: int, count: int = 1, *, producer_id: int = 1, epoch: int = 0, **options: Any) -> bytearray:
-    """A batch of an idempotent producer."""
+    """Build a batch of an idempotent producer."""
     return batch(count=count, producer_id=producer_id, producer_epoch=epoch, base_sequence=sequence, **options)
 
 

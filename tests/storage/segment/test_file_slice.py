@@ -1,4 +1,4 @@
-"""Reads that leave large answers in the file: the same bytes as any read, or none."""
+"""File slices for large reads return the same bytes as an ordinary read, or fail."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def test_it_is_what_any_read_would_bring(on_disk: LogBench, seed: int) -> None:
         upper = chance.choice((None, min(offset + chance.randrange(200), 400)))
         expected = on_disk.read(offset, limit, upper=upper)
         on_disk.log.hints.clear()
-        for _ in range(2):  # by the index, then from where a reader stopped
+        for _ in range(2):  # first through the index, then through the cached position
             found = on_disk.read(offset, limit, upper=upper, in_file=True)
             assert bytes_of(found) == bytes(expected.records)
             assert (found.next_offset, found.error) == (expected.next_offset, expected.error)

@@ -1,4 +1,4 @@
-"""The sparse indexes: what they find, keep and forget."""
+"""The sparse offset and time indexes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The transaction index: aborted ranges, and which of them concern a read."""
+"""The index of aborted transactions and its range queries."""
 
 from __future__ import annotations
 
@@ -119,7 +119,7 @@ def test_what_is_appended_while_a_thread_reads_is_not_lost(disk: Disk, path: str
     filled(disk, path)
 
     class Slow:
-        """A disk on which something happens between a read and its end."""
+        """A disk that appends an index entry during the first read."""
 
         def __getattr__(self, name: str) -> Any:
             return getattr(disk, name)
