@@ -51,7 +51,7 @@ def test_several_batches_in_one_append(bench: LogBench) -> None:
     assert ranges(bench.read(0).records) == [(0, 1), (2, 2), (3, 5)]
 
 
-def test_leader_epochs_are_noted_where_they_begin(bench: LogBench) -> None:
+def test_leader_epochs_are_recorded_with_their_start_offsets(bench: LogBench) -> None:
     bench.append(epoch=1)
     bench.append(epoch=1)
     bench.append(epoch=4)
@@ -75,7 +75,7 @@ def test_compressed_batches_stay_as_they_are(bench: LogBench, codec: Codec) -> N
 @pytest.mark.parametrize(
     ("setting", "codec"), [("gzip", Codec.GZIP), ("zstd", Codec.ZSTD), ("uncompressed", Codec.NONE), ("lz4", Codec.LZ4)]
 )
-def test_compression_type_compresses_anew(bench: LogBench, setting: str, codec: Codec) -> None:
+def test_compression_type_recompresses_batches(bench: LogBench, setting: str, codec: Codec) -> None:
     bench.configure(compression_type=setting)
     bench.append(
         batch(b"x" * 500, codec=Codec.SNAPPY, timestamp=NOW - 5, producer_id=4, producer_epoch=1, base_sequence=0)
@@ -93,7 +93,7 @@ def test_compression_type_compresses_anew(bench: LogBench, setting: str, codec: 
 @pytest.mark.parametrize(
     ("codec", "weak", "strong"), [(Codec.GZIP, 1, 9), (Codec.LZ4, 9, 12), (Codec.ZSTD, -100, 19), (Codec.GZIP, 1, -1)]
 )
-def test_the_level_of_compression_is_the_topics(bench: LogBench, codec: Codec, weak: int, strong: int) -> None:
+def test_topic_compression_level_is_applied(bench: LogBench, codec: Codec, weak: int, strong: int) -> None:
     text = " ".join(f"{n * n} is the square of {n}" for n in range(2000)).encode()
     sizes = []
     for level in (weak, strong):
@@ -106,7 +106,7 @@ def test_the_level_of_compression_is_the_topics(bench: LogBench, codec: Codec, w
     assert sizes[1] < sizes[0]
 
 
-def test_a_headers_name_that_is_no_text_keeps_no_record_out(bench: LogBench) -> None:
+def test_header_name_that_is_not_utf8_is_accepted(bench: LogBench) -> None:
     bench.configure(cleanup_policy=("compact",))
     data = bytearray(build_batch([Record(0, NOW, b"k", b"v", (Header("name", b"1"),))]))
     at = data.index(b"name")
@@ -129,7 +129,7 @@ def test_log_append_time_stamps_batches(bench: LogBench) -> None:
     assert [record.timestamp for record in read_records(written)] == [NOW + 1234] * 2
 
 
-def test_create_time_takes_a_wrong_timestamp_type_back(bench: LogBench) -> None:
+def test_create_time_topic_resets_a_wrong_timestamp_type(bench: LogBench) -> None:
     assert bench.append().log_append_time == -1
     bench.append(batch(b"a", timestamp_type=1, max_timestamp=NOW))
     written = list(iterate_batches(bench.read(0).records))[1]
@@ -156,9 +156,7 @@ def test_a_segment_rolls_by_the_time_of_its_records(bench: LogBench) -> None:
 
 
 @pytest.mark.parametrize(("policy", "bases"), [("compact", [0, 2]), ("delete", [0])])
-def test_a_compacted_segment_takes_no_longer_than_its_records_may_wait(
-    bench: LogBench, policy: str, bases: list[int]
-) -> None:
+def test_compacted_segment_rolls_after_max_compaction_lag(bench: LogBench, policy: str, bases: list[int]) -> None:
     """An active segment is never compacted, so it has to roll within that lag."""
     bench.configure(cleanup_policy=(policy,), max_compaction_lag_ms=1000, message_timestamp_after_max_ms=10**9)
     for wait_ms in (0, 1000, 1001):
@@ -217,7 +215,7 @@ def test_an_index_entry_every_four_kibibytes(bench: LogBench) -> None:
         assert RecordBatch(records, position).last_offset == last_offset
 
 
-def test_the_flush_policy_is_told_to_the_caller(bench: LogBench) -> None:
+def test_append_result_reports_that_a_flush_is_due(bench: LogBench) -> None:
     bench.configure(flush_messages=3)
     assert [bench.append().must_flush for _ in range(3)] == [False, False, True]
     bench.log.flush()

@@ -84,7 +84,7 @@ def fully(log: Log) -> Log:
 
 @settings(max_examples=200, deadline=None)
 @given(st.lists(st.tuples(batches(), st.booleans()), max_size=12))
-def test_both_ways_give_the_same_log(sent: list[tuple[bytearray, bool]]) -> None:
+def test_both_paths_give_the_same_log(sent: list[tuple[bytearray, bool]]) -> None:
     common, full = make(), fully(make())
     for number, (data, writable) in enumerate(sent):
         mine, theirs = (bytearray(data), bytearray(data)) if writable else (bytes(data), bytes(data))
@@ -107,7 +107,7 @@ STEPS = st.tuples(
 
 @settings(max_examples=300, deadline=None)
 @given(st.lists(STEPS, max_size=16))
-def test_transactions_go_the_same_way(steps: list[tuple[str, int, int, int]]) -> None:
+def test_both_paths_handle_transactions_equally(steps: list[tuple[str, int, int, int]]) -> None:
     common, full = make(), fully(make())
     for kind, producer_id, epoch, off in steps:
         who = {"producer_id": producer_id, "producer_epoch": epoch}
@@ -131,7 +131,7 @@ def test_transactions_go_the_same_way(steps: list[tuple[str, int, int, int]]) ->
     assert state(common) == state(full)
 
 
-def test_the_fields_are_where_the_header_has_them() -> None:
+def test_field_positions_match_the_batch_header() -> None:
     header = list(HEADER.unpack_from(batch(b"a", b"b", timestamp=7)))
     for name, (at, layout) in FIELDS.items():
         data = batch(b"a", b"b", timestamp=7)

@@ -56,7 +56,7 @@ def test_a_full_disk() -> None:
 
 
 @pytest.mark.parametrize("killed", [False, True])
-def test_what_was_cut_off_never_comes_back_in_front_of_a_later_segment(killed: bool) -> None:
+def test_truncated_records_never_reappear_before_a_later_segment(killed: bool) -> None:
     """An unsynced truncation is followed by an optional restart, a segment roll and a power loss."""
     for seed in range(300):
         bench, disk = faulty(seed)
@@ -75,7 +75,7 @@ def test_what_was_cut_off_never_comes_back_in_front_of_a_later_segment(killed: b
         assert sizes in ([1000], [1000, 900], [1000, 700], [1000, 700, 800])
 
 
-def test_an_offline_log_answers_everything_with_the_same_error() -> None:
+def test_offline_log_returns_a_storage_error_for_every_operation() -> None:
     bench, disk = faulty()
     bench.fill(2)
     bench.commit()
@@ -102,7 +102,7 @@ def test_a_failed_read_takes_the_directory_offline(operation: str) -> None:
     assert bench.log.offline
 
 
-def test_a_cold_read_that_nobody_waits_for_any_more_holds_nothing() -> None:
+def test_abandoned_cold_read_holds_no_file() -> None:
     bench, disk = faulty(cold=1.0)
     bench.fill(2)
     assert bench.log.read(0, 1000).cold is not None
@@ -111,7 +111,7 @@ def test_a_cold_read_that_nobody_waits_for_any_more_holds_nothing() -> None:
 
 
 @pytest.mark.parametrize("loss", ["retention", "truncation", "deletion"])
-def test_a_cold_read_whose_file_is_gone_before_it_begins_is_to_be_asked_again(loss: str) -> None:
+def test_cold_read_of_a_deleted_file_returns_no_records(loss: str) -> None:
     bench, _ = faulty(cold=1.0)
     bench.fill(12)
     bench.commit()
@@ -134,7 +134,7 @@ def test_a_cold_read_whose_file_is_gone_before_it_begins_is_to_be_asked_again(lo
     assert bool(last().records) == (loss == "retention")
 
 
-def test_a_failed_abort_entry_is_found_again_in_the_marker() -> None:
+def test_failed_abort_index_write_is_recovered_from_the_marker() -> None:
     bench, disk = faulty()
     bench.append(batch(b"a", producer_id=1, producer_epoch=0, base_sequence=0, transactional=True))
     disk.inject(errno.EIO, path=".txnindex")
@@ -277,7 +277,7 @@ def test_an_error_at_any_call_of_a_compaction_loses_nothing(code: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(10))
-def test_indexes_that_were_built_again_survive_a_power_cut_whole(seed: int) -> None:
+def test_rebuilt_indexes_survive_a_power_loss(seed: int) -> None:
     """No later scan would notice that their last entries were missing."""
     bench, disk = faulty(seed)
     bench.configure(segment_bytes=3000, index_interval_bytes=0)
@@ -298,7 +298,7 @@ def test_indexes_that_were_built_again_survive_a_power_cut_whole(seed: int) -> N
     bench.stop()
 
 
-def test_where_no_descriptor_is_left_others_are_closed() -> None:
+def test_other_files_are_closed_when_descriptors_run_out() -> None:
     """EMFILE is not a disk failure, so the directory stays online."""
     bench, disk = faulty()
     bench.fill(20)

@@ -23,7 +23,7 @@ def test_a_read_only_buffer_is_written_unchanged(bench: LogBench) -> None:
     assert bytes(bench.read(0).records) == data
 
 
-def test_a_cut_last_batch_is_left_out(bench: LogBench) -> None:
+def test_partial_last_batch_is_ignored(bench: LogBench) -> None:
     whole = batch(b"a", base_offset=0)
     torn = batch(b"b" * 100, base_offset=1)
     for missing in (1, 99, len(torn) - 12, len(torn) - 3):
@@ -34,7 +34,7 @@ def test_a_cut_last_batch_is_left_out(bench: LogBench) -> None:
     assert (result.base_offset, result.last_offset) == (-1, -1)
 
 
-def test_offsets_that_the_log_has_are_refused(bench: LogBench) -> None:
+def test_offsets_below_the_log_end_are_rejected(bench: LogBench) -> None:
     bench.follow(batch(b"a", b"b", base_offset=0))
     result = bench.log.append_as_follower(batch(b"c", base_offset=1))
     assert result.error is ErrorCode.OFFSET_OUT_OF_RANGE
@@ -43,7 +43,7 @@ def test_offsets_that_the_log_has_are_refused(bench: LogBench) -> None:
     assert bench.log.log_end_offset == 2
 
 
-def test_damage_on_the_way_is_noticed(bench: LogBench) -> None:
+def test_corrupt_batches_are_rejected(bench: LogBench) -> None:
     data = batch(b"a", base_offset=0)
     data[-1] ^= 1
     assert bench.log.append_as_follower(data).error is ErrorCode.CORRUPT_MESSAGE
@@ -51,7 +51,7 @@ def test_damage_on_the_way_is_noticed(bench: LogBench) -> None:
     assert bench.log.log_end_offset == 0
 
 
-def test_what_is_larger_than_a_segment_goes_into_several(bench: LogBench) -> None:
+def test_append_larger_than_a_segment_is_split(bench: LogBench) -> None:
     bench.configure(segment_bytes=2500)
     fetched = bytearray()
     for offset in range(7):
@@ -70,7 +70,7 @@ def test_every_batch_can_be_indexed(bench: LogBench) -> None:
     assert bench.log.active.offset_index.all() == [(5, 5000), (10, 10000), (15, 15000)]
 
 
-def test_sequences_and_transactions_are_noted_but_not_judged(bench: LogBench) -> None:
+def test_producer_state_is_updated_without_validation(bench: LogBench) -> None:
     bench.follow(
         batch(b"a", base_offset=0, producer_id=1, producer_epoch=5, base_sequence=40, transactional=True)
         + batch(b"b", base_offset=1, producer_id=1, producer_epoch=5, base_sequence=70, transactional=True)
@@ -110,7 +110,7 @@ def interleaved() -> list[bytearray]:
 
 
 @pytest.mark.parametrize("at_once", [1, 2, 3, 8])
-def test_transactions_that_come_at_once_end_as_if_they_came_one_by_one(bench: LogBench, at_once: int) -> None:
+def test_aborted_transactions_do_not_depend_on_append_size(bench: LogBench, at_once: int) -> None:
     batches = interleaved()
     for start in range(0, len(batches), at_once):
         bench.follow(b"".join(batches[start : start + at_once]))
@@ -124,7 +124,7 @@ def test_transactions_that_come_at_once_end_as_if_they_came_one_by_one(bench: Lo
         assert [found.producer_id for found in bench.log.aborted_transactions(0, end)] == [3, 1, 2]
 
 
-def test_the_first_open_transaction_is_that_which_began_first(bench: LogBench) -> None:
+def test_open_transactions_are_ordered_by_first_offset(bench: LogBench) -> None:
     batches = interleaved()
     bench.follow(b"".join(batches[:3]))
     # producer 3 appears first in the append, but its new transaction starts after producer 4's

@@ -9,7 +9,7 @@ from blumfeld.storage.segment import index, txn_index
 from tests.storage.builders import batch
 
 
-def test_a_batch_header_is_61_bytes_and_reads_as_the_view_does() -> None:
+def test_batch_header_layout() -> None:
     data = batch(b"a", b"b", timestamp=5, producer_id=7, producer_epoch=3, base_sequence=11, transactional=True)
     header = formats.BatchHeader.parse(bytes(data))
     assert formats.BatchHeader.sizeof() == 61
@@ -32,7 +32,7 @@ def test_index_entries() -> None:
     assert (entry.last_offset, entry.last_stable_offset) == (3, 4)
 
 
-def test_a_snapshot() -> None:
+def test_producer_snapshot_layout() -> None:
     producer = Producer(9)
     producer.add(2, last_sequence=14, last_offset=120, offset_delta=4, timestamp=77)
     producer.coordinator_epoch = 6

@@ -29,9 +29,7 @@ def bomb(size: int, codec: Codec) -> bytearray:
 
 @pytest.mark.parametrize("codec", CODECS, ids=lambda codec: codec.name)
 @pytest.mark.parametrize("settings", OPENING, ids=lambda settings: next(iter(settings)))
-def test_what_unpacks_to_the_bound_is_opened_and_a_byte_more_is_not(
-    bench: LogBench, settings: dict[str, Any], codec: Codec
-) -> None:
+def test_decompressed_size_limit_is_exact(bench: LogBench, settings: dict[str, Any], codec: Codec) -> None:
     bench.configure(max_decompressed_bytes=MIB, segment_bytes=8 * MIB, max_message_bytes=8 * MIB, **settings)
     bench.append(bomb(MIB, codec))
     result = bench.try_append(bomb(MIB + 1, codec))
@@ -40,7 +38,7 @@ def test_what_unpacks_to_the_bound_is_opened_and_a_byte_more_is_not(
     assert bench.log.log_end_offset == 1
 
 
-def test_a_batch_of_too_many_records_is_not_opened(bench: LogBench, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_batch_with_too_many_records_is_rejected(bench: LogBench, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(log_validator, "MAX_OPENED_RECORDS", 100)
     bench.configure(cleanup_policy=("compact",))
     bench.append(batch(count=100))
@@ -49,14 +47,14 @@ def test_a_batch_of_too_many_records_is_not_opened(bench: LogBench, monkeypatch:
     assert "101 records" in (result.message or "")
 
 
-def test_only_so_many_bad_records_are_named(bench: LogBench) -> None:
+def test_number_of_record_errors_is_limited(bench: LogBench) -> None:
     bench.configure(cleanup_policy=("compact",))
     result = bench.try_append(batch(count=1500, key=None))
     assert result.error is ErrorCode.INVALID_RECORD
     assert len(result.record_errors) == 1000
 
 
-def test_a_bomb_is_stored_unopened_and_costs_a_search_for_its_time_no_more_than_the_bound(bench: LogBench) -> None:
+def test_timestamp_lookup_skips_a_decompression_bomb_in_bounded_memory(bench: LogBench) -> None:
     bench.configure(max_decompressed_bytes=MIB, segment_bytes=8 * MIB)
     bench.append(bomb(64 * MIB, Codec.ZSTD))
     bench.append(batch(b"after", timestamp=NOW + 1))

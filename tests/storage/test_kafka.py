@@ -106,7 +106,7 @@ def assert_same(theirs: dict[str, Any], log: Log) -> None:
 
 @pytest.mark.parametrize("stop", ["clean", "killed"])
 @pytest.mark.parametrize("seed", [1, 2, 3])
-def test_kafka_reads_ours(kafka: KafkaLogs, tmp_path: Path, seed: int, stop: str) -> None:
+def test_kafka_reads_blumfeld_logs(kafka: KafkaLogs, tmp_path: Path, seed: int, stop: str) -> None:
     directory = tmp_path / "t-0"
     log = open_log(directory, clean=True)
     fill(log, seed)
@@ -125,7 +125,7 @@ def test_kafka_reads_ours(kafka: KafkaLogs, tmp_path: Path, seed: int, stop: str
 
 @pytest.mark.parametrize("stop", ["clean", "killed"])
 @pytest.mark.parametrize("seed", [1, 2, 3])
-def test_we_read_kafkas(
+def test_blumfeld_reads_kafka_logs(
     kafka: KafkaLogs, tmp_path: Path, seed: int, stop: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     directory = tmp_path / "t-0"
@@ -141,7 +141,7 @@ def test_we_read_kafkas(
     assert kafka.ask("open", directory, "true", 0)["end"] == theirs["end"] + 1
 
 
-def test_kafkas_lock_and_ours_keep_each_other_out(kafka: KafkaLogs, tmp_path: Path) -> None:
+def test_directory_locks_exclude_each_other(kafka: KafkaLogs, tmp_path: Path) -> None:
     disk, path = RealDisk(), tmp_path / ".lock"
     lock = disk.lock(str(path))
     assert not kafka.ask("lock", path)["locked"]
@@ -153,7 +153,7 @@ def test_kafkas_lock_and_ours_keep_each_other_out(kafka: KafkaLogs, tmp_path: Pa
     disk.lock(str(path)).release()
 
 
-def test_we_go_on_where_kafka_was_and_kafka_where_we_were(kafka: KafkaLogs, tmp_path: Path) -> None:
+def test_kafka_and_blumfeld_alternate_on_one_log(kafka: KafkaLogs, tmp_path: Path) -> None:
     directory = tmp_path / "t-0"
     kafka.ask("make", directory, 4, "true")
     for number in range(3):
@@ -187,7 +187,7 @@ def lose_power(directory: Path) -> None:
     "fate",
     ["closed", "killed and recovered", "torn and recovered", "compacted", "compacted, killed and recovered"],
 )
-def test_dump_log_segments_has_nothing_to_complain_of(tmp_path: Path, fate: str) -> None:
+def test_dump_log_segments_reports_no_problems(tmp_path: Path, fate: str) -> None:
     directory = tmp_path / "t-0"
     log = open_log(directory, clean=True)
     fill(log, 9)

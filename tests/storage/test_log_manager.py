@@ -40,7 +40,7 @@ def two(disk: Disk, clock: ManualClock, tmp_path: Path) -> Iterator[Office]:
     office.release()
 
 
-def test_the_managers_own_threads(disk: Disk, clock: ManualClock, tmp_path: Path) -> None:
+def test_manager_works_with_its_default_executor(disk: Disk, clock: ManualClock, tmp_path: Path) -> None:
     config = Config([Layer("test", {"log.dirs": f"{tmp_path}/a", "log.segment.bytes": str(1 << 20)})])
     for _ in range(2):
         manager = LogManager(config, disk, clock, SeededEntropy(1))
@@ -53,7 +53,7 @@ def test_the_managers_own_threads(disk: Disk, clock: ManualClock, tmp_path: Path
 
 
 # Logs.
-def test_logs_are_made_found_and_kept(office: Office) -> None:
+def test_create_get_and_reconfigure_a_log(office: Office) -> None:
     log = office.manager.create("topic-with-dash", 3, ID_A, {"retention.ms": "5"})
     assert log.topic_partition == "topic-with-dash-3"
     assert log.config.retention_ms == 5
@@ -70,7 +70,7 @@ def test_logs_are_made_found_and_kept(office: Office) -> None:
 
 
 @pytest.mark.parametrize("stop", ["restart", "kill"])
-def test_logs_are_there_again(two: Office, stop: str) -> None:
+def test_logs_survive_a_restart(two: Office, stop: str) -> None:
     for number in range(6):
         fill(two.manager.create("t", number, ID_A), number + 1, clock=two.clock)
     places = {log.partition: log.directory for log in two.manager.logs()}
@@ -85,7 +85,7 @@ def test_logs_are_there_again(two: Office, stop: str) -> None:
 
 
 @pytest.mark.parametrize("stop", ["restart", "kill"])
-def test_a_partition_without_records_is_made_anew_after_a_stop(two: Office, stop: str) -> None:
+def test_empty_partition_is_recreated_after_a_restart(two: Office, stop: str) -> None:
     first = two.manager.create("t", 0, ID_A)
     fill(two.manager.create("t", 1, ID_A), 1, clock=two.clock)
     getattr(two, stop)()
@@ -104,7 +104,7 @@ def test_a_partition_that_never_had_a_record_leaves_nothing_behind(office: Offic
     assert not office.manager.directories[0].offline
 
 
-def test_a_long_recovery_says_how_many_logs_it_has_done(
+def test_long_recovery_logs_its_progress(
     office: Office, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for number in range(4):
@@ -120,7 +120,7 @@ def test_a_long_recovery_says_how_many_logs_it_has_done(
     assert said[-1].startswith(f"{root}: 4 logs recovered in ")
 
 
-def test_a_file_that_is_called_like_a_partition_is_left_alone(office: Office) -> None:
+def test_file_named_like_a_partition_is_ignored(office: Office) -> None:
     fill(office.manager.create("t", 0, ID_A), clock=office.clock)
     file = office.disk.open(f"{office.roots[0]}/t-1", create=True)
     file.append(b"whose?")
@@ -131,7 +131,7 @@ def test_a_file_that_is_called_like_a_partition_is_left_alone(office: Office) ->
         assert office.disk.read_file(f"{office.roots[0]}/t-1") == b"whose?"
 
 
-def test_a_partition_is_made_where_it_was_assigned(two: Office) -> None:
+def test_log_is_created_in_its_assigned_directory(two: Office) -> None:
     first, second = two.open().directory_ids()
     for number in range(3):
         log = two.manager.create("t", number, ID_A, directory_id=second)
@@ -139,7 +139,7 @@ def test_a_partition_is_made_where_it_was_assigned(two: Office) -> None:
     assert two.manager.directory_of(two.manager.create("t", 8, ID_A, directory_id=bytes(16))) == first
 
 
-def test_the_directory_with_the_fewest_logs_has_the_next_one_also_after_some_have_gone(two: Office) -> None:
+def test_new_log_goes_to_the_directory_with_the_fewest_logs(two: Office) -> None:
     first, second = two.open().directory_ids()
     homes = [two.manager.directory_of(two.manager.create("t", number, ID_A)) for number in range(6)]
     assert homes == [first, second] * 3
@@ -148,7 +148,7 @@ def test_the_directory_with_the_fewest_logs_has_the_next_one_also_after_some_hav
     assert [two.manager.directory_of(two.manager.create("u", number, ID_B)) for number in range(3)] == [first] * 3
 
 
-def test_names_that_are_no_partitions_are_left_alone(office: Office) -> None:
+def test_non_partition_directories_are_ignored(office: Office) -> None:
     office.open()
     office.release()
     for name in ("lost+found", "notes", "t-0.abc-future", "t-1.abc-stray", "__cluster_metadata-0"):
@@ -163,7 +163,7 @@ def test_names_that_are_no_partitions_are_left_alone(office: Office) -> None:
 
 
 # Deleting.
-def test_a_deleted_log_is_gone_at_once_and_its_files_later(office: Office) -> None:
+def test_deleted_log_is_renamed_and_removed_after_a_delay(office: Office) -> None:
     log = office.manager.create("t" * 249, 0, ID_A)
     fill(log, clock=office.clock)
     office.manager.delete("t" * 249, 0)
@@ -179,7 +179,7 @@ def test_a_deleted_log_is_gone_at_once_and_its_files_later(office: Office) -> No
     office.manager.delete("unknown", 0)
 
 
-def test_what_waited_to_be_deleted_goes_at_the_next_start(office: Office) -> None:
+def test_pending_deletions_complete_after_a_restart(office: Office) -> None:
     office.manager.create("t", 0, ID_A)
     office.manager.delete("t", 0)
     office.kill()
@@ -187,7 +187,7 @@ def test_what_waited_to_be_deleted_goes_at_the_next_start(office: Office) -> Non
     assert not [name for name in office.disk.list(office.roots[0]) if name.endswith("-delete")]
 
 
-def test_checkpoints_of_a_deleted_partition_do_not_haunt_a_new_one(office: Office) -> None:
+def test_recreated_partition_ignores_old_checkpoints(office: Office) -> None:
     log = office.manager.create("t", 0, ID_A)
     fill(log, 5, clock=office.clock)
     log.update_high_watermark(5)
@@ -203,7 +203,7 @@ def test_checkpoints_of_a_deleted_partition_do_not_haunt_a_new_one(office: Offic
     assert (again.log_start_offset, again.log_end_offset, again.high_watermark) == (0, 3, 0)
 
 
-def test_of_many_partitions_that_are_made_anew_checkpoints_forget_all_at_once(office: Office) -> None:
+def test_recreated_partitions_leave_the_checkpoints_in_one_write(office: Office) -> None:
     for number in range(5):
         fill(office.manager.create("t", number, ID_A), 1, clock=office.clock)
     office.turn(MINUTE_MS)
@@ -217,7 +217,7 @@ def test_of_many_partitions_that_are_made_anew_checkpoints_forget_all_at_once(of
 
 # Checkpoints and shutdown.
 @pytest.mark.parametrize("change", ["truncate", "make anew"])
-def test_a_checkpoint_that_was_to_be_written_before_a_change_does_not_undo_it(office: Office, change: str) -> None:
+def test_queued_checkpoint_does_not_undo_a_later_change(office: Office, change: str) -> None:
     office.executor = late = Late()
     log = office.manager.create("t", 0, ID_A)
     for each, records in (log, 9), (office.manager.create("u", 0, ID_B), 1):
@@ -243,7 +243,7 @@ def test_a_checkpoint_that_was_to_be_written_before_a_change_does_not_undo_it(of
     assert "u 0 0" in office.file("recovery-point-offset-checkpoint"), "the next ones are written"
 
 
-def test_a_checkpoint_that_a_thread_is_late_with_does_not_undo_a_later_one(office: Office) -> None:
+def test_late_checkpoint_write_does_not_overwrite_a_newer_one(office: Office) -> None:
     office.executor = late = Late()
     log = office.manager.create("t", 0, ID_A)
     for start in (1, 2):
@@ -256,7 +256,7 @@ def test_a_checkpoint_that_a_thread_is_late_with_does_not_undo_a_later_one(offic
     assert office.file("log-start-offset-checkpoint") == "0\n1\nt 0 2\n"
 
 
-def test_a_flush_that_outlasts_its_partition_leaves_the_next_one_of_that_name_alone(office: Office) -> None:
+def test_late_flush_of_a_deleted_log_does_not_touch_its_successor(office: Office) -> None:
     office.executor = late = Late()
     log = office.manager.create("t", 0, ID_A)
     fill(log, 3, clock=office.clock)
@@ -271,7 +271,7 @@ def test_a_flush_that_outlasts_its_partition_leaves_the_next_one_of_that_name_al
     assert new.home.error is None
 
 
-def test_high_watermarks_that_stand_still_are_not_looked_at(office: Office, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unchanged_high_watermarks_are_not_checkpointed(office: Office, monkeypatch: pytest.MonkeyPatch) -> None:
     log = office.manager.create("t", 0, ID_A)
     fill(log, 5, clock=office.clock)
     office.turn(5_000)
@@ -288,7 +288,7 @@ def test_high_watermarks_that_stand_still_are_not_looked_at(office: Office, monk
     assert office.file("replication-offset-checkpoint") == "0\n1\nt 0 2\n"
 
 
-def test_checkpoints_are_written_in_their_turns(office: Office) -> None:
+def test_checkpoints_are_written_at_their_intervals(office: Office) -> None:
     log = office.manager.create("t", 0, ID_A)
     fill(log, 5, clock=office.clock)
     log.update_high_watermark(4)
@@ -306,7 +306,7 @@ def test_checkpoints_are_written_in_their_turns(office: Office) -> None:
     assert (again.log_start_offset, again.high_watermark, again.recovery_point) == (2, 4, 4)
 
 
-def test_a_clean_stop_is_known_at_the_next_start_and_only_then(office: Office) -> None:
+def test_clean_shutdown_marker_is_valid_for_one_start(office: Office) -> None:
     log = office.manager.create("t", 0, ID_A)
     fill(log, 5, clock=office.clock)
     log.update_high_watermark(5)
@@ -320,7 +320,9 @@ def test_a_clean_stop_is_known_at_the_next_start_and_only_then(office: Office) -
     assert office.kill().clean_shutdown_broker_epoch == -1
 
 
-def test_a_stop_during_which_the_disk_fails_is_no_clean_one(office: Office, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_disk_failure_during_shutdown_writes_no_clean_shutdown_marker(
+    office: Office, monkeypatch: pytest.MonkeyPatch
+) -> None:
     fill(office.manager.create("t", 0, ID_A), 3, clock=office.clock)
     home, close = office.manager.directories[0], Log.close
 
@@ -333,7 +335,7 @@ def test_a_stop_during_which_the_disk_fails_is_no_clean_one(office: Office, monk
     assert not office.disk.exists(f"{home.path}/.kafka_cleanshutdown")
 
 
-def test_a_start_ends_where_the_only_directory_cannot_be_read(office: Office) -> None:
+def test_start_fails_if_the_only_directory_is_unreadable(office: Office) -> None:
     office.manager.create("t", 0, ID_A)
     office.release()
     office.disk.make_directories(f"{office.roots[0]}/t-0/{5:020}.log")
@@ -344,7 +346,7 @@ def test_a_start_ends_where_the_only_directory_cannot_be_read(office: Office) ->
 
 
 @pytest.mark.parametrize("is_clean", [True, False])
-def test_a_start_that_is_refused_leaves_directories_as_they_were(two: Office, is_clean: bool) -> None:
+def test_failed_start_leaves_directories_unchanged(two: Office, is_clean: bool) -> None:
     log = two.manager.create("t", 0, ID_A)
     fill(log, 5, clock=two.clock)
     log.update_high_watermark(5)
@@ -366,7 +368,7 @@ def test_a_start_that_is_refused_leaves_directories_as_they_were(two: Office, is
     assert (again.log_start_offset, again.high_watermark) == (2, 5)
 
 
-def test_different_epochs_of_two_directories_are_no_clean_stop(two: Office) -> None:
+def test_different_broker_epochs_in_two_directories_mean_unclean_shutdown(two: Office) -> None:
     two.open()
     two.manager.close(broker_epoch=42)
     two.disk.write_file_atomically(f"{two.roots[1]}/.kafka_cleanshutdown", b'{"version":0,"brokerEpoch":41}')
@@ -397,7 +399,7 @@ def test_a_truncation_lowers_the_checkpoint_first(office: Office) -> None:
     assert again.log_end_offset == 2
 
 
-def test_a_damaged_log_is_offline_and_stays_so_until_it_is_mended(office: Office) -> None:
+def test_corrupt_log_stays_offline_until_repaired(office: Office) -> None:
     fill(office.manager.create("t", 0, ID_A), 5, clock=office.clock)
     fill(office.manager.create("t", 1, ID_A), 5, clock=office.clock)
     for log in office.manager.logs():
@@ -463,7 +465,7 @@ def test_waiting_for_a_flush(office: Office) -> None:
     assert office.manager.flushed(log, result.last_offset + 1).result(0) == 1
 
 
-def test_retention_runs_in_its_turn(office: Office) -> None:
+def test_retention_runs_at_its_interval(office: Office) -> None:
     log = office.manager.create("t", 0, ID_A, {"retention.ms": "60000", "segment.bytes": "1048576"})
     fill(log, 4, clock=office.clock, size=600_000)
     log.update_high_watermark(4)
@@ -475,7 +477,7 @@ def test_retention_runs_in_its_turn(office: Office) -> None:
     assert not [name for name in office.disk.list(log.directory) if name.endswith(".deleted")]
 
 
-def test_many_segments_go_in_several_steps(office: Office) -> None:
+def test_retention_deletes_many_segments_in_steps(office: Office) -> None:
     log = office.manager.create("t", 0, ID_A, {"retention.ms": "60000", "segment.bytes": "1048576"})
     fill(log, 20, clock=office.clock, size=600_000)
     log.update_high_watermark(20)
@@ -491,7 +493,7 @@ def test_many_segments_go_in_several_steps(office: Office) -> None:
     assert max(before - after for before, after in pairwise(counts)) <= budgets.RETENTION_SEGMENTS
 
 
-def test_producers_expire_in_their_turn(office: Office) -> None:
+def test_producers_expire_periodically(office: Office) -> None:
     office.properties["producer.id.expiration.ms"] = "1000"
     log = office.manager.create("t", 0, ID_A)
     log.append_as_leader(batch(b"a", producer_id=1, producer_epoch=0, base_sequence=0), 1, now_ms=1_700_000_000_000)
@@ -530,7 +532,7 @@ def test_a_disk_error_takes_one_directory_offline_and_leaves_the_other(clock: Ma
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_a_clean_stop_survives_a_power_cut(seed: int, clock: ManualClock) -> None:
+def test_clean_shutdown_survives_a_power_loss(seed: int, clock: ManualClock) -> None:
     disk = FaultyDisk(seed)
     office = Office(disk, clock, "/data/a")
     disk.make_directories("/data/a")
@@ -553,7 +555,7 @@ def test_a_clean_stop_survives_a_power_cut(seed: int, clock: ManualClock) -> Non
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_what_a_checkpoint_says_was_flushed_is_there_after_a_power_cut(seed: int, clock: ManualClock) -> None:
+def test_checkpointed_recovery_point_is_valid_after_a_power_loss(seed: int, clock: ManualClock) -> None:
     disk = FaultyDisk(seed)
     disk.make_directories("/data/a")
     disk.sync_directory("/")

@@ -34,7 +34,7 @@ def compacted(office: Office, partition: int = 0) -> Log:
     return log
 
 
-def test_a_dirty_log_is_compacted_in_turns_and_its_checkpoint_written(office: Office) -> None:
+def test_dirty_log_is_compacted_and_checkpointed(office: Office) -> None:
     log = compacted(office)
     before = log.size
     for _ in range(100):
@@ -47,7 +47,7 @@ def test_a_dirty_log_is_compacted_in_turns_and_its_checkpoint_written(office: Of
     assert checkpoint.decode_offsets(written)["compacted", 0] <= 10
 
 
-def test_a_step_that_is_done_wakes_the_owner(office: Office) -> None:
+def test_finished_step_wakes_the_event_loop(office: Office) -> None:
     log = compacted(office)
     before = log.size
     woken: list[Callable[[], None]] = []
@@ -58,7 +58,7 @@ def test_a_step_that_is_done_wakes_the_owner(office: Office) -> None:
     assert log.size < before / 2
 
 
-def test_at_the_end_a_step_that_was_done_just_before_wakes_nobody(office: Office) -> None:
+def test_step_finished_just_before_shutdown_starts_no_further_step(office: Office) -> None:
     office.executor = late = Late()
     compacted(office)
     woken: list[Callable[[], None]] = []
@@ -73,7 +73,7 @@ def test_at_the_end_a_step_that_was_done_just_before_wakes_nobody(office: Office
     assert not given, "no further step"
 
 
-def test_a_topic_that_is_made_anew_during_a_round_gets_nothing_of_it(office: Office) -> None:
+def test_topic_recreated_during_a_round_gets_no_cleaned_files(office: Office) -> None:
     log = compacted(office)
     due = assess(log, 0, office.clock.time_ms())
     assert due is not None
@@ -92,7 +92,7 @@ def test_a_topic_that_is_made_anew_during_a_round_gets_nothing_of_it(office: Off
     assert not [name for name in office.disk.list(made[0].directory) if name.endswith(".cleaned")]
 
 
-def test_a_restart_goes_on_where_compaction_had_come(office: Office) -> None:
+def test_restart_resumes_from_the_cleaner_checkpoint(office: Office) -> None:
     log = compacted(office)
     for _ in range(100):
         office.turn(100)

@@ -16,7 +16,7 @@ from blumfeld.storage.log.results import ReadResult
 from tests.storage.builders import NOW, LogBench, batch, ranges, sized_batch
 
 
-def test_from_the_middle_of_a_batch_the_whole_batch_comes(bench: LogBench) -> None:
+def test_read_from_the_middle_of_a_batch_returns_the_whole_batch(bench: LogBench) -> None:
     bench.append(batch(count=10))
     bench.append(batch(count=10))
     result = bench.read(5)
@@ -25,7 +25,7 @@ def test_from_the_middle_of_a_batch_the_whole_batch_comes(bench: LogBench) -> No
     assert ranges(bench.read(10).records) == [(10, 19)]
 
 
-def test_at_the_end_nothing_comes(bench: LogBench) -> None:
+def test_read_at_the_log_end_is_empty(bench: LogBench) -> None:
     bench.append(batch(count=3))
     result = bench.read(3)
     assert (len(result.records), result.next_offset, result.error) == (0, 3, ErrorCode.NONE)
@@ -49,7 +49,7 @@ def test_no_more_than_max_bytes_of_whole_batches(bench: LogBench) -> None:
         assert result.next_offset == count
 
 
-def test_the_first_batch_comes_whole_unless_told_otherwise(bench: LogBench) -> None:
+def test_first_batch_may_exceed_max_bytes_unless_disabled(bench: LogBench) -> None:
     bench.append(sized_batch(50_000))
     bench.append(sized_batch(100))
     assert ranges(bench.read(0, 1000).records) == [(0, 0)]
@@ -59,7 +59,7 @@ def test_the_first_batch_comes_whole_unless_told_otherwise(bench: LogBench) -> N
     assert ranges(bench.read(0, 50_000, at_least_one=False).records) == [(0, 0)]
 
 
-def test_who_has_no_room_left_waits_for_no_device(bench: LogBench, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_read_of_zero_bytes_does_not_touch_the_disk(bench: LogBench, monkeypatch: pytest.MonkeyPatch) -> None:
     bench.fill(5)
     monkeypatch.setattr(type(bench.log.active.data.use()), "read_cached", lambda self, position, size: None)
     assert bench.log.read(2, 100, at_least_one=False).cold is not None
@@ -67,7 +67,7 @@ def test_who_has_no_room_left_waits_for_no_device(bench: LogBench, monkeypatch: 
     assert (len(nothing.records), nothing.next_offset, nothing.cold) == (0, 2, None)
 
 
-def test_nothing_that_reaches_the_upper_bound(bench: LogBench) -> None:
+def test_batch_that_reaches_the_upper_bound_is_excluded(bench: LogBench) -> None:
     for _ in range(10):
         bench.append(batch(*[b"x" * 200] * 5))
     for upper in range(51):
@@ -95,7 +95,7 @@ def test_readers_that_follow_the_appends(bench: LogBench) -> None:
         offset = result.next_offset
 
 
-def test_gaps_that_compaction_left_are_passed(bench: LogBench) -> None:
+def test_compaction_gaps_are_skipped(bench: LogBench) -> None:
     bench.configure(segment_bytes=2000)
     for offset in (0, 5, 6, 20, 21, 50):
         bench.follow(sized_batch(900, base_offset=offset))
@@ -120,7 +120,7 @@ def test_a_gap_at_the_end_of_a_segment(bench: LogBench) -> None:
     assert bench.read(10, upper=60).next_offset == 10
 
 
-def test_random_reads_equal_what_a_walk_over_everything_gives(bench: LogBench) -> None:
+def test_random_reads_match_a_linear_scan(bench: LogBench) -> None:
     rng = random.Random(7)
     bench.configure(segment_bytes=30_000, index_interval_bytes=1000)
     for _ in range(200):
@@ -176,7 +176,7 @@ def through(result: ReadResult) -> Buffer:
     return result.cold().records
 
 
-def test_a_cold_read_is_work_for_a_thread(cold: LogBench) -> None:
+def test_cold_read_is_deferred_to_a_thread(cold: LogBench) -> None:
     cold.fill(10)
     result = cold.log.read(3, 2500)
     assert len(result.records) == 0
@@ -197,9 +197,7 @@ def test_a_cold_read_survives_eviction_of_its_file(cold: LogBench) -> None:
 
 
 @pytest.mark.parametrize("is_damaged", [False, True])
-def test_an_index_that_is_not_in_memory_is_for_the_thread_too(
-    cold: LogBench, monkeypatch: pytest.MonkeyPatch, is_damaged: bool
-) -> None:
+def test_index_is_loaded_in_the_thread_too(cold: LogBench, monkeypatch: pytest.MonkeyPatch, is_damaged: bool) -> None:
     cold.configure(index_interval_bytes=100, segment_bytes=6000)
     cold.fill(12)
     cold.commit()
@@ -221,7 +219,7 @@ def test_an_index_that_is_not_in_memory_is_for_the_thread_too(
     assert not cold.log.offline
 
 
-def test_a_cold_read_that_a_truncation_overtakes_gives_nothing(cold: LogBench) -> None:
+def test_cold_read_returns_nothing_after_a_truncation(cold: LogBench) -> None:
     cold.fill(10)
     result = cold.log.read(3, 2500)
     cold.log.truncate_to(2)
@@ -230,7 +228,7 @@ def test_a_cold_read_that_a_truncation_overtakes_gives_nothing(cold: LogBench) -
     assert (len(done.records), done.next_offset, done.error) == (0, 3, ErrorCode.NONE)
 
 
-def test_a_cold_read_that_a_truncation_overtakes_leads_no_later_one_astray(cold: LogBench) -> None:
+def test_cold_read_after_a_truncation_caches_no_wrong_position(cold: LogBench) -> None:
     cold.fill(4)
     result = cold.log.read(3, 2500)
     cold.log.truncate_to(2)
@@ -241,7 +239,7 @@ def test_a_cold_read_that_a_truncation_overtakes_leads_no_later_one_astray(cold:
     assert cold.read_all(4) == [4]
 
 
-def test_a_cold_read_in_a_segment_that_is_dropped_meanwhile_leads_no_later_one_astray(cold: LogBench) -> None:
+def test_cold_read_of_a_dropped_segment_caches_no_wrong_position(cold: LogBench) -> None:
     cold.configure(segment_bytes=2000)
     cold.fill(6)
     result = cold.log.read(2, 1000)

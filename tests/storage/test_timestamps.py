@@ -100,7 +100,7 @@ def test_after_a_truncation_the_dropped_times_are_gone(filled: LogBench) -> None
     assert filled.look_up(NOW + 31) is None
 
 
-def test_a_time_that_no_answer_can_hold_is_not_found(bench: LogBench) -> None:
+def test_record_with_an_overflowing_timestamp_is_skipped(bench: LogBench) -> None:
     bench.append(far_future())
     bench.append(timed(5))
     found = bench.look_up(NOW)

@@ -53,7 +53,7 @@ def test_a_decided_transaction_counts_once_its_marker_is_replicated(bench: LogBe
     assert bench.log.last_stable_offset == 2
 
 
-def test_it_is_never_above_the_high_watermark_nor_below_the_start(bench: LogBench) -> None:
+def test_last_stable_offset_is_between_log_start_and_high_watermark(bench: LogBench) -> None:
     bench.append()
     write(bench, 1, 0)
     assert bench.log.last_stable_offset == 0
@@ -129,7 +129,7 @@ def test_a_marker_that_does_not_raise_the_epoch_is_late_under_transaction_versio
 
 
 @pytest.mark.parametrize("commit", [True, False])
-def test_sequences_of_a_transaction_that_has_ended_confirm_nothing_in_the_next(bench: LogBench, commit: bool) -> None:
+def test_batch_of_a_finished_transaction_is_not_a_duplicate_in_the_next(bench: LogBench, commit: bool) -> None:
     """librdkafka reuses the sequence of a record that it aborted without knowing that it was written."""
 
     def sent(sequence: int) -> bytearray:
@@ -144,14 +144,14 @@ def test_sequences_of_a_transaction_that_has_ended_confirm_nothing_in_the_next(b
     assert bench.append(sent(1)).duplicate
 
 
-def test_a_plain_batch_within_a_transaction_is_refused(bench: LogBench) -> None:
+def test_non_transactional_batch_in_a_transaction_is_rejected(bench: LogBench) -> None:
     write(bench, 1, 0)
     result = bench.try_append(batch(b"a", producer_id=1, producer_epoch=0, base_sequence=1))
     assert result.error is ErrorCode.INVALID_TXN_STATE
     write(bench, 1, 1)
 
 
-def test_after_a_marker_the_sequence_goes_on_and_a_bumped_epoch_starts_anew(bench: LogBench) -> None:
+def test_sequence_continues_after_a_marker_and_resets_on_an_epoch_bump(bench: LogBench) -> None:
     write(bench, 1, 0)
     end(bench, 1, commit=True)
     write(bench, 1, 1)
@@ -183,7 +183,7 @@ def test_open_and_aborted_transactions_survive(bench: LogBench, stop: str) -> No
     assert bench.log.last_stable_offset == 5
 
 
-def test_truncation_takes_markers_back(bench: LogBench) -> None:
+def test_truncating_a_marker_reopens_its_transaction(bench: LogBench) -> None:
     write(bench, 1, 0)
     write(bench, 2, 0)
     end(bench, 1, commit=False)
@@ -198,7 +198,7 @@ def test_truncation_takes_markers_back(bench: LogBench) -> None:
     assert [a.producer_id for a in bench.log.aborted_transactions(0, 4)] == [1]
 
 
-def test_unverified_transactions_are_refused_where_verification_is_on(bench: LogBench) -> None:
+def test_unverified_transaction_is_rejected_when_verification_is_enabled(bench: LogBench) -> None:
     bench.configure(verify_transactions=True)
     data = bytes(batch(b"a", producer_id=1, producer_epoch=0, base_sequence=3, transactional=True))
     assert bench.try_append(bytearray(data)).error is ErrorCode.INVALID_TXN_STATE
@@ -221,7 +221,7 @@ def test_a_later_batch_may_not_overtake_one_that_waits_for_verification(bench: L
     assert bench.try_append(later, verification=guard).error is ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
 
 
-def test_a_verified_producer_whose_epochs_rise_starts_at_zero_in_every_transaction(bench: LogBench) -> None:
+def test_transaction_version_2_requires_sequence_0_in_each_transaction(bench: LogBench) -> None:
     bench.configure(verify_transactions=True)
     states = bench.log.producers
     guard = states.start_verification(1, 0, 2, 0, bumped=True)
@@ -234,7 +234,7 @@ def test_a_verified_producer_whose_epochs_rise_starts_at_zero_in_every_transacti
     assert states.start_verification(1, 1, 0, 0, bumped=True) is not None, "another transaction, another word"
 
 
-def test_a_marker_come_late_leaves_the_verification_of_the_next_transaction_alone(bench: LogBench) -> None:
+def test_late_marker_keeps_the_verification_of_the_next_transaction(bench: LogBench) -> None:
     bench.configure(verify_transactions=True)
     states = bench.log.producers
     write(bench, 1, 0, verification=states.start_verification(1, 0, 0, 0, bumped=True))

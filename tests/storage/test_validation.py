@@ -58,7 +58,7 @@ REFUSALS: dict[str, tuple[Callable[[], bytearray], ErrorCode]] = {
 
 
 @pytest.mark.parametrize("what", REFUSALS)
-def test_refused(bench: LogBench, what: str) -> None:
+def test_invalid_batches_are_rejected(bench: LogBench, what: str) -> None:
     bench.configure(
         max_message_bytes=2000, message_timestamp_after_max_ms=10_000, message_timestamp_before_max_ms=20_000
     )
@@ -82,7 +82,7 @@ def test_limits_are_inclusive(bench: LogBench) -> None:
     bench.append(batch(b"a", timestamp=-1))
 
 
-def test_the_records_at_fault_are_named(bench: LogBench) -> None:
+def test_invalid_records_are_listed_in_record_errors(bench: LogBench) -> None:
     bench.configure(message_timestamp_after_max_ms=1000)
     records = [Record(i, NOW + 600 * i, None, b"") for i in range(4)]
     result = bench.try_append(bytearray(build_batch(records)))
@@ -109,14 +109,14 @@ def test_compacted_topics_need_keys(bench: LogBench) -> None:
 
 
 @pytest.mark.parametrize("settings", [{}, {"message_timestamp_after_max_ms": FOREVER}], ids=["bounded", "unbounded"])
-def test_times_of_single_records_count_where_batches_are_opened(bench: LogBench, settings: dict[str, int]) -> None:
+def test_record_timestamps_are_validated_when_batches_are_decoded(bench: LogBench, settings: dict[str, int]) -> None:
     bench.configure(cleanup_policy=("compact",), **settings)
     assert bench.try_append(far_future()).error is ErrorCode.INVALID_TIMESTAMP
     bench.configure(message_timestamp_type="LogAppendTime")
     bench.append(far_future())
 
 
-def test_records_that_cannot_be_opened_are_refused_where_they_are_opened(bench: LogBench) -> None:
+def test_undecodable_records_are_rejected_when_batches_are_decoded(bench: LogBench) -> None:
     bench.configure(cleanup_policy=("compact",))
     broken = batch(b"x" * 400, codec=Codec.ZSTD)
     broken[70:90] = bytes(20)
@@ -125,18 +125,18 @@ def test_records_that_cannot_be_opened_are_refused_where_they_are_opened(bench: 
     assert bench.try_append(broken).error is ErrorCode.CORRUPT_MESSAGE
 
 
-def test_what_becomes_too_large_when_compressed_anew(bench: LogBench) -> None:
+def test_batch_too_large_after_recompression_is_rejected(bench: LogBench) -> None:
     bench.configure(compression_type="uncompressed", max_message_bytes=1000)
     result = bench.try_append(batch(bytes(5000), codec=Codec.GZIP))
     assert result.error is ErrorCode.MESSAGE_TOO_LARGE
 
 
-def test_producers_may_not_claim_the_logs_own_time(bench: LogBench) -> None:
+def test_producer_cannot_set_log_append_time(bench: LogBench) -> None:
     bench.configure(message_timestamp_type="LogAppendTime")
     result = bench.try_append(batch(b"a", timestamp_type=1, max_timestamp=NOW))
     assert result.error is ErrorCode.INVALID_TIMESTAMP
 
 
-def test_log_append_time_does_not_mind_the_producers_times(bench: LogBench) -> None:
+def test_log_append_time_ignores_producer_timestamps(bench: LogBench) -> None:
     bench.configure(message_timestamp_type="LogAppendTime", message_timestamp_after_max_ms=1)
     bench.append(batch(b"a", timestamp=NOW + 10**9))

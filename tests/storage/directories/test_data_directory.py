@@ -37,7 +37,7 @@ def two(disk: Disk, clock: ManualClock, tmp_path: Path) -> Iterator[Office]:
     office.release()
 
 
-def test_a_fresh_directory_becomes_ours(office: Office) -> None:
+def test_new_directory_gets_meta_properties(office: Office) -> None:
     office.open()
     properties = office.file("meta.properties")
     assert f"cluster.id={CLUSTER}\n" in properties
@@ -49,7 +49,7 @@ def test_a_fresh_directory_becomes_ours(office: Office) -> None:
     assert office.kill().directory_ids() == [directory_id]
 
 
-def test_a_second_broker_on_the_directory_is_told_what_to_do(office: Office) -> None:
+def test_locked_directory_is_rejected_with_a_hint(office: Office) -> None:
     office.open()
     before = office.disk.list(office.roots[0])
     other = Office(office.disk, office.clock, *office.roots)
@@ -65,9 +65,7 @@ def test_a_second_broker_on_the_directory_is_told_what_to_do(office: Office) -> 
     ("identity", "text"),
     [({"cluster_id": "another"}, f"belongs to cluster.id {CLUSTER}"), ({"node_id": 2}, "belongs to node.id 1")],
 )
-def test_the_directory_of_another_cluster_or_node_is_refused(
-    office: Office, identity: dict[str, Any], text: str
-) -> None:
+def test_directory_of_another_cluster_or_node_is_rejected(office: Office, identity: dict[str, Any], text: str) -> None:
     fill(office.manager.create("t", 0, ID_A), clock=office.clock)
     office.release()
     before = office.file("meta.properties")
@@ -79,7 +77,7 @@ def test_the_directory_of_another_cluster_or_node_is_refused(
     assert log.log_end_offset == 3
 
 
-def test_an_older_kafkas_identity_is_taken_over(office: Office) -> None:
+def test_meta_properties_version_0_is_upgraded(office: Office) -> None:
     office.disk.make_directories(office.roots[0])
     text = f"#\n#Mon Nov 23 09:50:09 UTC 2026\nversion=0\nbroker.id=1\ncluster.id={CLUSTER}\n"
     office.disk.write_file_atomically(f"{office.roots[0]}/meta.properties", text.encode())
@@ -100,7 +98,7 @@ def test_a_read_only_directory(clock: ManualClock, tmp_path: Path) -> None:
         root.chmod(0o755)
 
 
-def test_a_directory_that_fails_is_offline_while_there_is_another(clock: ManualClock) -> None:
+def test_failed_directory_goes_offline_if_another_one_works(clock: ManualClock) -> None:
     disk = FaultyDisk(1)
     disk.inject(30, operation="lock", path="/a", times=None)  # EROFS
     alone = Office(disk, clock, "/a")
@@ -114,7 +112,7 @@ def test_a_directory_that_fails_is_offline_while_there_is_another(clock: ManualC
     assert disk.open_handles() == []
 
 
-def test_no_empty_log_takes_the_place_of_one_that_is_out_of_reach(clock: ManualClock) -> None:
+def test_log_in_an_offline_directory_is_not_replaced_by_an_empty_one(clock: ManualClock) -> None:
     disk = FaultyDisk(1)
     both = Office(disk, clock, "/a", "/b")
     _, second = both.manager.directory_ids()
@@ -135,14 +133,14 @@ def test_no_empty_log_takes_the_place_of_one_that_is_out_of_reach(clock: ManualC
     both.release()
 
 
-def test_a_log_in_a_directory_that_is_not_configured_any_more_is_not_made_anew(two: Office) -> None:
+def test_log_in_an_unconfigured_directory_is_not_recreated(two: Office) -> None:
     elsewhere = bytes([9]) * 16
     with pytest.raises(StorageError, match=r"not in log\.dirs"):
         two.manager.create("t", 0, ID_A, directory_id=elsewhere, holds_data=True)
     assert two.manager.create("t", 0, ID_A, directory_id=elsewhere).log_end_offset == 0  # other replicas have the data
 
 
-def test_copies_of_a_directory_are_refused(two: Office) -> None:
+def test_duplicate_directory_ids_are_rejected(two: Office) -> None:
     two.open()
     two.release()
     properties = two.disk.read_file(f"{two.roots[0]}/meta.properties")
@@ -177,7 +175,7 @@ class _SlowFile:
         return self._file.read_at(position, size)
 
 
-def test_more_threads_than_files_may_be_open_take_none_from_each_other(
+def test_parallel_loading_works_with_more_threads_than_open_files(
     clock: ManualClock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(loading, "_HEAD_START", 0)
@@ -194,7 +192,7 @@ def test_more_threads_than_files_may_be_open_take_none_from_each_other(
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_a_checkpoint_that_a_start_has_read_outlives_a_crash(clock: ManualClock, seed: int) -> None:
+def test_checkpoint_read_at_startup_survives_a_power_loss(clock: ManualClock, seed: int) -> None:
     """One process fails to sync the checkpoint's directory entry, the next one reads the file, then the power fails."""
     disk = FaultyDisk(seed)
 

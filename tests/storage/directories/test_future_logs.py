@@ -44,7 +44,7 @@ def names(two: Office, root: int) -> list[str]:
 
 
 @pytest.mark.parametrize("end", ["restart", "kill"])
-def test_a_copy_is_there_again_and_called_as_by_apache_kafka(two: Office, end: str) -> None:
+def test_future_log_survives_a_restart_and_has_kafkas_directory_name(two: Office, end: str) -> None:
     moving(two)
     (name,) = names(two, 1)
     assert (name[:4], len(name), name[-7:]) == ("t-0.", 4 + 32 + 7, "-future")
@@ -56,7 +56,7 @@ def test_a_copy_is_there_again_and_called_as_by_apache_kafka(two: Office, end: s
     assert list(two.manager.logs()) == [log]
 
 
-def test_a_damaged_copy_begins_anew(two: Office) -> None:
+def test_corrupt_future_log_restarts_empty(two: Office) -> None:
     _, future = moving(two)
     two.manager.close(1)
     path = future.segments[0].data.path
@@ -69,7 +69,7 @@ def test_a_damaged_copy_begins_anew(two: Office) -> None:
     assert everything(again) == []
 
 
-def test_of_several_logs_of_one_name_the_furthest_is_the_partitions(two: Office) -> None:
+def test_longest_of_duplicate_logs_becomes_current(two: Office) -> None:
     log, future = moving(two, copied=5)
     future_logs.prepare(future)
     assert (names(two, 0), names(two, 1)) == (["t-0"], ["t-0"])
@@ -100,7 +100,7 @@ def test_a_log_of_an_earlier_topic_of_that_name_becomes_a_stray(two: Office) -> 
 
 
 @pytest.mark.parametrize("holds_data", [True, False])
-def test_a_copy_is_no_replacement_for_a_log_that_may_come_back(two: Office, holds_data: bool) -> None:
+def test_future_log_does_not_replace_a_log_in_an_offline_directory(two: Office, holds_data: bool) -> None:
     moving(two)
     first, second = two.kill().directories
     first.fail(OSError(errno.EIO, "Input/output error"), "reading")
@@ -114,7 +114,7 @@ def test_a_copy_is_no_replacement_for_a_log_that_may_come_back(two: Office, hold
         assert names(two, 1) == ["t-0"]
 
 
-def test_what_was_left_behind_is_no_replacement_either(two: Office) -> None:
+def test_source_log_does_not_replace_a_moved_log_in_an_offline_directory(two: Office) -> None:
     log, _ = moving(two)
     second = two.manager.directories[1]
     second.fail(OSError(errno.EIO, "Input/output error"), "reading")
@@ -123,7 +123,7 @@ def test_what_was_left_behind_is_no_replacement_either(two: Office) -> None:
     assert two.manager.create("t", 0, ID_A, directory_id=second.id) is log
 
 
-def test_all_logs_of_a_partition_go_with_it(two: Office) -> None:
+def test_deleting_a_partition_deletes_its_future_log(two: Office) -> None:
     moving(two)
     two.manager.delete("t", 0)
     assert (names(two, 0), names(two, 1)) == ([], [])
@@ -131,7 +131,7 @@ def test_all_logs_of_a_partition_go_with_it(two: Office) -> None:
     assert not [name for root in two.roots for name in two.disk.list(root) if name.startswith("t-")]
 
 
-def test_new_logs_go_where_they_are_wanted_and_not_into_cordoned_directories(two: Office) -> None:
+def test_new_logs_use_the_preferred_directory_and_avoid_cordoned_ones(two: Office) -> None:
     first, second = two.manager.directories
     two.manager.prefer("t", 0, second)
     assert two.manager.create("t", 0, ID_A, directory_id=bytes(16)).home is second

@@ -26,7 +26,7 @@ def bounded(room: int) -> tuple[LogBench, MemoryDisk]:
 
 
 @pytest.mark.parametrize("compact", [False, True], ids=["fast path", "full path"])
-def test_the_last_byte_fits_and_one_more_does_not(compact: bool) -> None:
+def test_append_is_rejected_one_byte_over_the_limit(compact: bool) -> None:
     bench, _ = bounded(2 * KIB)
     bench.configure(cleanup_policy=("compact",) if compact else ("delete",))
     assert bench.try_append(sized_batch(KIB)).error is ErrorCode.NONE
@@ -39,7 +39,7 @@ def test_the_last_byte_fits_and_one_more_does_not(compact: bool) -> None:
     assert not bench.log.offline
 
 
-def test_it_is_said_once_until_there_was_room_again(caplog: pytest.LogCaptureFixture) -> None:
+def test_warning_is_logged_once_until_memory_is_free_again(caplog: pytest.LogCaptureFixture) -> None:
     bench, disk = bounded(2 * KIB)
     assert bench.log.home.memory is not None
     with caplog.at_level(logging.WARNING):
@@ -56,7 +56,7 @@ def test_it_is_said_once_until_there_was_room_again(caplog: pytest.LogCaptureFix
     assert len(caplog.records) == 2
 
 
-def test_coordinators_have_a_reserve_and_the_metadata_log_no_bound() -> None:
+def test_coordinators_have_a_reserve_and_the_metadata_log_has_no_limit() -> None:
     bench, _ = bounded(0)
     bound = bench.log.home.memory
     assert bound is not None
@@ -73,7 +73,7 @@ def test_coordinators_have_a_reserve_and_the_metadata_log_no_bound() -> None:
     assert log.append_as_leader(batch, 1, now_ms=NOW, origin="raft").error is ErrorCode.NONE
 
 
-def test_what_is_thrown_away_in_memory_goes_at_the_next_turn() -> None:
+def test_deleted_files_in_memory_are_freed_without_delay() -> None:
     bench, disk = bounded(0)
     home = bench.log.home
     before = disk.used_bytes

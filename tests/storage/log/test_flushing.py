@@ -37,7 +37,7 @@ def power_cut(bench: LogBench) -> None:
 
 
 @pytest.mark.parametrize("seed", range(40))
-def test_what_was_flushed_survives_a_power_cut(seed: int) -> None:
+def test_flushed_records_survive_a_power_loss(seed: int) -> None:
     bench = faulty(seed)
     bench.open(topic_id=TOPIC_ID)
     for number in range(10 + seed % 7):
@@ -59,7 +59,7 @@ def test_what_was_flushed_survives_a_power_cut(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(40))
-def test_after_a_clean_stop_a_power_cut_changes_nothing(seed: int) -> None:
+def test_power_loss_after_a_clean_shutdown_changes_nothing(seed: int) -> None:
     bench = faulty(seed)
     bench.fill(3 + seed % 9, epoch=2)
     bench.append(batch(b"a", producer_id=1, producer_epoch=0, base_sequence=0), epoch=4)
@@ -78,7 +78,7 @@ def test_after_a_clean_stop_a_power_cut_changes_nothing(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_a_partial_flush_keeps_what_is_below_it(seed: int) -> None:
+def test_partial_flush_persists_records_below_its_offset(seed: int) -> None:
     bench = faulty(seed)
     bench.fill(12)
     assert bench.log.flush(8) == 8
@@ -109,7 +109,7 @@ def test_a_failed_flush_takes_the_directory_offline() -> None:
         bench.log.flush()
 
 
-def test_a_truncation_that_overtakes_a_flush_is_no_disk_error(bench: LogBench, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_truncation_during_a_flush_is_not_a_disk_error(bench: LogBench, monkeypatch: pytest.MonkeyPatch) -> None:
     """The truncation deletes the producer snapshot that the flush is about to sync."""
     bench.configure(segment_bytes=4000)
     bench.fill(10)
@@ -128,7 +128,7 @@ def test_a_truncation_that_overtakes_a_flush_is_no_disk_error(bench: LogBench, m
     bench.append()
 
 
-def test_a_stop_cleans_up(bench: LogBench) -> None:
+def test_close_writes_a_snapshot_and_trims_the_indexes(bench: LogBench) -> None:
     bench.configure(segment_bytes=4000)
     bench.fill(10)
     bench.log.close()
@@ -151,7 +151,7 @@ def test_a_stop_cleans_up(bench: LogBench) -> None:
     assert bench.disk.size(f"{bench.directory}/00000000000000000008.timeindex") == 12
 
 
-def test_a_log_that_was_never_written_to_leaves_no_more_than_its_first_file(bench: LogBench) -> None:
+def test_empty_log_has_only_a_segment_and_partition_metadata(bench: LogBench) -> None:
     bench.open(topic_id=TOPIC_ID)
     bench.restart(topic_id=TOPIC_ID)
     assert bench.names() == ["00000000000000000000.log", "partition.metadata"]
@@ -198,7 +198,7 @@ def executor() -> Iterator[ThreadPoolExecutor]:
         yield pool
 
 
-def test_all_that_wait_share_a_sync(
+def test_concurrent_waiters_share_one_sync(
     disk: Disk, clock: ManualClock, tmp_path: Any, executor: ThreadPoolExecutor
 ) -> None:
     gated = GatedDisk(disk)
@@ -221,7 +221,7 @@ def test_all_that_wait_share_a_sync(
     bench.stop()
 
 
-def test_waiters_hear_of_a_failure(executor: ThreadPoolExecutor) -> None:
+def test_sync_failure_is_raised_to_waiters(executor: ThreadPoolExecutor) -> None:
     bench = faulty(1)
     commit = GroupCommit(executor)
     bench.fill(1)
@@ -231,7 +231,7 @@ def test_waiters_hear_of_a_failure(executor: ThreadPoolExecutor) -> None:
         commit.request(bench.log, 1).result(PATIENCE_S)
 
 
-def test_who_gives_up_waiting_does_not_hold_up_the_others(
+def test_cancelled_waiter_does_not_block_the_others(
     disk: Disk, clock: ManualClock, tmp_path: Any, executor: ThreadPoolExecutor
 ) -> None:
     gated = GatedDisk(disk)
@@ -252,7 +252,7 @@ def test_who_gives_up_waiting_does_not_hold_up_the_others(
     bench.stop()
 
 
-def test_a_flush_that_began_within_a_truncation_says_nothing_of_what_came_after(
+def test_flush_started_during_a_truncation_does_not_cover_later_appends(
     disk: Disk, clock: ManualClock, tmp_path: Any, executor: ThreadPoolExecutor, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The flush saw the old log end offset, but records appended up to that offset later are not flushed."""
@@ -282,7 +282,7 @@ def test_a_flush_that_began_within_a_truncation_says_nothing_of_what_came_after(
     bench.stop()
 
 
-def test_appends_go_on_while_a_flush_runs(bench: LogBench, executor: ThreadPoolExecutor) -> None:
+def test_appends_continue_during_a_flush(bench: LogBench, executor: ThreadPoolExecutor) -> None:
     commit = GroupCommit(executor)
     bench.configure(segment_bytes=20_000)
     futures = []

@@ -39,7 +39,7 @@ def test_a_conflicting_entry_replaces_newer_ones(epoch: int, start: int, entries
     ("asked", "answer"),
     [(-1, (-1, -1)), (0, (0, 5)), (1, (1, 5)), (2, (2, 20)), (3, (2, 20)), (4, (4, 20)), (6, (6, 99)), (7, (-1, -1))],
 )
-def test_where_an_epoch_ends(asked: int, answer: tuple[int, int]) -> None:
+def test_end_offset_for_epoch(asked: int, answer: tuple[int, int]) -> None:
     """The results follow OffsetForLeaderEpoch. Epochs 1 and 3 are not in the cache."""
     epochs = history((2, 5), (4, 20), (6, 21))
     if asked == 4:

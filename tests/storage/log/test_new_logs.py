@@ -28,7 +28,7 @@ FAR = 2**31 + 5
         lambda log: log.close(),
     ],
 )
-def test_nothing_is_on_the_disk_before_there_is_a_record(bench: LogBench, use: Callable[..., object]) -> None:
+def test_nothing_is_on_disk_before_the_first_record(bench: LogBench, use: Callable[..., object]) -> None:
     log = bench.begin(ID_A)
     use(log)
     assert not bench.disk.exists(bench.directory)
@@ -46,7 +46,7 @@ def test_nothing_is_on_the_disk_before_there_is_a_record(bench: LogBench, use: C
     ids=["leader", "follower", "beyond what a segment holds", "starts elsewhere"],
 )
 @pytest.mark.parametrize("stop", ["restart", "reopen"])
-def test_what_is_written_first_makes_the_log(
+def test_first_write_creates_the_log(
     bench: LogBench, write: Callable[[LogBench], object], expected: list[int], stop: str
 ) -> None:
     log = bench.begin(ID_A)
@@ -76,7 +76,7 @@ def test_the_first_flush_makes_the_directory_durable_too(seed: int) -> None:
 
 
 @pytest.mark.parametrize("after", range(4))
-def test_a_disk_that_has_no_room_for_the_directory_is_offline(after: int) -> None:
+def test_full_disk_during_log_creation_takes_the_directory_offline(after: int) -> None:
     disk = FaultyDisk(1)
     bench = LogBench(disk, ManualClock(time_ms=NOW), "/data")
     log = bench.begin(ID_A)

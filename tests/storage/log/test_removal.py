@@ -47,7 +47,7 @@ def delete(bench: LogBench, count: int) -> int:
     return bench.log.delete_old_segments(first(count), "test")  # type: ignore[arg-type]  # a callable
 
 
-def test_the_start_moves_up_to_the_high_watermark(bench: LogBench) -> None:
+def test_log_start_offset_advances_at_most_to_the_high_watermark(bench: LogBench) -> None:
     bench.fill(5)
     bench.log.update_high_watermark(3)
     assert bench.log.advance_log_start_offset(4) is ErrorCode.OFFSET_OUT_OF_RANGE
@@ -57,7 +57,7 @@ def test_the_start_moves_up_to_the_high_watermark(bench: LogBench) -> None:
     assert bench.read_all() == [3, 4]
 
 
-def test_epochs_begin_at_the_start(bench: LogBench) -> None:
+def test_epoch_cache_is_truncated_to_the_log_start_offset(bench: LogBench) -> None:
     for epoch in (1, 2, 3):
         bench.append(epoch=epoch)
     bench.commit()
@@ -66,7 +66,7 @@ def test_epochs_begin_at_the_start(bench: LogBench) -> None:
     assert bench.log.end_offset_for_epoch(1) == (1, 2)
 
 
-def test_segments_go_from_the_oldest(segmented: LogBench) -> None:
+def test_oldest_segments_are_deleted_first(segmented: LogBench) -> None:
     assert delete(segmented, 2) == 2
     log = segmented.log
     assert log.log_start_offset == 6
@@ -76,7 +76,7 @@ def test_segments_go_from_the_oldest(segmented: LogBench) -> None:
     assert log.snapshots.offsets == [6, 9]
 
 
-def test_files_go_after_their_delay(segmented: LogBench) -> None:
+def test_files_are_removed_after_the_delete_delay(segmented: LogBench) -> None:
     delete(segmented, 2)
     home = segmented.log.home
     assert [name for name in segmented.names() if name.endswith(".log")] == [
@@ -91,7 +91,7 @@ def test_files_go_after_their_delay(segmented: LogBench) -> None:
     assert not [name for name in segmented.names() if name.endswith(".deleted")]
 
 
-def test_nothing_at_or_above_the_high_watermark_goes(bench: LogBench) -> None:
+def test_nothing_at_or_above_the_high_watermark_is_deleted(bench: LogBench) -> None:
     bench.configure(segment_bytes=3000)
     bench.fill(10)
     bench.log.update_high_watermark(5)
@@ -99,7 +99,7 @@ def test_nothing_at_or_above_the_high_watermark_goes(bench: LogBench) -> None:
     assert bench.log.log_start_offset == 3
 
 
-def test_when_everything_goes_an_empty_segment_stays(segmented: LogBench) -> None:
+def test_deleting_all_segments_leaves_an_empty_one(segmented: LogBench) -> None:
     assert delete(segmented, 10) == 4
     log = segmented.log
     assert [(segment.base_offset, segment.size) for segment in log.segments] == [(10, 0)]
@@ -110,7 +110,7 @@ def test_when_everything_goes_an_empty_segment_stays(segmented: LogBench) -> Non
     assert segmented.read_all() == [10]
 
 
-def test_after_a_restart_the_start_is_where_it_was(segmented: LogBench) -> None:
+def test_log_start_offset_survives_a_restart(segmented: LogBench) -> None:
     delete(segmented, 1)
     segmented.log.advance_log_start_offset(5)
     segmented.restart(log_start_offset=5)
@@ -119,7 +119,7 @@ def test_after_a_restart_the_start_is_where_it_was(segmented: LogBench) -> None:
     assert segmented.log.log_start_offset == 3, "the first segment says so"
 
 
-def test_a_reader_of_a_deleted_segment_is_told(segmented: LogBench) -> None:
+def test_read_from_a_deleted_segment_is_out_of_range(segmented: LogBench) -> None:
     result = segmented.read(0, 1000)
     delete(segmented, 1)
     assert segmented.read(result.next_offset).error is ErrorCode.OFFSET_OUT_OF_RANGE
@@ -145,7 +145,7 @@ def replace(bench: LogBench, keep: set[int]) -> None:
     log.replace_segments([rewrite(log, old, keep)], old)
 
 
-def test_rewritten_segments_take_the_place_of_old_ones(segmented: LogBench) -> None:
+def test_cleaned_segment_replaces_the_old_ones(segmented: LogBench) -> None:
     replace(segmented, {1, 5})
     assert segmented.read_all() == [1, 5, 6, 7, 8, 9]
     assert [segment.base_offset for segment in segmented.log.segments] == [0, 6, 9]
@@ -155,7 +155,7 @@ def test_rewritten_segments_take_the_place_of_old_ones(segmented: LogBench) -> N
     assert not [name for name in segmented.names() if name.endswith(".deleted")]
 
 
-def test_appends_and_truncations_go_on_after_a_replacement(segmented: LogBench) -> None:
+def test_append_and_truncate_work_after_a_replacement(segmented: LogBench) -> None:
     replace(segmented, {0, 4})
     segmented.fill(2)
     segmented.log.truncate_to(5)
@@ -163,21 +163,21 @@ def test_appends_and_truncations_go_on_after_a_replacement(segmented: LogBench) 
     assert segmented.append().base_offset == 5
 
 
-def test_a_reader_within_a_replaced_segment_goes_on(segmented: LogBench) -> None:
+def test_reader_continues_in_a_replaced_segment(segmented: LogBench) -> None:
     result = segmented.read(0, 1000)
     assert result.next_offset == 1
     replace(segmented, {0, 4})
     assert [b.base_offset for b in iterate_batches(segmented.read(1).records)] == [4]
 
 
-def test_leftovers_of_a_compaction_that_was_not_finished_go(segmented: LogBench) -> None:
+def test_cleaned_files_of_an_unfinished_compaction_are_removed(segmented: LogBench) -> None:
     rewrite(segmented.log, segmented.log.segments[:2], {1})
     segmented.reopen()
     assert segmented.read_all() == list(range(10))
     assert not [name for name in segmented.names() if name.endswith(".cleaned")]
 
 
-def test_a_swap_that_was_begun_is_finished(segmented: LogBench) -> None:
+def test_interrupted_swap_is_completed(segmented: LogBench) -> None:
     log = segmented.log
     new = rewrite(log, log.segments[:2], {1, 5})
     new.rename(CLEANED, ".swap")
@@ -221,7 +221,7 @@ def test_a_crash_within_a_replacement_leaves_the_old_or_the_new(seed: int) -> No
 
 
 # Races between the cleaner thread and the event loop.
-def test_a_snapshot_that_is_written_while_a_thread_removes_another_is_not_forgotten(segmented: LogBench) -> None:
+def test_snapshot_written_during_the_removal_of_another_is_kept(segmented: LogBench) -> None:
     log = segmented.log
     rolling = threading.Thread(target=log.roll)
 
@@ -240,9 +240,7 @@ def test_a_snapshot_that_is_written_while_a_thread_removes_another_is_not_forgot
     assert log.snapshots.offsets == [6, 9, 10]
 
 
-def test_the_age_of_a_segment_is_known_while_a_thread_gives_it_another_name(
-    bench: LogBench, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_segment_age_is_available_during_a_rename(bench: LogBench, monkeypatch: pytest.MonkeyPatch) -> None:
     """For records without timestamps, the file's modification time is used."""
     bench.append(batch(timestamp=-1))
     segment, disk = bench.log.active, bench.disk

@@ -24,12 +24,12 @@ def bases(history: History) -> list[int]:
     return [segment.base_offset for segment in history.log.segments]
 
 
-def test_nothing_goes_by_default_of_a_log_without_limits() -> None:
+def test_nothing_is_deleted_without_retention_limits() -> None:
     history = history_of(4)
     assert retention.apply(history.log, history.clock.time_ms()) == 0
 
 
-def test_old_segments_go_by_their_newest_record() -> None:
+def test_time_retention_uses_the_largest_timestamp_of_a_segment() -> None:
     history = history_of(4, retention_ms=10_000)
     before = bases(history)
     newest = [segment.largest_timestamp for segment in history.log.segments]
@@ -39,7 +39,7 @@ def test_old_segments_go_by_their_newest_record() -> None:
     assert history.log.log_start_offset == before[2]
 
 
-def test_an_old_log_goes_wholly_and_begins_anew() -> None:
+def test_fully_expired_log_rolls_an_empty_segment() -> None:
     history = history_of(3, retention_ms=1_000)
     end = history.log.log_end_offset
     history.clock.advance(100)
@@ -56,7 +56,7 @@ def test_one_young_segment_protects_all_that_follow() -> None:
     assert retention.apply(history.log, history.clock.time_ms()) == 0
 
 
-def test_the_oldest_segments_go_while_enough_stays() -> None:
+def test_size_retention_keeps_at_least_retention_bytes() -> None:
     history = history_of(5)
     sizes = [segment.size for segment in history.log.segments]
     for limit, gone in [(sum(sizes), 0), (sum(sizes[1:]) + 1, 0), (sum(sizes[2:]), 2), (0, 3)]:
@@ -66,7 +66,7 @@ def test_the_oldest_segments_go_while_enough_stays() -> None:
     assert history.log.size == 0
 
 
-def test_what_lies_below_the_start_goes_whatever_the_policy() -> None:
+def test_segments_below_the_log_start_are_deleted_under_any_policy() -> None:
     for policy in ("delete",), ("compact",), ("compact", "delete"):
         history = history_of(4, cleanup_policy=policy)
         before = bases(history)
@@ -75,14 +75,14 @@ def test_what_lies_below_the_start_goes_whatever_the_policy() -> None:
         assert bases(history) == before[1:]
 
 
-def test_a_compacted_log_keeps_old_segments_unless_it_is_delete_too() -> None:
+def test_compacted_log_has_retention_only_with_the_delete_policy() -> None:
     for policy, gone in [(("compact",), 0), (("compact", "delete"), 4)]:
         history = history_of(4, cleanup_policy=policy, retention_ms=1)
         history.clock.advance(100)
         assert retention.apply(history.log, history.clock.time_ms()) == gone
 
 
-def test_nothing_at_or_above_the_high_watermark_goes() -> None:
+def test_nothing_at_or_above_the_high_watermark_is_deleted() -> None:
     history = history_of(4, retention_ms=1)
     history.clock.advance(100)
     history.log.high_watermark = bases(history)[2]
@@ -90,7 +90,7 @@ def test_nothing_at_or_above_the_high_watermark_goes() -> None:
     assert len(history.log.segments) == 2
 
 
-def test_deleted_files_wait_under_another_name() -> None:
+def test_deleted_files_are_renamed_until_the_delay_passes() -> None:
     history = history_of(3, retention_ms=1, file_delete_delay_ms=60_000)
     history.log.home.disk_is_memory = False  # behave like a real disk
     history.clock.advance(100)

@@ -61,7 +61,7 @@ def offset_of(result: LookUpResult) -> int | None:
 
 
 @pytest.mark.parametrize("wanted", [0, 31, 61, None])
-def test_nothing_is_waited_for_before_the_thread_begins(
+def test_cold_lookup_does_not_read_on_the_event_loop(
     cold: LogBench, monkeypatch: pytest.MonkeyPatch, wanted: int | None
 ) -> None:
     log = cold.log
@@ -75,7 +75,7 @@ def test_nothing_is_waited_for_before_the_thread_begins(
     assert offset_of(work(result)()) == {0: 0, 31: 5, 61: None, None: 7}[wanted]
 
 
-def test_what_the_thread_has_learnt_is_known_from_then_on(cold: LogBench) -> None:
+def test_max_timestamps_found_by_the_thread_are_cached(cold: LogBench) -> None:
     assert [segment.known_max_timestamp for segment in cold.log.segments] == [None] * 4
     work(cold.log.offset_of_max_timestamp())()
     assert [segment.known_max_timestamp for segment in cold.log.segments[:3]] == [NOW + 20, NOW + 30, NOW + 40]
@@ -84,7 +84,7 @@ def test_what_the_thread_has_learnt_is_known_from_then_on(cold: LogBench) -> Non
     assert offset_of(cold.log.offset_for_timestamp(NOW + 71)) is None, "nothing has to be read for that"
 
 
-def test_many_times_are_found_by_threads_and_at_once() -> None:
+def test_inline_and_threaded_lookups_match_the_model() -> None:
     """Three in ten reads miss the page cache."""
     rng = random.Random(5)
     mixed = on_a_disk(0.3)
@@ -115,9 +115,7 @@ def warm() -> Iterator[LogBench]:
     bench.stop()
 
 
-def test_what_is_in_memory_is_answered_at_once_after_a_restart_too(
-    warm: LogBench, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_cached_lookup_runs_inline_after_a_restart(warm: LogBench, monkeypatch: pytest.MonkeyPatch) -> None:
     warm.configure(segment_bytes=1000)
     for time in (10, 20, 30):
         warm.append(timed(time, time))
@@ -130,14 +128,14 @@ def test_what_is_in_memory_is_answered_at_once_after_a_restart_too(
 
 
 @pytest.mark.parametrize("codec", [Codec.GZIP, Codec.SNAPPY, Codec.LZ4, Codec.ZSTD], ids=lambda codec: codec.name)
-def test_a_compressed_batch_is_unpacked_in_a_thread(warm: LogBench, codec: Codec) -> None:
+def test_compressed_batch_is_decompressed_in_a_thread(warm: LogBench, codec: Codec) -> None:
     warm.append(timed(10, 20, codec=codec))
     warm.append(timed(30))
     assert offset_of(work(warm.log.offset_for_timestamp(NOW + 11))()) == 1
     assert offset_of(warm.log.offset_for_timestamp(NOW + 21)) == 2, "it is passed by unopened"
 
 
-def test_a_batch_of_many_records_is_opened_in_a_thread(warm: LogBench) -> None:
+def test_batch_with_many_records_is_decoded_in_a_thread(warm: LogBench) -> None:
     few, many = timestamp_lookup._AT_ONCE_RECORDS, timestamp_lookup._AT_ONCE_RECORDS + 1
     for count in (few, many):
         warm.append(build_batch([Record(i, NOW + count, None, b"") for i in range(count)]))
@@ -145,7 +143,7 @@ def test_a_batch_of_many_records_is_opened_in_a_thread(warm: LogBench) -> None:
     assert offset_of(work(warm.log.offset_for_timestamp(NOW + many))()) == few
 
 
-def test_a_long_walk_is_for_a_thread(warm: LogBench) -> None:
+def test_long_scan_runs_in_a_thread(warm: LogBench) -> None:
     """The time index gets no entries while timestamps stay below an earlier maximum."""
     warm.configure(segment_bytes=1 << 20)
     warm.append(timed(50))
@@ -156,13 +154,13 @@ def test_a_long_walk_is_for_a_thread(warm: LogBench) -> None:
     assert offset_of(work(warm.log.offset_for_timestamp(NOW + 51))()) == 101
 
 
-def test_a_large_batch_is_for_a_thread(warm: LogBench) -> None:
+def test_large_batch_is_read_in_a_thread(warm: LogBench) -> None:
     warm.append(sized_batch(timestamp_lookup._AT_ONCE_BYTES + 1, timestamp=NOW))
     assert offset_of(work(warm.log.offset_for_timestamp(NOW))()) == 0
 
 
 # Concurrent log changes.
-def test_appends_and_rolls_meanwhile_change_nothing(cold: LogBench) -> None:
+def test_concurrent_appends_and_rolls_do_not_change_the_result(cold: LogBench) -> None:
     first, later, largest = (
         cold.log.offset_for_timestamp(NOW + 41),
         cold.log.offset_for_timestamp(NOW + 61),
@@ -178,7 +176,7 @@ def test_appends_and_rolls_meanwhile_change_nothing(cold: LogBench) -> None:
     assert cold.log.segments[3].known_max_timestamp == NOW + 70
 
 
-def test_a_truncation_makes_it_ask_again(cold: LogBench) -> None:
+def test_concurrent_truncation_gives_offset_not_available(cold: LogBench) -> None:
     results = [cold.log.offset_for_timestamp(NOW + time) for time in (0, 31, 41)]
     cold.log.truncate_to(3)
     for result in results:
@@ -189,7 +187,7 @@ def test_a_truncation_makes_it_ask_again(cold: LogBench) -> None:
     assert not cold.log.offline
 
 
-def test_a_log_that_is_emptied_makes_it_ask_again(cold: LogBench) -> None:
+def test_concurrent_log_reset_gives_offset_not_available(cold: LogBench) -> None:
     result = cold.log.offset_of_max_timestamp()
     cold.log.truncate_and_start_at(100)
     cold.log.home.empty_trash(NOW + 5000)
@@ -198,7 +196,7 @@ def test_a_log_that_is_emptied_makes_it_ask_again(cold: LogBench) -> None:
 
 
 @pytest.mark.parametrize("files", ["kept", "gone"])
-def test_segments_that_retention_takes(cold: LogBench, files: str) -> None:
+def test_concurrent_retention_gives_offset_not_available(cold: LogBench, files: str) -> None:
     taken, left = cold.log.offset_for_timestamp(NOW), cold.log.offset_for_timestamp(NOW + 41)
     cold.log.delete_old_segments(lambda segment, _: segment.base_offset < 4, "test")
     if files == "gone":
@@ -211,7 +209,7 @@ def test_segments_that_retention_takes(cold: LogBench, files: str) -> None:
     assert found.offset == 4
 
 
-def test_records_that_are_deleted_meanwhile_are_no_answer(cold: LogBench) -> None:
+def test_concurrently_deleted_records_are_not_returned(cold: LogBench) -> None:
     below, above = cold.log.offset_for_timestamp(NOW), cold.log.offset_for_timestamp(NOW + 31)
     cold.log.advance_log_start_offset(1)
     assert work(below)().error is ErrorCode.OFFSET_NOT_AVAILABLE
@@ -220,7 +218,7 @@ def test_records_that_are_deleted_meanwhile_are_no_answer(cold: LogBench) -> Non
 
 @pytest.mark.parametrize("rounds", [1, 2])
 @pytest.mark.parametrize("files", ["kept", "gone"])
-def test_segments_that_are_compacted_meanwhile(cold: LogBench, files: str, rounds: int) -> None:
+def test_concurrent_compaction_gives_offset_not_available(cold: LogBench, files: str, rounds: int) -> None:
     """After a second round, a file from the first round has the name that the thread would open for the segment."""
     cold.configure(cleanup_policy=("compact",))
     result, read = cold.log.offset_for_timestamp(NOW + 11), cold.log.read(1, 1000)
@@ -239,7 +237,7 @@ def test_segments_that_are_compacted_meanwhile(cold: LogBench, files: str, round
     assert cold.look_up(NOW + 11) is not None
 
 
-def test_a_log_that_is_deleted_meanwhile(cold: LogBench) -> None:
+def test_concurrent_log_deletion_gives_offset_not_available(cold: LogBench) -> None:
     result = cold.log.offset_for_timestamp(NOW)
     cold.log.deleted = True
     cold.log.abandon()
@@ -248,7 +246,7 @@ def test_a_log_that_is_deleted_meanwhile(cold: LogBench) -> None:
     assert not cold.log.offline
 
 
-def test_no_handle_is_kept_for_a_look_up_that_nobody_does(cold: LogBench) -> None:
+def test_abandoned_lookup_pins_no_file(cold: LogBench) -> None:
     assert cold.log.offset_for_timestamp(NOW).cold is not None
     assert cold.log.offset_for_timestamp(NOW + 41).cold is not None
     assert [segment.data.pins for segment in cold.log.segments] == [0] * 4
@@ -283,14 +281,14 @@ def test_a_damaged_batch_is_an_error(cold: LogBench, warm: LogBench, where: str)
 
 
 @pytest.mark.parametrize("name", ["timeindex", "index"])
-def test_a_thread_does_without_an_index_that_is_damaged(cold: LogBench, name: str) -> None:
+def test_threaded_lookup_works_without_a_corrupt_index(cold: LogBench, name: str) -> None:
     cold.overwrite(f"00000000000000000004.{name}", 0, b"\xff" * 24)
     for wanted, offset in ((31, 5), (36, 5), (41, 7), (61, None)):
         assert offset_of(work(cold.log.offset_for_timestamp(NOW + wanted))()) == offset
 
 
 @pytest.mark.parametrize("batches", [0, 1, 2])
-def test_indexes_that_are_just_being_built_again_are_not_gone_by(
+def test_lookup_does_not_use_indexes_during_their_rebuild(
     cold: LogBench, monkeypatch: pytest.MonkeyPatch, batches: int
 ) -> None:
     cold.configure(segment_bytes=4000, index_interval_bytes=100)

@@ -29,7 +29,7 @@ def test_sequences_follow_each_other(bench: LogBench) -> None:
     assert (producer.last_sequence, producer.last_offset, producer.epoch) == (5, 5, 0)
 
 
-def test_a_duplicate_is_answered_with_its_first_offset(bench: LogBench) -> None:
+def test_duplicate_returns_its_original_offsets(bench: LogBench) -> None:
     bench.append()
     for sequence in range(5):
         bench.append(sent(2 * sequence, 2))
@@ -53,7 +53,7 @@ def test_the_same_first_sequence_with_another_count_is_no_duplicate(bench: LogBe
 
 
 @pytest.mark.parametrize("sequence", [0, 2, 4, 6, 100])
-def test_a_gap_is_refused_where_the_producer_is_known(bench: LogBench, sequence: int) -> None:
+def test_sequence_gap_of_a_known_producer_is_rejected(bench: LogBench, sequence: int) -> None:
     bench.append(sent(0, 3))
     result = bench.try_append(sent(sequence))
     assert result.error is OUT_OF_ORDER
@@ -104,7 +104,7 @@ def test_several_batches_of_one_producer_in_one_append(bench: LogBench) -> None:
     assert bench.log.log_end_offset == 7
 
 
-def test_one_duplicate_among_several_batches_answers_for_all(bench: LogBench) -> None:
+def test_one_duplicate_batch_makes_the_whole_append_a_duplicate(bench: LogBench) -> None:
     bench.append(sent(0, 2))
     result = bench.append(sent(0, 2) + sent(2))
     assert result.duplicate
@@ -129,7 +129,7 @@ def test_producers_expire_unless_a_transaction_is_open(bench: LogBench) -> None:
 
 
 @pytest.mark.parametrize("stop", ["restart", "reopen"])
-def test_sequences_survive(bench: LogBench, stop: str) -> None:
+def test_sequences_survive_a_restart(bench: LogBench, stop: str) -> None:
     for sequence in range(8):
         bench.append(sent(sequence))
     getattr(bench, stop)()
@@ -141,7 +141,7 @@ def test_sequences_survive(bench: LogBench, stop: str) -> None:
     assert bench.try_append(sent(10)).error is OUT_OF_ORDER
 
 
-def test_batches_before_the_last_are_recalled_among_those_of_others_and_across_segments(bench: LogBench) -> None:
+def test_last_five_batches_are_recovered_across_producers_and_segments(bench: LogBench) -> None:
     bench.configure(segment_bytes=400)
     bench.append(sent(0, producer_id=2))
     for sequence in range(9):
@@ -155,7 +155,7 @@ def test_batches_before_the_last_are_recalled_among_those_of_others_and_across_s
     assert bench.append(sent(9)).duplicate is False
 
 
-def test_what_was_recalled_is_of_the_producers_present_epoch(bench: LogBench) -> None:
+def test_only_batches_of_the_current_epoch_are_recovered(bench: LogBench) -> None:
     for epoch in (0, 1):
         for sequence in range(3):
             bench.append(sent(sequence, epoch=epoch))
@@ -165,7 +165,7 @@ def test_what_was_recalled_is_of_the_producers_present_epoch(bench: LogBench) ->
     assert (retried.duplicate, retried.base_offset) == (True, 3)
 
 
-def test_the_state_after_a_scan_is_the_state_before(bench: LogBench) -> None:
+def test_recovery_rebuilds_the_same_producer_state(bench: LogBench) -> None:
     bench.configure(segment_bytes=250)
     for number in range(8):
         bench.append(sent(number // 3, producer_id=number % 3))
@@ -175,7 +175,7 @@ def test_the_state_after_a_scan_is_the_state_before(bench: LogBench) -> None:
         assert {key: producer.as_tuple() for key, producer in bench.log.producers.by_id.items()} == before
 
 
-def test_a_damaged_snapshot_is_passed_over(bench: LogBench) -> None:
+def test_corrupt_snapshot_is_skipped(bench: LogBench) -> None:
     for sequence in range(8):
         bench.append(sent(sequence))
     bench.log.close()
@@ -185,7 +185,7 @@ def test_a_damaged_snapshot_is_passed_over(bench: LogBench) -> None:
     assert bench.append(sent(5)).duplicate, "it was built from the batches again"
 
 
-def test_snapshots_are_at_segments_and_at_the_end(bench: LogBench) -> None:
+def test_snapshots_are_written_on_roll_and_close(bench: LogBench) -> None:
     bench.configure(segment_bytes=250)
     for sequence in range(8):
         bench.append(sent(sequence))
@@ -199,14 +199,14 @@ def test_snapshots_are_at_segments_and_at_the_end(bench: LogBench) -> None:
 
 
 @pytest.mark.parametrize("damage", [b"", b"\0" * 9, b"\0\2" + bytes(8), b"\0\1" + bytes(8)])
-def test_what_is_no_snapshot(damage: bytes) -> None:
+def test_malformed_snapshot_is_rejected(damage: bytes) -> None:
     with pytest.raises(snapshots.CorruptSnapshot):
         snapshots.decode(damage)
     with pytest.raises(snapshots.CorruptSnapshot):
         snapshots.decode(snapshots.encode([]) + b"\0")
 
 
-def test_a_marker_is_read_however_it_was_written() -> None:
+def test_marker_is_read_with_or_without_headers() -> None:
     def read(kind: int, *, headers: tuple[Header, ...] = ()) -> tuple[bool, int, int] | None:
         record = Record(0, NOW, struct.pack(">hh", 0, kind), struct.pack(">hi", 0, 9), headers)
         return read_marker(RecordBatch(build_batch([record], producer_id=1, control=True, transactional=True)))

@@ -34,7 +34,7 @@ def bytes_of(result: ReadResult) -> bytes:
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_it_is_what_any_read_would_bring(on_disk: LogBench, seed: int) -> None:
+def test_slice_equals_an_ordinary_read(on_disk: LogBench, seed: int) -> None:
     chance = random.Random(seed)
     on_disk.configure(segment_bytes=2_000_000)
     for _ in range(400):
@@ -54,7 +54,7 @@ def test_it_is_what_any_read_would_bring(on_disk: LogBench, seed: int) -> None:
     assert in_files > 100
 
 
-def test_what_is_not_committed_is_read_at_once(on_disk: LogBench) -> None:
+def test_uncommitted_records_are_not_returned_as_a_slice(on_disk: LogBench) -> None:
     for _ in range(10):
         on_disk.append(sized_batch(50_000))
     assert not isinstance(on_disk.read(0, in_file=True).records, FileSlice)
@@ -63,7 +63,7 @@ def test_what_is_not_committed_is_read_at_once(on_disk: LogBench) -> None:
 
 
 @pytest.mark.parametrize("change", ["truncated", "deleted", "offline"])
-def test_a_slice_whose_log_changed_gives_nothing(on_disk: LogBench, change: str) -> None:
+def test_slice_is_invalid_after_its_log_changes(on_disk: LogBench, change: str) -> None:
     for _ in range(10):
         on_disk.append(sized_batch(50_000))
     on_disk.commit()
@@ -82,7 +82,7 @@ def test_a_slice_whose_log_changed_gives_nothing(on_disk: LogBench, change: str)
             attempt()
 
 
-def test_a_file_that_somebody_else_has_cut_ends_a_slice(on_disk: LogBench) -> None:
+def test_externally_truncated_file_invalidates_the_slice(on_disk: LogBench) -> None:
     for _ in range(10):
         on_disk.append(sized_batch(50_000))
     on_disk.commit()
@@ -94,7 +94,7 @@ def test_a_file_that_somebody_else_has_cut_ends_a_slice(on_disk: LogBench) -> No
         records.load(90_000, 20_000)
 
 
-def test_to_check_a_slice_opens_no_file_so_that_it_fails_only_for_what_has_changed(on_disk: LogBench) -> None:
+def test_checking_a_slice_does_not_open_its_file(on_disk: LogBench) -> None:
     for _ in range(10):
         on_disk.append(sized_batch(50_000))
     on_disk.commit()

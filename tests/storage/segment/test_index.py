@@ -32,7 +32,7 @@ def make_time(disk: Disk, path: str, *, new: bool = True, max_bytes: int = 4096)
     return TimeIndex(LoadedIndexes(disk, 1 << 20, threading.Lock()), path, BASE, max_bytes, new=new)
 
 
-def test_an_empty_index_sends_everyone_to_the_start(disk: Disk, path: str) -> None:
+def test_empty_index_returns_position_0(disk: Disk, path: str) -> None:
     index = make(disk, path)
     assert index.position_for(BASE) == (0, -1)
     assert index.position_for(BASE + 99) == (0, -1)
@@ -41,7 +41,7 @@ def test_an_empty_index_sends_everyone_to_the_start(disk: Disk, path: str) -> No
     assert not disk.exists(path)
 
 
-def test_the_entry_of_a_batch_serves_its_last_offset_and_what_follows(disk: Disk, path: str) -> None:
+def test_entry_covers_offsets_from_its_batchs_last_offset(disk: Disk, path: str) -> None:
     index = make(disk, path)
     index.append(BASE + 9, 5000)
     index.append(BASE + 19, 10000)
@@ -54,7 +54,7 @@ def test_the_entry_of_a_batch_serves_its_last_offset_and_what_follows(disk: Disk
 
 
 @pytest.mark.parametrize("count", [1, 511, 512, 513, 1500])
-def test_entries_in_the_file_and_those_not_yet_written_are_one(disk: Disk, path: str, count: int) -> None:
+def test_lookup_covers_written_and_buffered_entries(disk: Disk, path: str, count: int) -> None:
     index = make(disk, path, max_bytes=1 << 16)
     entries = [(BASE + 10 * i + 9, 5000 * (i + 1)) for i in range(count)]
     for offset, position in entries:
@@ -72,7 +72,7 @@ def test_entries_in_the_file_and_those_not_yet_written_are_one(disk: Disk, path:
     assert again.last_position() == entries[-1][1]
 
 
-def test_an_active_index_is_preallocated_and_a_sealed_one_cut(disk: Disk, path: str) -> None:
+def test_active_index_is_preallocated_and_trimmed_when_sealed(disk: Disk, path: str) -> None:
     index = make(disk, path, max_bytes=4100)
     index.append(BASE + 1, 5000)
     index.write()
@@ -85,7 +85,7 @@ def test_an_active_index_is_preallocated_and_a_sealed_one_cut(disk: Disk, path: 
     assert disk.size(time_index.path) == 10_485_756
 
 
-def test_preallocated_zeros_of_an_index_not_closed_are_no_entries(disk: Disk, path: str) -> None:
+def test_preallocated_zeros_of_an_unclosed_index_are_ignored(disk: Disk, path: str) -> None:
     index = make(disk, path)
     index.append(BASE + 256, 65536)  # ends in zero bytes itself
     index.write()
@@ -124,7 +124,7 @@ def test_truncating_drops_the_batches_that_reach_the_offset(disk: Disk, path: st
     assert disk.size(path) == 0
 
 
-def test_what_was_truncated_does_not_come_back_from_the_file(disk: Disk, path: str) -> None:
+def test_truncated_entries_do_not_reappear_after_reopening(disk: Disk, path: str) -> None:
     index = make(disk, path)
     for i in range(10):
         index.append(BASE + i, 5000 * (i + 1))
@@ -152,7 +152,7 @@ def test_loaded_indexes_stay_within_their_bound(disk: Disk, path: str, tmp_path:
 
 
 @pytest.mark.parametrize("damage", [b"\xff" * 8, b"\0\0\0\x07\0\0\0\1" * 2, b"\1" * 13])
-def test_a_file_that_cannot_be_this_index_is_corrupt(disk: Disk, path: str, damage: bytes) -> None:
+def test_invalid_index_file_is_corrupt(disk: Disk, path: str, damage: bytes) -> None:
     disk.write_file_atomically(path, damage)
     with pytest.raises(CorruptIndex):
         make(disk, path, new=False).position_for(BASE)
@@ -196,7 +196,7 @@ def test_time_look_ups_across_file_and_tail(disk: Disk, path: str) -> None:
     cut=st.integers(0, 4000) | st.none(),
     probes=st.lists(st.integers(0, 200_000), min_size=1, max_size=20),
 )
-def test_look_ups_equal_a_walk_over_the_entries(
+def test_lookups_match_a_linear_search(
     steps: list[tuple[int, int]], writes: set[int], cut: int | None, probes: list[int]
 ) -> None:
     disk = MemoryDisk()

@@ -64,7 +64,7 @@ def test_ranges_that_overlap_are_found(
     assert [aborted.producer_id for aborted in found] == producers
 
 
-def test_a_copy_stays_as_it_was(disk: Disk, path: str) -> None:
+def test_copy_is_unaffected_by_truncation(disk: Disk, path: str) -> None:
     index = filled(disk, path)
     again = TransactionIndex(disk, path, exists=True)
     copy = index.copy()
@@ -104,7 +104,7 @@ def test_reset_removes_the_file(disk: Disk, path: str) -> None:
     assert not disk.exists(path)
 
 
-def test_a_cold_index_is_read_ahead_and_then_goes_on_in_memory(disk: Disk, path: str) -> None:
+def test_warmed_index_is_served_from_memory(disk: Disk, path: str) -> None:
     filled(disk, path)
     index = TransactionIndex(disk, path, exists=True)
     assert index.is_cold
@@ -115,7 +115,7 @@ def test_a_cold_index_is_read_ahead_and_then_goes_on_in_memory(disk: Disk, path:
     assert index.all() == ABORTED, "nobody reads the file again"
 
 
-def test_what_is_appended_while_a_thread_reads_is_not_lost(disk: Disk, path: str) -> None:
+def test_entry_appended_during_warming_is_kept(disk: Disk, path: str) -> None:
     filled(disk, path)
 
     class Slow:
