@@ -34,7 +34,7 @@ class KafkaLogs:
                 answer: dict[str, Any] = json.loads(line)
                 assert "error" not in answer, answer
                 return answer
-        raise AssertionError("Java has gone")
+        raise AssertionError("the Java process exited")
 
     def close(self) -> None:
         self._process.communicate(timeout=30)

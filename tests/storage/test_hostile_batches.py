@@ -63,5 +63,5 @@ def test_timestamp_lookup_skips_a_decompression_bomb_in_bounded_memory(bench: Lo
     peak = tracemalloc.get_traced_memory()[1]
     tracemalloc.stop()
     assert found is not None
-    assert found.offset == 1, "what can't be opened is passed over"
+    assert found.offset == 1, "the oversized batch must be skipped"
     assert peak < 4 * MIB

@@ -132,7 +132,7 @@ def test_blumfeld_reads_kafka_logs(
     theirs = kafka.ask("make", directory, seed, str(stop == "clean").lower())
     assert list(verify([str(directory)], lambda size: None)) == []
     if stop == "clean":
-        monkeypatch.setattr(Segment, "rebuild_indexes", lambda *_: pytest.fail("their indexes are good"))
+        monkeypatch.setattr(Segment, "rebuild_indexes", lambda *_: pytest.fail("Kafka's indexes must not be rebuilt"))
     log = open_log(directory, clean=stop == "clean")
     assert len(log.segments) > 3
     assert_same(theirs, log)
@@ -205,7 +205,7 @@ def test_dump_log_segments_reports_no_problems(tmp_path: Path, fate: str) -> Non
     assert f"lastOffset: {end - 1} " in output
     assert output.count("Dumping") > (4 if "compacted" in fate else 10)
     assert "coordinatorEpoch: 3" in output
-    assert "currentTxnFirstOffset: " in output, "of a producer's snapshot"
+    assert "currentTxnFirstOffset: " in output, "a producer snapshot must be dumped"
     if fate == "closed":
         for transaction in aborted:
             assert f"producerId: {transaction.producer_id} firstOffset: {transaction.first_offset} " in output

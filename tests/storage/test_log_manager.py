@@ -226,7 +226,7 @@ def test_queued_checkpoint_does_not_undo_a_later_change(office: Office, change: 
     log.advance_log_start_offset(5)
     log.flush()
     office.turn(MINUTE_MS)
-    assert late.given, "the checkpoints wait for a thread"
+    assert late.given, "checkpoint writes must be queued"
     if change == "truncate":
         log.truncate_to(6)
     else:
@@ -240,7 +240,7 @@ def test_queued_checkpoint_does_not_undo_a_later_change(office: Office, change: 
     assert everything(again)[0] == 0
     office.turn(MINUTE_MS)
     late.run()
-    assert "u 0 0" in office.file("recovery-point-offset-checkpoint"), "the next ones are written"
+    assert "u 0 0" in office.file("recovery-point-offset-checkpoint"), "later checkpoints must still be written"
 
 
 def test_late_checkpoint_write_does_not_overwrite_a_newer_one(office: Office) -> None:
@@ -342,7 +342,7 @@ def test_start_fails_if_the_only_directory_is_unreadable(office: Office) -> None
     with pytest.raises(StorageError, match=r"no directory in log\.dirs can be used"):
         office.open()
     office.disk.remove_tree(f"{office.roots[0]}/t-0/{5:020}.log")
-    assert office.open().get("t", 0) is not None, "the lock was given back"
+    assert office.open().get("t", 0) is not None, "the lock must have been released"
 
 
 @pytest.mark.parametrize("is_clean", [True, False])

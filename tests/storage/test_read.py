@@ -75,7 +75,7 @@ def test_batch_that_reaches_the_upper_bound_is_excluded(bench: LogBench) -> None
         assert result.next_offset == upper - upper % 5
         assert ranges(result.records) == [(i, i + 4) for i in range(0, upper - upper % 5, 5)]
     assert bench.read(20, upper=20).error is ErrorCode.NONE
-    assert bench.read(25, upper=20).error is ErrorCode.NONE, "beyond what is committed, but not beyond the log"
+    assert bench.read(25, upper=20).error is ErrorCode.NONE, "an offset above the bound but within the log is valid"
 
 
 def test_a_log_is_read_through_by_next_offset(bench: LogBench) -> None:

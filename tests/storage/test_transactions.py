@@ -123,7 +123,7 @@ def test_a_marker_that_does_not_raise_the_epoch_is_late_under_transaction_versio
 
     assert end_with(3) is ErrorCode.INVALID_PRODUCER_EPOCH
     assert end_with(4) is ErrorCode.NONE
-    assert end_with(4) is ErrorCode.NONE, "the coordinator asks again where it heard no answer"
+    assert end_with(4) is ErrorCode.NONE, "a retried marker must be accepted"
     write(bench, 1, 0, epoch=4)
     assert end_with(4) is ErrorCode.INVALID_PRODUCER_EPOCH
 
@@ -136,7 +136,7 @@ def test_batch_of_a_finished_transaction_is_not_a_duplicate_in_the_next(bench: L
         return batch(producer_id=1, producer_epoch=0, base_sequence=sequence, transactional=True)
 
     assert bench.append(sent(0)).base_offset == 0
-    assert bench.append(sent(0)).duplicate, "asked again while the transaction is open"
+    assert bench.append(sent(0)).duplicate, "a retry within the open transaction is a duplicate"
     end(bench, 1, commit=commit)
     assert bench.try_append(sent(0)).error is ErrorCode.INVALID_TXN_STATE
     assert bench.append(sent(1)).base_offset == 2
@@ -206,7 +206,7 @@ def test_unverified_transaction_is_rejected_when_verification_is_enabled(bench: 
     assert guard is not None
     assert bench.log.producers.start_verification(1, 0, 5, 0) is guard
     bench.append(bytearray(data), verification=guard)
-    assert bench.log.producers.start_verification(1, 0, 4, 0) is None, "the open transaction speaks for itself"
+    assert bench.log.producers.start_verification(1, 0, 4, 0) is None, "an open transaction needs no verification"
     write(bench, 1, 4)
     end(bench, 1, commit=True)
     stale = batch(b"a", producer_id=1, producer_epoch=0, base_sequence=5, transactional=True)
@@ -231,7 +231,7 @@ def test_transaction_version_2_requires_sequence_0_in_each_transaction(bench: Lo
     assert states.start_verification(1, 0, 0, 0, bumped=True) is guard
     bench.append(first, verification=guard)
     end(bench, 1, epoch=1, commit=True, transaction_version=2)
-    assert states.start_verification(1, 1, 0, 0, bumped=True) is not None, "another transaction, another word"
+    assert states.start_verification(1, 1, 0, 0, bumped=True) is not None, "each transaction needs its own verification"
 
 
 def test_late_marker_keeps_the_verification_of_the_next_transaction(bench: LogBench) -> None:

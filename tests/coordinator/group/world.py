@@ -1,7 +1,7 @@
 """A harness for the group state machine, with an in-memory log, a manual clock and request helpers.
 
 Example:
-    world = World()
+    world = GroupHarness()
     ada, bob = world.stable("g", "ada", "bob")
     world.advance(10_001)
     bob.heartbeat().assert_error(ErrorCode.UNKNOWN_MEMBER_ID)

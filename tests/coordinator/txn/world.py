@@ -1,7 +1,7 @@
 """A harness for the transaction state machine, with an in-memory log, a manual clock and fake producers.
 
 Example:
-    world = World()
+    world = TransactionHarness()
     ada = world.producer("ada").ready()
     ada.add("orders-0").ok()
     ada.commit().ok()  # writes the markers immediately by default

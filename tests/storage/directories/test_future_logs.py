@@ -79,7 +79,7 @@ def test_longest_of_duplicate_logs_becomes_current(two: Office) -> None:
     chosen = two.manager.create("t", 0, ID_A, directory_id=second.id, holds_data=True)
     assert everything(chosen) == [*range(6)]
     other = two.manager.futures.get("t", 0)
-    assert other is not None, "it is where the partition was about to go"
+    assert other is not None, "the other log must become the future log"
     assert everything(other) == [*range(5)]
 
 
@@ -139,4 +139,6 @@ def test_new_logs_use_the_preferred_directory_and_avoid_cordoned_ones(two: Offic
     first, second = two.restart().directories
     assert {two.manager.create("t", number, ID_A).home for number in range(1, 5)} == {second}
     two.properties["cordoned.log.dirs"] = "*"
-    assert {log.home.path for log in (two.restart().create("t", 9, ID_A),)} == {first.path}, "there must be one"
+    assert {log.home.path for log in (two.restart().create("t", 9, ID_A),)} == {first.path}, (
+        "all directories are cordoned"
+    )

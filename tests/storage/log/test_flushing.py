@@ -214,7 +214,7 @@ def test_concurrent_waiters_share_one_sync(
         later.append(commit.request(bench.log, number))
     assert not first.done()
     gated.gate.release(2)
-    assert first.result(PATIENCE_S) == 1, "the sync that was under way when they came does not count for the others"
+    assert first.result(PATIENCE_S) == 1, "a running sync must not cover later appends"
     assert [future.result(PATIENCE_S) for future in later] == [11] * 10
     assert gated.syncs == 2
     assert commit.request(bench.log, 11).done()
@@ -241,7 +241,7 @@ def test_cancelled_waiter_does_not_block_the_others(
     bench.fill(1)
     first = commit.request(bench.log, 1)
     assert gated.waiting.wait(PATIENCE_S)
-    assert not first.cancel(), "its flush is under way"
+    assert not first.cancel(), "a running flush cannot be cancelled"
     bench.fill(2)
     given_up, patient = commit.request(bench.log, 2), commit.request(bench.log, 3)
     assert given_up.cancel()

@@ -43,7 +43,7 @@ def test_nothing_is_on_disk_before_the_first_record(bench: LogBench, use: Callab
         (lambda bench: bench.follow(batch(b"a", base_offset=FAR)), [FAR]),
         (lambda bench: bench.log.truncate_and_start_at(1000), []),
     ],
-    ids=["leader", "follower", "beyond what a segment holds", "starts elsewhere"],
+    ids=["leader", "follower", "offset beyond the segment range", "new start offset"],
 )
 @pytest.mark.parametrize("stop", ["restart", "reopen"])
 def test_first_write_creates_the_log(

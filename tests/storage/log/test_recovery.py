@@ -108,7 +108,7 @@ def test_corruption_below_the_recovery_point_is_an_error_with_a_hint(bench: LogB
     bench.overwrite(FIRST, 4500, b"\xff")
     with pytest.raises(CorruptLog, match=r"Offsets 4 to 9 had been flushed.*another replica"):
         bench.open(recovery_point=10)
-    assert bench.disk.size(f"{bench.directory}/{FIRST}") == 10_000, "nothing was cut"
+    assert bench.disk.size(f"{bench.directory}/{FIRST}") == 10_000, "the file must not be truncated"
     assert bench.open(recovery_point=4).log_end_offset == 4
 
 

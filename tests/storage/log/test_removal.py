@@ -116,7 +116,7 @@ def test_log_start_offset_survives_a_restart(segmented: LogBench) -> None:
     segmented.restart(log_start_offset=5)
     assert segmented.log.log_start_offset == 5
     segmented.restart(log_start_offset=0)
-    assert segmented.log.log_start_offset == 3, "the first segment says so"
+    assert segmented.log.log_start_offset == 3, "the first segment's base offset is the minimum"
 
 
 def test_read_from_a_deleted_segment_is_out_of_range(segmented: LogBench) -> None:

@@ -67,7 +67,7 @@ def test_cold_lookup_does_not_read_on_the_event_loop(
     log = cold.log
 
     def refuse(*_: object) -> bytes:
-        raise AssertionError("the event loop would wait for the device")
+        raise AssertionError("the event loop would block on the disk")
 
     with monkeypatch.context() as patched:
         patched.setattr(FaultyFile, "read_at", refuse)
@@ -81,7 +81,7 @@ def test_max_timestamps_found_by_the_thread_are_cached(cold: LogBench) -> None:
     assert [segment.known_max_timestamp for segment in cold.log.segments[:3]] == [NOW + 20, NOW + 30, NOW + 40]
     cold.append(timed(70))
     assert cold.look_up(None) is not None
-    assert offset_of(cold.log.offset_for_timestamp(NOW + 71)) is None, "nothing has to be read for that"
+    assert offset_of(cold.log.offset_for_timestamp(NOW + 71)) is None, "the cached timestamps must suffice"
 
 
 def test_inline_and_threaded_lookups_match_the_model() -> None:
@@ -132,7 +132,7 @@ def test_compressed_batch_is_decompressed_in_a_thread(warm: LogBench, codec: Cod
     warm.append(timed(10, 20, codec=codec))
     warm.append(timed(30))
     assert offset_of(work(warm.log.offset_for_timestamp(NOW + 11))()) == 1
-    assert offset_of(warm.log.offset_for_timestamp(NOW + 21)) == 2, "it is passed by unopened"
+    assert offset_of(warm.log.offset_for_timestamp(NOW + 21)) == 2, "the compressed batch must be skipped by its header"
 
 
 def test_batch_with_many_records_is_decoded_in_a_thread(warm: LogBench) -> None:
@@ -169,9 +169,9 @@ def test_concurrent_appends_and_rolls_do_not_change_the_result(cold: LogBench) -
     cold.configure(segment_bytes=2000)
     for _ in range(8):
         cold.append(timed(70))
-    assert cold.log.segments[4].base_offset > 10, "the segment that was active has grown before it was sealed"
+    assert cold.log.segments[4].base_offset > 10, "the active segment must have grown before it rolled"
     assert offset_of(work(first)()) == 7
-    assert offset_of(work(later)()) is None, "there was none when it was asked"
+    assert offset_of(work(later)()) is None, "no record matched when the lookup began"
     assert offset_of(work(largest)()) == 7
     assert cold.log.segments[3].known_max_timestamp == NOW + 70
 
@@ -183,7 +183,7 @@ def test_concurrent_truncation_gives_offset_not_available(cold: LogBench) -> Non
         assert work(result)().error is ErrorCode.OFFSET_NOT_AVAILABLE
     found = cold.look_up(None)
     assert found is not None
-    assert found.offset == 1, "nothing of what was cut is remembered"
+    assert found.offset == 1, "truncated timestamps must not stay cached"
     assert not cold.log.offline
 
 
@@ -202,7 +202,7 @@ def test_concurrent_retention_gives_offset_not_available(cold: LogBench, files: 
     if files == "gone":
         cold.log.home.empty_trash(NOW + 5000)
     assert work(taken)().error is ErrorCode.OFFSET_NOT_AVAILABLE
-    assert work(left)().error is ErrorCode.OFFSET_NOT_AVAILABLE, "all segments are looked at"
+    assert work(left)().error is ErrorCode.OFFSET_NOT_AVAILABLE, "the lookup depends on all segments"
     assert not cold.log.offline
     found = cold.look_up(NOW)
     assert found is not None

@@ -31,7 +31,7 @@ def test_truncation_into_an_offset_gap(bench: LogBench) -> None:
     bench.follow(batch(b"a", base_offset=0))
     bench.follow(batch(b"b", base_offset=20))
     bench.log.truncate_to(10)
-    assert bench.log.log_end_offset == 1, "where the records end, not in the gap"
+    assert bench.log.log_end_offset == 1, "the log must end after its last record"
     assert bench.read_all() == [0]
     bench.follow(batch(b"b", base_offset=20))
     assert bench.read_all() == [0, 20]
@@ -179,7 +179,7 @@ def test_flush_interrupted_by_a_truncation_keeps_the_recovery_point(bench: LogBe
     log.flush()
     assert (log.log_end_offset, log.recovery_point) == (3, 0)
     log.flush(2)
-    assert log.recovery_point == 2, "what is below it was synced, by a flush that began afterwards"
+    assert log.recovery_point == 2, "a flush that starts after the truncation counts"
 
 
 @pytest.mark.parametrize("stop", ["restart", "reopen"])

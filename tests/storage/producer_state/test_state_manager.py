@@ -182,7 +182,7 @@ def test_corrupt_snapshot_is_skipped(bench: LogBench) -> None:
     bench.overwrite("00000000000000000008.snapshot", 20, b"\xff")
     bench.open(clean=True)
     assert bench.log.producers.by_id[1].last_sequence == 7
-    assert bench.append(sent(5)).duplicate, "it was built from the batches again"
+    assert bench.append(sent(5)).duplicate, "the state must be rebuilt from the batches"
 
 
 def test_snapshots_are_written_on_roll_and_close(bench: LogBench) -> None:
@@ -213,4 +213,4 @@ def test_marker_is_read_with_or_without_headers() -> None:
 
     for kind, aborted in ((0, True), (1, False)):
         assert read(kind) == read(kind, headers=(Header("added", None),)) == (aborted, 9, NOW)
-    assert read(2) is None, "no marker, if as long as one"
+    assert read(2) is None, "another control type of the same size is not a marker"

@@ -112,7 +112,7 @@ def test_warmed_index_is_served_from_memory(disk: Disk, path: str) -> None:
     assert not index.is_cold
     assert (index.reaches(41), index.reaches(42)) == (True, False)
     disk.remove(path)
-    assert index.all() == ABORTED, "nobody reads the file again"
+    assert index.all() == ABORTED, "the file must not be read again"
 
 
 def test_entry_appended_during_warming_is_kept(disk: Disk, path: str) -> None:

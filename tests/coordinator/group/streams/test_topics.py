@@ -76,7 +76,7 @@ def test_unsatisfiable_topology_is_rejected(given: Given) -> None:
 
 
 def story(random: Random) -> tuple[str, Given, dict[str, int]]:
-    """Return a random, possibly invalid topology as Java input line and as request, with the topics' partition counts."""
+    """Return a random, possibly invalid topology as Java input and as request, with the partition counts."""
     sizes = {f"t{n}": random.choice((1, 2, 3, 3, 3)) for n in range(random.randint(1, 4))}
     count = random.choice((1, 2, 3, 5, 14))
     internal = [f"r{n}" for n in range(random.randint(0, count))]
