@@ -239,11 +239,6 @@ class Connection(asyncio.BufferedProtocol):
         return not self.closing and not self._has_ended and bool(self._replies or self._arrived or not self._funded)
 
     @property
-    def missing_bytes(self) -> int:
-        """What is still to come of the request that is being received."""
-        return 0 if self._frame is None else self._expected - self._filled
-
-    @property
     def peer(self) -> Peer | None:
         return getattr(self, "_peer", None)
 

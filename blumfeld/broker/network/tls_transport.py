@@ -18,7 +18,6 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
-from blumfeld.env.low_water import LowWater
 from blumfeld.security.principal import ANONYMOUS
 from blumfeld.security.tls.failures import BROKEN_OFF
 
@@ -33,8 +32,6 @@ MOST_UNSENT_BYTES: Final = 256 << 10
 """What may wait for a peer that does not read: unlike on plain TCP it is in our memory."""
 RECORD_BYTES: Final = 16 << 10
 """The most that TLS encrypts in one piece."""
-MOST_HELD_BYTES: Final = 19 << 10
-"""What OpenSSL may have of a record whose end is still to come: 16 KiB, and up to 2 KiB around them."""
 MOST_NOTICES_BYTES: Final = 16 << 10
 """What TLS itself may have to say before an answer takes it along: 600 changes of keys that the peer has asked for."""
 NOTHING: Final = memoryview(b"")
@@ -48,7 +45,6 @@ class Encrypted(asyncio.BufferedProtocol, asyncio.Transport):
         self._encryption = encryption
         self._make = make
         self._socket: asyncio.Transport
-        self._arrivals: LowWater
         self._above: Connection | None = None
         self._tls: ssl.SSLObject | None = None
         self._read: Callable[[], bytes]  # the next record; empty once the peer has said that it sends no more
@@ -66,7 +62,6 @@ class Encrypted(asyncio.BufferedProtocol, asyncio.Transport):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._socket = cast("asyncio.Transport", transport)  # uvloop's is one in all but name
-        self._arrivals = LowWater(transport)
         if not self._encryption.begin(self, self._socket):
             self.abort()
 
@@ -85,8 +80,6 @@ class Encrypted(asyncio.BufferedProtocol, asyncio.Transport):
             self._deliver()
         if self._outgoing.pending > MOST_NOTICES_BYTES:
             self.abort()
-        if not self._is_closing:
-            self._arrivals.expect(0 if self._is_paused else self._above.missing_bytes - MOST_HELD_BYTES)
 
     def eof_received(self) -> bool:
         if self._above is None:
@@ -97,7 +90,6 @@ class Encrypted(asyncio.BufferedProtocol, asyncio.Transport):
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._is_closing = True
-        self._arrivals.close()
         above, self._above = self._above, None
         if above is None:
             self._encryption.finish(self)

@@ -19,7 +19,6 @@ import pytest
 from blumfeld.broker.network import tls_listener
 from blumfeld.broker.network import tls_transport as encrypted
 from blumfeld.config.sources import load
-from blumfeld.env import low_water
 from blumfeld.protocol.messages.list_groups import ListGroupsResponse
 from tests.broker.scene import PATIENCE_S, Scene, correlation_ids, is_closed, list_groups, produce
 from tests.certificates import HERE, Certificates
@@ -94,10 +93,7 @@ class ByHand:
         return self.outgoing.read()
 
 
-async def test_a_request_may_come_in_any_pieces(
-    scene: Encrypted, certificates: Certificates, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(low_water, "PATIENCE_S", 3600)  # nothing is waited for that does not come
+async def test_a_request_may_come_in_any_pieces(scene: Encrypted, certificates: Certificates) -> None:
     await scene.serve(certificates)
     client = ByHand(*await scene.connect(), certificates)
     await client.answer(client.tls.do_handshake)
@@ -120,7 +116,7 @@ async def test_who_says_goodbye_within_a_request_is_let_go(scene: Encrypted, cer
     client = ByHand(*await scene.connect(), certificates)
     await client.answer(client.tls.do_handshake)
     client.writer.write(client.encrypted(produce(1, padding=1_000_000)[:50_000], 1024))
-    await scene.until(lambda: any(each.missing_bytes for each in scene.listener._connections))
+    await scene.until(lambda: any(each._frame is not None for each in scene.listener._connections))
     with suppress(ssl.SSLWantReadError):
         client.tls.unwrap()
     client.writer.write(client.outgoing.read())  # and the socket stays open
