@@ -30,11 +30,7 @@ class Threads(Protocol):
         ...
 
     def expect_much(self) -> None:
-        """Tune the process for heavy load, where the OS supports it.
-
-        The calling thread gets short time slices so that it runs sooner after waking, and large freed memory blocks are
-        returned to the OS.
-        """
+        """Prepare for heavy load: return large freed memory blocks to the OS, where it supports that."""
         ...
 
 
@@ -57,9 +53,7 @@ class RealThreads:
 
     def expect_much(self) -> None:
         from blumfeld.env.allocator import give_back_large_blocks
-        from blumfeld.env.slices import ask_for_short_slices
 
-        ask_for_short_slices()
         give_back_large_blocks()
 
 
