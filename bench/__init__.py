@@ -1,1 +1,1 @@
-"""Benchmarks, beside Apache Kafka in the same run where there is Java."""
+"""Benchmarks of Blumfeld, compared with Apache Kafka in the same run if Java is available."""

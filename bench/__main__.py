@@ -1,9 +1,10 @@
-"""`python -m bench [NAME] [options]`: one benchmark, or several.
+"""Runs one or several benchmarks: `python -m bench [NAME] [options]`.
 
-NAME is broker, tls, topics, neighbours, cluster, scale, transactions, settling, protocol, storage, floor, client,
-fixture, kit, meter, or all. Without a name: all that the goals of one broker are about (broker, topics, protocol).
-Options go to the benchmark that is named; `--help` after a name says which it has. Without a name, and with `all`,
-there are those that the benchmarks beside Apache Kafka have in common: `--alone`, `--range`, `--patience SECONDS`.
+NAME is broker, tls, topics, neighbours, cluster, scale, transactions, rebalance, protocol, storage, overhead, client,
+fixture, snapshots, metrics, or all. Without a name, the single-broker benchmarks run (broker, topics, protocol).
+
+`python -m bench NAME --help` lists the options of one benchmark. Without a name, or with `all`, only the common options
+are accepted: `--alone`, `--range` and `--patience SECONDS`.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ ONE_BROKER = ("broker", "topics", "protocol")
 
 
 def run(name: str, arguments: list[str]) -> int:
-    """Run one benchmark by name, as if it had been called by itself."""
+    """Run one benchmark with the given command-line arguments, and return its exit code."""
     print(f"\n## {name}\n", flush=True)
     sys.argv = [f"bench {name}", *arguments]
     code: int | None = importlib.import_module(f"bench.{name}").main()
@@ -28,7 +29,7 @@ def run(name: str, arguments: list[str]) -> int:
 
 
 def main(arguments: list[str]) -> int:
-    """Run what is asked for; exit code."""
+    """Run the selected benchmarks and return the highest exit code."""
     name, rest = (arguments[0], arguments[1:]) if arguments and not arguments[0].startswith("-") else ("", arguments)
     if name in BESIDE_KAFKA + BY_THEMSELVES:
         return run(name, rest)
@@ -37,7 +38,7 @@ def main(arguments: list[str]) -> int:
         return 2
     parser = argparse.ArgumentParser(prog="bench", description=__doc__)
     add_common(parser)
-    parser.parse_args(rest)  # what is wrong is said before anything is measured
+    parser.parse_args(rest)  # Report invalid options before measuring anything.
     names = ONE_BROKER if not name else BESIDE_KAFKA + BY_THEMSELVES
     return max(run(each, rest if each in BESIDE_KAFKA else []) for each in names)
 

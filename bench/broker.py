@@ -1,8 +1,8 @@
-"""One broker beside Apache Kafka: start-up, memory, latency, throughput, CPU per MiB; with data on disk.
+"""Compares one broker with Apache Kafka: startup time, memory, latency, throughput and CPU per MiB.
 
-Starts come first, each from a fresh directory, one peer at a time. Then both peers run, are warmed up (a JVM
-compiles what it has run often), and take turns at each load, so that both see the same machine: what shakes it, shakes
-both. Medians and ratios are printed.
+Startup is measured first, one broker at a time, each with a fresh data directory. Then both brokers run, warm up (for
+the JVM's compiler), and alternate on each workload, so that machine noise affects both alike. The output has medians
+and ratios.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _PRODUCE_CPU, _CONSUME_CPU = at_most(1.0), at_most(0.25)
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """Records of one size to a topic of so many partitions."""
+    """A workload: the record size, partition count and record count, and the goals for it."""
 
     size: int
     partitions: int
@@ -60,7 +60,7 @@ LOADS = (
 
 @dataclass(frozen=True, slots=True)
 class Effort:
-    """How much is measured."""
+    """The number of repetitions and the size of the workloads."""
 
     starts: int = 5
     repeats: int = 5
@@ -69,7 +69,7 @@ class Effort:
 
 
 def measure(makers: Mapping[str, MakePeer], effort: Effort, machine: Machine) -> Figures:
-    """All figures of all peers."""
+    """Run all measurements for all brokers."""
     figures = Figures(list(makers))
     with TemporaryDirectory(prefix="bench-") as directory:
         home = Path(directory)
@@ -90,8 +90,7 @@ def measure(makers: Mapping[str, MakePeer], effort: Effort, machine: Machine) ->
 
 
 def measure_starts(makers: Mapping[str, MakePeer], figures: Figures, starts: int, home: Path, machine: Machine) -> None:
-    """Start-up and what an idle broker needs. A first start of each is not counted: it may have files to read from the
-    device, and modules to compile."""
+    """Measure startup and idle resource use. Each broker's first start only warms the caches and is not counted."""
     for make in makers.values():
         _one_start(make, home)
     for number in range(starts):
@@ -124,7 +123,7 @@ def measure_loads(
     machine: Machine,
     loads: Sequence[Load] = LOADS,
 ) -> None:
-    """Every load once for every peer."""
+    """Run every workload once against every broker."""
     pids = [pid for peer in running.values() for pid in peer.pids]
     for name, peer in _in_turn(running, repeat):
         figures.add_all(name, machine.undisturbed(partial(_latencies, peer, scale), pids))
@@ -134,7 +133,7 @@ def measure_loads(
 
 
 def warm_up(peer: Peer, effort: Effort, loads: Sequence[Load] = LOADS) -> None:
-    """All loads, again and again, for a while; at least once each."""
+    """Repeat all workloads for the warm-up period, and at least once each."""
     servers = peer.bootstrap_servers
     load.create_topic(servers, "latency", 1)
     load.ack_latencies(servers, "latency", count=max(int(3000 * effort.scale), 100))
@@ -150,7 +149,7 @@ def warm_up(peer: Peer, effort: Effort, loads: Sequence[Load] = LOADS) -> None:
 
 
 def _in_turn(running: Mapping[str, Peer], repeat: int) -> Iterator[tuple[str, Peer]]:
-    """Each peer once, with a pause before it; who is first, changes."""
+    """Yield each broker after a short pause, reversing the order on every other repetition."""
     names = list(running)
     for name in names if repeat % 2 == 0 else reversed(names):
         time.sleep(PAUSE_S)
@@ -193,7 +192,6 @@ def _progress(what: str) -> None:
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Measure and print the table."""
     parser = argparse.ArgumentParser(prog="bench broker", description=__doc__)
     usual = Effort()
     parser.add_argument("--starts", type=int, default=usual.starts, help="how often each peer is started")

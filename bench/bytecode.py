@@ -1,7 +1,7 @@
-"""Modules that are compiled once, as they are where a package was installed.
+"""Enables the bytecode cache for child processes, as in an installed package.
 
-Where the environment forbids to keep bytecode, each process would compile them all again, a broker for 0.4 s. It is
-kept in a directory of the user's cache then.
+With PYTHONDONTWRITEBYTECODE set, every broker process would spend 0.4 s compiling. In that case the bytecode is stored
+in the user's cache directory.
 """
 
 from __future__ import annotations
@@ -14,6 +14,6 @@ CACHE = "PYTHONPYCACHEPREFIX"
 
 
 def keep_bytecode() -> None:
-    """Let the interpreters that are started from here on keep compiled modules."""
+    """Make Python processes that start from now on cache their bytecode."""
     if os.environ.pop(FORBIDDEN, None):
         os.environ.setdefault(CACHE, str(Path.home() / ".cache" / "blumfeld-bench"))

@@ -1,8 +1,8 @@
-"""How much of each record's time is the client's: what a broker that costs nothing would leave of the loads.
+"""Measures the client's share of the time per record, which bounds the throughput of any broker.
 
-`python -m bench client`. The loads of `bench broker` run against one broker. The program's thread hands records over or
-takes them one by one, librdkafka's threads do the rest: no broker can make a load faster than the busier of the two,
-nor than both together on all processors. Linux only.
+Run it with `python -m bench client` (Linux only). It runs the workloads of `bench broker` against one broker. The
+application thread passes records one by one, and librdkafka's threads do the rest. No broker can make a workload faster
+than the busier of the two, or than both together spread over all CPUs.
 """
 
 from __future__ import annotations
@@ -23,8 +23,7 @@ from bench.peers.processes import cpu_seconds
 
 
 class Shares(NamedTuple):
-    """Microseconds for each record: by the clock, and of CPU in the program's thread, in librdkafka's and in the
-    broker."""
+    """Microseconds per record: elapsed time, and CPU time of the application thread, librdkafka and the broker."""
 
     elapsed: float
     program: float
@@ -33,12 +32,12 @@ class Shares(NamedTuple):
 
     @property
     def bound(self) -> float:
-        """What is left by the clock if the broker costs nothing."""
+        """The elapsed time per record if the broker needed no time at all."""
         return max(self.program, self.librdkafka, (self.program + self.librdkafka) / (os.cpu_count() or 1))
 
 
 def shares(run: Callable[[], float], count: int, pid: int) -> Shares:
-    """Run a load that returns its records a second."""
+    """Run a workload that returns its records per second, and return the time per record of each component."""
     program, client, broker = time.thread_time(), time.process_time(), cpu_seconds(pid)
     rate = run()
     program, client = time.thread_time() - program, time.process_time() - client
@@ -47,7 +46,6 @@ def shares(run: Callable[[], float], count: int, pid: int) -> Shares:
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Measure and print the table."""
     parser = argparse.ArgumentParser(prog="bench client", description=__doc__)
     parser.add_argument("--repeats", type=int, default=3, help="how often each load is run, after a first time")
     parser.add_argument("--scale", type=float, default=1.0, help="size of the loads; 1.0 is the full one")

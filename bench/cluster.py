@@ -1,7 +1,7 @@
-"""Three nodes, every record on three of them: start-up, latency and throughput with acks=all, memory; failover.
+"""Measures three nodes with replication factor 3: startup, acks=all latency and throughput, memory and failover.
 
-Both clusters are never up at once (six brokers on a small machine would measure the machine). Failover comes last, on
-one cluster of each peer; `failover.py` says what is done there.
+Only one cluster runs at a time, because six brokers would overload a small machine. The failover scenarios of
+`failover.py` run last, on one cluster per broker implementation.
 """
 
 from __future__ import annotations
@@ -33,18 +33,18 @@ SIZE = 1024
 
 @dataclass(frozen=True, slots=True)
 class Effort:
-    """How much is measured."""
+    """The number of rounds and the size of the workloads."""
 
     rounds: int = 3
     scale: float = 1.0
     kills: int = 10
-    """Rounds of each failover scenario, of our nodes."""
+    """The number of rounds of each failover scenario for Blumfeld."""
     other_kills: int = 2
-    """The same of others, which take ten times as long."""
+    """The number of rounds for Apache Kafka, whose failovers take about ten times as long."""
 
 
 def measure(makers: Mapping[str, MakePeer], effort: Effort, machine: Machine) -> Figures:
-    """All figures of all peers, a fresh cluster in each round."""
+    """Run all measurements for all broker implementations, with a fresh cluster in each round."""
     figures = Figures(list(makers))
     for number in range(effort.rounds):
         for name, make in makers.items():
@@ -91,7 +91,6 @@ def _progress(what: str) -> None:
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Measure and print the table."""
     usual = Effort()
     parser = argparse.ArgumentParser(prog="bench cluster", description=__doc__)
     parser.add_argument("--rounds", type=int, default=usual.rounds)

@@ -1,7 +1,7 @@
-"""Compaction: how fast, and what appends beside it feel of it. A part of `python -m bench storage`.
+"""Measures compaction throughput and its effect on append latency, as part of `python -m bench storage`.
 
-Appends go to another log of the same process, one every 0.3 ms, by turns alone and while a round runs in a thread as
-the broker runs it. Of each figure the best of a few rounds counts.
+Another log in the same process receives an append every 0.3 ms, both alone and while a compaction round runs in a
+thread, as it does in the broker. Each result is the best of a few rounds.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _ROUNDS = 3
 
 
 def dirty_log(root: str, record_bytes: int, total_bytes: int, home: LogDirectory | None = None) -> Log:
-    """A log of that size in which few of many records are the newest of their key."""
+    """Create a log of `total_bytes` in which most records are superseded by newer ones with the same key."""
     config = LogConfig(cleanup_policy=("compact",), segment_bytes=32 << 20, message_timestamp_type="LogAppendTime")
     log = Log.open(f"{root}/dirty{record_bytes}-0", config, RealDisk(), CLOCK, home=home)
     chance = random.Random(1)
@@ -51,7 +51,7 @@ def dirty_log(root: str, record_bytes: int, total_bytes: int, home: LogDirectory
 
 
 def compact(log: Log) -> tuple[Result, float]:
-    """A round as the cleaner runs it: (what it did, seconds)."""
+    """Run one compaction round as the log cleaner does, and return its result and duration in seconds."""
     now_ms = CLOCK.time_ms()
     due = assess(log, 0, now_ms)
     assert due is not None
@@ -67,7 +67,7 @@ def compact(log: Log) -> tuple[Result, float]:
 
 
 def append_latencies(log: Log, while_true: Callable[[], bool]) -> list[float]:
-    """Microseconds of each append, in order of size."""
+    """Append while `while_true` returns true, and return the sorted latencies in microseconds."""
     data = build_batch([Record(0, CLOCK.time_ms(), b"k", bytes(_BATCH_BYTES))])
     found = []
     while while_true():
@@ -105,7 +105,7 @@ def discard(log: Log) -> None:
 
 
 def run(root: str) -> None:
-    """Measure in `root` and tell."""
+    """Run the compaction benchmarks in the directory `root` and print the results."""
     for record_bytes, total in ((1_000, 200 << 20), (100, 60 << 20)):
         speeds = []
         for _ in range(_ROUNDS):

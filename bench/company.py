@@ -1,9 +1,7 @@
-"""Heavy neighbours of a good client: each a process of its own that asks a broker for much, over bare sockets.
+"""Generates the noisy-neighbour workloads, each in its own process and mostly over raw sockets.
 
-`python -m bench.company NAME SERVERS SCALE` prints a line when it is under way, and goes on until it is ended; one that
-has only so much to do prints a second line when all is done.
-
-Owns what is asked, never what it costs others: `neighbours.py` measures that.
+`python -m bench.company NAME SERVERS SCALE` prints a line once the workload has started and runs until it is killed. A
+finite workload prints a second line when it is done. `neighbours.py` measures the effect on other clients.
 """
 
 from __future__ import annotations
@@ -33,17 +31,17 @@ from blumfeld.protocol.schema import Request
 REPLAYED, REPLAYED_PARTITIONS = "replayed", 50
 COMPRESSED, COMPRESSED_RECORDS, FIRST_TIMESTAMP = "compressed", 200_000, 1_700_000_000_000
 GROUP = f"company-{os.getpid()}"
-"""Of this process alone: who was ended is a member of its own for a minute yet."""
+"""A group ID unique to this process, because killed members stay in their group for another minute."""
 TIMEOUT_S: Final = 120.0
 SESSION_MS: Final = 60_000
 REBALANCED_EVERY_S: Final = 1.0
-"""All peers have the same to do: who is quicker has no more of it."""
+"""A fixed rebalance interval, so that a faster broker does not get more work."""
 ALL_TOPICS = framed(MetadataRequest(topics=None, allow_auto_topic_creation=False), 12, 1)
 NOT_YET = {ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, ErrorCode.COORDINATOR_NOT_AVAILABLE, ErrorCode.NOT_COORDINATOR}
 
 
 def replay(servers: str, scale: float) -> None:
-    """Two consumers read everything from the start, again and again."""
+    """Make two consumers read the whole topic from the beginning, repeatedly."""
 
     def read_all() -> None:
         consumer = Consumer({"bootstrap.servers": servers, **CONSUMER, "enable.partition.eof": True})
@@ -57,12 +55,12 @@ def replay(servers: str, scale: float) -> None:
 
 
 def metadata(servers: str, scale: float) -> None:
-    """Four connections ask for all topics, again and again."""
+    """Make four connections request the metadata of all topics, repeatedly."""
     _repeat([_asking(Raw(servers, TIMEOUT_S), lambda: ALL_TOPICS) for _ in range(4)])
 
 
 def storm(servers: str, scale: float) -> None:
-    """Eight connections ask for all topics, a thousand times each, and go."""
+    """Make eight connections pipeline 1,000 Metadata requests each and then disconnect."""
     connections = [Raw(servers, TIMEOUT_S) for _ in range(8)]
     _under_way()
     for connection in connections:
@@ -72,7 +70,7 @@ def storm(servers: str, scale: float) -> None:
 
 
 def greed(servers: str, scale: float) -> None:
-    """Thirty-two connections ask sixteen times for 64 MiB each, and read nothing."""
+    """Make 32 connections pipeline 16 fetches of 64 MiB each and never read the responses."""
     size = 64 << 20
     partitions = [
         FetchRequest.Topic.Partition(partition=p, fetch_offset=0, partition_max_bytes=size)
@@ -89,14 +87,14 @@ def greed(servers: str, scale: float) -> None:
 
 
 def members(servers: str, scale: float) -> None:
-    """A thousand members of one group join and sync, and do so again each second."""
+    """Make a group of 1,000 members rebalance once per second."""
     connections = [Raw(servers, TIMEOUT_S) for _ in range(max(int(1000 * scale), 2))]
     while connections[0].ask(FindCoordinatorRequest(key=GROUP), 2).error_code:
         time.sleep(0.05)
     ids = [""] * len(connections)
     while connections[0].ask(_join("nobody", ""), 3).error_code in NOT_YET:
         time.sleep(0.05)
-    ids = next_generation(connections, ids)  # a new group first waits for members, for 3 s in Apache Kafka
+    ids = next_generation(connections, ids)  # A new group first waits for members, 3 s in Apache Kafka.
     _under_way()
     due = time.monotonic()
     while True:
@@ -106,7 +104,7 @@ def members(servers: str, scale: float) -> None:
 
 
 def next_generation(connections: list[Raw], ids: list[str]) -> list[str]:
-    """All join and sync, each over a connection of its own; their member ids (empty ones before the first time)."""
+    """Join and sync all members, one per connection, and return their IDs. Pass empty IDs for new members."""
     while True:
         joined = ask_together(connections, [_join(GROUP, member_id) for member_id in ids], 3)
         assert not any(answer.error_code for answer in joined), joined[0]
@@ -125,7 +123,7 @@ def next_generation(connections: list[Raw], ids: list[str]) -> list[str]:
         errors = set(found)
         if errors == {ErrorCode.NONE}:
             return ids
-        # Some came after the others, perhaps so late that the first were given up.
+        # Some members joined late, and the earlier ones may have been removed.
         assert errors <= {ErrorCode.NONE, ErrorCode.REBALANCE_IN_PROGRESS, ErrorCode.UNKNOWN_MEMBER_ID}, errors
         ids = ["" if error == ErrorCode.UNKNOWN_MEMBER_ID else each for each, error in zip(ids, found, strict=True)]
 
@@ -142,14 +140,14 @@ def _join(group: str, member_id: str) -> JoinGroupRequest:
 
 
 def ask_together(connections: list[Raw], requests: list[Request], version: int) -> list[Any]:
-    """All ask before any answer is read: a group answers its members together."""
+    """Send all requests before reading any response, because a group responds to its members together."""
     for connection, request in zip(connections, requests, strict=True):
         connection.send(framed(request, version, 1))
     return [decoded(each.receive(), asked, version, 1) for each, asked in zip(connections, requests, strict=True)]
 
 
 def topics(servers: str, scale: float) -> None:
-    """A thousand topics of ten partitions each are created, as many at once as Apache Kafka takes."""
+    """Create 1,000 topics of ten partitions each, in batches that Apache Kafka accepts."""
     wanted = [
         CreateTopicsRequest.Topic(name=f"new-{n}", num_partitions=10, replication_factor=1, assignments=[], configs=[])
         for n in range(max(int(1000 * scale), 1))
@@ -163,7 +161,7 @@ def topics(servers: str, scale: float) -> None:
 
 
 def search(servers: str, scale: float) -> None:
-    """Four connections look for offsets by time where batches are compressed."""
+    """Make four connections look up offsets by timestamp in compressed batches."""
     instants = count(1)
 
     def question() -> bytes:
@@ -184,7 +182,7 @@ def _asking(connection: Raw, question: Callable[[], bytes]) -> Callable[[], None
 
 
 def _repeat(acts: list[Callable[[], None]]) -> None:
-    """Each in a thread of its own, again and again, until this process is ended."""
+    """Call each function repeatedly in its own thread until the process is killed."""
 
     def repeat(act: Callable[[], None]) -> None:
         while True:
@@ -206,7 +204,7 @@ NEIGHBOURS: Mapping[str, Callable[[str, float], None]] = {
 
 
 def main() -> None:
-    """Be one of them."""
+    """Run the workload named on the command line."""
     name, servers, scale = sys.argv[1:]
     NEIGHBOURS[name](servers, float(scale))
     print("done", flush=True)

@@ -1,8 +1,8 @@
-"""What a producer notices when one of three nodes goes: the longest time between two acknowledgements.
+"""Measures failover as the longest gap between a producer's acknowledgements when one of three nodes stops.
 
-One record every 5 ms to one partition, idempotent, acks=all, `min.insync.replicas` 2, librdkafka with its defaults. The
-partition is placed so that the victim is what the scenario says: its leader, or a follower, with or without the active
-controller. After each round the victim is started again and is in sync before the next one.
+An idempotent librdkafka producer with default settings sends one record every 5 ms to one partition, with acks=all and
+`min.insync.replicas=2`. The partition is assigned so that the stopped node has the role that the scenario names. After
+each round the node restarts and rejoins the ISR.
 """
 
 from __future__ import annotations
@@ -31,26 +31,26 @@ T = TypeVar("T")
 
 NODES = (1, 2, 3)
 LEAD_IN_S = 1.0
-"""The producer is under way for so long before the victim goes."""
+"""How long the producer runs before the node is stopped."""
 RECOVERED_ACKS = 100
-"""Acknowledgements after the victim went, until a round is over."""
+"""The number of acknowledgements after the stop that ends a round."""
 SETTLE_S = 1.0
 GIVE_UP_S = 60.0
 
 
 class Scenario(NamedTuple):
-    """Who goes, and how."""
+    """The role of the node to stop, how it is stopped, and the goals."""
 
     name: str
     leads: bool
-    """Whether the victim leads the partition."""
+    """Whether the node is the partition leader."""
     controls: bool
-    """Whether it is the active controller."""
+    """Whether the node is the active controller."""
     kill: bool
-    """kill -9, or a controlled shutdown."""
+    """True for SIGKILL, False for a controlled shutdown."""
     median: float
     worst: float
-    """Goals, in seconds."""
+    """The goal for the worst round in seconds; `median` is the goal for the median round."""
 
 
 SCENARIOS = (
@@ -64,7 +64,7 @@ SCENARIOS = (
 
 
 def measure(figures: Figures, name: str, peer: Peer, rounds: int, scenarios: tuple[Scenario, ...] = SCENARIOS) -> None:
-    """All scenarios, `rounds` times each, on a cluster that is up."""
+    """Run each scenario `rounds` times on a running cluster."""
     number = 0
     for scenario in scenarios:
         gaps = []
@@ -82,7 +82,7 @@ def _add(figures: Figures, figure: str, name: str, values: list[float], goal: Go
 
 
 def one_round(peer: Peer, scenario: Scenario, topic: str) -> float:
-    """One victim; the longest pause in seconds. The cluster is whole again on return."""
+    """Stop one node, and return the longest gap between acknowledgements in seconds after the cluster has recovered."""
     servers = peer.bootstrap_servers
     controller = active_controller(servers)
     others = [node for node in NODES if node != controller]
@@ -126,7 +126,7 @@ async def _ask(servers: str, question: Callable[[ClusterClient], Awaitable[T]]) 
 
 
 async def _in_sync(client: ClusterClient, topic: str) -> bool:
-    """Return when the partition is led and every node is in sync."""
+    """Wait until the partition has a leader and all nodes are in its ISR."""
 
     def everybody(metadata: MetadataResponse) -> bool:
         partitions = metadata.topics[0].partitions
@@ -136,7 +136,7 @@ async def _in_sync(client: ClusterClient, topic: str) -> bool:
 
 
 def active_controller(servers: str) -> int:
-    """The node id of the active controller."""
+    """Return the node ID of the active controller."""
     return asyncio.run(_ask(servers, _active_controller))
 
 

@@ -1,7 +1,7 @@
-"""What a benchmark measured: every value by figure and peer; medians, ratios and goals as a table.
+"""Collects benchmark measurements and formats their medians, ratios and goals as a table.
 
-Owns no measuring. A goal is about our median, or about its ratio to the other peer's; a goal about a ratio is left
-open where there is nobody to compare with.
+A goal applies to Blumfeld's median or to its ratio to the other broker's. A ratio goal is not evaluated if no other
+broker was measured.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ MISSED = "missed"
 
 @dataclass(frozen=True, slots=True)
 class Goal:
-    """A bound that a figure keeps, above or below; `of_ratio`: the ratio of our median to the other peer's does."""
+    """An upper or lower bound on Blumfeld's median or, with `of_ratio`, on its ratio to the other broker's."""
 
     bound: float
     at_most: bool
@@ -27,7 +27,7 @@ class Goal:
         return f"{'≤' if self.at_most else '≥'} {self.bound:g}{'×' if self.of_ratio else ''}"
 
     def judge(self, ours: float, ratio: float | None) -> str:
-        """Met, missed, or nothing where there is no ratio to judge."""
+        """Return "met" or "missed", or an empty string if the goal needs a ratio and there is none."""
         value = ratio if self.of_ratio else ours
         if value is None:
             return ""
@@ -35,27 +35,27 @@ class Goal:
 
 
 def at_most(bound: float) -> Goal:
-    """Our median is `bound` at most."""
+    """Return an upper bound on the median."""
     return Goal(bound, at_most=True, of_ratio=False)
 
 
 def at_least(bound: float) -> Goal:
-    """Our median is `bound` at least."""
+    """Return a lower bound on the median."""
     return Goal(bound, at_most=False, of_ratio=False)
 
 
 def ratio_at_most(bound: float) -> Goal:
-    """Our median is `bound` times the other's at most."""
+    """Return an upper bound on the ratio to the other broker's median."""
     return Goal(bound, at_most=True, of_ratio=True)
 
 
 def ratio_at_least(bound: float) -> Goal:
-    """Our median is `bound` times the other's at least."""
+    """Return a lower bound on the ratio to the other broker's median."""
     return Goal(bound, at_most=False, of_ratio=True)
 
 
 class Value(NamedTuple):
-    """One measured value, and the figure it is of."""
+    """One measured value with the name and goal of its metric."""
 
     figure: str
     value: float
@@ -63,7 +63,7 @@ class Value(NamedTuple):
 
 
 class Figures:
-    """The values of one benchmark. Figures keep the order in which they were first added; the first peer is ours."""
+    """The measurements of one benchmark, by metric in insertion order. The first peer is Blumfeld."""
 
     def __init__(self, peers: list[str]) -> None:
         self._peers = peers
@@ -71,49 +71,49 @@ class Figures:
         self._goals: dict[str, Goal] = {}
 
     def add(self, figure: str, peer: str, value: float, goal: Goal | None = None) -> None:
-        """Note one measured value."""
+        """Record one value."""
         self._values.setdefault(figure, {}).setdefault(peer, []).append(value)
         if goal is not None:
             self._goals[figure] = goal
 
     def add_all(self, peer: str, values: Iterable[Value]) -> None:
-        """Note several values of one peer."""
+        """Record several values of one peer."""
         for value in values:
             self.add(value.figure, peer, value.value, value.goal)
 
     def values(self, figure: str, peer: str) -> list[float]:
-        """Everything that was noted for a figure of a peer, in order."""
+        """Return a peer's values of one metric, in order."""
         return self._values.get(figure, {}).get(peer, [])
 
     def median(self, figure: str, peer: str) -> float | None:
-        """The median, None where nothing was noted."""
+        """Return a peer's median of one metric, or None if it has no values."""
         values = self.values(figure, peer)
         return statistics.median(values) if values else None
 
     def ratio(self, figure: str) -> float | None:
-        """Our median over the other peer's."""
+        """Return Blumfeld's median divided by the other peer's, or None."""
         if len(self._peers) < 2:
             return None
         ours, other = (self.median(figure, peer) for peer in self._peers[:2])
         return None if ours is None or not other else ours / other
 
     def verdict(self, figure: str) -> str:
-        """Whether the figure's goal is met; nothing where it has none or it cannot be judged."""
+        """Return "met" or "missed", or an empty string if the metric has no goal that can be evaluated."""
         goal, ours = self._goals.get(figure), self.median(figure, self._peers[0])
         return "" if goal is None or ours is None else goal.judge(ours, self.ratio(figure))
 
     def missed(self) -> list[str]:
-        """The figures whose goal is missed."""
+        """Return the metrics that miss their goals."""
         return [figure for figure in self._values if self.verdict(figure) == MISSED]
 
     def report(self, *, with_range: bool = False) -> str:
-        """The table, and below it what is missed."""
+        """Return the table followed by a summary of the missed goals."""
         missed = self.missed()
         end = f"missed: {'; '.join(missed)}" if missed else "every goal that can be judged is met"
         return f"{self.table(with_range=with_range)}\n\n{end}"
 
     def table(self, *, with_range: bool = False) -> str:
-        """A Markdown table of medians, ratios and goals; `with_range`: smallest and largest values too."""
+        """Return a Markdown table of medians, ratios and goals. `with_range` adds the minimum and maximum."""
         lines = [
             f"| figure | n | {' | '.join(self._peers)} | ratio | goal |",
             f"|---|---:|{'---:|' * len(self._peers)}---:|---|",
@@ -138,5 +138,5 @@ class Figures:
 
 
 def number_text(value: float) -> str:
-    """Three digits that count, or whole thousands."""
+    """Format a number with three significant digits, or as an integer from 1,000 up."""
     return f"{value:,.0f}" if value >= 1000 else f"{value:.3g}"

@@ -1,7 +1,7 @@
-"""From process start to the first acknowledged record, without any client's back-off in it.
+"""Measures the time from process start to the first acknowledged record, without any client backoff.
 
-Owns the asking: a bare connect every 2 ms until somebody listens (cheap: the broker that starts has the processors),
-then metadata every 2 ms until the topic is led, then one record, over the project's own link, for every peer alike.
+It tries to connect every 2 ms, polls metadata every 2 ms until the topic has a leader, and then produces one record. It
+uses Blumfeld's own client for every broker implementation.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ PRODUCE_TIMEOUT_MS = 10_000
 
 
 def seconds_to_first_ack(peer: Peer, topic: str = "first", acks: int = 1) -> float:
-    """Start all nodes of `peer`; seconds until a record to `topic` (made where it is missing) is acknowledged."""
+    """Start all nodes of `peer`, and return the seconds until a record to the auto-created `topic` is acknowledged."""
     started = time.perf_counter()
     peer.start()
     wait_for_listener(peer.bootstrap_servers)
@@ -39,7 +39,7 @@ def seconds_to_first_ack(peer: Peer, topic: str = "first", acks: int = 1) -> flo
 
 
 def wait_for_listener(servers: str) -> None:
-    """Return when somebody listens at the first of `servers`."""
+    """Wait until the first of `servers` accepts connections."""
     address = parse_servers(servers)[0]
     deadline = time.monotonic() + GIVE_UP_S
     while True:
@@ -56,7 +56,7 @@ def wait_for_listener(servers: str) -> None:
 async def wait_for_metadata(
     client: ClusterClient, topics: list[str], is_enough: Callable[[MetadataResponse], T | None]
 ) -> T:
-    """Ask for metadata of `topics` (making missing ones) every 2 ms until `is_enough` returns something true."""
+    """Poll the metadata of `topics`, auto-creating them, until `is_enough` returns a true value, and return it."""
     deadline = time.monotonic() + GIVE_UP_S
     while True:
         try:

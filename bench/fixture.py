@@ -1,7 +1,7 @@
-"""What a test suite waits for its brokers: medians, in seconds.
+"""Measures how many seconds the pytest fixtures add to a test suite.
 
-`python -m bench fixture`. Runs pytest as it is in a new project, with no other plugin: a suite without brokers, one
-with a first test that has one, and one with a broker and a cluster of three of its own, whose set-up counts.
+Run it with `python -m bench fixture`. It runs pytest with no other plugins on three suites: one without a broker, one
+with a single test that uses a broker, and one that also sets up an extra broker and a three-node cluster.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ def test_three(kafka): pass
 
 
 def measure(directory: Path) -> dict[str, float]:
-    """One run of each."""
+    """Run each suite once and return the durations by label."""
     found = {}
     (directory / "conftest.py").write_text(CONFTEST)
     environment = {**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTEST_PLUGINS": "blumfeld.testing.plugin"}
@@ -66,7 +66,6 @@ def measure(directory: Path) -> dict[str, float]:
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Print a table."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=9)
     rounds = parser.parse_args(arguments).rounds

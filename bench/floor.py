@@ -1,8 +1,8 @@
-"""What requests cost a broker beside the bare system calls: CPU time, for each of the same requests.
+"""Compares the broker's CPU time per request with that of the bare system calls.
 
-`python -m bench floor`. One connection sends a request, reads the answer, and sends the next. The bare loop waits,
-reads the request, writes its records to a file or sends them from one, and answers with as many bytes as the broker
-did. What is left between the two is what the broker's own work costs. Linux only.
+Run it with `python -m bench overhead` (Linux only). One connection sends requests one at a time. The baseline is a loop
+that reads each request, writes its records to a file or sends them from one, and responds with as many bytes as the
+broker did. The difference is the broker's own overhead.
 """
 
 from __future__ import annotations
@@ -32,12 +32,12 @@ from blumfeld.protocol.schema import Request
 MIB = 1 << 20
 REPEATS = 3
 SMALL, LARGE = "small-batches", "large-batches"
-"""The page cache keeps what was written in large pieces in large pieces, and sends that for less."""
+"""The topic names. Data from large writes stays in large page cache folios, which are cheaper to send."""
 _TICK_US = 1e6 / os.sysconf("SC_CLK_TCK")
 
 
 class Cost(NamedTuple):
-    """Microseconds of CPU for each request."""
+    """Microseconds of CPU time per request."""
 
     user: float
     kernel: float
@@ -47,7 +47,7 @@ class Cost(NamedTuple):
 
 
 class Exchange(NamedTuple):
-    """One kind of request, how often it is sent, and how many bytes of records it brings or asks for."""
+    """A request, how many times it is sent, and the number of record bytes that it carries."""
 
     name: str
     request: Request
@@ -55,7 +55,7 @@ class Exchange(NamedTuple):
     count: int
     brings: int = 0
     pause_s: float = 0.0
-    """Between two: the processor has done something else meanwhile."""
+    """The delay between requests, during which the CPU caches go cold."""
 
     @property
     def frame(self) -> bytes:
@@ -63,7 +63,7 @@ class Exchange(NamedTuple):
 
 
 def produce(name: str, size: int, records: int, count: int) -> Exchange:
-    """Batches of records of `size` bytes."""
+    """Return a Produce exchange with a batch of `records` records of `size` bytes."""
     batch = build_batch([Record(n, 0, None, b"x" * size) for n in range(records)])
     data = ProduceRequest.Topic.Partition(index=0, records=batch)
     topic = ProduceRequest.Topic(name=LARGE if records > 1 else SMALL, partition_data=[data])
@@ -71,7 +71,7 @@ def produce(name: str, size: int, records: int, count: int) -> Exchange:
 
 
 def fetch(count: int) -> Exchange:
-    """A MiB from the start."""
+    """Return a Fetch exchange that reads 1 MiB from the start of the log."""
     asked = FetchRequest.Topic.Partition(partition=0, fetch_offset=0, partition_max_bytes=MIB)
     topic = FetchRequest.Topic(topic=LARGE, partitions=[asked])
     request = FetchRequest(max_wait_ms=500, min_bytes=1, max_bytes=MIB, session_epoch=-1, topics=[topic])
@@ -79,7 +79,7 @@ def fetch(count: int) -> Exchange:
 
 
 def heartbeat(servers: str, count: int) -> Exchange:
-    """Of a member of a classic group, as often as a thousand members have one."""
+    """Join a classic group, and return a Heartbeat exchange at the combined rate of 1,000 members."""
     with Raw(servers, company.TIMEOUT_S) as connection:
         connection.ask(FindCoordinatorRequest(key=company.GROUP), 2)
         (member_id,) = company.next_generation([connection], [""])
@@ -88,7 +88,7 @@ def heartbeat(servers: str, count: int) -> Exchange:
 
 
 def exchange(address: tuple[str, int], frame: bytes, count: int, pause_s: float = 0.0) -> int:
-    """Send and wait for the answer, `count` times; the size of an answer, its size prefix included."""
+    """Send the frame `count` times, one at a time, and return the response size including its size prefix."""
     with socket.create_connection(address) as channel:
         channel.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         buffer, answer = bytearray(MIB), 0
@@ -104,7 +104,7 @@ def exchange(address: tuple[str, int], frame: bytes, count: int, pause_s: float 
 
 
 def bare_loop(listening: socket.socket, path: Path, size: int, brings: int, answer: int) -> None:
-    """Serve one connection after the other with the system calls that the work needs, and nothing else."""
+    """Serve connections one after another using only the necessary system calls."""
     file = os.open(path, os.O_RDWR | os.O_CREAT)
     buffer = memoryview(bytearray(max(size, 64 << 10)))
     reply, position = bytes([*(answer - 4).to_bytes(4, "big"), *bytes(min(answer, 100) - 4)]), 0
@@ -133,7 +133,7 @@ def bare_loop(listening: socket.socket, path: Path, size: int, brings: int, answ
 
 @contextmanager
 def bare_process(path: Path, size: int, brings: int, answer: int) -> Iterator[tuple[tuple[str, int], int]]:
-    """The bare loop in a process of its own: its address and process id."""
+    """Run the baseline loop in a child process, and provide its address and process ID."""
     with socket.create_server(("127.0.0.1", 0)) as listening:
         pid = os.fork()
         if not pid:
@@ -149,7 +149,7 @@ def bare_process(path: Path, size: int, brings: int, answer: int) -> Iterator[tu
 
 
 def cost(pid: int, work: Callable[[], object], count: int) -> Cost:
-    """The smallest of a few repetitions."""
+    """Return the lowest CPU cost per request over a few repetitions."""
     costs = []
     for _ in range(REPEATS):
         before = _ticks(pid)
@@ -165,7 +165,6 @@ def _ticks(pid: int) -> tuple[int, int]:
 
 
 def main() -> int:
-    """Measure and print the table."""
     parser = argparse.ArgumentParser(prog="bench floor", description=__doc__)
     parser.add_argument("--scale", type=float, default=1.0, help="how many requests; 1.0 is the full number")
     scale = parser.parse_args().scale

@@ -1,8 +1,7 @@
-"""How long the imports of a serving broker take, apart from the interpreter's own start.
+"""Measures the CPU time of a broker's imports, excluding interpreter startup.
 
-A broker is started once under `-X importtime` and one record is produced, which tells every module that it loads;
-then children import just those, beside children that import nothing. Tracing would slow the imports down, so it is
-not timed itself. CPU time is measured: nothing is waited for, and other processes do not count.
+A broker is started once with import tracing to list the modules that it loads up to the first produce. Child processes
+then import exactly those modules without tracing, and are compared with children that import nothing.
 """
 
 from __future__ import annotations
@@ -28,17 +27,17 @@ for name in sys.argv[1:]:
 
 
 def import_seconds(directory: Path, times: int) -> list[float]:
-    """`times` measurements: a child that imports all modules of a serving broker, less one that imports none."""
+    """Return `times` measurements of the CPU seconds that a broker's imports take."""
     modules = modules_of_a_broker(directory)
     measured = []
     for _ in range(times + 1):
         bare = _seconds([])
         measured.append(_seconds(modules) - bare)
-    return measured[1:]  # the first one may have had files to read from the device
+    return measured[1:]  # The first run may have had a cold page cache.
 
 
 def modules_of_a_broker(directory: Path) -> list[str]:
-    """What a broker that has acknowledged a record has imported, in order, the interpreter's own left out."""
+    """Return the modules that a broker imports up to its first acknowledgement, except the interpreter's own."""
     os.environ[TRACE] = "1"
     try:
         bare = subprocess.run([sys.executable, "-c", ""], capture_output=True, check=True).stderr
@@ -64,6 +63,6 @@ def _seconds(modules: list[str]) -> float:
 
 
 def _children() -> float:
-    """CPU time of the children that have ended."""
+    """Return the CPU seconds used by all exited child processes."""
     used = resource.getrusage(resource.RUSAGE_CHILDREN)
     return used.ru_utime + used.ru_stime

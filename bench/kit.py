@@ -1,7 +1,7 @@
-"""What a test waits for a broker, and for the same beginning as every other test: medians, in milliseconds.
+"""Measures how many milliseconds a test waits for a new broker, a reset or a snapshot restore.
 
-`python -m bench kit`. One broker with 20 topics and 10,000 records, every call as a test makes it. Beside it, where Go
-and Java are: kfake and Apache Kafka, on which topics are deleted, and made and filled again.
+Run it with `python -m bench snapshots`. The broker has 20 topics and 10,000 records. If Go and Java are available,
+kfake and Apache Kafka are measured too; there the topics are deleted, recreated and refilled instead.
 """
 
 from __future__ import annotations
@@ -27,31 +27,31 @@ START, EMPTY, AGAIN = "a broker and its first record", "`reset()`", "`restore()`
 
 Round = dict[str, float]
 Begins = Callable[[], str]
-"""Starts a broker; its bootstrap servers."""
+"""A function that starts a broker and returns its bootstrap servers."""
 
 
 def timed(found: Round, name: str, call: Callable[[], object]) -> None:
-    """Note how long that takes."""
+    """Call `call` and store its duration in milliseconds as `found[name]`."""
     begun = time.perf_counter()
     call()
     found[name] = (time.perf_counter() - begun) * 1000
 
 
 def fill(kafka: Kafka) -> None:
-    """What every test is to find."""
+    """Create and fill the topics that form the initial state."""
     for number in range(TOPICS):
         topic = kafka.topic(f"topic-{number}")
         kafka.produce(topic, *[f"order {n} ".ljust(100, ".") for n in range(RECORDS)])
 
 
 def empty(kafka: Kafka) -> None:
-    """What a suite does where there is no `reset()`."""
+    """Delete all topics, as a suite must if the broker has no `reset()`."""
     for topic in kafka.topics():
         kafka.delete_topic(topic)
 
 
 def begun(begin: Begins, found: Round) -> Kafka:
-    """A broker that has just served its first record."""
+    """Start a broker, time its first record round trip, and return a client."""
     since = time.perf_counter()
     kafka = Kafka(begin(), timeout_s=60)
     kafka.produce("first", "two coffees")
@@ -61,7 +61,7 @@ def begun(begin: Begins, found: Round) -> Kafka:
 
 
 def ours(rounds: int) -> Iterator[Round]:
-    """Blumfeld's."""
+    """Yield Blumfeld's timings for each round."""
     with Cluster() as cluster:
         fill(cluster.kafka)
         for _ in range(rounds):
@@ -78,7 +78,7 @@ def ours(rounds: int) -> Iterator[Round]:
 
 
 def others(peer: Callable[[], AbstractContextManager[Begins]], rounds: int) -> Iterator[Round]:
-    """Those of a broker that has no such calls."""
+    """Yield the timings of a broker without snapshots for each round."""
     for _ in range(rounds):
         found: Round = {}
         with peer() as begin, begun(begin, found) as kafka:
@@ -90,21 +90,21 @@ def others(peer: Callable[[], AbstractContextManager[Begins]], rounds: int) -> I
 
 @contextmanager
 def blumfeld() -> Iterator[Begins]:
-    """One broker of ours."""
+    """Provide a function that starts a Blumfeld broker."""
     with ExitStack() as stack:
         yield lambda: stack.enter_context(Cluster()).bootstrap_servers
 
 
 @contextmanager
 def fake(program: Path) -> Iterator[Begins]:
-    """One of kfake."""
+    """Provide a function that starts a kfake broker."""
     with ExitStack() as stack:
         yield lambda: stack.enter_context(kfake.running(program))
 
 
 @contextmanager
 def apache_kafka() -> Iterator[Begins]:
-    """One of Apache Kafka, formatted before."""
+    """Provide a function that starts an already formatted Apache Kafka broker."""
     with TemporaryDirectory() as directory, KafkaPeer(Path(directory) / "kafka") as peer:
 
         def begin() -> str:
@@ -116,7 +116,6 @@ def apache_kafka() -> Iterator[Begins]:
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Print a table."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=25)
     parser.add_argument("--alone", action="store_true", help="nothing beside it")

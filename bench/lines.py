@@ -1,7 +1,4 @@
-"""A report line by line: what is timed, and how it compares with its goal.
-
-Owns what seconds are and which figures missed their goals.
-"""
+"""Prints benchmark results line by line and records the goals that were missed."""
 
 from __future__ import annotations
 
@@ -13,11 +10,11 @@ from bench.figures import MISSED, Goal
 
 missed: list[str] = []
 timer: Callable[[], float] = time.perf_counter
-"""What seconds are: the wall's, or this process's own on the processors (`--cpu`), where others use the machine too."""
+"""The timer: wall-clock time by default, or process CPU time with `--cpu` for a shared machine."""
 
 
 def timed(work: Callable[[], object], repetitions: int = 3) -> float:
-    """Seconds of the best repetition."""
+    """Return the duration of the fastest repetition in seconds."""
     best = float("inf")
     for _ in range(repetitions):
         gc.collect()
@@ -28,7 +25,7 @@ def timed(work: Callable[[], object], repetitions: int = 3) -> float:
 
 
 def say(name: str, value: float, unit: str, goal: Goal | None = None, note: str = "") -> None:
-    """One line of the report; what misses its goal is remembered for the exit code."""
+    """Print one result, and record it in `missed` if it misses its goal."""
     verdict = "" if goal is None else goal.judge(value, None)
     if verdict == MISSED:
         missed.append(name)

@@ -1,4 +1,4 @@
-"""Loads by confluent-kafka (librdkafka), the same for every peer."""
+"""Generates the same confluent-kafka (librdkafka) workloads for every broker implementation."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
 QUIET = {"log_level": 2}
-"""Failures are asserted; what librdkafka says on its way (brokers that it lost, handles that close) is not shown."""
+"""Hides librdkafka's messages about lost brokers and closing handles. Real failures are asserted."""
 ACCESS: dict[str, str] = {}
-"""What clients need to be let in, where brokers ask for that."""
+"""The security settings that all clients use, if the brokers require any."""
 PRODUCER = {**QUIET, "linger.ms": 5, "batch.size": 64 << 10, "queue.buffering.max.messages": 500_000}
 ONE_BY_ONE = {**QUIET, "linger.ms": 0, "socket.nagle.disable": True}
 CONSUMER = {
     **QUIET,
     "group.id": "bench",
     "enable.auto.commit": False,
-    "fetch.queue.backoff.ms": 2,  # by default a full queue puts the consumer to sleep for a second
+    "fetch.queue.backoff.ms": 2,  # By default, a full queue pauses fetching for a second.
     "queued.min.messages": 200_000,
 }
 CREATE_TIMEOUT_S = 30.0
@@ -29,14 +29,14 @@ GIVE_UP_S = 120.0
 
 @dataclass(frozen=True, slots=True)
 class Latencies:
-    """Milliseconds from produce to ack, one record in flight."""
+    """Milliseconds from produce to acknowledgement, with one record in flight."""
 
     p50: float
     p99: float
 
 
 def create_topic(servers: str, name: str, partitions: int, replicas: int = 1) -> None:
-    """Create a topic, trying again while the cluster is not ready."""
+    """Create a topic, retrying until the cluster is ready."""
     admin = AdminClient({"bootstrap.servers": servers, **ACCESS, **QUIET})
     deadline = time.monotonic() + CREATE_TIMEOUT_S
     while True:
@@ -51,13 +51,13 @@ def create_topic(servers: str, name: str, partitions: int, replicas: int = 1) ->
 
 
 def delete_topic(servers: str, name: str) -> None:
-    """Delete a topic, so that its pages don't wait to be written to the device in the loads that follow."""
+    """Delete a topic, so that writeback of its dirty pages does not affect later workloads."""
     admin = AdminClient({"bootstrap.servers": servers, **ACCESS, **QUIET})
     admin.delete_topics([name])[name].result(30)
 
 
 def produce(servers: str, topic: str, partitions: int, size: int, count: int, acks: str = "1") -> float:
-    """Produce `count` records of `size` bytes in turn to the partitions; records a second until all are acked."""
+    """Produce `count` records of `size` bytes round-robin, and return the acknowledged records per second."""
     producer = Producer({"bootstrap.servers": servers, "acks": acks, **ACCESS, **PRODUCER})
     producer.list_topics(topic, timeout=10)
     value = b"x" * size
@@ -86,7 +86,7 @@ def produce(servers: str, topic: str, partitions: int, size: int, count: int, ac
 
 
 class TransactionalProducer:
-    """One that commits one transaction after the other."""
+    """A producer that commits transactions back to back."""
 
     def __init__(self, servers: str, transactional_id: str) -> None:
         self._producer = Producer(
@@ -95,7 +95,7 @@ class TransactionalProducer:
         self._producer.init_transactions(GIVE_UP_S)
 
     def transact(self, topic: str, partitions: int, size: int, records: int, seconds: float) -> int:
-        """Transactions of so many records, in turn to the partitions, for some seconds; how many were committed."""
+        """Commit transactions of `records` records each for `seconds`, and return their number."""
         producer, value, count = self._producer, b"x" * size, 0
         ends = time.perf_counter() + seconds
         while time.perf_counter() < ends:
@@ -108,9 +108,9 @@ class TransactionalProducer:
 
 
 def consume(servers: str, topic: str, partitions: int, count: int) -> float:
-    """Read `count` records from the start; records a second from the first one on, connecting left out."""
+    """Consume `count` records from the beginning, and return the records per second after the first one."""
     consumer = Consumer({"bootstrap.servers": servers, **ACCESS, **CONSUMER})
-    consumer.list_topics(topic, timeout=10)  # else the topic is looked up again only after half a second
+    consumer.list_topics(topic, timeout=10)  # Otherwise the topic lookup is retried only after half a second.
     consumer.assign([TopicPartition(topic, p, OFFSET_BEGINNING) for p in range(partitions)])
     deadline = time.monotonic() + GIVE_UP_S
     while not consumer.consume(1, timeout=0.5):
@@ -125,7 +125,7 @@ def consume(servers: str, topic: str, partitions: int, count: int) -> float:
 
 
 def ack_latencies(servers: str, topic: str, count: int = 3000, size: int = 100, acks: str = "1") -> Latencies:
-    """One record in flight, no linger; the first tenth is not counted."""
+    """Measure acknowledgement latency with one record in flight and no linger, ignoring the first tenth."""
     producer = Producer({"bootstrap.servers": servers, "acks": acks, **ACCESS, **ONE_BY_ONE})
     producer.list_topics(topic, timeout=10)
     value, times = b"x" * size, []

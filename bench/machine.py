@@ -1,7 +1,7 @@
-"""Whether the machine was ours while something was measured: the share of its CPU time that others took. Linux only.
+"""Detects measurements during which other processes used too much of the machine's CPU (Linux only).
 
-Others are all processes but this one, its children that are named, and what the hypervisor gives to other machines.
-The kernel's own threads count as others, though some of them write our pages back.
+Other processes are all except this one, its exited children and the listed process IDs. Hypervisor steal time and
+kernel threads count as other processes, although some kernel threads write back the benchmark's pages.
 """
 
 from __future__ import annotations
@@ -17,16 +17,16 @@ from bench.peers.processes import cpu_seconds
 T = TypeVar("T")
 
 DISTURBED = 0.15
-"""What others may take of all processors before a measurement counts as disturbed."""
+"""The fraction of total CPU time that other processes may use before a measurement counts as disturbed."""
 LOOK_S = 0.5
 _TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 
 
 class Machine:
-    """Watches over measurements.
+    """Runs measurements and counts those that other processes disturbed.
 
     Args:
-        patience_s: how long to wait for a quiet moment before each measurement, and to spend on repeating it.
+        patience_s: How long to wait for an idle machine, and to keep repeating, for each measurement.
     """
 
     def __init__(self, patience_s: float) -> None:
@@ -35,11 +35,11 @@ class Machine:
         self.disturbed = 0
 
     def undisturbed(self, measure: Callable[[], T], pids: Collection[int] = ()) -> T:
-        """What `measure` returns, once it ran undisturbed, or when patience has ended.
+        """Return the result of the first undisturbed call of `measure`, or of the last call before the time limit.
 
         Args:
-            measure: may be called several times.
-            pids: our processes that run before, during and after it. (Those that it starts and ends count as ours.)
+            measure: The measurement, which may be called several times.
+            pids: The benchmark's long-running processes. Children that exit during the call also count as its own.
         """
         deadline = time.monotonic() + self._patience_s
         while True:
@@ -74,6 +74,6 @@ def _own_seconds(pids: Collection[int]) -> float:
 
 
 def _busy_seconds() -> float:
-    """CPU time that all have used since the machine was started: user, nice, system, irq, softirq, steal."""
+    """Return the machine's busy CPU seconds since boot: user, nice, system, irq, softirq and steal."""
     fields = Path("/proc/stat").read_text().split("\n", 1)[0].split()
     return sum(int(fields[n]) for n in (1, 2, 3, 6, 7, 8)) / _TICKS_PER_SECOND

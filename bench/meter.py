@@ -1,8 +1,8 @@
-"""What it costs a produce request to be counted and timed: microseconds of CPU, with metrics and without, in turn.
+"""Measures the CPU overhead of metrics per produce request, in microseconds.
 
-`python -m bench meter`. One process, one broker in memory, one connection without a socket: it is given the bytes of
-one request after the other, and what it would send is dropped. Rounds of both kinds take turns, so that what shakes the
-machine shakes both.
+Run it with `python -m bench metrics`. It feeds requests to an in-process, in-memory broker through a connection without
+a socket, and discards the responses. Rounds with and without metrics alternate, so that machine noise affects both
+alike.
 """
 
 from __future__ import annotations
@@ -33,11 +33,11 @@ from blumfeld.protocol.schema import Request
 
 TOPIC = "bench"
 AT_ONCE = 10
-"""Requests between two looks of the loop at its sockets."""
+"""The number of requests per event loop iteration."""
 
 
 class _Nowhere:
-    """A transport that takes everything."""
+    """A transport that discards all writes."""
 
     def get_extra_info(self, name: str, default: Any = None) -> Any:
         return ("127.0.0.1", 1) if name.endswith("name") else default
@@ -62,19 +62,19 @@ def _give(connection: Connection, frame: bytes) -> None:
 
 
 async def _round(connection: Connection, frame: bytes, requests: int) -> float:
-    """Seconds of CPU for so many."""
+    """Process `requests` requests and return the CPU seconds used."""
     since = time.process_time()
     for _ in range(requests // AT_ONCE):
         for _ in range(AT_ONCE):
             _give(connection, frame)
         await asyncio.sleep(0)
-        while connection.is_waiting:  # in line: the loop had much to do
+        while connection.is_waiting:  # The scheduler may have queued the connection.
             await asyncio.sleep(0)
     return time.process_time() - since
 
 
 async def measure(rounds: int, requests: int) -> tuple[float, float]:
-    """What a request costs without, and how much more with metrics; in µs."""
+    """Return the microseconds per request without metrics, and the additional microseconds with them."""
     plan = Plan.make(profile="test")
     node = Node(plan, 1, load(profile="test", planned=plan.properties(1)), print)
     await node.start()
@@ -104,7 +104,7 @@ async def measure(rounds: int, requests: int) -> tuple[float, float]:
             for kind in kinds if number % 2 else reversed(kinds):
                 broker.meter, listener.dispatcher = kind
                 spent[kind[0]] = await _round(connection, frame, requests)
-            if number:  # the first one imports and compiles
+            if number:  # The first round imports and compiles.
                 bare.append(spent[None])
                 more.append(spent[meter] - spent[None])
         assert dict(meter.by_topic()[0])[TOPIC].messages_in == rounds * requests
@@ -115,7 +115,6 @@ async def measure(rounds: int, requests: int) -> tuple[float, float]:
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Print two lines."""
     parser = argparse.ArgumentParser(prog="bench meter", description=__doc__)
     parser.add_argument("--rounds", type=int, default=200)
     parser.add_argument("--requests", type=int, default=1000, help="of each round")

@@ -1,12 +1,11 @@
-"""What a good client notices of heavy neighbours; beside Apache Kafka.
+"""Measures how noisy neighbours affect a well-behaved producer's latency, compared with Apache Kafka.
 
-The good client sends one record every 5 ms, whether those before it are acknowledged or not; its figures are the times
-until the acknowledgement. Its neighbours (`company.py`) run in a process of their own. All peers run with the same
-topics, and take turns at each neighbour.
+The producer sends one record every 5 ms without waiting for earlier acknowledgements. Each neighbour (`company.py`)
+runs in its own process. All brokers have the same topics and alternate on each neighbour.
 
-Linux shares the cores among sessions first. The client is in one session with its neighbours, and waits for a core
-longer than any broker makes it wait, unless they are to be apart (`--apart`), as if they were on other machines: then
-each is in a session of its own, and the client, which needs little, never waits for a core where the system lets it.
+Linux divides CPU time among sessions first. By default the producer shares a session with its neighbours, so it waits
+longer for a CPU than for any broker. `--apart` approximates separate machines: each process gets its own session, and
+the producer gets real-time priority if the system allows it.
 """
 
 from __future__ import annotations
@@ -49,13 +48,13 @@ NOT_WORSE = ratio_at_most(1.0)
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """One neighbour, and what of the good client's times is to hold beside it."""
+    """A neighbour workload and the goal for the producer's p99 latency under it."""
 
     neighbour: str | None
     title: str
     p99_goal: Goal = NOT_WORSE
     has_end: bool = False
-    """Whether the neighbour ends by itself; then the good client is watched until it has."""
+    """Whether the workload is finite, in which case the producer is measured until it ends."""
 
 
 STORM = Row("storm", "8 connections ask 1,000 times for all topics and close", has_end=True)
@@ -82,7 +81,7 @@ def measure(
     *,
     apart: bool,
 ) -> Figures:
-    """All figures of all peers. The new topics come last, once: they are there ever after."""
+    """Run all measurements for all brokers. Topic creation runs once and last, because the topics remain."""
     figures = Figures(list(makers))
     with TemporaryDirectory(prefix="bench-") as home, ExitStack() as stack:
         running = {name: stack.enter_context(make(Path(home) / name, 1)) for name, make in makers.items()}
@@ -105,7 +104,7 @@ def measure(
 
 
 def fill(servers: str, scale: float) -> None:
-    """What the neighbours ask for."""
+    """Create the topics and records that the neighbours request."""
     load.create_topic(servers, GOOD, 1)
     load.create_topic(servers, company.REPLAYED, company.REPLAYED_PARTITIONS)
     records = max(int(REPLAYED_MIB * 1024 * scale), company.REPLAYED_PARTITIONS)
@@ -130,7 +129,7 @@ def fill(servers: str, scale: float) -> None:
 
 
 def in_company(peer: Peer, row: Row, scale: float, watch_s: float, *, apart: bool) -> list[Value]:
-    """The good client's times while the neighbour is there, and what else that neighbour is about."""
+    """Measure the producer's latency, and for some workloads the broker's memory, while one neighbour runs."""
     client, before = GoodClient(peer.bootstrap_servers), resident_mib(peer.pids[0])
     if apart:
         run_first()
@@ -150,7 +149,7 @@ def in_company(peer: Peer, row: Row, scale: float, watch_s: float, *, apart: boo
 
 @contextmanager
 def neighbour(name: str | None, servers: str, scale: float, *, apart: bool) -> Iterator[subprocess.Popen[str] | None]:
-    """That neighbour, under way; ended afterwards, and the broker given a moment to notice."""
+    """Run a neighbour process during the block, then kill it and give the broker time to notice."""
     if name is None:
         yield None
         return
@@ -167,7 +166,7 @@ def neighbour(name: str | None, servers: str, scale: float, *, apart: bool) -> I
 
 
 def run_first() -> None:
-    """Have the threads of this process run before all others; those of the processes that it starts don't."""
+    """Give this process's threads real-time priority, without passing it on to child processes."""
     try:
         for thread in os.listdir("/proc/self/task"):
             with suppress(ProcessLookupError):
@@ -177,7 +176,7 @@ def run_first() -> None:
 
 
 class GoodClient:
-    """Sends a record every 5 ms to a partition of its own. Connected when made."""
+    """A producer that sends a record every 5 ms to its own partition. The constructor connects it."""
 
     def __init__(self, servers: str) -> None:
         self._producer = Producer({"bootstrap.servers": servers, "acks": 1, **load.ONE_BY_ONE})
@@ -187,7 +186,7 @@ class GoodClient:
         assert self._producer.flush(TIMEOUT_S) == 0
 
     def ack_times(self, watch_s: float, until: subprocess.Popen[str] | None = None) -> list[float]:
-        """Milliseconds from each record to its acknowledgement, for so long and until that process has ended."""
+        """Produce for `watch_s` seconds and until `until` exits. Return each record's latency in milliseconds."""
         self._times = []
         due = time.perf_counter()
         ends = due + watch_s
@@ -210,7 +209,6 @@ class GoodClient:
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Measure and print the table."""
     parser = argparse.ArgumentParser(prog="bench neighbours", description=__doc__)
     parser.add_argument("--repeats", type=int, default=3, help="how often each neighbour comes")
     parser.add_argument("--scale", type=float, default=1.0, help="size of what neighbours ask for; 1.0 is the full one")

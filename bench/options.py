@@ -1,4 +1,4 @@
-"""Options that the benchmarks beside Apache Kafka have in common."""
+"""Defines the options shared by the benchmarks that compare with Apache Kafka."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import argparse
 
 
 def add_common(parser: argparse.ArgumentParser) -> None:
-    """Add them: `alone`, `range`, `patience`."""
+    """Add `--alone`, `--range` and `--patience` to a parser."""
     parser.add_argument("--alone", action="store_true", help="leave Apache Kafka out")
     parser.add_argument("--range", action="store_true", help="print smallest and largest values too")
     parser.add_argument(

@@ -1,4 +1,4 @@
-"""Thousands of replicated partitions of one cluster: made, looked at, and written to, over the project's own link."""
+"""Creates, inspects and writes to thousands of replicated partitions with Blumfeld's own client."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from blumfeld.rpc.node_client import LinkError
 
 T = TypeVar("T")
 Place = tuple[str, int]
-"""Topic and partition."""
+"""A topic name and partition index."""
 
 REPLICAS = 3
 PREFIX = "scale-"
@@ -30,13 +30,13 @@ LEADER_LASTS_S = 1.0
 LATEST = -1
 PREFERRED = 0
 REQUEST_BYTES = 1_000_000
-"""What one produce request has, or one batch if that is more."""
+"""The maximum size of a Produce request, unless a single batch is larger."""
 REQUESTS_AT_ONCE = 4
-"""On their way to one broker."""
+"""The maximum number of in-flight requests per broker."""
 
 
 class Seen(NamedTuple):
-    """One partition, as metadata have it."""
+    """The state of one partition in a Metadata response."""
 
     leader: int
     preferred: int
@@ -45,18 +45,18 @@ class Seen(NamedTuple):
 
     @property
     def is_well(self) -> bool:
-        """Whether it is led, and all replicas are in sync."""
+        """Whether the partition has a leader and all replicas are in sync."""
         return self.leader >= 0 and self.in_sync == REPLICAS
 
 
 class Partitions:
-    """All partitions of topics whose names begin with `PREFIX`."""
+    """Operations on the partitions of all topics whose names start with `PREFIX`."""
 
     def __init__(self, client: ClusterClient) -> None:
         self._client = client
 
     async def make(self, name: str, topics: int, width: int) -> None:
-        """Make so many topics of `width` partitions by one request; returns when it is answered."""
+        """Create `topics` topics of `width` partitions each in one request."""
         wanted = [
             CreateTopicsRequest.Topic(
                 name=f"{PREFIX}{name}-{number:05}",
@@ -72,7 +72,7 @@ class Partitions:
         assert not any(topic.error_code for topic in response.topics), response.topics[0]
 
     async def look(self, topics: Collection[str] | None = None) -> dict[Place, Seen]:
-        """What there is, of all topics or of these; nothing where no broker answers."""
+        """Return the state of the partitions of `topics` or of all topics, or an empty dict if no broker responds."""
         try:
             metadata = await self._client.metadata(topics)
         except (LinkError, ClientError):
@@ -87,9 +87,9 @@ class Partitions:
         }
 
     async def until_in_sync(self, count: int) -> dict[Place, Seen]:
-        """Return when so many partitions are led, and all replicas in sync.
+        """Wait until `count` partitions have a leader and a full ISR, and return their state.
 
-        To look at thousands is work for the brokers, too: while some are late, only one of them is looked at.
+        Full Metadata requests load the brokers, so only one lagging partition is polled while any lag.
         """
         deadline = time.monotonic() + GIVE_UP_S
         while True:
@@ -105,7 +105,7 @@ class Partitions:
                 await asyncio.sleep(max(time.monotonic() - asked, LOOK_AGAIN_S))
 
     async def balance(self) -> dict[Place, Seen]:
-        """Have each partition led by its first replica, as the cluster would by itself some minutes later."""
+        """Run a preferred leader election and wait for it to complete."""
         await self._client.any_broker(
             ElectLeadersRequest(election_type=PREFERRED, topic_partitions=None, timeout_ms=int(GIVE_UP_S * 1000))
         )
@@ -125,7 +125,7 @@ class Partitions:
                 return
 
     async def until_served(self, seen: Mapping[Place, Seen]) -> None:
-        """Return when each partition's leader answers for it: metadata may name one that is yet to make its log."""
+        """Wait until each leader serves its partitions. Metadata may name a leader that has not created its log yet."""
         deadline = time.monotonic() + GIVE_UP_S
         pending = set(seen)
         while pending:
@@ -156,9 +156,9 @@ class Partitions:
         }
 
     async def write(self, places: Iterable[Place], batch: bytes) -> None:
-        """Return when each partition has acknowledged `batch` with acks=all, whoever leads it by then.
+        """Write `batch` to each partition with acks=all, retrying across leader changes.
 
-        While partitions are with a leader that took nothing, only one of them is looked at.
+        While a leader accepts no writes, only one of its partitions is polled.
         """
         deadline = time.monotonic() + GIVE_UP_S
         pending = set(places)
@@ -178,7 +178,7 @@ class Partitions:
                 await asyncio.sleep(LOOK_AGAIN_S if pending else 0)
 
     async def _until_led_by_another(self, place: Place, leader: int) -> None:
-        """Or for a while: it may take records again."""
+        """Wait for a new leader, but only briefly, because the old one may recover."""
         deadline = time.monotonic() + LEADER_LASTS_S
         while time.monotonic() < deadline:
             await asyncio.sleep(LOOK_AGAIN_S)
@@ -187,7 +187,7 @@ class Partitions:
                 return
 
     async def _write_to(self, leader: int, places: list[Place], seen: dict[Place, Seen], batch: bytes) -> set[Place]:
-        """Those that acknowledged it."""
+        """Write `batch` to one leader's partitions, and return those that acknowledged it."""
         at_once = max(REQUEST_BYTES // len(batch), 1)
         requests = iter([places[first : first + at_once] for first in range(0, len(places), at_once)])
         written: set[Place] = set()
@@ -224,7 +224,7 @@ class Partitions:
 
 
 def ask(servers: str, question: Callable[[Partitions], Awaitable[T]]) -> T:
-    """What `question` returns, asked over connections of its own."""
+    """Run `question` with a new client and return its result."""
 
     async def with_client() -> T:
         client = ClusterClient(Env.real(), servers, client_id="bench", request_timeout_ms=int(GIVE_UP_S * 1000))

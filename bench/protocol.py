@@ -1,7 +1,7 @@
-"""The protocol engine alone: microseconds per message, beside kio's native reader and its writer.
+"""Measures protocol encoding and decoding in microseconds per message, compared with kio.
 
-Every figure is the best of several repetitions, ours and kio's in turn, so that both see the same machine.
-kio reads in native code and writes in Python. Run it with `python -m bench.protocol`.
+Each result is the best of several repetitions, which alternate with kio's. kio decodes in native code and encodes in
+Python. Run it with `python -m bench protocol`.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ GOALS: dict[str, Goal] = {PRODUCE_DECODE: ratio_at_most(2.5)}
 
 
 class Figure(NamedTuple):
-    """What was measured, in µs; kio's beside it where it has the same; `GOALS` are about the ratio."""
+    """A result in microseconds, with kio's if it supports the message. `GOALS` apply to their ratio."""
 
     name: str
     ours: float
@@ -37,7 +37,7 @@ class Figure(NamedTuple):
 
     @property
     def verdict(self) -> str:
-        """Met, missed, or nothing where there is no goal or nobody to compare with."""
+        """The result of the goal: "met", "missed", or empty if there is no goal or no kio result."""
         goal = GOALS.get(self.name)
         return "" if goal is None else goal.judge(self.ours, self.ours / self.kio if self.kio else None)
 
@@ -104,7 +104,7 @@ def metadata_response(partitions: int) -> MetadataResponse:
 
 
 def micros(*calls: Callable[[], object], number: int) -> list[float]:
-    """The best time of each call, in µs; the calls take turns."""
+    """Return the best time of each call in microseconds, interleaving the calls."""
     best = [float("inf")] * len(calls)
     for _ in range(9):
         for index, call in enumerate(calls):
@@ -113,7 +113,7 @@ def micros(*calls: Callable[[], object], number: int) -> list[float]:
 
 
 def decoding(name: str, message: Any, version: int, module: str, number: int) -> Figure:
-    """Decode, from the kind of buffer that a connection has, beside kio's reader of the same version."""
+    """Time decoding from a connection's buffer type, and kio's reader for the same version."""
     data = message.encode(version)
     frame = memoryview(bytearray(data))
     decode = type(message).decode
@@ -129,7 +129,7 @@ def decoding(name: str, message: Any, version: int, module: str, number: int) ->
 
 
 def encoding(name: str, message: Any, version: int, module: str, number: int) -> Figure:
-    """Encode a message that exists, beside kio's writer of the same entity."""
+    """Time encoding an existing message, and kio's writer for the same version."""
     data = message.encode(version)
     entity = _kio_entity(module, type(message).__name__)
     if entity is None:
@@ -156,7 +156,7 @@ def _kio_entity(module: str, name: str) -> Any:
 
 
 def messages(scale: float) -> list[Figure]:
-    """Whole messages of the hot paths."""
+    """Time the messages on the broker's hot paths."""
     few, many = max(1, int(20 * scale)), max(1, int(10_000 * scale))
     kib = bytes(1024)
     return [
@@ -171,7 +171,7 @@ def messages(scale: float) -> list[Figure]:
 
 
 def pieces(scale: float) -> list[Figure]:
-    """What surrounds the messages: objects, frames, batches, records, the compiler."""
+    """Time message construction, framing, record batches and codec compilation."""
     number = max(1, int(5_000 * scale))
     frame = b"".join(encode_request(ApiKey.PRODUCE, 9, 1, "client", produce_request(bytes(1024))))[4:]
     records = [Record(n, 1_700_000_000_000 + n, b"key", bytes(100)) for n in range(100)]

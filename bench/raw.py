@@ -1,6 +1,6 @@
-"""One connection to a broker, blocking: frames as they are, or requests of our own declarations.
+"""Provides a blocking broker connection that sends raw frames or protocol requests.
 
-Owns a socket. Nothing is negotiated or retried: what is sent is what the test says.
+It does not negotiate versions or retry, so the broker receives exactly what the caller sends.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ from blumfeld.protocol.schema import Request, Response
 
 
 class Closed(Exception):
-    """The other side closed the connection."""
+    """The broker closed the connection."""
 
 
 class Raw:
-    """A connection to `host:port`."""
+    """A blocking connection to `host:port`."""
 
     def __init__(self, address: str, timeout_s: float = 10.0) -> None:
         host, _, port = address.rpartition(":")
@@ -39,14 +39,14 @@ class Raw:
         self.close()
 
     def send(self, data: bytes) -> None:
-        """Bytes as they are. Raises Closed."""
+        """Send bytes unchanged. Raise Closed if the connection is closed."""
         try:
             self._socket.sendall(data)
         except (BrokenPipeError, ConnectionResetError) as error:
             raise Closed from error
 
     def receive(self) -> bytes:
-        """The next frame, without its size. Raises Closed and TimeoutError."""
+        """Return the next frame without its size prefix. Raise Closed or TimeoutError on failure."""
         size: int = struct.unpack(">i", self._exactly(4))[0]
         return self._exactly(size)
 
@@ -66,19 +66,19 @@ class Raw:
         return b"".join(parts)
 
     def ask(self, request: Request, version: int) -> Any:
-        """The answer to a request. Raises Closed, TimeoutError, and ProtocolError for an answer that is none."""
+        """Send a request and return its response. Raise Closed, TimeoutError or ProtocolError on failure."""
         self._next_id += 1
         self.send(framed(request, version, self._next_id))
         return decoded(self.receive(), request, version, self._next_id)
 
 
 def framed(request: Request, version: int, correlation_id: int, client_id: str | None = "raw") -> bytes:
-    """A request's whole frame."""
+    """Encode a request with its header and size prefix."""
     return b"".join(map(bytes, encode_request(type(request).KEY, version, correlation_id, client_id, request)))
 
 
 def decoded(frame: bytes, request: Request, version: int, correlation_id: int) -> Response:
-    """The response in a frame, which must be the answer to that request."""
+    """Decode the response to `request`, checking its correlation ID."""
     key = type(request).KEY
     assert struct.unpack_from(">i", frame)[0] == correlation_id, "an answer to another request"
     position = 4

@@ -1,8 +1,7 @@
-"""Many consumers in a process of their own, each waiting for news of one partition, as clients do that have read all.
+"""Runs many idle consumers in a separate process, each long-polling the end of one partition.
 
-They ask as Apache Kafka's clients do by default: an answer without records comes after 500 ms. Who loses a leader looks
-for the next one. They are as if on other machines: where the system lets them, they take no core that anybody else
-wants.
+They use Apache Kafka's default maximum wait of 500 ms and follow leader changes. To approximate remote clients, the
+process runs at the lowest priority that the system allows.
 """
 
 from __future__ import annotations
@@ -34,7 +33,7 @@ READY_S = 120.0
 
 @contextmanager
 def reading(servers: str, partitions: Sequence[tuple[str, int]]) -> Iterator[None]:
-    """One consumer at the end of each of `partitions`: all are there when the block begins, and go with it."""
+    """Run one consumer at the end of each partition during the block, which starts once all are fetching."""
     context = multiprocessing.get_context("spawn")
     ready = context.Event()
     process = context.Process(target=_run, args=(servers, partitions, ready), daemon=True)
@@ -50,7 +49,7 @@ def reading(servers: str, partitions: Sequence[tuple[str, int]]) -> Iterator[Non
 def _run(servers: str, partitions: Sequence[tuple[str, int]], ready: Event) -> None:
     raise_open_files()
     os.setsid()
-    with suppress(OSError):  # Linux, which shares the cores among sessions first
+    with suppress(OSError):  # Linux divides CPU time among sessions first.
         Path("/proc/self/autogroup").write_text("19")
     asyncio.run(_read_all(servers.split(","), partitions, ready))
 
@@ -69,7 +68,7 @@ async def _read_all(servers: list[str], partitions: Sequence[tuple[str, int]], r
 
 
 class Reader:
-    """One consumer; `arrived` when it has read up to the end."""
+    """A consumer of one partition. `arrived` is set once it has reached the end of the log."""
 
     def __init__(self, servers: str, topic: str, index: int) -> None:
         self._client = ClusterClient(Env.real(), servers, client_id="reader")
@@ -79,7 +78,7 @@ class Reader:
         self.arrived = asyncio.Event()
 
     async def run(self) -> None:
-        """Read for ever."""
+        """Fetch until cancelled."""
         while True:
             try:
                 topic = await self._client.topic(self._topic, leading=(self._index,))
@@ -91,7 +90,7 @@ class Reader:
             await asyncio.sleep(AGAIN_S)
 
     async def _read(self, leader: int, topic_id: bytes) -> bool:
-        """One fetch; whether that broker leads."""
+        """Send one Fetch request, and return whether it succeeded."""
         request = FetchRequest(
             max_wait_ms=WAIT_MS if self._offset >= 0 else 0,
             min_bytes=1,
@@ -115,5 +114,5 @@ class Reader:
             return False
         if self._offset >= 0:
             self.arrived.set()
-        self._offset = answer.high_watermark  # what was written before is not read
+        self._offset = answer.high_watermark  # Skip the existing records.
         return True

@@ -1,13 +1,12 @@
-"""Three brokers with ever more partitions: what making them, failover, restarts, memory and idleness cost.
+"""Measures how partition count affects creation, failover, restart, memory and idle CPU on three brokers.
 
-First 1,000 partitions are made beside Apache Kafka, as topics of one and as topics of ten. Then our brokers alone have
-1,000, 3,333 and 10,000, half of them in topics of one; clients and log grow with them: one consumer for ten partitions,
-and 1 MB of log for each, counted over all brokers. Every partition has a replica on every broker.
+First, creating 1,000 partitions is compared with Apache Kafka, using topics of one and of ten partitions. Then Blumfeld
+alone runs with 1,000, 3,333 and 10,000 partitions, half of them in single-partition topics. Every partition has a
+replica on every broker and 1 MB of log in total, and there is one consumer per ten partitions.
 
-A failover has ended when each partition that the dead broker led has acknowledged a record with acks=all; a restart,
-when the broker is in every ISR. Both are measured without clients first, then while all of them read. A tenth of the
-partitions may take a tenth of the time and the memory, and more only where a part of it does not depend on them. No
-data directory goes before the end: ext4 searches long for an inode where many were deleted in the last minute.
+A failover ends when each partition that the killed broker led has acknowledged a record with acks=all. A restart ends
+when the broker is in every ISR. Both are measured without consumers and with them. Data directories are deleted only at
+the end, because ext4 allocates inodes slowly after many recent deletions.
 """
 
 from __future__ import annotations
@@ -38,10 +37,10 @@ NODES = (1, 2, 3)
 SIZES = (1000, 3333, 10_000)
 BESIDE_KAFKA = 1000
 WIDE = 10
-"""Partitions of the topics that have several."""
+"""The partition count of the multi-partition topics."""
 MADE_AT_ONCE = 1000
 LOG_BYTES = 1_000_000
-"""Of each partition, over all brokers."""
+"""The log size per partition, summed over all replicas."""
 RECORD_BYTES = 1000
 PARTITIONS_PER_CLIENT = 10
 VICTIMS = {"a broker": False, "the active controller": True}
@@ -49,11 +48,11 @@ SETTLE_S = 3.0
 KAFKA_GOAL = ratio_at_most(0.4)
 
 
-# --- beside Apache Kafka -------------------------------------------------------------------------------------------
+# Comparison with Apache Kafka
 
 
 def make_beside(makers: Mapping[str, MakePeer], count: int, rounds: int, root: str, machine: Machine) -> Figures:
-    """How long it takes until `count` partitions are led and in sync, a fresh cluster in each round."""
+    """Measure the time until `count` new partitions are in sync, with a fresh cluster in each round."""
     figures = Figures(list(makers))
     for number in range(rounds):
         for name, make in makers.items():
@@ -76,9 +75,9 @@ def _make_both(peer: Peer, count: int) -> list[Value]:
 
 
 async def _seconds_to_make(partitions: Partitions, topics: int, width: int, there: int) -> tuple[float, float]:
-    """Until metadata say that all are in sync, and until each leader answers for what it leads.
+    """Create topics, and return the seconds until metadata shows them in sync and until their leaders serve them.
 
-    Then all are written to, so that nothing is left to be done when the next ones are made.
+    Then write to all partitions, so that no deferred work affects the next measurement.
     """
     started = time.perf_counter()
     await partitions.make(f"{there}-{width}", topics, width)
@@ -99,11 +98,11 @@ def _started(make: MakePeer, root: str) -> Iterator[Peer]:
         yield peer
 
 
-# --- ever more -----------------------------------------------------------------------------------------------------
+# Increasing partition counts
 
 
 def measure_size(make: MakePeer, count: int, root: str, watch_s: float, log_bytes: int) -> list[Value]:
-    """All figures of a cluster with so many partitions."""
+    """Run all measurements on a cluster with `count` partitions."""
     values: list[Value] = []
 
     def note(figure: str, value: float, goal: Goal | None = None) -> None:
@@ -121,7 +120,7 @@ def measure_size(make: MakePeer, count: int, root: str, watch_s: float, log_byte
         note("idle CPU of a broker, %", _cpu_percent(peer, watch_s), at_most(2))
         note("memory of a partition, KiB", memory(), at_most(12))
         _fill(servers, count, log_bytes)
-        os.sync()  # a cluster that has so much is measured, not a disk that has just been given it
+        os.sync()  # Keeps writeback of the new data out of the measurements.
         time.sleep(SETTLE_S)
         note("memory of a partition with its log, KiB", memory(), at_most(12))
 
@@ -144,7 +143,7 @@ def measure_size(make: MakePeer, count: int, root: str, watch_s: float, log_byte
 
 
 async def _seconds_to_make_all(partitions: Partitions, count: int) -> float:
-    """Half of them in topics of one, a thousand at a time."""
+    """Create `count` partitions, half in single-partition topics, and return the seconds until all are in sync."""
     started = time.perf_counter()
     for first in range(0, count, MADE_AT_ONCE):
         some = min(MADE_AT_ONCE, count - first)
@@ -157,7 +156,7 @@ async def _seconds_to_make_all(partitions: Partitions, count: int) -> float:
 
 
 def _fill(servers: str, count: int, log_bytes: int) -> None:
-    """One batch to every partition, so that their replicas have `log_bytes` together."""
+    """Write one batch to every partition, so that its replicas total `log_bytes`."""
     records = max(log_bytes // len(NODES) // RECORD_BYTES, 1)
     batch = _batch([bytes(RECORD_BYTES)] * records)
 
@@ -168,7 +167,7 @@ def _fill(servers: str, count: int, log_bytes: int) -> None:
 
 
 def _batch(values: Sequence[bytes]) -> bytes:
-    """Written now: what is old, retention deletes while others are measured."""
+    """Build a batch with current timestamps, so that retention does not delete it during the run."""
     now = time.time_ns() // 1_000_000
     return build_batch([Record(number, now, None, value) for number, value in enumerate(values)])
 
@@ -184,9 +183,10 @@ def _victim(servers: str, *, controls: bool) -> int:
 
 
 def _fail_over(peer: Peer, victim: int) -> tuple[float, float]:
-    """Seconds until all that the victim led takes records again; and, once it is started again, until it is in sync.
+    """Kill and restart a broker. Return the seconds until its partitions accept writes, and until it is in sync again.
 
-    It leads a third: who was killed before leads its own again."""
+    A preferred leader election first ensures that the broker leads a third of the partitions.
+    """
     servers = peer.bootstrap_servers
     seen = ask(servers, Partitions.balance)
     led = [place for place, partition in seen.items() if partition.leader == victim]
@@ -213,7 +213,7 @@ def _resident(peer: Peer) -> float:
 
 
 def _cpu_percent(peer: Peer, seconds: float) -> float:
-    """Of the broker that uses most."""
+    """Return the CPU percentage of the busiest broker over `seconds`."""
     before, began = list(map(cpu_seconds, peer.pids)), time.perf_counter()
     time.sleep(seconds)
     used = [cpu_seconds(pid) - spent for pid, spent in zip(peer.pids, before, strict=True)]
@@ -221,7 +221,7 @@ def _cpu_percent(peer: Peer, seconds: float) -> float:
 
 
 def table(measured: Mapping[int, list[Value]]) -> str:
-    """A Markdown table: figures by number of partitions, and how much the last is of the first."""
+    """Return a Markdown table of results by partition count, with the growth from the smallest to the largest."""
     sizes = sorted(measured)
     first, last = sizes[0], sizes[-1]
     lines = [
@@ -242,7 +242,6 @@ def _progress(what: str) -> None:
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Measure and print the tables."""
     parser = argparse.ArgumentParser(prog="bench scale", description=__doc__)
     parser.add_argument("--sizes", type=int, nargs="*", default=SIZES, metavar="PARTITIONS")
     parser.add_argument("--made", type=int, default=BESIDE_KAFKA, metavar="PARTITIONS", help="made beside Apache Kafka")

@@ -1,13 +1,13 @@
-"""How soon a group settles when members come and go, and what idle members cost; beside Apache Kafka.
+"""Measures rebalance time and the CPU cost of idle group members, compared with Apache Kafka.
 
-Ten consumers share 30 partitions: all join at once, one leaves, and one joins again. A group has settled when each
-partition is one member's and everybody has some, as the members' callbacks tell it. Blumfeld runs with the profile
-`test`, Apache Kafka with its own defaults, and the brokers take turns, each time afresh. The clients are the same, with
-their defaults but for a heartbeat interval of 100 ms in classic groups. There a member hears of a change by its next
-heartbeat: librdkafka looks twice a second whether one is due, whatever its interval, and so has no goal.
+Ten consumers share 30 partitions: all join at once, one leaves, and one joins. A rebalance is complete when the
+callbacks show that each partition has one owner and each member has a partition. Blumfeld uses the `test` profile and
+Apache Kafka its defaults, with a fresh broker in each round. Clients use their defaults, except for a 100 ms heartbeat
+interval in classic groups. librdkafka checks only twice a second whether a heartbeat is due, so its classic group has
+no goal.
 
-The idle members are a thousand connections of one thread. Between a member's heartbeats there are 5 s in consumer
-groups and 3 s in classic ones, as Apache Kafka's defaults have it.
+The idle members are 1,000 connections of one thread. They use Apache Kafka's default heartbeat intervals: 5 s in
+consumer groups and 3 s in classic groups.
 """
 
 from __future__ import annotations
@@ -49,12 +49,12 @@ TOPIC, PARTITIONS, MEMBERS, IDLE = "settling", 30, 10, 1000
 GOAL, IDLE_GOAL = at_most(0.3), at_most(5)
 PATIENCE_S = 120.0
 PAUSE_S = 1.0
-"""Between two changes of a group."""
+"""The delay between membership changes."""
 CONSUMER_INTERVAL_S, CLASSIC_INTERVAL_S = 5.0, 3.0
 
 
 class Member:
-    """A consumer that a thread polls; it tells when it got or lost a partition."""
+    """A consumer that polls in its own thread and signals every change of its assignment."""
 
     def __init__(self, servers: str, group: str, changed: threading.Condition) -> None:
         self.owned: set[int] = set()
@@ -65,7 +65,7 @@ class Member:
         self.thread.start()
 
     def run(self) -> None:
-        """Join, and leave once `leaves` is set."""
+        """Join the group, and leave it once `leaves` is set."""
         raise NotImplementedError
 
     def gains(self, partitions: Iterable[Any]) -> None:
@@ -80,7 +80,7 @@ class Member:
 
 
 class ConsumerProtocol(Member):
-    """librdkafka's, in a consumer group."""
+    """A librdkafka member of a consumer group."""
 
     settings: Mapping[str, Any] = {"group.protocol": "consumer"}
 
@@ -99,13 +99,13 @@ class ConsumerProtocol(Member):
 
 
 class Classic(ConsumerProtocol):
-    """librdkafka's, in a classic group."""
+    """A librdkafka member of a classic group."""
 
     settings: Mapping[str, Any] = {"heartbeat.interval.ms": 100, "partition.assignment.strategy": "range"}
 
 
 class AioKafka(Member):
-    """aiokafka's, in a classic group."""
+    """An aiokafka member of a classic group."""
 
     def run(self) -> None:
         asyncio.run(self._consume())
@@ -141,7 +141,7 @@ KINDS: dict[str, tuple[type[Member], Goal | None]] = {
 
 
 class Group:
-    """Members of one group, and how long it takes to settle."""
+    """The members of one group, with methods that time a membership change."""
 
     def __init__(self, servers: str, name: str, kind: type[Member]) -> None:
         self._make = partial(kind, servers, name)
@@ -149,13 +149,13 @@ class Group:
         self._members: list[Member] = []
 
     def join(self, count: int) -> float:
-        """Seconds until that many more members and all others have settled."""
+        """Add `count` members and return the seconds until the rebalance is complete."""
         began = time.perf_counter()
         self._members += [self._make(self._changed) for _ in range(count)]
         return self._settled() - began
 
     def leave(self) -> float:
-        """Seconds from when a member begins to leave until the others have settled."""
+        """Remove one member and return the seconds until the rebalance is complete."""
         began = time.perf_counter()
         leaving = self._members.pop()
         leaving.leaves = True
@@ -173,7 +173,7 @@ class Group:
         return len(owned) == len(set(owned)) == PARTITIONS and all(member.owned for member in self._members)
 
     def close(self) -> None:
-        """All leave."""
+        """Make all members leave."""
         for member in self._members:
             member.leaves = True
         for member in self._members:
@@ -181,7 +181,7 @@ class Group:
 
 
 def come_and_go(servers: str, kind: str) -> list[Value]:
-    """How long it took each time."""
+    """Time the rebalances after all members join, one leaves and one joins."""
     member, goal = KINDS[kind]
     group = Group(servers, str(uuid.uuid4()), member)
     values = []
@@ -200,7 +200,7 @@ def come_and_go(servers: str, kind: str) -> list[Value]:
 
 
 def idle(servers: str, pid: int, members: int, rounds: int) -> list[Value]:
-    """The broker's CPU while so many members do nothing but say that they live, for that many rounds of heartbeats."""
+    """Measure the broker's CPU use while `members` members only send heartbeats, for `rounds` intervals."""
     connections = [Raw(servers, PATIENCE_S) for _ in range(members)]
     try:
         beats = _consumer_beats(connections)
@@ -221,7 +221,7 @@ def idle(servers: str, pid: int, members: int, rounds: int) -> list[Value]:
 
 
 def _consumer_beats(connections: list[Raw]) -> list[ConsumerGroupHeartbeatRequest]:
-    """Have all join, and follow until nobody has anything to do; each one's heartbeat from then on."""
+    """Join all members, heartbeat until the group is stable, and return each member's next heartbeat request."""
     beats = [
         ConsumerGroupHeartbeatRequest(
             group_id="idle",
@@ -234,7 +234,7 @@ def _consumer_beats(connections: list[Raw]) -> list[ConsumerGroupHeartbeatReques
         for _ in connections
     ]
     deadline = time.monotonic() + PATIENCE_S
-    connections[0].ask(FindCoordinatorRequest(key="idle"), 2)  # makes the offsets' topic
+    connections[0].ask(FindCoordinatorRequest(key="idle"), 2)  # Creates the offsets topic.
     while not _is_stable(connections[0]):
         assert time.monotonic() < deadline, "the idle members do not settle"
         for beat, answer in zip(beats, company.ask_together(connections, [*beats], 0), strict=True):
@@ -244,13 +244,13 @@ def _consumer_beats(connections: list[Raw]) -> list[ConsumerGroupHeartbeatReques
 
 
 def _is_stable(connection: Raw) -> bool:
-    """Whether the group has assigned for all who have joined, and everybody has heard of it."""
+    """Return whether the group of idle members is in the Stable state."""
     group = connection.ask(ConsumerGroupDescribeRequest(group_ids=["idle"]), 0).groups[0]
     return bool(group.group_state == "Stable")
 
 
 def _follow(beat: Request, answer: Any) -> None:
-    """Do as the answer says, and say so with the next heartbeat."""
+    """Apply a heartbeat response to the member's next request."""
     assert not answer.error_code, answer
     if not isinstance(beat, ConsumerGroupHeartbeatRequest):
         return
@@ -274,7 +274,7 @@ def _classic_beats(connection: Raw, ids: list[str]) -> list[HeartbeatRequest]:
 
 
 def _cpu_of(connections: list[Raw], beats: list[Any], version: int, pid: int, interval_s: float, rounds: int) -> float:
-    """Of the processor, in %. Nobody waits for another's answer: each reads its own before its next heartbeat."""
+    """Send evenly spaced heartbeats and return the broker's CPU percentage. Responses are read one round later."""
     spent, began = cpu_seconds(pid), time.perf_counter()
     for count in range(rounds * len(connections)):
         due = began + count * interval_s / len(connections)
@@ -290,7 +290,7 @@ def _cpu_of(connections: list[Raw], beats: list[Any], version: int, pid: int, in
 
 
 def measure(makers: Mapping[str, MakePeer], rounds: int, members: int, machine: Machine) -> Figures:
-    """All figures of all peers, a fresh broker in each round; the idle members come once."""
+    """Run all measurements with a fresh broker in each round. Idle members are measured only once."""
     figures = Figures(list(makers))
     for number in range(rounds):
         for name, make in makers.items():
@@ -309,7 +309,6 @@ def measure(makers: Mapping[str, MakePeer], rounds: int, members: int, machine: 
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Measure and print the table."""
     parser = argparse.ArgumentParser(prog="bench settling", description=__doc__)
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--idle", type=int, default=IDLE, metavar="MEMBERS", help="how many members do nothing")
@@ -319,7 +318,7 @@ def main(arguments: list[str] | None = None) -> int:
     makers = {**peers(alone=options.alone), OURS: partial(BlumfeldPeer, profile="test")}
     logger = logging.getLogger("aiokafka")
     level = logger.level
-    logger.setLevel(logging.CRITICAL)  # it tells of every rebalance
+    logger.setLevel(logging.CRITICAL)  # aiokafka logs every rebalance.
     try:
         figures = measure(makers, options.rounds, options.idle, machine)
     finally:

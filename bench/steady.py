@@ -1,6 +1,6 @@
-"""A producer that sends one record every few milliseconds and notes when each was acknowledged.
+"""Provides a producer that sends a record every few milliseconds and records the time of each acknowledgement.
 
-Owns one thread. Every record carries its number, so that what arrived can be compared with what was acknowledged.
+Each record's value is its sequence number, so that the log can be compared with the acknowledgements.
 """
 
 from __future__ import annotations
@@ -18,10 +18,10 @@ EXACT: Mapping[str, Any] = {"acks": "all", "enable.idempotence": True}
 
 
 class SteadyProducer:
-    """`with SteadyProducer(servers, topic) as producer: …`; numbers from 0 on go to one partition.
+    """A context manager that produces the numbers 0, 1, 2, … to one partition from a background thread.
 
     Args:
-        settings: of the client, beside where to connect; idempotent with acks=all by default.
+        settings: Additional client configuration. The default is an idempotent producer with acks=all.
     """
 
     def __init__(
@@ -48,9 +48,9 @@ class SteadyProducer:
             }
         )
         self.acknowledged: list[int] = []
-        """Numbers of records, as their acknowledgements came."""
+        """The numbers of the acknowledged records, in order of acknowledgement."""
         self.times: list[float] = []
-        """When they came; monotonic seconds."""
+        """The monotonic time of each acknowledgement, in seconds."""
         self.failed: list[str] = []
 
     def __enter__(self) -> Self:
@@ -61,13 +61,13 @@ class SteadyProducer:
         self.finish()
 
     def finish(self) -> None:
-        """Send no more, and wait until all that was sent is acknowledged or has failed."""
+        """Stop sending, and wait until every record is acknowledged or has failed."""
         self._ending.set()
         self._thread.join(150)
         assert not self._thread.is_alive()
 
     def wait_for_acks(self, count: int = 1, timeout_s: float = 60.0) -> None:
-        """Return when that many more records are acknowledged."""
+        """Wait for `count` more acknowledgements."""
         wanted = len(self.acknowledged) + count
         deadline = time.monotonic() + timeout_s
         while len(self.acknowledged) < wanted:
@@ -77,7 +77,7 @@ class SteadyProducer:
             time.sleep(0.005)
 
     def longest_gap(self, since: float, until: float | None = None) -> float:
-        """The longest time between two acknowledgements, of which the later came after `since`; seconds."""
+        """Return the longest gap in seconds between acknowledgements that ended after `since` and by `until`."""
         until = time.monotonic() if until is None else until
         gaps = [later - earlier for earlier, later in pairwise(self.times) if since < later <= until]
         assert gaps, "nothing was acknowledged in that time"

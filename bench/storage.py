@@ -1,8 +1,9 @@
-"""The log alone: appends, reads, look-ups, recovery, opening, compaction; beside what the machine itself can do.
+"""Measures the log alone: appends, reads, index lookups, recovery, opening and compaction.
 
-Run it with `python -m bench storage`. Files go to a temporary directory (`--directory` for another place); appends go
-into the page cache. Every figure is the best of a few repetitions, and says whether its goal is met. `raw` lines are
-the same bytes through bare system calls."""
+Run it with `python -m bench storage`. Files go to a temporary directory, under `--directory` if given, and appends go
+to the page cache. Each result is the best of a few repetitions. The `raw` lines write the same bytes with bare system
+calls.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +38,7 @@ TOPIC_ID = bytes(range(16))
 
 
 def batch_of(size: int, count: int = 1, **options: Any) -> bytes:
-    """A batch of about `size` bytes."""
+    """Return a batch of about `size` bytes."""
     value = max(size - 70 - 6 * count, 1) // count
     now = CLOCK.time_ms()
     return build_batch([Record(i, now, None, os.urandom(value)) for i in range(count)], **options)
@@ -56,7 +57,7 @@ def fresh_log(disk: Disk, root: str, config: LogConfig | None = None) -> Iterato
 def appends(
     disk: Disk, name: str, root: str, size: int, total: int, speed: Goal | None = None, rate: Goal | None = None
 ) -> None:
-    """Through `append_as_leader`, the buffers reused, as frames come one after the other."""
+    """Measure `append_as_leader` with reused buffers, as a connection would pass them."""
     data = batch_of(size)
     buffers = [bytearray(data) for _ in range(32)]
     count = total // len(data)
@@ -140,7 +141,7 @@ def reads(disk: Disk, name: str, root: str) -> None:
 
 
 def look_ups(root: str) -> None:
-    """In an index of a full segment of 1 GiB: 262,144 entries."""
+    """Measure lookups in the offset index of a full 1 GiB segment, which has 262,144 entries."""
     with fresh_log(MemoryDisk(), root) as log:
         index = log.active.offset_index
         for number in range(1, 262_144):
@@ -180,7 +181,7 @@ def resident_bytes() -> int:
 
 
 def partitions(root: str, count: int = 5_000) -> None:
-    """Making, closing and opening many empty partitions."""
+    """Measure creating, closing and opening many empty partitions."""
     config = Config([Layer("bench", {"log.dirs": f"{root}/many"})])
 
     def manager() -> LogManager:
@@ -233,7 +234,7 @@ def main() -> int:
     parser.add_argument("--only", help="run only the parts whose name contains this")
     parser.add_argument("--cpu", action="store_true", help="count CPU seconds: what a machine of our own would need")
     arguments = parser.parse_args()
-    take_short_turns()  # as a serving process does
+    take_short_turns()  # The same interpreter setting as in a broker process.
     if arguments.cpu:
         lines.timer = time.process_time
     root = tempfile.mkdtemp(prefix="blumfeld-bench-", dir=arguments.directory)

@@ -1,7 +1,7 @@
-"""One broker whose clients speak TLS, beside Apache Kafka with the same certificates: throughput, latency, connecting.
+"""Compares one broker with Apache Kafka over TLS: throughput, latency and connection rate.
 
-As `bench broker`, with the loads of 1 KiB records. Clients check the certificate and its name. A connection is a TCP
-connection with a whole handshake (no session of an earlier one is taken up) and an answered ApiVersions request.
+It runs the 1 KiB workloads of `bench broker` with the same certificates for both. Clients verify the certificate and
+host name. Each measured connection includes a full handshake, without session resumption, and one ApiVersions request.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ API_VERSIONS = bytes.fromhex("0000000a 0012 0000 00000007 0000")
 
 
 def properties(directory: Path) -> dict[str, str]:
-    """Of a node whose listener PLAINTEXT has TLS; clients are told whom to trust."""
+    """Create certificates, make the clients trust them, and return the properties that enable TLS on a broker."""
     authority = Authority()
     issued = authority.issue("localhost", ["localhost", "127.0.0.1"])
     (directory / "ca.pem").write_text(authority.certificate)
@@ -51,7 +51,7 @@ def properties(directory: Path) -> dict[str, str]:
 
 
 def connections(peer: Peer, count: int) -> list[Value]:
-    """One after the other."""
+    """Open `count` TLS connections one at a time, and return their rate and the broker's CPU time per connection."""
     host, _, port = peer.bootstrap_servers.partition(":")
     context = ssl.create_default_context(cafile=load.ACCESS["ssl.ca.location"])
     spent, started = cpu_seconds(peer.pids[0]), time.perf_counter()
@@ -67,7 +67,6 @@ def connections(peer: Peer, count: int) -> list[Value]:
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Measure and print the table."""
     parser = argparse.ArgumentParser(prog="bench tls", description=__doc__)
     usual = Effort()
     parser.add_argument("--repeats", type=int, default=usual.repeats, help="how often each load is run")
@@ -78,7 +77,7 @@ def main(arguments: list[str] | None = None) -> int:
     effort = Effort(0, options.repeats, options.scale, options.warm_up)
     machine = Machine(options.patience)
     with TemporaryDirectory(prefix="bench-") as directory, ExitStack() as stack:
-        stack.callback(load.ACCESS.clear)  # the next benchmark's brokers are open
+        stack.callback(load.ACCESS.clear)  # Later benchmarks use plaintext brokers.
         makers = peers(alone=options.alone, properties=properties(Path(directory)))
         figures = Figures(list(makers))
         running = {name: stack.enter_context(make(Path(directory) / name, 1)) for name, make in makers.items()}

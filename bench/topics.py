@@ -1,8 +1,8 @@
-"""A thousand topics: created by one request, led, idle, and there again after a restart; beside Apache Kafka.
+"""Compares creating 1,000 topics, their idle cost and the restart time with Apache Kafka.
 
-Everything is asked over the project's own link, the same for both peers. `led` means that one metadata answer names a
-leader for every partition. A restart ends with that answer and an acknowledged record; after a clean stop, and after
-kill -9. In memory, the room that indexes reserve (20 MiB a partition) must not be taken.
+Blumfeld's own client sends the requests to both brokers. Creation is complete when one Metadata response has a leader
+for every partition. A restart, after a clean shutdown or SIGKILL, also requires an acknowledged record. An in-memory
+broker must not allocate the 20 MiB that each partition reserves for its indexes.
 """
 
 from __future__ import annotations
@@ -35,9 +35,9 @@ TIMEOUT_S = 60.0
 
 
 def measure(makers: Mapping[str, MakePeer], topics: int, rounds: int, watch_s: float, machine: Machine) -> Figures:
-    """All figures of all peers, a fresh cluster in each round.
+    """Run all measurements with a fresh broker in each round.
 
-    No data directory goes before the end: ext4 searches long for an inode where many were deleted in the last minute.
+    Data directories are deleted only at the end, because ext4 allocates inodes slowly after many recent deletions.
     """
     figures = Figures(list(makers))
     with TemporaryDirectory(prefix="bench-") as root:
@@ -93,7 +93,7 @@ def _name(number: int) -> str:
 
 
 async def create(servers: str, topics: int) -> tuple[float, float]:
-    """Create them all by one request; seconds until it is answered, and until every one is led."""
+    """Create the topics in one request. Return the seconds until the response, and until all have leaders."""
     wait_for_listener(servers)
     client = ClusterClient(Env.real(), servers, client_id="bench", timeout_s=TIMEOUT_S)
     try:
@@ -135,7 +135,6 @@ async def _wait_until_led(client: ClusterClient, topics: int) -> None:
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Measure and print the table."""
     parser = argparse.ArgumentParser(prog="bench topics", description=__doc__)
     parser.add_argument("--topics", type=int, default=1000)
     parser.add_argument("--rounds", type=int, default=3)

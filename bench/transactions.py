@@ -1,8 +1,7 @@
-"""Transactions of one producer, beside Apache Kafka: of 10 records and of 1,000, on one broker and on three.
+"""Compares transactions of 10 and 1,000 records with Apache Kafka, on one broker and on three.
 
-Both clusters are never up at once; they take turns, each time afresh, and are warmed up by transactions of both sizes.
-A transaction is begun when the one before is committed; its records go in turn to all partitions, replicated to all
-brokers.
+Only one cluster runs at a time, fresh in each round and warmed up with both sizes. One producer starts each transaction
+when the previous one has committed. Records go round-robin to partitions that are replicated to all brokers.
 """
 
 from __future__ import annotations
@@ -26,12 +25,12 @@ from bench.peers.processes import cpu_seconds
 PARTITIONS = 6
 SIZE = 100
 SIZES = (10, 1000)
-"""Records of a transaction."""
+"""The numbers of records per transaction."""
 GOAL = ratio_at_least(1.5)
 
 
 def measure(makers: Mapping[str, MakePeer], nodes: list[int], rounds: int, seconds: float, machine: Machine) -> Figures:
-    """All figures of all peers, a fresh cluster in each round."""
+    """Run all measurements with a fresh cluster in each round."""
     figures = Figures(list(makers))
     for count in nodes:
         for number in range(rounds):
@@ -67,7 +66,6 @@ def _brokers(count: int) -> str:
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Measure and print the table."""
     parser = argparse.ArgumentParser(prog="bench transactions", description=__doc__)
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=float, default=4.0, help="for each size; twice as long to warm up")

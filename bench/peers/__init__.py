@@ -1,4 +1,4 @@
-"""The brokers that benchmarks compare: Blumfeld first, Apache Kafka where there is Java."""
+"""Provides the broker implementations to compare: Blumfeld, and Apache Kafka if Java is available."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ OURS = BlumfeldPeer.name
 
 
 def peers(*, alone: bool, properties: Mapping[str, str] | None = None) -> dict[str, MakePeer]:
-    """How to make each peer, by name, ours first; `alone`: ours only; `properties`: of each node."""
+    """Return a factory for each peer by name, Blumfeld first. With `alone`, omit Apache Kafka."""
     found: dict[str, MakePeer] = {BlumfeldPeer.name: partial(BlumfeldPeer, properties=properties)}
     if not alone:
         reason = why_unavailable()

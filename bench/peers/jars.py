@@ -1,6 +1,6 @@
-"""Finds Apache Kafka's jars, for benchmarks and interoperability tests.
+"""Finds Apache Kafka's JARs for benchmarks and interoperability tests.
 
-The jars are in $KAFKA_LIBS or in ~/.cache/apache-kafka. Maven downloads them on first use; pom.xml names the release.
+The JARs are in $KAFKA_LIBS or ~/.cache/apache-kafka. Maven downloads them on first use; pom.xml names the release.
 """
 
 from __future__ import annotations
@@ -16,28 +16,27 @@ POM = Path(__file__).parent / "pom.xml"
 FETCH_TIMEOUT_S = 600
 BROKER = "kafka_2*.jar"
 LAST = "connect-mirror-[0-9]*.jar"
-"""The jar that is put there last, so that with it all are there. It came to pom.xml late: a directory from before is
-filled up."""
+"""The JAR that is moved into place last, so that its presence means the download is complete."""
 
 
 class JarsMissing(Exception):
-    """The jars are not there and cannot be fetched; the text says why."""
+    """The JARs are missing and cannot be downloaded."""
 
 
 def libs_directory() -> Path:
-    """Where the jars lie or would lie."""
+    """Return the directory for the JARs."""
     return Path(os.environ.get("KAFKA_LIBS") or Path.home() / ".cache" / "apache-kafka")
 
 
 @cache
 def kafka_jars() -> list[str]:
-    """Apache Kafka's jars with all they need, fetched if they are not there. JarsMissing where they can't be."""
+    """Return the paths of Apache Kafka's JARs and their dependencies, downloading them if needed, or raise JarsMissing."""
     if not _are_there():
         try:
             _fetch()
         except JarsMissing:
             if not any(libs_directory().glob(BROKER)):
-                raise  # else it is a directory from before, which has what most tests need
+                raise  # An older, incomplete directory is enough for most tests.
     return sorted(str(jar) for jar in libs_directory().glob("*.jar"))
 
 
@@ -46,8 +45,8 @@ def _are_there() -> bool:
 
 
 def _fetch() -> None:
-    """By Maven into a directory beside, by one process at a time; what is fetched is there as a whole or not at all."""
-    import fcntl  # not at the top: where there is no such module, tests that need no jars run all the same
+    """Download the JARs with Maven under a file lock, and move them into place only after it succeeds."""
+    import fcntl  # Imported here so that this module also loads on platforms without fcntl.
 
     libs = libs_directory()
     maven = shutil.which("mvn")

@@ -1,4 +1,4 @@
-"""Apache Kafka as a peer: combined KRaft nodes on loopback, formatted in a directory of the run."""
+"""Runs Apache Kafka for comparison, as combined KRaft nodes on loopback."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ appender.out.layout.pattern = [%d] %p %m (%c)%n
 
 
 def why_unavailable() -> str | None:
-    """What is missing: Java, or the jars (which are fetched if need be). None: nothing is."""
+    """Return why Apache Kafka cannot run, or None if it can. Download the JARs if needed."""
     if shutil.which("java") is None:
         return "no `java` on the path"
     try:
@@ -38,10 +38,10 @@ def why_unavailable() -> str | None:
 
 
 class KafkaPeer:
-    """One Apache Kafka cluster of `nodes` combined nodes, with the heap and collector of Kafka's own start script.
+    """An Apache Kafka cluster of `nodes` combined nodes, with the heap and GC settings of Kafka's start script.
 
-    `properties` are added to each node's. `own_session`: its processes begin sessions, as Blumfeld's do: Linux shares
-    the cores among sessions first.
+    `properties` are added to each node's configuration. With `own_session`, each process starts a new session as
+    Blumfeld's do, which matters because Linux divides CPU time among sessions first.
     """
 
     name = "Apache Kafka"
@@ -114,7 +114,7 @@ share.coordinator.state.topic.replication.factor={factor}
         subprocess.run(self._command(node, main, *arguments), check=True, capture_output=True)
 
     def start(self, node: int | None = None) -> None:
-        """Start one node, or all; returns at once."""
+        """Start one node or all nodes without waiting."""
         for n in self._ports if node is None else [node]:
             home = self._directory / str(n)
             with open(home / "server.log", "ab") as log:
@@ -127,7 +127,7 @@ share.coordinator.state.topic.replication.factor={factor}
                 )
 
     def wait_ready(self) -> None:
-        """Return when every node says that it is started."""
+        """Wait until every node has logged that it started."""
         deadline = time.monotonic() + START_TIMEOUT_S
         for node, child in self._children.items():
             log = self._directory / str(node) / "server.log"
@@ -137,12 +137,12 @@ share.coordinator.state.topic.replication.factor={factor}
                 time.sleep(0.05)
 
     def kill(self, node: int) -> None:
-        """kill -9 of one node."""
+        """Kill one node with SIGKILL."""
         self._children[node].send_signal(signal.SIGKILL)
         self._children[node].wait()
 
     def stop(self, node: int | None = None) -> None:
-        """Stop one node cleanly, or all."""
+        """Shut down one node or all nodes cleanly."""
         stopping = list(self._children.values()) if node is None else [self._children[node]]
         for child in stopping:
             child.terminate()

@@ -1,4 +1,4 @@
-"""kfake, franz-go's fake cluster, as tests in Go have it: one broker without replication, in memory."""
+"""Runs kfake, franz-go's in-memory fake cluster, as a single broker."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ BUILD_TIMEOUT_S = 300.0
 
 
 def build(directory: Path) -> Path | None:
-    """The program, compiled there; None where there is no Go, or no module to be had."""
+    """Compile kfake into `directory`. Return the executable, or None if Go or the module is unavailable."""
     if shutil.which("go") is None:
         return None
     program = directory / "kfake"
@@ -23,7 +23,7 @@ def build(directory: Path) -> Path | None:
 
 @contextmanager
 def running(program: Path) -> Iterator[str]:
-    """Its bootstrap servers."""
+    """Run kfake and provide its bootstrap servers."""
     with subprocess.Popen([program], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None
-        yield process.stdout.readline().strip()  # leaving closes its input
+        yield process.stdout.readline().strip()  # Leaving the block closes its input, which stops it.

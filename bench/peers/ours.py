@@ -1,4 +1,4 @@
-"""Blumfeld as a peer: the same face as the other one."""
+"""Runs Blumfeld behind the `Peer` interface."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ STOP_TIMEOUT_S = 30.0
 
 
 class BlumfeldPeer:
-    """One cluster of broker processes, with data directories unless `in_memory`; `properties` are set for each node."""
+    """A cluster of Blumfeld processes, with data directories unless `in_memory`. `properties` apply to each node."""
 
     name = "Blumfeld"
 
@@ -51,21 +51,21 @@ class BlumfeldPeer:
         return [process.pid for process in self._processes.values()]
 
     def start(self, node: int | None = None) -> None:
-        """Start one node, or all; returns at once."""
+        """Start one node or all nodes without waiting."""
         for n in self._processes if node is None else [node]:
             self._processes[n].start()
 
     def wait_ready(self) -> None:
-        """Return when every node serves."""
+        """Wait until every node is ready."""
         for process in self._processes.values():
             process.wait_ready(60)
 
     def kill(self, node: int) -> None:
-        """kill -9 of one node."""
+        """Kill one node with SIGKILL."""
         self._processes[node].kill()
 
     def stop(self, node: int | None = None) -> None:
-        """Stop one node cleanly, or all."""
+        """Shut down one node or all nodes cleanly."""
         stopping = list(self._processes.values()) if node is None else [self._processes[node]]
         for process in stopping:
             process.signal(signal.SIGTERM)

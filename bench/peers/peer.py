@@ -1,4 +1,4 @@
-"""What every peer of a benchmark can do: the one face behind which brokers are compared."""
+"""Defines the interface through which benchmarks control each broker implementation."""
 
 from __future__ import annotations
 
@@ -8,34 +8,34 @@ from typing import Protocol, TypeAlias
 
 
 class Peer(Protocol):
-    """One cluster of broker processes with data directories. Entering starts nothing; leaving kills what runs."""
+    """A cluster of broker processes. Entering the context starts nothing; leaving it kills all processes."""
 
     name: str
 
     @property
     def bootstrap_servers(self) -> str:
-        """Comma-separated host:port of every node."""
+        """The comma-separated host:port of every node."""
         ...
 
     @property
     def pids(self) -> list[int]:
-        """The process ids of the nodes that run, in order of node ids from 1 on."""
+        """The process IDs of the nodes, in order of node ID."""
         ...
 
     def start(self, node: int | None = None) -> None:
-        """Start one node, or all; returns at once."""
+        """Start one node or all nodes without waiting."""
         ...
 
     def wait_ready(self) -> None:
-        """Return when every node serves."""
+        """Wait until every node is ready."""
         ...
 
     def kill(self, node: int) -> None:
-        """kill -9 of one node."""
+        """Kill one node with SIGKILL."""
         ...
 
     def stop(self, node: int | None = None) -> None:
-        """Stop one node cleanly, or all; they can be started again."""
+        """Shut down one node or all nodes cleanly, so that they can be restarted."""
         ...
 
     def __enter__(self) -> Peer: ...
@@ -44,4 +44,4 @@ class Peer(Protocol):
 
 
 MakePeer: TypeAlias = Callable[[Path, int], Peer]
-"""From a directory that does not exist yet and a number of nodes."""
+"""A factory that takes a directory that does not exist yet and a number of nodes."""

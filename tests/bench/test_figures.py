@@ -1,4 +1,4 @@
-"""Medians, ratios and goals of benchmarks."""
+"""Tests the medians, ratios and goals in benchmark tables."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A measurement is repeated while others disturb it, for as long as there is patience."""
+"""Tests that a disturbed measurement is repeated until its time limit."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="benchmarks read
 
 @pytest.fixture
 def busy(monkeypatch: pytest.MonkeyPatch) -> list[float]:
-    """What all have used of the machine's CPU, at each look; the last one stays."""
+    """Return the list of readings of the machine's busy CPU time. The last reading repeats."""
     looks: list[float] = []
 
     def seconds() -> float:

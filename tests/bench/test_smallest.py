@@ -1,6 +1,6 @@
-"""Every benchmark in its smallest size, without Apache Kafka: it runs, and has a figure for each row.
+"""Runs the benchmarks at their smallest size, without Apache Kafka, and checks that every row has a value.
 
-That of three nodes, the longest by far, does with `--full`.
+The three-node benchmark is by far the slowest and runs only with `--full`.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="benchmarks read
 
 
 def rows(output: str, column: int = 3) -> dict[str, str]:
-    """Our column, by figure."""
+    """Return Blumfeld's column of a Markdown table, by row name."""
     cells = [[cell.strip() for cell in line.split("|")] for line in output.splitlines() if line.startswith("|")]
     return {row[1]: row[column] for row in cells[2:]}
 
