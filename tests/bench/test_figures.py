@@ -5,7 +5,7 @@ from __future__ import annotations
 from bench.figures import Figures, at_most, ratio_at_least, ratio_at_most
 
 
-def test_a_table_shows_medians_ratios_and_whether_goals_are_met() -> None:
+def test_table_shows_medians_ratios_and_goal_results() -> None:
     figures = Figures(["Ours", "Theirs"])
     for ours, theirs in ((2000.0, 1000.0), (90_000.0, 1000.0), (1000.0, 1.0)):
         figures.add("rate", "Ours", ours, ratio_at_least(2.0))
@@ -22,7 +22,7 @@ def test_a_table_shows_medians_ratios_and_whether_goals_are_met() -> None:
     assert "| rate | 3 | 2,000 (1,000–90,000) | 1,000 (1–1,000) |" in figures.table(with_range=True)
 
 
-def test_a_goal_about_a_ratio_stays_open_without_the_other_peer() -> None:
+def test_ratio_goal_is_not_evaluated_without_a_second_peer() -> None:
     figures = Figures(["Ours"])
     figures.add("latency", "Ours", 0.05, ratio_at_most(0.8))
     assert figures.verdict("latency") == ""

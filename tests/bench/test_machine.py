@@ -34,7 +34,7 @@ def attempts() -> Iterator[int]:
         yield number
 
 
-def test_without_patience_a_disturbed_measurement_is_kept_and_counted(busy: list[float]) -> None:
+def test_disturbed_measurement_is_kept_and_counted_without_a_wait_limit(busy: list[float]) -> None:
     busy += [0.0, 1000.0]
     watched = Machine(patience_s=0)
     assert watched.undisturbed(attempts().__next__) == 1
@@ -42,14 +42,14 @@ def test_without_patience_a_disturbed_measurement_is_kept_and_counted(busy: list
     assert str(watched).startswith("1 of 1 measurements were disturbed")
 
 
-def test_with_patience_it_waits_for_a_quiet_moment_and_measures_again(busy: list[float]) -> None:
+def test_disturbed_measurement_is_repeated_once_the_machine_is_idle(busy: list[float]) -> None:
     busy += [0.0, 1000.0, 1000.0, 1000.0, 1000.0, 2000.0, 2000.0]
     watched = Machine(patience_s=30)
     assert watched.undisturbed(attempts().__next__) == 2
     assert (watched.measured, watched.disturbed) == (1, 0)
 
 
-def test_what_a_measurement_itself_uses_is_not_others(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_own_cpu_use_does_not_count_as_a_disturbance(monkeypatch: pytest.MonkeyPatch) -> None:
     used = {"busy": 0.0, "own": 0.0}
     monkeypatch.setattr(machine, "_busy_seconds", lambda: used["busy"])
     monkeypatch.setattr(machine, "_own_seconds", lambda pids: used["own"])

@@ -22,7 +22,7 @@ def rows(output: str, column: int = 3) -> dict[str, str]:
     return {row[1]: row[column] for row in cells[2:]}
 
 
-def test_one_broker(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_broker_benchmark_fills_every_row(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(broker, "SETTLE_S", 0.05)
     monkeypatch.setattr(broker, "PAUSE_S", 0.0)
     assert broker.main(["--alone", "--starts", "1", "--repeats", "1", "--scale", "0.001", "--warm-up", "0"]) == 0
@@ -31,7 +31,7 @@ def test_one_broker(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.Monk
     assert all(found.values())
 
 
-def test_topics(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_topics_benchmark_fills_every_row(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(topics, "SETTLE_S", 0.05)
     assert topics.main(["--alone", "--topics", "10", "--rounds", "1", "--watch", "0.05"]) == 0
     found = rows(capsys.readouterr().out)
@@ -39,7 +39,9 @@ def test_topics(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPa
     assert all(found.values())
 
 
-def test_neighbours(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_neighbours_benchmark_fills_every_row(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(neighbours, "PAUSE_S", 0.0)
     assert neighbours.main(["--alone", "--repeats", "1", "--scale", "0.01", "--watch", "0.2"]) == 0
     found = rows(capsys.readouterr().out)
@@ -48,7 +50,7 @@ def test_neighbours(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.Monk
 
 
 @pytest.mark.full
-def test_three_nodes(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cluster_benchmark_fills_every_row(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(failover, "LEAD_IN_S", 0.1)
     monkeypatch.setattr(failover, "RECOVERED_ACKS", 10)
     monkeypatch.setattr(failover, "SETTLE_S", 0.0)
@@ -58,7 +60,7 @@ def test_three_nodes(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.Mon
     assert all(found.values())
 
 
-def test_many_partitions(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_scale_benchmark_fills_every_row(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(scale, "SETTLE_S", 0.0)
     monkeypatch.setattr(scale, "VICTIMS", {"a broker": False})
     assert scale.main(["--alone", "--made", "10", "--rounds", "1", "--sizes", "30", "--watch", "0.05"]) == 0
@@ -68,14 +70,16 @@ def test_many_partitions(capsys: pytest.CaptureFixture[str], monkeypatch: pytest
     assert all(found.values())
 
 
-def test_transactions(capsys: pytest.CaptureFixture[str]) -> None:
+def test_transactions_benchmark_fills_every_row(capsys: pytest.CaptureFixture[str]) -> None:
     assert transactions.main(["--alone", "--rounds", "1", "--seconds", "0.05"]) == 0
     found = rows(capsys.readouterr().out)
     assert len(found) == 2 * 2 * len(transactions.SIZES)
     assert all(found.values())
 
 
-def test_settling(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_rebalance_benchmark_fills_every_row(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(settling, "PAUSE_S", 0.0)
     monkeypatch.setattr(settling, "CONSUMER_INTERVAL_S", 0.1)
     monkeypatch.setattr(settling, "CLASSIC_INTERVAL_S", 0.1)
@@ -85,7 +89,7 @@ def test_settling(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.Monkey
     assert all(found.values())
 
 
-def test_the_protocol_alone_judges_decoding_beside_kio(capsys: pytest.CaptureFixture[str]) -> None:
+def test_protocol_benchmark_evaluates_the_decode_goal(capsys: pytest.CaptureFixture[str]) -> None:
     assert protocol.main(["--scale", "0.001"]) == 0
     lines = capsys.readouterr().out.splitlines()
     (judged,) = [line for line in lines if line.startswith("Produce v9, decode")]
@@ -93,12 +97,12 @@ def test_the_protocol_alone_judges_decoding_beside_kio(capsys: pytest.CaptureFix
     assert lines[-1].startswith(("missed: Produce v9, decode", "every goal"))
 
 
-def test_the_meter_alone(capsys: pytest.CaptureFixture[str]) -> None:
+def test_metrics_benchmark_evaluates_its_goal(capsys: pytest.CaptureFixture[str]) -> None:
     meter.main(["--rounds", "3", "--requests", "20"])
     assert re.search(r"with metrics: more by +-?[\d.]+ µs of CPU +must be ≤ 2: (met|missed)", capsys.readouterr().out)
 
 
-def test_without_a_name_all_that_the_goals_of_one_broker_are_about_is_run(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_single_broker_benchmarks_run_by_default(monkeypatch: pytest.MonkeyPatch) -> None:
     ran: list[tuple[str, list[str]]] = []
 
     def run(name: str, arguments: list[str]) -> int:
