@@ -98,7 +98,7 @@ def measure_starts(makers: Mapping[str, MakePeer], figures: Figures, starts: int
         for name, make in makers.items():
             figures.add_all(name, machine.undisturbed(partial(_one_start, make, home)))
     for seconds in import_seconds(home / "imports", starts):
-        figures.add("imports of a serving broker, s of CPU", OURS, seconds, at_most(0.20))
+        figures.add("broker import time, s of CPU", OURS, seconds, at_most(0.20))
 
 
 def _one_start(make: MakePeer, home: Path) -> list[Value]:
@@ -194,9 +194,9 @@ def _progress(what: str) -> None:
 def main(arguments: list[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="bench broker", description=__doc__)
     usual = Effort()
-    parser.add_argument("--starts", type=int, default=usual.starts, help="how often each peer is started")
-    parser.add_argument("--repeats", type=int, default=usual.repeats, help="how often each load is run")
-    parser.add_argument("--scale", type=float, default=usual.scale, help="size of the loads; 1.0 is the full one")
+    parser.add_argument("--starts", type=int, default=usual.starts, help="Number of starts per broker")
+    parser.add_argument("--repeats", type=int, default=usual.repeats, help="Number of runs per workload")
+    parser.add_argument("--scale", type=float, default=usual.scale, help="Workload size relative to the default")
     parser.add_argument("--warm-up", type=float, default=usual.warm_up_s, metavar="SECONDS")
     add_common(parser)
     options = parser.parse_args(arguments)

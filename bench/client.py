@@ -47,10 +47,10 @@ def shares(run: Callable[[], float], count: int, pid: int) -> Shares:
 
 def main(arguments: list[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="bench client", description=__doc__)
-    parser.add_argument("--repeats", type=int, default=3, help="how often each load is run, after a first time")
-    parser.add_argument("--scale", type=float, default=1.0, help="size of the loads; 1.0 is the full one")
+    parser.add_argument("--repeats", type=int, default=3, help="Number of runs per workload, after one warm-up run")
+    parser.add_argument("--scale", type=float, default=1.0, help="Workload size relative to the default")
     options = parser.parse_args(arguments)
-    print("| µs for each record | by the clock | program | librdkafka | broker | at least, with any broker |")
+    print("| µs per record | elapsed | application CPU | librdkafka CPU | broker CPU | lower bound for any broker |")
     print("|---|---:|---:|---:|---:|---:|")
     with TemporaryDirectory(prefix="bench-") as directory, BlumfeldPeer(Path(directory), 1) as broker:
         broker.start()

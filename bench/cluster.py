@@ -78,7 +78,7 @@ def _one_round(make: MakePeer, scale: float) -> list[Value]:
         rate = load.produce(servers, "load", PARTITIONS, SIZE, count, acks="all")
         latencies = load.ack_latencies(servers, "latency", count=max(int(2000 * scale), 100), acks="all")
         return [
-            Value("cold start to a first record on three nodes, s", started, at_most(1.2)),
+            Value("cold start of three nodes to first ack, s", started, at_most(1.2)),
             Value("produce 1 KiB, 6 partitions × 3 replicas, acks=all, records/s", rate, ratio_at_least(2.0)),
             Value("ack p50, acks=all, one in flight, ms", latencies.p50, ratio_at_most(0.8)),
             Value("ack p99, acks=all, one in flight, ms", latencies.p99, ratio_at_most(1.0)),
@@ -94,9 +94,13 @@ def main(arguments: list[str] | None = None) -> int:
     usual = Effort()
     parser = argparse.ArgumentParser(prog="bench cluster", description=__doc__)
     parser.add_argument("--rounds", type=int, default=usual.rounds)
-    parser.add_argument("--scale", type=float, default=usual.scale, help="size of the loads; 1.0 is the full one")
-    parser.add_argument("--kills", type=int, default=usual.kills, help="rounds of each failover of ours; 0: none")
-    parser.add_argument("--other-kills", type=int, default=usual.other_kills, help="the same of Apache Kafka")
+    parser.add_argument("--scale", type=float, default=usual.scale, help="Workload size relative to the default")
+    parser.add_argument(
+        "--kills", type=int, default=usual.kills, help="Rounds per failover scenario for Blumfeld (0 skips them)"
+    )
+    parser.add_argument(
+        "--other-kills", type=int, default=usual.other_kills, help="Rounds per failover scenario for Apache Kafka"
+    )
     add_common(parser)
     options = parser.parse_args(arguments)
     effort = Effort(options.rounds, options.scale, options.kills, options.other_kills)

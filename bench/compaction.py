@@ -116,10 +116,10 @@ def run(root: str) -> None:
         say(f"compaction, {record_bytes}-byte records", max(speeds), "MB/s", at_least(50))
     other = Log.open(f"{root}/other-0", LogConfig(), RealDisk(), CLOCK, home=LogDirectory(root, RealDisk(), CLOCK))
     p99s = []
-    for name, measure in (("alone", alone), ("beside compaction", beside)):
+    for name, measure in (("alone", alone), ("during compaction", beside)):
         rounds = [measure(other, root) for _ in range(_ROUNDS)]
         for label, share in (("p50", 0.5), ("p99", 0.99), ("max", 1.0)):
             say(f"append of 16 KiB, {name}, {label}", min(percentile(each, share) for each in rounds), "µs")
         p99s.append(min(percentile(each, 0.99) for each in rounds))
-    say("append of 16 KiB, p99 beside compaction over alone", p99s[1] / p99s[0], "times", at_most(3))
+    say("append of 16 KiB, p99 slowdown during compaction", p99s[1] / p99s[0], "times", at_most(3))
     other.abandon()

@@ -195,7 +195,7 @@ def _repeat(acts: list[Callable[[], None]]) -> None:
 
 
 def _under_way() -> None:
-    print("under way", flush=True)
+    print("started", flush=True)
 
 
 NEIGHBOURS: Mapping[str, Callable[[str, float], None]] = {

@@ -72,8 +72,8 @@ def measure(figures: Figures, name: str, peer: Peer, rounds: int, scenarios: tup
             number += 1
             gaps.append(one_round(peer, scenario, f"failover-{number}"))
         median, worst = at_most(scenario.median), at_most(scenario.worst)
-        _add(figures, f"{scenario.name}: longest pause, s", name, gaps, median)
-        _add(figures, f"{scenario.name}: the worst one, s", name, [max(gaps)], worst)
+        _add(figures, f"{scenario.name}: longest ack gap, median, s", name, gaps, median)
+        _add(figures, f"{scenario.name}: longest ack gap, worst, s", name, [max(gaps)], worst)
 
 
 def _add(figures: Figures, figure: str, name: str, values: list[float], goal: Goal) -> None:

@@ -109,7 +109,7 @@ class Figures:
     def report(self, *, with_range: bool = False) -> str:
         """Return the table followed by a summary of the missed goals."""
         missed = self.missed()
-        end = f"missed: {'; '.join(missed)}" if missed else "every goal that can be judged is met"
+        end = f"missed: {'; '.join(missed)}" if missed else "every goal that could be evaluated is met"
         return f"{self.table(with_range=with_range)}\n\n{end}"
 
     def table(self, *, with_range: bool = False) -> str:

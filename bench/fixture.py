@@ -59,9 +59,9 @@ def measure(directory: Path) -> dict[str, float]:
     setup = dict(line.split() for line in (directory / "setup").read_text().splitlines())
     return {
         "pytest without a broker": found["none"],
-        "pytest with one first test that has one": found["first"],
-        "set-up of one more broker": float(setup["test_one"]),
-        "set-up of a cluster of three": float(setup["test_three"]),
+        "pytest with one test that uses a broker": found["first"],
+        "setup of an additional broker": float(setup["test_one"]),
+        "setup of a three-node cluster": float(setup["test_three"]),
     }
 
 
@@ -72,7 +72,7 @@ def main(arguments: list[str] | None = None) -> int:
     keep_bytecode()
     with TemporaryDirectory() as directory:
         measured = [measure(Path(directory)) for _ in range(rounds)]
-    print("| seconds | median | least |\n|---|---:|---:|")
+    print("| seconds | median | minimum |\n|---|---:|---:|")
     for name in measured[0]:
         values = [each[name] for each in measured]
         print(f"| {name} | {statistics.median(values):.2f} | {min(values):.2f} |")

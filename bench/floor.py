@@ -84,7 +84,7 @@ def heartbeat(servers: str, count: int) -> Exchange:
         connection.ask(FindCoordinatorRequest(key=company.GROUP), 2)
         (member_id,) = company.next_generation([connection], [""])
     request = HeartbeatRequest(group_id=company.GROUP, generation_id=1, member_id=member_id)
-    return Exchange("heartbeat, one in 3 ms", request, 3, count, pause_s=0.003)
+    return Exchange("heartbeat every 3 ms", request, 3, count, pause_s=0.003)
 
 
 def exchange(address: tuple[str, int], frame: bytes, count: int, pause_s: float = 0.0) -> int:
@@ -165,15 +165,15 @@ def _ticks(pid: int) -> tuple[int, int]:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="bench floor", description=__doc__)
-    parser.add_argument("--scale", type=float, default=1.0, help="how many requests; 1.0 is the full number")
+    parser = argparse.ArgumentParser(prog="bench overhead", description=__doc__)
+    parser.add_argument("--scale", type=float, default=1.0, help="Number of requests relative to the default")
     scale = parser.parse_args().scale
     kinds = (
         produce("produce of 1 record of 100 B", 100, 1, int(20_000 * scale)),
         produce("produce of 64 KiB", 1024, 63, int(8000 * scale)),
         fetch(int(3000 * scale)),
     )
-    print("| request | broker, µs (user + kernel) | bare system calls, µs | left between |")
+    print("| request | broker, µs (user + kernel) | bare system calls, µs | overhead, µs |")
     print("|---|---:|---:|---:|")
     with TemporaryDirectory(prefix="bench-") as directory, BlumfeldPeer(Path(directory) / "broker", 1) as broker:
         broker.start()

@@ -23,7 +23,7 @@ from blumfeld.testing import Cluster, Kafka
 
 TOPICS: Final = 20
 RECORDS: Final = 500
-START, EMPTY, AGAIN = "a broker and its first record", "`reset()`", "`restore()`"
+START, EMPTY, AGAIN = "broker start to first record", "`reset()`", "`restore()`"
 
 Round = dict[str, float]
 Begins = Callable[[], str]
@@ -71,7 +71,7 @@ def ours(rounds: int) -> Iterator[Round]:
             timed(found, "`snapshot()`", cluster.snapshot)
             timed(found, AGAIN, cluster.restore)
             timed(found, EMPTY, cluster.reset)
-            timed(found, "`reset()` of what is empty", cluster.reset)
+            timed(found, "`reset()` of an empty broker", cluster.reset)
             timed(found, "`clock.advance(1)`", lambda: cluster.clock.advance(1))
             cluster.restore()
             yield found
@@ -118,7 +118,7 @@ def apache_kafka() -> Iterator[Begins]:
 def main(arguments: list[str] | None = None) -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=25)
-    parser.add_argument("--alone", action="store_true", help="nothing beside it")
+    parser.add_argument("--alone", action="store_true", help="Measure only Blumfeld")
     asked = parser.parse_args(arguments)
     keep_bytecode()
     measured = {"Blumfeld": list(ours(asked.rounds))}

@@ -114,11 +114,11 @@ def consume(servers: str, topic: str, partitions: int, count: int) -> float:
     consumer.assign([TopicPartition(topic, p, OFFSET_BEGINNING) for p in range(partitions)])
     deadline = time.monotonic() + GIVE_UP_S
     while not consumer.consume(1, timeout=0.5):
-        assert time.monotonic() < deadline, "no record came"
+        assert time.monotonic() < deadline, "timed out waiting for the first record"
     started, seen = time.perf_counter(), 1
     while seen < count:
         seen += len(consumer.consume(min(10_000, count - seen), timeout=0.5))
-        assert time.monotonic() < deadline, f"only {seen} of {count} records came"
+        assert time.monotonic() < deadline, f"timed out after {seen} of {count} records"
     elapsed = time.perf_counter() - started
     consumer.close()
     return (seen - 1) / elapsed

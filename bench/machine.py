@@ -59,8 +59,8 @@ class Machine:
 
     def __str__(self) -> str:
         return (
-            f"{self.disturbed} of {self.measured} measurements were disturbed:"
-            f" others took more than {DISTURBED:.0%} of the machine"
+            f"{self.disturbed} of {self.measured} measurements were disturbed: other processes used more "
+            f"than {DISTURBED:.0%} of the CPU"
         )
 
 

@@ -115,11 +115,11 @@ async def measure(rounds: int, requests: int) -> tuple[float, float]:
 
 
 def main(arguments: list[str] | None = None) -> int:
-    parser = argparse.ArgumentParser(prog="bench meter", description=__doc__)
+    parser = argparse.ArgumentParser(prog="bench metrics", description=__doc__)
     parser.add_argument("--rounds", type=int, default=200)
-    parser.add_argument("--requests", type=int, default=1000, help="of each round")
+    parser.add_argument("--requests", type=int, default=1000, help="Number of requests per round")
     options = parser.parse_args(arguments)
     bare, more = asyncio.run(measure(options.rounds, options.requests))
     say("produce request, without metrics", bare, "µs of CPU")
-    say("the same with metrics: more by", more, "µs of CPU", at_most(2.0))
+    say("additional cost with metrics", more, "µs of CPU", at_most(2.0))
     return bool(missed)

@@ -57,17 +57,17 @@ class Row:
     """Whether the workload is finite, in which case the producer is measured until it ends."""
 
 
-STORM = Row("storm", "8 connections ask 1,000 times for all topics and close", has_end=True)
-GREED = Row("greed", "32 connections ask 16 times for 64 MiB and read nothing")
+STORM = Row("storm", "8 connections pipeline 1,000 Metadata requests and close", has_end=True)
+GREED = Row("greed", "32 connections pipeline 16 fetches of 64 MiB and never read")
 ROWS = (
-    Row(None, "nothing"),
+    Row(None, "no neighbour"),
     Row("replay", "2 consumers read 400 MiB on 50 partitions", at_most(5)),
-    Row("metadata", "4 connections ask for all of 1,000 topics", at_most(5)),
+    Row("metadata", "4 connections poll the metadata of 1,000 topics", at_most(5)),
     STORM,
     GREED,
     Row("members", "1,000 members rebalance"),
-    Row("search", "4 connections search compressed data by time"),
-    Row("topics", "1,000 topics × 10 are created", has_end=True),
+    Row("search", "4 connections look up offsets by time in compressed batches"),
+    Row("topics", "1,000 topics × 10 partitions are created", has_end=True),
 )
 
 
@@ -143,7 +143,7 @@ def in_company(peer: Peer, row: Row, scale: float, watch_s: float, *, apart: boo
     if row is STORM:
         values.append(Value(f"{row.title}: longest wait, s", max(times) / 1000, at_most(0.1)))
     if row is GREED:
-        values.append(Value(f"{row.title}: memory, + MiB", max(grown, 0.0), at_most(64)))
+        values.append(Value(f"{row.title}: memory growth, MiB", max(grown, 0.0), at_most(64)))
     return values
 
 
@@ -157,7 +157,7 @@ def neighbour(name: str | None, servers: str, scale: float, *, apart: bool) -> I
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, start_new_session=apart) as process:
         assert process.stdout is not None
         try:
-            assert process.stdout.readline(), f"{name} did not begin"
+            assert process.stdout.readline(), f"{name} did not start"
             yield process
             assert process.poll() in (None, 0), f"{name} failed"
         finally:
@@ -172,7 +172,7 @@ def run_first() -> None:
             with suppress(ProcessLookupError):
                 os.sched_setscheduler(int(thread), os.SCHED_FIFO | os.SCHED_RESET_ON_FORK, os.sched_param(1))
     except (AttributeError, OSError) as error:
-        print(f"the client waits for cores as others do: {error}", file=sys.stderr)
+        print(f"Could not give the producer real-time priority: {error}", file=sys.stderr)
 
 
 class GoodClient:
@@ -210,12 +210,14 @@ class GoodClient:
 
 def main(arguments: list[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="bench neighbours", description=__doc__)
-    parser.add_argument("--repeats", type=int, default=3, help="how often each neighbour comes")
-    parser.add_argument("--scale", type=float, default=1.0, help="size of what neighbours ask for; 1.0 is the full one")
-    parser.add_argument("--watch", type=float, default=5.0, metavar="SECONDS", help="how long each is watched")
+    parser.add_argument("--repeats", type=int, default=3, help="Number of runs per neighbour")
+    parser.add_argument("--scale", type=float, default=1.0, help="Workload size relative to the default")
+    parser.add_argument("--watch", type=float, default=5.0, metavar="SECONDS", help="Duration of each measurement")
     names = [row.neighbour or "nothing" for row in ROWS]
-    parser.add_argument("--only", nargs="+", choices=names, default=names, help="some of the neighbours")
-    parser.add_argument("--apart", action="store_true", help="client, neighbours and brokers get cores as sessions do")
+    parser.add_argument("--only", nargs="+", choices=names, default=names, help="Run only these neighbours")
+    parser.add_argument(
+        "--apart", action="store_true", help="Run the producer, neighbours and brokers in separate sessions"
+    )
     add_common(parser)
     options = parser.parse_args(arguments)
     rows = tuple(row for name, row in zip(names, ROWS, strict=True) if name in options.only)

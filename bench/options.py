@@ -7,12 +7,12 @@ import argparse
 
 def add_common(parser: argparse.ArgumentParser) -> None:
     """Add `--alone`, `--range` and `--patience` to a parser."""
-    parser.add_argument("--alone", action="store_true", help="leave Apache Kafka out")
-    parser.add_argument("--range", action="store_true", help="print smallest and largest values too")
+    parser.add_argument("--alone", action="store_true", help="Measure only Blumfeld, not Apache Kafka")
+    parser.add_argument("--range", action="store_true", help="Also print the minimum and maximum values")
     parser.add_argument(
         "--patience",
         type=float,
         default=0.0,
         metavar="SECONDS",
-        help="how long to wait, for each measurement, for a moment in which no one else uses the machine",
+        help="Wait this long for an idle machine before each measurement",
     )

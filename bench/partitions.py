@@ -98,7 +98,9 @@ class Partitions:
             late = [place for place, each in seen.items() if not each.is_well]
             if len(seen) == count and not late:
                 return seen
-            assert time.monotonic() < deadline, f"of {count} partitions there are {len(seen)}, {len(late)} not in sync"
+            assert time.monotonic() < deadline, (
+                f"{len(seen)} of {count} partitions exist, and {len(late)} are not in sync"
+            )
             if late:
                 await self._until_well(late[-1], deadline)
             else:
@@ -114,7 +116,7 @@ class Partitions:
             seen = await self.look()
             if seen and all(partition.leader == partition.preferred for partition in seen.values()):
                 return seen
-            assert time.monotonic() < deadline, "partitions are led by others than their first replicas"
+            assert time.monotonic() < deadline, "some partitions are not led by their preferred replica"
             await asyncio.sleep(LOOK_AGAIN_S)
 
     async def _until_well(self, place: Place, deadline: float) -> None:
@@ -170,7 +172,7 @@ class Partitions:
             writing = [self._write_to(leader, led, seen, batch) for leader, led in by_leader.items() if leader >= 0]
             for written in await asyncio.gather(*writing):
                 pending -= written
-            assert time.monotonic() < deadline, f"{len(pending)} partitions take no records"
+            assert time.monotonic() < deadline, f"{len(pending)} partitions did not accept a record"
             stuck = [led[-1] for led in by_leader.values() if pending.issuperset(led)]
             if stuck:
                 await self._until_led_by_another(stuck[0], seen[stuck[0]].leader)

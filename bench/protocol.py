@@ -180,7 +180,7 @@ def pieces(scale: float) -> list[Figure]:
     response = produce_response()
     calls: list[tuple[str, Callable[[], object], int]] = [
         ("request header, decode", lambda: decode_request_header(frame), number),
-        ("Produce response, make", produce_response, number),
+        ("Produce response, construct", produce_response, number),
         ("Produce response v9, whole frame", lambda: encode_response(1, 9, response), number),
         ("record batch, header", lambda: list(iterate_batches(batch)), number),
         ("record batch of 64 KiB, CRC", large.is_valid_crc, number),
@@ -194,7 +194,7 @@ def pieces(scale: float) -> list[Figure]:
 
 def main(arguments: list[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="bench.protocol", description=__doc__)
-    parser.add_argument("--scale", type=float, default=1.0, help="share of the repetitions to run (default 1)")
+    parser.add_argument("--scale", type=float, default=1.0, help="Number of repetitions relative to the default")
     scale = parser.parse_args(arguments).scale
     print(f"{'µs, best of 9':48} {'blumfeld':>10} {'kio':>10} {'ratio':>10}")
     missed = []
@@ -202,7 +202,7 @@ def main(arguments: list[str] | None = None) -> int:
         print(figure)
         if figure.verdict == MISSED:
             missed.append(figure.name)
-    print(f"\nmissed: {'; '.join(missed)}" if missed else "\nevery goal that can be judged is met")
+    print(f"\nmissed: {'; '.join(missed)}" if missed else "\nevery goal that could be evaluated is met")
     return 0
 
 

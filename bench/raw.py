@@ -80,7 +80,7 @@ def framed(request: Request, version: int, correlation_id: int, client_id: str |
 def decoded(frame: bytes, request: Request, version: int, correlation_id: int) -> Response:
     """Decode the response to `request`, checking its correlation ID."""
     key = type(request).KEY
-    assert struct.unpack_from(">i", frame)[0] == correlation_id, "an answer to another request"
+    assert struct.unpack_from(">i", frame)[0] == correlation_id, "the response has the wrong correlation ID"
     position = 4
     if response_header_version(key, version):
         count = frame[position]

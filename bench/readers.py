@@ -39,7 +39,7 @@ def reading(servers: str, partitions: Sequence[tuple[str, int]]) -> Iterator[Non
     process = context.Process(target=_run, args=(servers, partitions, ready), daemon=True)
     process.start()
     try:
-        assert ready.wait(READY_S), "the consumers do not get to read"
+        assert ready.wait(READY_S), "timed out waiting for the consumers to start fetching"
         yield
     finally:
         process.kill()

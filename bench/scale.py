@@ -70,7 +70,7 @@ def _make_both(peer: Peer, count: int) -> list[Value]:
         known, served = ask(peer.bootstrap_servers, partial(_seconds_to_make, topics=topics, width=width, there=there))
         what = f"{topics:,} topics × {width} partitions × 3 replicas"
         values.append(Value(f"{what}, in metadata, s", known))
-        values.append(Value(f"{what}, leaders answer, s", served, KAFKA_GOAL))
+        values.append(Value(f"{what}, served by leaders, s", served, KAFKA_GOAL))
     return values
 
 
@@ -115,14 +115,14 @@ def measure_size(make: MakePeer, count: int, root: str, watch_s: float, log_byte
         def memory() -> float:
             return (_resident(peer) - empty) * 1024 / count
 
-        note("made and in sync, s", ask(servers, partial(_seconds_to_make_all, count=count)))
+        note("creation until in sync, s", ask(servers, partial(_seconds_to_make_all, count=count)))
         time.sleep(SETTLE_S)
         note("idle CPU of a broker, %", _cpu_percent(peer, watch_s), at_most(2))
-        note("memory of a partition, KiB", memory(), at_most(12))
+        note("memory per empty partition, KiB", memory(), at_most(12))
         _fill(servers, count, log_bytes)
         os.sync()  # Keeps writeback of the new data out of the measurements.
         time.sleep(SETTLE_S)
-        note("memory of a partition with its log, KiB", memory(), at_most(12))
+        note("memory per partition with data, KiB", memory(), at_most(12))
 
         def fail_over(when: str = "") -> None:
             for who, controls in VICTIMS.items():
@@ -132,8 +132,8 @@ def measure_size(make: MakePeer, count: int, root: str, watch_s: float, log_byte
 
         fail_over()
         with reading(servers, _some(servers, max(count // PARTITIONS_PER_CLIENT, 1))):
-            note("CPU of a broker while clients wait, %", _cpu_percent(peer, watch_s))
-            fail_over(" while clients read")
+            note("CPU of a broker with idle consumers, %", _cpu_percent(peer, watch_s))
+            fail_over(" with consumers")
         peer.stop()
         note("start of all brokers, s", _start(peer, count))
         for node in NODES:
@@ -244,10 +244,20 @@ def _progress(what: str) -> None:
 def main(arguments: list[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="bench scale", description=__doc__)
     parser.add_argument("--sizes", type=int, nargs="*", default=SIZES, metavar="PARTITIONS")
-    parser.add_argument("--made", type=int, default=BESIDE_KAFKA, metavar="PARTITIONS", help="made beside Apache Kafka")
-    parser.add_argument("--rounds", type=int, default=2, help="of making them beside Apache Kafka; 0: none")
-    parser.add_argument("--watch", type=float, default=5.0, metavar="SECONDS", help="how long idle CPU is watched")
-    parser.add_argument("--log", type=int, default=LOG_BYTES, metavar="BYTES", help="log of a partition, all brokers")
+    parser.add_argument(
+        "--made",
+        type=int,
+        default=BESIDE_KAFKA,
+        metavar="PARTITIONS",
+        help="Partitions to create in the comparison with Apache Kafka",
+    )
+    parser.add_argument("--rounds", type=int, default=2, help="Rounds of the comparison with Apache Kafka (0 skips it)")
+    parser.add_argument(
+        "--watch", type=float, default=5.0, metavar="SECONDS", help="Duration of the idle CPU measurement"
+    )
+    parser.add_argument(
+        "--log", type=int, default=LOG_BYTES, metavar="BYTES", help="Log size per partition, summed over all replicas"
+    )
     add_common(parser)
     options = parser.parse_args(arguments)
     machine = Machine(options.patience)

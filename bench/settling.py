@@ -136,7 +136,7 @@ class AioKafka(Member):
 KINDS: dict[str, tuple[type[Member], Goal | None]] = {
     "consumer group": (ConsumerProtocol, GOAL),
     "classic group": (AioKafka, GOAL),
-    "classic group of librdkafka": (Classic, None),
+    "classic group (librdkafka)": (Classic, None),
 }
 
 
@@ -187,8 +187,8 @@ def come_and_go(servers: str, kind: str) -> list[Value]:
     values = []
     changes: tuple[tuple[str, Callable[[], float]], ...] = (
         (f"{MEMBERS} members join", partial(group.join, MEMBERS)),
-        ("one leaves", group.leave),
-        ("one joins", partial(group.join, 1)),
+        ("1 member leaves", group.leave),
+        ("1 member joins", partial(group.join, 1)),
     )
     try:
         for what, change in changes:
@@ -236,7 +236,7 @@ def _consumer_beats(connections: list[Raw]) -> list[ConsumerGroupHeartbeatReques
     deadline = time.monotonic() + PATIENCE_S
     connections[0].ask(FindCoordinatorRequest(key="idle"), 2)  # Creates the offsets topic.
     while not _is_stable(connections[0]):
-        assert time.monotonic() < deadline, "the idle members do not settle"
+        assert time.monotonic() < deadline, "the group of idle members did not become stable"
         for beat, answer in zip(beats, company.ask_together(connections, [*beats], 0), strict=True):
             if answer.error_code not in company.NOT_YET:
                 _follow(beat, answer)
@@ -309,9 +309,9 @@ def measure(makers: Mapping[str, MakePeer], rounds: int, members: int, machine: 
 
 
 def main(arguments: list[str] | None = None) -> int:
-    parser = argparse.ArgumentParser(prog="bench settling", description=__doc__)
+    parser = argparse.ArgumentParser(prog="bench rebalance", description=__doc__)
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--idle", type=int, default=IDLE, metavar="MEMBERS", help="how many members do nothing")
+    parser.add_argument("--idle", type=int, default=IDLE, metavar="MEMBERS", help="Number of idle members")
     add_common(parser)
     options = parser.parse_args(arguments)
     machine = Machine(options.patience)

@@ -72,7 +72,7 @@ class SteadyProducer:
         deadline = time.monotonic() + timeout_s
         while len(self.acknowledged) < wanted:
             assert time.monotonic() < deadline, (
-                f"no {count} acknowledgements within {timeout_s:g} s: {self.failed[-3:]}"
+                f"fewer than {count} acknowledgements within {timeout_s:g} s: {self.failed[-3:]}"
             )
             time.sleep(0.005)
 
@@ -80,7 +80,7 @@ class SteadyProducer:
         """Return the longest gap in seconds between acknowledgements that ended after `since` and by `until`."""
         until = time.monotonic() if until is None else until
         gaps = [later - earlier for earlier, later in pairwise(self.times) if since < later <= until]
-        assert gaps, "nothing was acknowledged in that time"
+        assert gaps, "no record was acknowledged in that interval"
         return max(gaps)
 
     def _run(self) -> None:

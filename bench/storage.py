@@ -128,7 +128,7 @@ def reads(disk: Disk, name: str, root: str) -> None:
                     result = log.read(offset, wanted)
                     offset = (result.cold() if result.cold else result).next_offset
 
-            say(f"read through in {wanted >> 10} KiB, {name}", log.size / timed(through) / 1e6, "MB/s")
+            say(f"sequential read in {wanted >> 10} KiB chunks, {name}", log.size / timed(through) / 1e6, "MB/s")
         offsets = [random.randrange(log.log_end_offset) for _ in range(20_000)]
 
         def anywhere() -> None:
@@ -137,7 +137,7 @@ def reads(disk: Disk, name: str, root: str) -> None:
                 if result.cold:
                     result.cold()
 
-        say(f"read one batch of 16 KiB anywhere, {name}", timed(anywhere) / len(offsets) * 1e6, "µs")
+        say(f"random read of one 16 KiB batch, {name}", timed(anywhere) / len(offsets) * 1e6, "µs")
 
 
 def look_ups(root: str) -> None:
@@ -152,7 +152,7 @@ def look_ups(root: str) -> None:
             for offset in offsets:
                 index.position_for(offset)
 
-        say("index look-up, 262,144 entries", timed(work) / len(offsets) * 1e6, "µs", at_most(5))
+        say("index lookup, 262,144 entries", timed(work) / len(offsets) * 1e6, "µs", at_most(5))
 
 
 def recovery(root: str) -> None:
@@ -193,7 +193,7 @@ def partitions(root: str, count: int = 5_000) -> None:
     begun = lines.timer()
     for number in range(count):
         first.create("t", number, TOPIC_ID)
-    say(f"making {count:,} partitions", lines.timer() - begun, "s")
+    say(f"creating {count:,} partitions", lines.timer() - begun, "s")
     begun = lines.timer()
     first.close()
     say(f"closing {count:,} empty partitions", lines.timer() - begun, "s")
@@ -204,12 +204,12 @@ def partitions(root: str, count: int = 5_000) -> None:
     again = manager()
     say(f"opening {count:,} empty partitions, closed cleanly", lines.timer() - begun, "s", at_most(2))
     gc.collect()
-    say("memory of each", (resident_bytes() - before) / count / 1024, "KiB", at_most(10))
+    say("memory per partition", (resident_bytes() - before) / count / 1024, "KiB", at_most(10))
     begun = lines.timer()
     now = CLOCK.time_ms()
     for _ in range(10):
         again.turn(now)
-    say("an idle turn of the manager", (lines.timer() - begun) / 10 * 1e6, "µs")
+    say("idle maintenance pass of the log manager", (lines.timer() - begun) / 10 * 1e6, "µs")
     again.release()
     begun = lines.timer()
     manager().release()
@@ -225,14 +225,16 @@ def flushes(root: str) -> None:
                 log.append_as_leader(data, 3, now_ms=CLOCK.time_ms())
                 log.flush()
 
-        say("append and flush, one by one", timed(work) / 100 * 1e6, "µs")
+        say("append and flush of one batch", timed(work) / 100 * 1e6, "µs")
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m bench storage", description=__doc__)
-    parser.add_argument("--directory", help="where files go (default: a temporary directory)")
-    parser.add_argument("--only", help="run only the parts whose name contains this")
-    parser.add_argument("--cpu", action="store_true", help="count CPU seconds: what a machine of our own would need")
+    parser.add_argument(
+        "--directory", help="Parent directory for the files (default: the system's temporary directory)"
+    )
+    parser.add_argument("--only", help="Run only the parts whose name contains this text")
+    parser.add_argument("--cpu", action="store_true", help="Measure CPU time instead of wall-clock time")
     arguments = parser.parse_args()
     take_short_turns()  # The same interpreter setting as in a broker process.
     if arguments.cpu:

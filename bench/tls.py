@@ -61,16 +61,16 @@ def connections(peer: Peer, count: int) -> list[Value]:
             assert connection.recv(4)
     elapsed, spent = time.perf_counter() - started, cpu_seconds(peer.pids[0]) - spent
     return [
-        Value("connections, one by one, 1/s", count / elapsed, ratio_at_least(1.0)),
-        Value("broker CPU for a connection, ms", spent * 1000 / count),
+        Value("sequential connections per second", count / elapsed, ratio_at_least(1.0)),
+        Value("broker CPU per connection, ms", spent * 1000 / count),
     ]
 
 
 def main(arguments: list[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="bench tls", description=__doc__)
     usual = Effort()
-    parser.add_argument("--repeats", type=int, default=usual.repeats, help="how often each load is run")
-    parser.add_argument("--scale", type=float, default=usual.scale, help="size of the loads; 1.0 is the full one")
+    parser.add_argument("--repeats", type=int, default=usual.repeats, help="Number of runs per workload")
+    parser.add_argument("--scale", type=float, default=usual.scale, help="Workload size relative to the default")
     parser.add_argument("--warm-up", type=float, default=usual.warm_up_s, metavar="SECONDS")
     add_common(parser)
     options = parser.parse_args(arguments)

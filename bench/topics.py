@@ -64,13 +64,13 @@ def _one_round(make: MakePeer, root: str, topics: int, watch_s: float) -> list[V
         restarted = _restart(peer, topics)
         peer.kill(1)
         return [
-            Value(f"{topics:,} topics in one CreateTopics: answered, s", answered),
-            Value(f"{topics:,} topics in one CreateTopics: led, s", led, ratio_at_most(1.0)),
+            Value(f"{topics:,} topics in one CreateTopics: response, s", answered),
+            Value(f"{topics:,} topics in one CreateTopics: all have leaders, s", led, ratio_at_most(1.0)),
             Value("RSS per topic, KiB", grown * 1024 / topics),
             Value(f"idle CPU with {topics:,} topics, %", idle, at_most(1.0)),
             Value(f"idle RSS with {topics:,} topics, MiB", resident),
-            Value("restart to serving all of them, s", restarted, at_most(1.5)),
-            Value("restart to serving after kill -9, s", _restart(peer, topics), at_most(1.5)),
+            Value("restart after a clean shutdown, s", restarted, at_most(1.5)),
+            Value("restart after kill -9, s", _restart(peer, topics), at_most(1.5)),
         ]
 
 
@@ -138,7 +138,9 @@ def main(arguments: list[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="bench topics", description=__doc__)
     parser.add_argument("--topics", type=int, default=1000)
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--watch", type=float, default=10.0, metavar="SECONDS", help="how long idle CPU is watched")
+    parser.add_argument(
+        "--watch", type=float, default=10.0, metavar="SECONDS", help="Duration of the idle CPU measurement"
+    )
     add_common(parser)
     options = parser.parse_args(arguments)
     machine = Machine(options.patience)

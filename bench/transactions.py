@@ -56,8 +56,8 @@ def _one_round(make: MakePeer, nodes: int, seconds: float) -> list[Value]:
             done = producer.transact("transactions", PARTITIONS, SIZE, records, seconds)
             elapsed, spent = time.perf_counter() - began, sum(map(cpu_seconds, peer.pids)) - spent
             of = f"of {records:,} records, {_brokers(nodes)}"
-            values.append(Value(f"transactions {of}, a second", done / elapsed, GOAL))
-            values.append(Value(f"CPU of a transaction {of}, ms", 1000 * spent / done))
+            values.append(Value(f"transactions {of}, per second", done / elapsed, GOAL))
+            values.append(Value(f"CPU per transaction {of}, ms", 1000 * spent / done))
         return values
 
 
@@ -68,8 +68,10 @@ def _brokers(count: int) -> str:
 def main(arguments: list[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="bench transactions", description=__doc__)
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--seconds", type=float, default=4.0, help="for each size; twice as long to warm up")
-    parser.add_argument("--nodes", type=int, nargs="+", default=[1, 3], help="brokers of a cluster")
+    parser.add_argument(
+        "--seconds", type=float, default=4.0, help="Duration per transaction size; the warm-up takes twice as long"
+    )
+    parser.add_argument("--nodes", type=int, nargs="+", default=[1, 3], help="Cluster sizes to measure")
     add_common(parser)
     options = parser.parse_args(arguments)
     machine = Machine(options.patience)

@@ -21,5 +21,5 @@ def peers(*, alone: bool, properties: Mapping[str, str] | None = None) -> dict[s
         if reason is None:
             found[KafkaPeer.name] = partial(KafkaPeer, properties=properties)
         else:
-            print(f"without {KafkaPeer.name}: {reason}", file=sys.stderr)
+            print(f"Skipping {KafkaPeer.name}: {reason}", file=sys.stderr)
     return found

@@ -51,7 +51,7 @@ def _fetch() -> None:
     libs = libs_directory()
     maven = shutil.which("mvn")
     if maven is None:
-        raise JarsMissing(f"none in {libs}, and no `mvn` on the path to fetch them")
+        raise JarsMissing(f"no JARs in {libs}, and `mvn` is not on the PATH to download them")
     libs.mkdir(parents=True, exist_ok=True)
     with (libs / "fetching.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)

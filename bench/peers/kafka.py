@@ -29,7 +29,7 @@ appender.out.layout.pattern = [%d] %p %m (%c)%n
 def why_unavailable() -> str | None:
     """Return why Apache Kafka cannot run, or None if it can. Download the JARs if needed."""
     if shutil.which("java") is None:
-        return "no `java` on the path"
+        return "`java` is not on the PATH"
     try:
         kafka_jars()
     except JarsMissing as missing:

@@ -1,4 +1,4 @@
-<!-- Apache Kafka and all it needs, for the tests that ask the real thing. Fetched by tests/interop/java.py. -->
+<!-- Apache Kafka and its dependencies, for benchmarks and interoperability tests. Downloaded by jars.py. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>blumfeld.tests</groupId>

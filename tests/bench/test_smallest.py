@@ -99,7 +99,9 @@ def test_protocol_benchmark_evaluates_the_decode_goal(capsys: pytest.CaptureFixt
 
 def test_metrics_benchmark_evaluates_its_goal(capsys: pytest.CaptureFixture[str]) -> None:
     meter.main(["--rounds", "3", "--requests", "20"])
-    assert re.search(r"with metrics: more by +-?[\d.]+ µs of CPU +must be ≤ 2: (met|missed)", capsys.readouterr().out)
+    assert re.search(
+        r"additional cost with metrics +-?[\d.]+ µs of CPU +must be ≤ 2: (met|missed)", capsys.readouterr().out
+    )
 
 
 def test_single_broker_benchmarks_run_by_default(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -69,7 +69,7 @@ def _with_fate(topic: str, partition: int, batch: RecordBatch, ends: dict[int, t
 
 
 def check_transactions(history: History, written: list[Written], source: Iterable[Place]) -> list[str]:
-    """Return the violations of one run. `source` has the positions of all input records and may include other topics."""
+    """Return the violations of one run. `source` has the positions of at least all input records."""
     violations = []
     left_open = [record for record in written if record.committed is None]
     if left_open:

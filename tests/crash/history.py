@@ -135,7 +135,7 @@ class History:
         return max(((b - a, a) for a, b in pairwise(times)), default=(0.0, self.started))
 
     def down_ms(self, since_ms: float, until_ms: float) -> float:
-        """Return how much of an interval (Unix ms) falls into gaps of over a second between acks=all acknowledgements."""
+        """Return how much of an interval (Unix ms) falls into gaps of over a second between acks=all acks."""
         offset = time.time() - time.monotonic()
         times = sorted(ack.time + offset for producing in self.producers if producing.exact for ack in producing.acks)
         pauses = ((1000 * a, 1000 * b) for a, b in pairwise(times) if b - a > 1)

@@ -1,4 +1,4 @@
-// A broker of kfake, franz-go's fake cluster, in a process of its own: prints where it listens, ends with its input.
+// Runs one broker of kfake, franz-go's fake cluster. It prints its address and exits when standard input closes.
 package main
 
 import (

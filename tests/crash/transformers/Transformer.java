@@ -21,7 +21,7 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
- * What `__main__.py` does, and says, with Apache Kafka's own producer and consumer; with KIP-890 where the cluster has it.
+ * The processors of `__main__.py` with the Java client and the same output. Uses KIP-890 if the cluster supports it.
  * Arguments: SERVERS SOURCE TARGET PARTITIONS ABANDONED NAME:LIVES:TRANSACTIONS …
  */
 public class Transformer {
@@ -31,7 +31,7 @@ public class Transformer {
     private static final PrintStream TOLD = System.out;
 
     static {
-        System.setOut(System.err); // where Kafka's log belongs
+        System.setOut(System.err); // Keeps the client's log off standard output.
     }
 
     private final String name;
@@ -80,12 +80,12 @@ public class Transformer {
         }
     }
 
-    /** Whoever started it is gone. */
+    /** Exits when the parent process closes standard input. */
     private static void endWithInput() {
         try {
             while (System.in.read() >= 0) { }
         } catch (IOException gone) {
-            // as well
+            // A read error also means that the parent has exited.
         }
         Runtime.getRuntime().halt(0);
     }
@@ -140,12 +140,12 @@ public class Transformer {
                 fetched.clear();
                 return;
             } catch (TimeoutException again) {
-                // no coordinator, or it waits for a transaction's end
+                // The coordinator is unavailable, or a transaction is pending.
             }
         }
     }
 
-    /** One transaction; whether the producer can do more. */
+    /** Runs one transaction, and returns whether the producer is still usable. */
     private boolean transform() {
         if (fetched.isEmpty()) consumer.poll(Duration.ofMillis(100)).forEach(fetched::add);
         if (fetched.isEmpty()) {
@@ -192,7 +192,7 @@ public class Transformer {
                 producer.commitTransaction();
                 return;
             } catch (TimeoutException again) {
-                // may be asked again, and nothing else may
+                // After a timeout, the client allows only a retry of the same call.
             }
         }
     }

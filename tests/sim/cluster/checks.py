@@ -123,7 +123,7 @@ class Checks:
                     self.excused.add(key)
 
     def may_crash(self, broker: SimBroker, *, power_lost: bool) -> bool:
-        """Return whether this crash keeps the durability guarantee of every partition that requires several replicas."""
+        """Return whether this crash keeps the durability guarantee of every partition with a minimum ISR above 1."""
         topics = self.world.controller.image.topics
         for key, promise in self.promises.items():
             partition = topics.partition(*key)

@@ -61,7 +61,7 @@ class Clients:
         producer_id: int = -1,
         sequence: int = -1,
     ) -> ErrorCode:
-        """Append as the Produce handler does. With acks=all, call `done(error, base_offset)` when the write completes."""
+        """Append as the Produce handler does. With acks=all, call `done(error, base_offset)` on completion."""
         assert callable(done)
         now_ms = broker.clock.time_ms()
         records = [Record(i, now_ms, None, value.encode(), ()) for i, value in enumerate(values)]

@@ -150,7 +150,7 @@ class Controller:
         return Turn(self.image, self.sessions, self.settings, self.entropy, context, self.world.now, self.next_offset)
 
     def _append_in_parts(self, decision: Decision[Any]) -> None:
-        """Append a decision's records. Some seeds split non-atomic decisions, so that a failover can keep any prefix."""
+        """Append a decision's records. Some seeds split non-atomic decisions, so a failover can keep any prefix."""
         records = decision.records
         if decision.atomic or not self._splits:
             self._append(records)

@@ -344,7 +344,7 @@ class World:
             self._after_crash(broker)
 
     def _all_others_well(self, broker: SimBroker) -> bool:
-        """Return whether a power loss is safe without eligible leader replicas: two other ISR members must be healthy."""
+        """Return whether a power loss is safe without ELR: two other ISR members must be healthy."""
         for topic in self.controller.image.topics.by_id.values():
             for registration in topic.partitions.values():
                 if broker.node_id in registration.isr:

@@ -423,7 +423,7 @@ class ControllerFuzzer(Fuzzer):
 
 
 def fuzz_controller(frames: int, seed: int) -> Tally:
-    """Fuzz the controller listener of one of three nodes, then check that the cluster works. Raise Defect on a failure."""
+    """Fuzz the controller listener of one of three nodes, then check that the cluster still works."""
     with Cluster(brokers=3, config={"group.initial.rebalance.delay.ms": "0"}) as cluster:
         broker = cluster.broker
         address = (broker.host, cluster._plan.nodes[0].controller_port)

@@ -96,7 +96,7 @@ class Operation(NamedTuple):
 
 
 class Disk:
-    """The stored state of one replica. Election state and snapshots are durable at once, because the driver syncs them."""
+    """The stored state of one replica. Election state and snapshots are durable as soon as they are written."""
 
     __slots__ = ("durable", "election", "journal", "log", "snapshots")
 

@@ -72,7 +72,7 @@ class Invariants:
                 self.fail(replica, f"leads epoch {effect.batch.epoch} without committed offset {offset}")
 
     def check_voters(self, replica: Replica, batch: BatchInfo) -> str:
-        """Check that a new voter set differs by at most one voter from a committed one, and return the kind of change."""
+        """Check that a new voter set differs by at most one voter from a committed one. Return the change's label."""
         assert batch.voters is not None
         log = replica.disk.log
         earlier = [entry.batch for entry in log.entries if entry.batch.voters is not None]

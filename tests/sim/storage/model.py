@@ -36,7 +36,7 @@ class Entry:
 
 
 class Line:
-    """A sequence of batches in offset order, with the producer state, epochs and aborted transactions derived from it."""
+    """A sequence of batches in offset order, with its producer state, epochs and aborted transactions."""
 
     def __init__(self, entries: list[Entry]) -> None:
         self.entries: list[Entry] = []

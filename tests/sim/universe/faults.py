@@ -139,7 +139,7 @@ async def die_unheard(world: World, node: SimulatedNode) -> None:
 
 
 async def strand(world: World, node: SimulatedNode) -> None:
-    """Isolate a node until other leaders are elected, then kill clients so that its truncated writes are not retried."""
+    """Isolate a node until leadership moves, then kill clients so that its truncated writes are not retried."""
     for other in world.cluster.nodes.values():
         if other is not node:
             world.universe.network.cut(node.host.name, other.host.name)

@@ -40,7 +40,7 @@ class Inspector(Probe):
         return ledger.model.last_stable_offset(ledger.end) if isolation else ledger.end
 
     def _is_ending(self, place: Partition) -> bool:
-        """Return whether an open transaction is decided. A restarted replica may count it as stable before its marker."""
+        """Return whether an open transaction is decided. A restarted replica may already count it as stable."""
         monitor = self.world.monitor
         return any(map(monitor.coordinators.is_ending, monitor.replicas.ledgers[place].model.open))
 

@@ -49,7 +49,7 @@ class ModernMembership:
         """The partitions last reported to the coordinator, or None if the next heartbeat must have all fields."""
 
     async def _request(self, partitions: list[int] | None) -> Any:
-        """Build a heartbeat that reports `partitions`, if given. It has all fields on joining or after a lost response."""
+        """Build a heartbeat that reports `partitions`, if given. It has all fields on joining or after an error."""
         raise NotImplementedError
 
     def _leaving(self) -> Any:
