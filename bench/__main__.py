@@ -15,9 +15,11 @@ import sys
 
 from bench.options import add_common
 
-BESIDE_KAFKA = ("broker", "tls", "topics", "neighbours", "cluster", "scale", "transactions", "settling")
-BY_THEMSELVES = ("protocol", "storage", "floor", "client", "fixture", "kit", "meter")
+BESIDE_KAFKA = ("broker", "tls", "topics", "neighbours", "cluster", "scale", "transactions", "rebalance")
+BY_THEMSELVES = ("protocol", "storage", "overhead", "client", "fixture", "snapshots", "metrics")
 ONE_BROKER = ("broker", "topics", "protocol")
+ALIASES = {"floor": "overhead", "kit": "snapshots", "meter": "metrics", "settling": "rebalance"}
+"""The former names of benchmarks, which still work."""
 
 
 def run(name: str, arguments: list[str]) -> int:
@@ -31,6 +33,7 @@ def run(name: str, arguments: list[str]) -> int:
 def main(arguments: list[str]) -> int:
     """Run the selected benchmarks and return the highest exit code."""
     name, rest = (arguments[0], arguments[1:]) if arguments and not arguments[0].startswith("-") else ("", arguments)
+    name = ALIASES.get(name, name)
     if name in BESIDE_KAFKA + BY_THEMSELVES:
         return run(name, rest)
     if name not in ("", "all"):

@@ -30,7 +30,7 @@ def libs_directory() -> Path:
 
 @cache
 def kafka_jars() -> list[str]:
-    """Return the paths of Apache Kafka's JARs and their dependencies, downloading them if needed, or raise JarsMissing."""
+    """Return the paths of Apache Kafka's JARs and dependencies, downloading them if needed, or raise JarsMissing."""
     if not _are_there():
         try:
             _fetch()

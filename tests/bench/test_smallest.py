@@ -11,7 +11,7 @@ import sys
 import pytest
 
 from bench import __main__ as everything
-from bench import broker, cluster, failover, meter, neighbours, protocol, scale, settling, topics, transactions
+from bench import broker, cluster, failover, metrics, neighbours, protocol, rebalance, scale, topics, transactions
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="benchmarks read /proc")
 
@@ -80,12 +80,12 @@ def test_transactions_benchmark_fills_every_row(capsys: pytest.CaptureFixture[st
 def test_rebalance_benchmark_fills_every_row(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(settling, "PAUSE_S", 0.0)
-    monkeypatch.setattr(settling, "CONSUMER_INTERVAL_S", 0.1)
-    monkeypatch.setattr(settling, "CLASSIC_INTERVAL_S", 0.1)
-    assert settling.main(["--alone", "--rounds", "1", "--idle", "2"]) == 0
+    monkeypatch.setattr(rebalance, "PAUSE_S", 0.0)
+    monkeypatch.setattr(rebalance, "CONSUMER_INTERVAL_S", 0.1)
+    monkeypatch.setattr(rebalance, "CLASSIC_INTERVAL_S", 0.1)
+    assert rebalance.main(["--alone", "--rounds", "1", "--idle", "2"]) == 0
     found = rows(capsys.readouterr().out)
-    assert len(found) == 3 * len(settling.KINDS) + 2
+    assert len(found) == 3 * len(rebalance.KINDS) + 2
     assert all(found.values())
 
 
@@ -98,7 +98,7 @@ def test_protocol_benchmark_evaluates_the_decode_goal(capsys: pytest.CaptureFixt
 
 
 def test_metrics_benchmark_evaluates_its_goal(capsys: pytest.CaptureFixture[str]) -> None:
-    meter.main(["--rounds", "3", "--requests", "20"])
+    metrics.main(["--rounds", "3", "--requests", "20"])
     assert re.search(
         r"additional cost with metrics +-?[\d.]+ µs of CPU +must be ≤ 2: (met|missed)", capsys.readouterr().out
     )

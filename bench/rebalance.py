@@ -45,7 +45,7 @@ from blumfeld.protocol.messages.find_coordinator import FindCoordinatorRequest
 from blumfeld.protocol.messages.heartbeat import HeartbeatRequest
 from blumfeld.protocol.schema import Request
 
-TOPIC, PARTITIONS, MEMBERS, IDLE = "settling", 30, 10, 1000
+TOPIC, PARTITIONS, MEMBERS, IDLE = "rebalance", 30, 10, 1000
 GOAL, IDLE_GOAL = at_most(0.3), at_most(5)
 PATIENCE_S = 120.0
 PAUSE_S = 1.0
