@@ -11,9 +11,9 @@ from blumfeld.cluster.membership.controller_channel import ControllerUnavailable
 from blumfeld.cluster.metadata.cluster import BrokerRegistration, ClusterImage, ControllerRegistration, Endpoint
 from blumfeld.env.clock import ManualClock
 from blumfeld.protocol.errors import ErrorCode
-from tests.cluster.membership.test_broker_lifecycle import EPOCH, LISTENERS, Life, life, until
+from tests.cluster.membership.test_broker_lifecycle import EPOCH, LISTENERS, Life, harness, until
 
-__all__ = ["life"]
+__all__ = ["harness"]
 
 OTHER_PROCESS = b"o" * 16
 
@@ -23,70 +23,70 @@ def listing(epoch: int, incarnation_id: bytes, *, fenced: bool = True) -> Cluste
     return ClusterImage({3: broker}, {9: ControllerRegistration(9, b"c" * 16, {}, {})})
 
 
-async def catch_up(life: Life) -> None:
-    life.lifecycle.start(LISTENERS)
-    await until(lambda: life.epochs == [EPOCH])
-    assert not life.lifecycle.check_superseded(listing(EPOCH, life.lifecycle.incarnation_id))
-    life.apply(EPOCH)
-    await life.lifecycle.caught_up()
+async def catch_up(harness: Life) -> None:
+    harness.lifecycle.start(LISTENERS)
+    await until(lambda: harness.epochs == [EPOCH])
+    assert not harness.lifecycle.check_superseded(listing(EPOCH, harness.lifecycle.incarnation_id))
+    harness.apply(EPOCH)
+    await harness.lifecycle.caught_up()
 
 
-async def reject_two_heartbeats(life: Life) -> None:
-    life.controller.heartbeat_errors = [ErrorCode.STALE_BROKER_EPOCH] * 1000
-    await until(lambda: len(life.controller.heartbeat_errors) <= 998)
+async def reject_two_heartbeats(harness: Life) -> None:
+    harness.controller.heartbeat_errors = [ErrorCode.STALE_BROKER_EPOCH] * 1000
+    await until(lambda: len(harness.controller.heartbeat_errors) <= 998)
 
 
-async def test_a_superseded_broker_never_registers_again(life: Life, caplog: pytest.LogCaptureFixture) -> None:
-    await catch_up(life)
-    await reject_two_heartbeats(life)
-    assert life.lifecycle.check_superseded(listing(EPOCH + 5, OTHER_PROCESS))
-    assert life.lifecycle.check_superseded(ClusterImage())
-    assert life.lifecycle.state is State.SHUTTING_DOWN
-    assert not await life.lifecycle.controlled_shutdown(30)
-    assert len(life.controller.registrations) == 1
+async def test_a_superseded_broker_never_registers_again(harness: Life, caplog: pytest.LogCaptureFixture) -> None:
+    await catch_up(harness)
+    await reject_two_heartbeats(harness)
+    assert harness.lifecycle.check_superseded(listing(EPOCH + 5, OTHER_PROCESS))
+    assert harness.lifecycle.check_superseded(ClusterImage())
+    assert harness.lifecycle.state is State.SHUTTING_DOWN
+    assert not await harness.lifecycle.controlled_shutdown(30)
+    assert len(harness.controller.registrations) == 1
     assert caplog.text.count("Another process (other:1) has registered as broker 3") == 1
 
 
-async def test_an_unregistered_broker_registers_again_once_the_metadata_shows_it(life: Life) -> None:
-    await catch_up(life)
-    await reject_two_heartbeats(life)
-    assert len(life.controller.registrations) == 1
-    assert not life.lifecycle.check_superseded(ClusterImage())
-    await until(lambda: len(life.controller.registrations) > 1)
+async def test_an_unregistered_broker_registers_again_once_the_metadata_shows_it(harness: Life) -> None:
+    await catch_up(harness)
+    await reject_two_heartbeats(harness)
+    assert len(harness.controller.registrations) == 1
+    assert not harness.lifecycle.check_superseded(ClusterImage())
+    await until(lambda: len(harness.controller.registrations) > 1)
 
 
-async def test_a_starting_broker_is_not_superseded_by_a_late_request_of_its_predecessor(life: Life) -> None:
-    life.lifecycle.start(LISTENERS)
-    await until(lambda: life.epochs == [EPOCH])
-    assert not life.lifecycle.check_superseded(listing(EPOCH + 1, OTHER_PROCESS))
-    life.controller.heartbeat_errors = [ErrorCode.STALE_BROKER_EPOCH]
-    life.apply(EPOCH + 1)
-    await until(lambda: len(life.controller.registrations) == 2)
+async def test_a_starting_broker_is_not_superseded_by_a_late_request_of_its_predecessor(harness: Life) -> None:
+    harness.lifecycle.start(LISTENERS)
+    await until(lambda: harness.epochs == [EPOCH])
+    assert not harness.lifecycle.check_superseded(listing(EPOCH + 1, OTHER_PROCESS))
+    harness.controller.heartbeat_errors = [ErrorCode.STALE_BROKER_EPOCH]
+    harness.apply(EPOCH + 1)
+    await until(lambda: len(harness.controller.registrations) == 2)
 
 
-async def test_new_listeners_are_registered_before_the_broker_is_unfenced(life: Life) -> None:
-    await catch_up(life)
-    life.controller.refusals = [ErrorCode.UNKNOWN_SERVER_ERROR]
-    life.lifecycle.update_listeners([Endpoint("NEW", "host", 7)])
-    life.lifecycle.ready()
-    await asyncio.wait_for(life.lifecycle.unfenced(), 30)
-    first, _, amended = life.controller.registrations
+async def test_new_listeners_are_registered_before_the_broker_is_unfenced(harness: Life) -> None:
+    await catch_up(harness)
+    harness.controller.refusals = [ErrorCode.UNKNOWN_SERVER_ERROR]
+    harness.lifecycle.update_listeners([Endpoint("NEW", "host", 7)])
+    harness.lifecycle.ready()
+    await asyncio.wait_for(harness.lifecycle.unfenced(), 30)
+    first, _, amended = harness.controller.registrations
     assert (amended.incarnation_id, amended.listeners[0].name) == (first.incarnation_id, "NEW")
-    assert life.epochs == [EPOCH]
+    assert harness.epochs == [EPOCH]
 
 
-async def test_of_two_processes_that_start_together_the_displaced_one_gives_up(life: Life) -> None:
-    life.lifecycle.start(LISTENERS)
-    await until(lambda: life.epochs == [EPOCH])
-    assert life.lifecycle.check_superseded(listing(EPOCH + 1, OTHER_PROCESS, fenced=False))
+async def test_of_two_processes_that_start_together_the_displaced_one_gives_up(harness: Life) -> None:
+    harness.lifecycle.start(LISTENERS)
+    await until(lambda: harness.epochs == [EPOCH])
+    assert harness.lifecycle.check_superseded(listing(EPOCH + 1, OTHER_PROCESS, fenced=False))
     with pytest.raises(ControllerUnavailable):
-        await life.lifecycle.caught_up()
+        await harness.lifecycle.caught_up()
 
 
-async def test_writes_pause_after_a_freeze_but_not_while_the_controller_is_unreachable(life: Life) -> None:
-    clock, controller = ManualClock(), life.controller
-    life.lifecycle._clock = clock
-    await catch_up(life)
+async def test_writes_pause_after_a_freeze_but_not_while_the_controller_is_unreachable(harness: Life) -> None:
+    clock, controller = ManualClock(), harness.controller
+    harness.lifecycle._clock = clock
+    await catch_up(harness)
 
     async def fail_heartbeats() -> None:
         controller.unreachable = 10**9
@@ -95,9 +95,9 @@ async def test_writes_pause_after_a_freeze_but_not_while_the_controller_is_unrea
     for _ in range(5):
         await fail_heartbeats()
         clock.advance(4)
-        assert life.lifecycle.may_accept_writes()
+        assert harness.lifecycle.may_accept_writes()
     clock.advance(10)
     await fail_heartbeats()
-    assert not life.lifecycle.may_accept_writes()
+    assert not harness.lifecycle.may_accept_writes()
     controller.unreachable = 0
-    await until(life.lifecycle.may_accept_writes)
+    await until(harness.lifecycle.may_accept_writes)

@@ -22,10 +22,10 @@ PARTITIONS = precompute.LONG + 1
 
 
 @pytest.fixture
-async def story() -> AsyncIterator[Story]:
-    story = await Story().active().with_broker()
-    yield story
-    await story.controller.stop()
+async def harness() -> AsyncIterator[Story]:
+    harness = await Story().active().with_broker()
+    yield harness
+    await harness.controller.stop()
 
 
 def watched(monkeypatch: pytest.MonkeyPatch, meanwhile: Callable[[int], None]) -> list[int]:
@@ -42,61 +42,61 @@ def watched(monkeypatch: pytest.MonkeyPatch, meanwhile: Callable[[int], None]) -
     return times
 
 
-async def test_precomputed_image_equals_the_replayed_image(story: Story, monkeypatch: pytest.MonkeyPatch) -> None:
-    creating = story.ask(CreateTopicsRequest(topics=[new_topic("wide", PARTITIONS, 1)]))
-    await eventually(lambda: story.controller.image.topics.get("wide") is not None)
-    assert story.loader.image.topics.get("wide") is None
+async def test_precomputed_image_equals_the_replayed_image(harness: Story, monkeypatch: pytest.MonkeyPatch) -> None:
+    creating = harness.ask(CreateTopicsRequest(topics=[new_topic("wide", PARTITIONS, 1)]))
+    await eventually(lambda: harness.controller.image.topics.get("wide") is not None)
+    assert harness.loader.image.topics.get("wide") is None
     with monkeypatch.context() as patched:
         patched.setattr(loader, "decode_metadata_record", None)  # the loader must not decode again
-        story.quorum.commit()
+        harness.quorum.commit()
     assert [topic.num_partitions for topic in (await creating).topics] == [PARTITIONS]
-    other = MetadataLoader(story.faults.append)
-    other.on_commit(story.quorum.batches)
-    wide = story.loader.image.topics.get("wide")
+    other = MetadataLoader(harness.faults.append)
+    other.on_commit(harness.quorum.batches)
+    wide = harness.loader.image.topics.get("wide")
     assert wide is not None
     assert other.image.topics.get("wide") == wide
-    assert (other.image.offset, other.image.epoch) == (story.loader.image.offset, story.loader.image.epoch)
-    assert not story.faults
+    assert (other.image.offset, other.image.epoch) == (harness.loader.image.offset, harness.loader.image.epoch)
+    assert not harness.faults
 
 
 @pytest.mark.parametrize(("changes", "times"), [(1, 2), (9, 3)])
 async def test_precomputed_result_is_discarded_after_a_concurrent_change(
-    story: Story, monkeypatch: pytest.MonkeyPatch, changes: int, times: int
+    harness: Story, monkeypatch: pytest.MonkeyPatch, changes: int, times: int
 ) -> None:
-    story.quorum.at_once = True
+    harness.quorum.at_once = True
     others = []
 
     def meanwhile(time: int) -> None:
         if time <= changes:
-            others.append(story.create(f"other-{time}"))
+            others.append(harness.create(f"other-{time}"))
 
     worked = watched(monkeypatch, meanwhile)
-    response = await story.ask(CreateTopicsRequest(topics=[new_topic("wide", PARTITIONS, 1)]))
+    response = await harness.ask(CreateTopicsRequest(topics=[new_topic("wide", PARTITIONS, 1)]))
     assert [topic.error_code for topic in response.topics] == [ErrorCode.NONE]
     assert len(worked) == times
     assert len(await asyncio.gather(*others)) == min(changes, times)
-    assert len(story.loader.image.topics.ids) == 1 + len(others)
+    assert len(harness.loader.image.topics.ids) == 1 + len(others)
 
 
 async def test_registration_of_a_broker_in_many_isrs_is_precomputed(
-    story: Story, monkeypatch: pytest.MonkeyPatch
+    harness: Story, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    story.quorum.at_once = True
-    await story.ask(CreateTopicsRequest(topics=[new_topic("wide", PARTITIONS, 1)]))
-    story.controller.broker_unreachable(1)
+    harness.quorum.at_once = True
+    await harness.ask(CreateTopicsRequest(topics=[new_topic("wide", PARTITIONS, 1)]))
+    harness.controller.broker_unreachable(1)
     worked = watched(monkeypatch, lambda _: None)
-    await story.with_broker(incarnation=2)
+    await harness.with_broker(incarnation=2)
     assert worked == [1]
 
 
 async def test_controller_deposed_during_precomputation_writes_nothing(
-    story: Story, monkeypatch: pytest.MonkeyPatch
+    harness: Story, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    watched(monkeypatch, lambda _: story.quorum.depose(2))
-    written = story.quorum.log_end_offset
-    response = await story.ask(CreateTopicsRequest(topics=[new_topic("wide", PARTITIONS, 1)]))
+    watched(monkeypatch, lambda _: harness.quorum.depose(2))
+    written = harness.quorum.log_end_offset
+    response = await harness.ask(CreateTopicsRequest(topics=[new_topic("wide", PARTITIONS, 1)]))
     assert [topic.error_code for topic in response.topics] == [ErrorCode.NOT_CONTROLLER]
-    assert story.quorum.log_end_offset == written
+    assert harness.quorum.log_end_offset == written
 
 
 def test_thread_reading_old_configs_does_not_poison_the_config_cache(monkeypatch: pytest.MonkeyPatch) -> None:

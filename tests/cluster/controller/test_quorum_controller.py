@@ -169,10 +169,10 @@ class Story:
 
 
 @pytest.fixture
-async def story() -> AsyncIterator[Story]:
-    story = Story()
-    yield story
-    await story.controller.stop()
+async def harness() -> AsyncIterator[Story]:
+    harness = Story()
+    yield harness
+    await harness.controller.stop()
 
 
 async def eventually(condition: Callable[[], bool], seconds: float = 3.0) -> None:
@@ -181,19 +181,19 @@ async def eventually(condition: Callable[[], bool], seconds: float = 3.0) -> Non
             await asyncio.sleep(0.005)
 
 
-async def test_inactive_controller_returns_not_controller(story: Story) -> None:
-    assert not story.controller.is_active
-    response = await story.create("orders")
+async def test_inactive_controller_returns_not_controller(harness: Story) -> None:
+    assert not harness.controller.is_active
+    response = await harness.create("orders")
     assert [topic.error_code for topic in response.topics] == [ErrorCode.NOT_CONTROLLER]
 
 
-async def test_activation_on_an_empty_log_writes_the_latest_feature_levels(story: Story) -> None:
-    story.quorum.elect(1)
-    assert story.controller.is_active
-    assert story.controller.image.features.metadata_version == 30
-    assert story.loader.image.features.levels == {}
-    story.quorum.commit()
-    assert story.loader.image.features.levels == {
+async def test_activation_on_an_empty_log_writes_the_latest_feature_levels(harness: Story) -> None:
+    harness.quorum.elect(1)
+    assert harness.controller.is_active
+    assert harness.controller.image.features.metadata_version == 30
+    assert harness.loader.image.features.levels == {}
+    harness.quorum.commit()
+    assert harness.loader.image.features.levels == {
         "metadata.version": 30,
         "eligible.leader.replicas.version": 1,
         "transaction.version": 2,
@@ -203,238 +203,238 @@ async def test_activation_on_an_empty_log_writes_the_latest_feature_levels(story
     }
 
 
-async def test_unreadable_metadata_is_not_treated_as_an_empty_log(story: Story) -> None:
-    story.quorum.leads_in = 1
-    story.quorum.append([b"no record"], 1)
-    story.quorum.elect(2)
-    assert len(story.faults) == 1
-    assert story.loader.has_failed
-    assert story.quorum.log_end_offset == 2
-    assert not story.controller.is_active
+async def test_unreadable_metadata_is_not_treated_as_an_empty_log(harness: Story) -> None:
+    harness.quorum.leads_in = 1
+    harness.quorum.append([b"no record"], 1)
+    harness.quorum.elect(2)
+    assert len(harness.faults) == 1
+    assert harness.loader.has_failed
+    assert harness.quorum.log_end_offset == 2
+    assert not harness.controller.is_active
 
 
-async def test_response_waits_until_its_records_are_committed_and_published(story: Story) -> None:
-    await story.active().with_broker()
+async def test_response_waits_until_its_records_are_committed_and_published(harness: Story) -> None:
+    await harness.active().with_broker()
     seen: list[set[str]] = []
-    creating = story.create("orders")
-    creating.add_done_callback(lambda _: seen.append(set(story.loader.image.topics.ids)))
+    creating = harness.create("orders")
+    creating.add_done_callback(lambda _: seen.append(set(harness.loader.image.topics.ids)))
     await asyncio.sleep(0)
     assert not creating.done()
-    assert "orders" in story.controller.image.topics.ids
-    assert "orders" not in story.loader.image.topics.ids
-    story.quorum.commit()
+    assert "orders" in harness.controller.image.topics.ids
+    assert "orders" not in harness.loader.image.topics.ids
+    harness.quorum.commit()
     assert (await creating).topics[0].error_code == ErrorCode.NONE
     await asyncio.sleep(0)
     assert seen == [{"orders"}]
 
 
-async def test_oversized_batch_is_rejected_without_resigning(story: Story) -> None:
-    await story.active().with_broker()
-    story.quorum.max_batch_bytes = 200
-    response = await story.create("a", "b", "c", "d")
+async def test_oversized_batch_is_rejected_without_resigning(harness: Story) -> None:
+    await harness.active().with_broker()
+    harness.quorum.max_batch_bytes = 200
+    response = await harness.create("a", "b", "c", "d")
     assert [topic.error_code for topic in response.topics] == [ErrorCode.RECORD_LIST_TOO_LARGE] * 4
-    assert story.controller.is_active
-    assert story.quorum.resigned == []
-    creating = story.create("a")
+    assert harness.controller.is_active
+    assert harness.quorum.resigned == []
+    creating = harness.create("a")
     await asyncio.sleep(0)
-    story.quorum.commit()
+    harness.quorum.commit()
     assert (await creating).topics[0].error_code == ErrorCode.NONE
 
 
-async def test_operation_sees_uncommitted_earlier_operations(story: Story) -> None:
-    await story.active().with_broker()
-    first, second = story.create("orders"), story.create("orders")
-    reading = story.ask(ListPartitionReassignmentsRequest(topics=None))
+async def test_operation_sees_uncommitted_earlier_operations(harness: Story) -> None:
+    await harness.active().with_broker()
+    first, second = harness.create("orders"), harness.create("orders")
+    reading = harness.ask(ListPartitionReassignmentsRequest(topics=None))
     await asyncio.sleep(0)
     assert not any(future.done() for future in (first, second, reading))  # the error depends on uncommitted state
-    story.quorum.commit()
+    harness.quorum.commit()
     assert (await first).topics[0].error_code == ErrorCode.NONE
     assert (await second).topics[0].error_code == ErrorCode.TOPIC_ALREADY_EXISTS
     assert (await reading).topics == []
 
 
-async def test_synchronous_commit_during_append_is_supported(story: Story) -> None:
-    story.quorum.at_once = True
-    await story.active().with_broker()
-    response = await story.create("orders")
+async def test_synchronous_commit_during_append_is_supported(harness: Story) -> None:
+    harness.quorum.at_once = True
+    await harness.active().with_broker()
+    response = await harness.create("orders")
     assert response.topics[0].error_code == ErrorCode.NONE
-    assert story.controller.image is story.loader.image
+    assert harness.controller.image is harness.loader.image
 
 
-async def test_once_all_is_committed_the_image_is_shared_with_the_loader(story: Story) -> None:
-    await story.active().with_broker()
-    creating = story.create("orders")
-    story.quorum.commit()
+async def test_once_all_is_committed_the_image_is_shared_with_the_loader(harness: Story) -> None:
+    await harness.active().with_broker()
+    creating = harness.create("orders")
+    harness.quorum.commit()
     await creating
-    assert story.controller.image is story.loader.image
+    assert harness.controller.image is harness.loader.image
 
 
-async def test_losing_leadership_fails_pending_requests_and_drops_uncommitted_state(story: Story) -> None:
-    await story.active().with_broker()
-    creating = story.create("orders")
+async def test_losing_leadership_fails_pending_requests_and_drops_uncommitted_state(harness: Story) -> None:
+    await harness.active().with_broker()
+    creating = harness.create("orders")
     await asyncio.sleep(0)
-    story.quorum.depose(2)
+    harness.quorum.depose(2)
     assert (await creating).topics[0].error_code == ErrorCode.NOT_CONTROLLER
-    assert not story.controller.is_active
-    story.quorum.elect(3)
-    assert "orders" not in story.controller.image.topics.ids
-    again = story.create("orders")
-    story.quorum.commit()
+    assert not harness.controller.is_active
+    harness.quorum.elect(3)
+    assert "orders" not in harness.controller.image.topics.ids
+    again = harness.create("orders")
+    harness.quorum.commit()
     assert (await again).topics[0].error_code == ErrorCode.NONE
 
 
-async def test_new_controller_completes_a_partial_fencing(story: Story, monkeypatch: pytest.MonkeyPatch) -> None:
-    await story.active().with_broker(1)
-    await story.with_broker(2, port=9002)
+async def test_new_controller_completes_a_partial_fencing(harness: Story, monkeypatch: pytest.MonkeyPatch) -> None:
+    await harness.active().with_broker(1)
+    await harness.with_broker(2, port=9002)
     topic = new_topic("orders", assignments=[[1, 2], [1, 2]])
-    creating = story.ask(CreateTopicsRequest(topics=[topic]))
+    creating = harness.ask(CreateTopicsRequest(topics=[topic]))
     await asyncio.sleep(0)
-    story.quorum.commit()
+    harness.quorum.commit()
     await creating
     monkeypatch.setattr("blumfeld.cluster.controller.quorum_controller.MAX_RECORDS_PER_OPERATION", 2)
 
     def fence(turn: Turn) -> Decision[bool]:
         return Decision(brokers.fencing_records(turn, turn.image.cluster.brokers[2]), False, atomic=False)
 
-    story.controller.write(fence)
-    story.quorum.commit(batches=1)
-    story.quorum.depose(2)
+    harness.controller.write(fence)
+    harness.quorum.commit(batches=1)
+    harness.quorum.depose(2)
 
     def in_sync() -> list[tuple[int, ...]]:
-        return [p.isr for p in story.controller.image.topics.get("orders").partitions.values()]
+        return [p.isr for p in harness.controller.image.topics.get("orders").partitions.values()]
 
-    assert story.is_fenced(2)
+    assert harness.is_fenced(2)
     assert in_sync() == [(1,), (1, 2)]
-    story.quorum.elect(3)
+    harness.quorum.elect(3)
     await eventually(lambda: in_sync() == [(1,), (1,)])
 
 
-async def test_failed_append_makes_the_controller_resign(story: Story) -> None:
-    await story.active().with_broker()
-    story.quorum.leads_in = None
-    response = await story.create("orders")
+async def test_failed_append_makes_the_controller_resign(harness: Story) -> None:
+    await harness.active().with_broker()
+    harness.quorum.leads_in = None
+    response = await harness.create("orders")
     assert response.topics[0].error_code == ErrorCode.NOT_CONTROLLER
-    assert story.quorum.resigned == [1]
-    assert not story.controller.is_active
+    assert harness.quorum.resigned == [1]
+    assert not harness.controller.is_active
 
 
 async def test_handler_exception_changes_nothing(
-    story: Story, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+    harness: Story, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    await story.active().with_broker()
+    await harness.active().with_broker()
 
     def fail(turn: Any, request: Any) -> Any:
         raise ZeroDivisionError
 
     monkeypatch.setattr("blumfeld.cluster.controller.quorum_controller.decider", lambda key: fail)
     with caplog.at_level(logging.CRITICAL, "blumfeld.cluster.controller.shell"):
-        response = await story.create("orders")
+        response = await harness.create("orders")
     assert response.topics[0].error_code == ErrorCode.UNKNOWN_SERVER_ERROR
     monkeypatch.undo()
-    creating = story.create("orders")
-    story.quorum.commit()
+    creating = harness.create("orders")
+    harness.quorum.commit()
     assert (await creating).topics[0].error_code == ErrorCode.NONE
 
 
-async def test_an_open_transaction_of_a_former_controller_is_aborted(story: Story) -> None:
-    story.quorum.leads_in = 1
-    story.active()
-    story.quorum.append([encode_metadata_record(BeginTransactionRecord(name="x"), 0)], 1)
-    story.quorum.append([encode_metadata_record(NoOpRecord(), 0)], 1)
-    story.quorum.commit()
-    assert story.in_transaction()
-    story.quorum.elect(2)
-    story.quorum.commit()
-    assert not story.in_transaction()
-    assert story.loader.image.offset == story.quorum.log_end_offset - 1
+async def test_an_open_transaction_of_a_former_controller_is_aborted(harness: Story) -> None:
+    harness.quorum.leads_in = 1
+    harness.active()
+    harness.quorum.append([encode_metadata_record(BeginTransactionRecord(name="x"), 0)], 1)
+    harness.quorum.append([encode_metadata_record(NoOpRecord(), 0)], 1)
+    harness.quorum.commit()
+    assert harness.in_transaction()
+    harness.quorum.elect(2)
+    harness.quorum.commit()
+    assert not harness.in_transaction()
+    assert harness.loader.image.offset == harness.quorum.log_end_offset - 1
 
 
-async def test_describe_quorum_is_delegated_to_raft(story: Story) -> None:
-    answer = await story.ask(DescribeQuorumRequest(topics=[]))
+async def test_describe_quorum_is_delegated_to_raft(harness: Story) -> None:
+    answer = await harness.ask(DescribeQuorumRequest(topics=[]))
     assert answer == "DescribeQuorumRequest answered by the quorum"
 
 
-async def test_cancelled_request_does_not_affect_other_requests(story: Story) -> None:
-    await story.active().with_broker()
-    creating = story.create("orders")
+async def test_cancelled_request_does_not_affect_other_requests(harness: Story) -> None:
+    await harness.active().with_broker()
+    creating = harness.create("orders")
     await asyncio.sleep(0)
     creating.cancel()
-    other = story.create("users")
-    story.quorum.commit()
+    other = harness.create("users")
+    harness.quorum.commit()
     assert (await other).topics[0].error_code == ErrorCode.NONE
 
 
 async def test_a_controller_that_takes_over_registers_itself_once() -> None:
-    story = Story()
+    harness = Story()
     registration = controller_registration(9, uuid(9), [Endpoint("CONTROLLER", "localhost", 9093)], SUPPORTED_FEATURES)
-    story.controller = QuorumController(
-        story.env,
-        story.controller._settings,
-        story.quorum,
-        story.loader,
+    harness.controller = QuorumController(
+        harness.env,
+        harness.controller._settings,
+        harness.quorum,
+        harness.loader,
         registration=registration,
-        on_fault=story.faults.append,
+        on_fault=harness.faults.append,
     )
-    story.quorum.listeners = [story.loader, story.controller]
-    story.active()
-    known = story.loader.image.cluster.controllers[9]
+    harness.quorum.listeners = [harness.loader, harness.controller]
+    harness.active()
+    known = harness.loader.image.cluster.controllers[9]
     assert (known.incarnation_id, known.listeners["CONTROLLER"].port) == (uuid(9), 9093)
-    offset = story.quorum.log_end_offset
-    story.quorum.elect(2)
-    assert story.quorum.log_end_offset == offset + 1
-    await story.controller.stop()
+    offset = harness.quorum.log_end_offset
+    harness.quorum.elect(2)
+    assert harness.quorum.log_end_offset == offset + 1
+    await harness.controller.stop()
 
 
 async def test_feature_update_checks_the_voters_of_the_quorum() -> None:
-    story = Story()
-    story.quorum.voters = VoterSet([Voter(ReplicaKey(8), ()), Voter(ReplicaKey(9), ())])
-    await story.active().with_broker(9)
+    harness = Story()
+    harness.quorum.voters = VoterSet([Voter(ReplicaKey(8), ()), Voter(ReplicaKey(9), ())])
+    await harness.active().with_broker(9)
     update = UpdateFeaturesRequest.FeatureUpdate(feature="metadata.version", max_version_level=24, upgrade_type=3)
     answering = asyncio.ensure_future(
-        story.controller.handle(UpdateFeaturesRequest(feature_updates=[update]), ControllerContext(api_version=1))
+        harness.controller.handle(UpdateFeaturesRequest(feature_updates=[update]), ControllerContext(api_version=1))
     )
     await asyncio.sleep(0)
-    story.quorum.commit()
+    harness.quorum.commit()
     response = await answering
     texts = [response.error_message, *(result.error_message for result in response.results)]
     assert any("controller 8 has not registered" in (text or "") for text in texts)
 
 
-async def test_added_voter_is_noticed_and_starts_the_timer(story: Story) -> None:
-    await story.active().with_broker(9)
-    assert story.controller._timer is None
-    story.quorum.voters = VoterSet([Voter(ReplicaKey(8), ()), Voter(ReplicaKey(9), ())])
-    story.quorum.commit()
-    assert story.controller._settings.voter_ids == {8, 9}
-    assert story.controller._timer is not None, "a quorum of several nodes needs no-op records"
+async def test_added_voter_is_noticed_and_starts_the_timer(harness: Story) -> None:
+    await harness.active().with_broker(9)
+    assert harness.controller._timer is None
+    harness.quorum.voters = VoterSet([Voter(ReplicaKey(8), ()), Voter(ReplicaKey(9), ())])
+    harness.quorum.commit()
+    assert harness.controller._settings.voter_ids == {8, 9}
+    assert harness.controller._timer is not None, "a quorum of several nodes needs no-op records"
 
 
-async def test_kraft_version_upgrade_is_delegated_to_raft(story: Story) -> None:
-    story.quorum.kraft_version = 0
-    story.active()
+async def test_kraft_version_upgrade_is_delegated_to_raft(harness: Story) -> None:
+    harness.quorum.kraft_version = 0
+    harness.active()
     update = UpdateFeaturesRequest.FeatureUpdate(feature="kraft.version", max_version_level=1, upgrade_type=1)
     for why_not, is_dry, level in (("not yet", False, 0), ("not yet", True, 0), (None, True, 0), (None, False, 1)):
-        story.quorum.why_no_upgrade = why_not
+        harness.quorum.why_no_upgrade = why_not
         request = UpdateFeaturesRequest(feature_updates=[update], validate_only=is_dry)
-        answering = asyncio.ensure_future(story.controller.handle(request, ControllerContext(api_version=2)))
+        answering = asyncio.ensure_future(harness.controller.handle(request, ControllerContext(api_version=2)))
         await asyncio.sleep(0)
-        story.quorum.commit()
+        harness.quorum.commit()
         assert (await answering).error_message == why_not
-        assert story.quorum.kraft_version == level
+        assert harness.quorum.kraft_version == level
 
 
-async def test_single_node_has_no_timer(story: Story) -> None:
-    await story.active().with_broker(9)
-    assert story.controller._timer is None
+async def test_single_node_has_no_timer(harness: Story) -> None:
+    await harness.active().with_broker(9)
+    assert harness.controller._timer is None
 
 
 async def test_timer_fences_a_broker_whose_session_expired() -> None:
-    story = Story(broker_session_timeout_ms="50")
-    await story.active().with_broker(1)
-    assert not story.is_fenced()
-    story.clock.advance(0.06)
-    await eventually(story.is_fenced)
-    await story.controller.stop()
+    harness = Story(broker_session_timeout_ms="50")
+    await harness.active().with_broker(1)
+    assert not harness.is_fenced()
+    harness.clock.advance(0.06)
+    await eventually(harness.is_fenced)
+    await harness.controller.stop()
 
 
 async def test_failing_periodic_task_does_not_stop_the_others(
@@ -448,14 +448,14 @@ async def test_failing_periodic_task_does_not_stop_the_others(
         return fence(turn, broker)
 
     monkeypatch.setattr(brokers, "fencing_records", fail_for_the_first)
-    story = Story(broker_session_timeout_ms="50")
-    await story.active().with_broker(1)
-    await story.with_broker(2)
-    await eventually(lambda: story.controller._armed_for > story.clock.monotonic())
-    story.clock.advance(0.06)
-    await eventually(lambda: story.is_fenced(2))
+    harness = Story(broker_session_timeout_ms="50")
+    await harness.active().with_broker(1)
+    await harness.with_broker(2)
+    await eventually(lambda: harness.controller._armed_for > harness.clock.monotonic())
+    harness.clock.advance(0.06)
+    await eventually(lambda: harness.is_fenced(2))
     assert "unheard of" in caplog.text
-    await story.controller.stop()
+    await harness.controller.stop()
 
 
 @pytest.fixture
@@ -464,27 +464,27 @@ def quick_probes(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.usefixtures("quick_probes")
-async def test_disconnected_broker_is_fenced_if_its_listener_refuses_connections(story: Story) -> None:
+async def test_disconnected_broker_is_fenced_if_its_listener_refuses_connections(harness: Story) -> None:
     server = await asyncio.start_server(lambda reader, writer: writer.close(), "127.0.0.1", 0)
     port = server.sockets[0].getsockname()[1]
-    await story.active().with_broker(1, port, connection_id=5)
-    story.controller.connection_lost(4)
-    story.controller.connection_lost(5)
-    await eventually(lambda: not story.controller._watch._probes)
-    story.clock.advance(1)
+    await harness.active().with_broker(1, port, connection_id=5)
+    harness.controller.connection_lost(4)
+    harness.controller.connection_lost(5)
+    await eventually(lambda: not harness.controller._watch._probes)
+    harness.clock.advance(1)
     await asyncio.sleep(0.05)
-    assert not story.is_fenced()  # the listener still accepts connections
-    await story.with_broker(1, port, connection_id=6)
+    assert not harness.is_fenced()  # the listener still accepts connections
+    await harness.with_broker(1, port, connection_id=6)
     server.close()
     await server.wait_closed()
-    story.controller.connection_lost(6)
-    await eventually(lambda: not story.controller._watch._probes)
-    story.clock.advance(0.101)
-    await eventually(story.is_fenced)
+    harness.controller.connection_lost(6)
+    await eventually(lambda: not harness.controller._watch._probes)
+    harness.clock.advance(0.101)
+    await eventually(harness.is_fenced)
 
 
 @pytest.mark.usefixtures("quick_probes")
-async def test_probe_is_repeated_because_a_dying_process_may_still_accept(story: Story) -> None:
+async def test_probe_is_repeated_because_a_dying_process_may_still_accept(harness: Story) -> None:
     taken = asyncio.Event()
 
     def take(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -493,32 +493,32 @@ async def test_probe_is_repeated_because_a_dying_process_may_still_accept(story:
 
     server = await asyncio.start_server(take, "127.0.0.1", 0)
     port = server.sockets[0].getsockname()[1]
-    await story.active().with_broker(1, port, connection_id=5)
-    story.controller.connection_lost(5)
+    await harness.active().with_broker(1, port, connection_id=5)
+    harness.controller.connection_lost(5)
     await taken.wait()
     server.close()
     await server.wait_closed()
-    await eventually(lambda: not story.controller._watch._probes)
-    story.clock.advance(0.101)
-    await eventually(story.is_fenced)
+    await eventually(lambda: not harness.controller._watch._probes)
+    harness.clock.advance(0.101)
+    await eventually(harness.is_fenced)
 
 
-async def test_heartbeat_on_a_new_connection_cancels_the_probe(story: Story) -> None:
-    await story.active().with_broker(1, port=1, connection_id=5)
-    story.controller.connection_lost(5)
-    await story.with_broker(1, port=1, connection_id=6)
-    await eventually(lambda: not story.controller._watch._probes)
-    story.clock.advance(0.101)
+async def test_heartbeat_on_a_new_connection_cancels_the_probe(harness: Story) -> None:
+    await harness.active().with_broker(1, port=1, connection_id=5)
+    harness.controller.connection_lost(5)
+    await harness.with_broker(1, port=1, connection_id=6)
+    await eventually(lambda: not harness.controller._watch._probes)
+    harness.clock.advance(0.101)
     await asyncio.sleep(0.02)
-    assert not story.is_fenced()
+    assert not harness.is_fenced()
 
 
 async def test_brokers_inherited_from_a_former_controller_are_probed() -> None:
-    story = Story()
-    await story.active().with_broker(1, port=1)  # a closed port
-    story.quorum.depose(2)
-    story.quorum.elect(3)
-    await eventually(lambda: not story.controller._watch._probes)
-    story.clock.advance(0.101)
-    await eventually(story.is_fenced)
-    await story.controller.stop()
+    harness = Story()
+    await harness.active().with_broker(1, port=1)  # a closed port
+    harness.quorum.depose(2)
+    harness.quorum.elect(3)
+    await eventually(lambda: not harness.controller._watch._probes)
+    harness.clock.advance(0.101)
+    await eventually(harness.is_fenced)
+    await harness.controller.stop()

@@ -94,10 +94,10 @@ class Life:
 
 
 @pytest.fixture
-async def life() -> AsyncIterator[Life]:
-    life = Life()
-    yield life
-    await life.lifecycle.stop()
+async def harness() -> AsyncIterator[Life]:
+    harness = Life()
+    yield harness
+    await harness.lifecycle.stop()
 
 
 async def until(condition: Callable[[], bool]) -> None:
@@ -106,191 +106,191 @@ async def until(condition: Callable[[], bool]) -> None:
             await asyncio.sleep(0.001)
 
 
-async def test_registration_carries_the_broker_identity(life: Life) -> None:
-    life.lifecycle.start(LISTENERS)
-    await until(lambda: bool(life.controller.registrations))
-    (request,) = life.controller.registrations
+async def test_registration_carries_the_broker_identity(harness: Life) -> None:
+    harness.lifecycle.start(LISTENERS)
+    await until(lambda: bool(harness.controller.registrations))
+    (request,) = harness.controller.registrations
     assert (request.broker_id, request.cluster_id, request.rack) == (3, "cluster", "rack-a")
-    assert request.incarnation_id == life.lifecycle.incarnation_id
+    assert request.incarnation_id == harness.lifecycle.incarnation_id
     assert [(e.name, e.host, e.port) for e in request.listeners] == [("PLAINTEXT", "localhost", 9092)]
     assert [(f.name, f.max_supported_version) for f in request.features] == [("metadata.version", 25)]
     assert (request.log_dirs, request.previous_broker_epoch) == ([b"d" * 16], 77)
-    await until(lambda: life.epochs == [EPOCH])
+    await until(lambda: harness.epochs == [EPOCH])
 
 
-async def test_broker_is_caught_up_once_its_registration_is_applied(life: Life) -> None:
-    life.lifecycle.start(LISTENERS)
-    await until(lambda: life.epochs == [EPOCH])
-    life.apply(EPOCH - 1)
+async def test_broker_is_caught_up_once_its_registration_is_applied(harness: Life) -> None:
+    harness.lifecycle.start(LISTENERS)
+    await until(lambda: harness.epochs == [EPOCH])
+    harness.apply(EPOCH - 1)
     await asyncio.sleep(0.01)
-    assert life.controller.heartbeats == [], "no heartbeat is sent before catch-up"
-    life.apply(EPOCH)
-    await asyncio.wait_for(life.lifecycle.caught_up(), 2)
-    assert life.lifecycle.state is State.RECOVERY
-    assert life.controller.heartbeats[0].want_fence
+    assert harness.controller.heartbeats == [], "no heartbeat is sent before catch-up"
+    harness.apply(EPOCH)
+    await asyncio.wait_for(harness.lifecycle.caught_up(), 2)
+    assert harness.lifecycle.state is State.RECOVERY
+    assert harness.controller.heartbeats[0].want_fence
 
 
-async def test_unexpected_exception_does_not_stop_heartbeats(life: Life, caplog: pytest.LogCaptureFixture) -> None:
-    life.lifecycle.start(LISTENERS)
-    await until(lambda: life.epochs == [EPOCH])
-    life.controller.defect = LookupError("unheard of")
-    life.apply(EPOCH)
-    await until(lambda: len(life.controller.heartbeats) == 2)
-    life.controller.defect = None
-    await asyncio.wait_for(life.lifecycle.caught_up(), 2)
+async def test_unexpected_exception_does_not_stop_heartbeats(harness: Life, caplog: pytest.LogCaptureFixture) -> None:
+    harness.lifecycle.start(LISTENERS)
+    await until(lambda: harness.epochs == [EPOCH])
+    harness.controller.defect = LookupError("unheard of")
+    harness.apply(EPOCH)
+    await until(lambda: len(harness.controller.heartbeats) == 2)
+    harness.controller.defect = None
+    await asyncio.wait_for(harness.lifecycle.caught_up(), 2)
     assert "unheard of" in caplog.text
 
 
-async def test_broker_requests_unfencing_when_ready(life: Life) -> None:
-    life.lifecycle.start(LISTENERS)
-    await until(lambda: life.epochs == [EPOCH])
-    life.apply(EPOCH)
-    await asyncio.wait_for(life.lifecycle.caught_up(), 2)
-    assert life.lifecycle.is_fenced
-    life.lifecycle.ready()
-    await asyncio.wait_for(life.lifecycle.unfenced(), 2)
-    assert life.lifecycle.state is State.RUNNING
-    assert not life.controller.heartbeats[-1].want_fence
+async def test_broker_requests_unfencing_when_ready(harness: Life) -> None:
+    harness.lifecycle.start(LISTENERS)
+    await until(lambda: harness.epochs == [EPOCH])
+    harness.apply(EPOCH)
+    await asyncio.wait_for(harness.lifecycle.caught_up(), 2)
+    assert harness.lifecycle.is_fenced
+    harness.lifecycle.ready()
+    await asyncio.wait_for(harness.lifecycle.unfenced(), 2)
+    assert harness.lifecycle.state is State.RUNNING
+    assert not harness.controller.heartbeats[-1].want_fence
 
 
-async def test_periodic_heartbeats_report_the_metadata_offset(life: Life) -> None:
-    life.lifecycle.start(LISTENERS)
-    await until(lambda: life.epochs == [EPOCH])
-    life.apply(EPOCH)
-    life.lifecycle.ready()
-    await asyncio.wait_for(life.lifecycle.unfenced(), 2)
-    life.apply(EPOCH + 5)
-    count = len(life.controller.heartbeats)
-    await until(lambda: len(life.controller.heartbeats) >= count + 2)
-    assert life.controller.heartbeats[-1].current_metadata_offset == EPOCH + 5
-    assert life.controller.heartbeats[-1].broker_epoch == EPOCH
+async def test_periodic_heartbeats_report_the_metadata_offset(harness: Life) -> None:
+    harness.lifecycle.start(LISTENERS)
+    await until(lambda: harness.epochs == [EPOCH])
+    harness.apply(EPOCH)
+    harness.lifecycle.ready()
+    await asyncio.wait_for(harness.lifecycle.unfenced(), 2)
+    harness.apply(EPOCH + 5)
+    count = len(harness.controller.heartbeats)
+    await until(lambda: len(harness.controller.heartbeats) >= count + 2)
+    assert harness.controller.heartbeats[-1].current_metadata_offset == EPOCH + 5
+    assert harness.controller.heartbeats[-1].broker_epoch == EPOCH
 
 
-async def test_duplicate_registration_is_retried(life: Life) -> None:
-    life.controller.refusals = [ErrorCode.DUPLICATE_BROKER_REGISTRATION] * 2
-    life.lifecycle.start(LISTENERS)
-    await until(lambda: life.epochs == [EPOCH])
-    assert len(life.controller.registrations) == 3
-    assert len({request.incarnation_id for request in life.controller.registrations}) == 1
+async def test_duplicate_registration_is_retried(harness: Life) -> None:
+    harness.controller.refusals = [ErrorCode.DUPLICATE_BROKER_REGISTRATION] * 2
+    harness.lifecycle.start(LISTENERS)
+    await until(lambda: harness.epochs == [EPOCH])
+    assert len(harness.controller.registrations) == 3
+    assert len({request.incarnation_id for request in harness.controller.registrations}) == 1
 
 
 @pytest.mark.parametrize("error", [ErrorCode.INCONSISTENT_CLUSTER_ID, ErrorCode.UNSUPPORTED_VERSION])
-async def test_fatal_registration_error_is_raised_to_waiters(life: Life, error: ErrorCode) -> None:
-    life.controller.refusals = [error]
-    life.lifecycle.start(LISTENERS)
+async def test_fatal_registration_error_is_raised_to_waiters(harness: Life, error: ErrorCode) -> None:
+    harness.controller.refusals = [error]
+    harness.lifecycle.start(LISTENERS)
     with pytest.raises(RegistrationRefused, match=error.name):
-        await asyncio.wait_for(life.lifecycle.caught_up(), 2)
+        await asyncio.wait_for(harness.lifecycle.caught_up(), 2)
 
 
 async def test_registration_times_out() -> None:
-    life = Life(**{"initial.broker.registration.timeout.ms": "100"})
-    life.controller.refusals = [ErrorCode.DUPLICATE_BROKER_REGISTRATION] * 100
-    life.lifecycle.start(LISTENERS)
+    harness = Life(**{"initial.broker.registration.timeout.ms": "100"})
+    harness.controller.refusals = [ErrorCode.DUPLICATE_BROKER_REGISTRATION] * 100
+    harness.lifecycle.start(LISTENERS)
     with pytest.raises(ControllerUnavailable, match=r"initial\.broker\.registration"):
-        await asyncio.wait_for(life.lifecycle.caught_up(), 2)
+        await asyncio.wait_for(harness.lifecycle.caught_up(), 2)
 
 
-async def test_heartbeats_survive_unreachable_controllers_and_errors(life: Life) -> None:
-    life.lifecycle.start(LISTENERS)
-    await until(lambda: life.epochs == [EPOCH])
-    life.apply(EPOCH)
-    life.lifecycle.ready()
-    await asyncio.wait_for(life.lifecycle.unfenced(), 2)
-    life.controller.unreachable = 3
-    life.controller.heartbeat_errors = [ErrorCode.STALE_BROKER_EPOCH]
-    count = len(life.controller.heartbeats)
-    await until(lambda: len(life.controller.heartbeats) >= count + 3)
+async def test_heartbeats_survive_unreachable_controllers_and_errors(harness: Life) -> None:
+    harness.lifecycle.start(LISTENERS)
+    await until(lambda: harness.epochs == [EPOCH])
+    harness.apply(EPOCH)
+    harness.lifecycle.ready()
+    await asyncio.wait_for(harness.lifecycle.unfenced(), 2)
+    harness.controller.unreachable = 3
+    harness.controller.heartbeat_errors = [ErrorCode.STALE_BROKER_EPOCH]
+    count = len(harness.controller.heartbeats)
+    await until(lambda: len(harness.controller.heartbeats) >= count + 3)
 
 
-async def test_a_broker_that_the_controller_does_not_know_registers_again(life: Life) -> None:
-    life.lifecycle.start(LISTENERS)
-    await until(lambda: life.epochs == [EPOCH])
-    life.apply(EPOCH)
-    life.lifecycle.ready()
-    await asyncio.wait_for(life.lifecycle.unfenced(), 2)
-    life.controller.heartbeat_errors = [ErrorCode.STALE_BROKER_EPOCH]
-    await until(lambda: len(life.controller.registrations) == 2)
-    first, second = life.controller.registrations
+async def test_a_broker_that_the_controller_does_not_know_registers_again(harness: Life) -> None:
+    harness.lifecycle.start(LISTENERS)
+    await until(lambda: harness.epochs == [EPOCH])
+    harness.apply(EPOCH)
+    harness.lifecycle.ready()
+    await asyncio.wait_for(harness.lifecycle.unfenced(), 2)
+    harness.controller.heartbeat_errors = [ErrorCode.STALE_BROKER_EPOCH]
+    await until(lambda: len(harness.controller.registrations) == 2)
+    first, second = harness.controller.registrations
     assert first.incarnation_id == second.incarnation_id
-    await until(lambda: life.epochs == [EPOCH, EPOCH])
+    await until(lambda: harness.epochs == [EPOCH, EPOCH])
 
 
-async def test_superseded_broker_has_no_epoch_until_it_registers_again(life: Life) -> None:
-    life.lifecycle.start(LISTENERS)
-    await until(lambda: life.epochs == [EPOCH])
-    life.apply(EPOCH)
-    life.lifecycle.ready()
-    await asyncio.wait_for(life.lifecycle.unfenced(), 2)
-    life.controller.refusals = [ErrorCode.DUPLICATE_BROKER_REGISTRATION] * 3
-    life.controller.heartbeat_errors = [ErrorCode.STALE_BROKER_EPOCH]
-    await until(lambda: life.epochs == [EPOCH, -1, EPOCH])
-    assert not life.lifecycle.refusal
+async def test_superseded_broker_has_no_epoch_until_it_registers_again(harness: Life) -> None:
+    harness.lifecycle.start(LISTENERS)
+    await until(lambda: harness.epochs == [EPOCH])
+    harness.apply(EPOCH)
+    harness.lifecycle.ready()
+    await asyncio.wait_for(harness.lifecycle.unfenced(), 2)
+    harness.controller.refusals = [ErrorCode.DUPLICATE_BROKER_REGISTRATION] * 3
+    harness.controller.heartbeat_errors = [ErrorCode.STALE_BROKER_EPOCH]
+    await until(lambda: harness.epochs == [EPOCH, -1, EPOCH])
+    assert not harness.lifecycle.refusal
 
 
-async def test_running_broker_survives_a_failed_reregistration(life: Life) -> None:
-    life.lifecycle.start(LISTENERS)
-    await until(lambda: life.epochs == [EPOCH])
-    life.apply(EPOCH)
-    life.lifecycle.ready()
-    await asyncio.wait_for(life.lifecycle.unfenced(), 2)
-    life.controller.refusals = [ErrorCode.INCONSISTENT_CLUSTER_ID]
-    life.controller.heartbeat_errors = [ErrorCode.BROKER_ID_NOT_REGISTERED] * 2
-    await until(lambda: life.epochs == [EPOCH, -1, EPOCH])
+async def test_running_broker_survives_a_failed_reregistration(harness: Life) -> None:
+    harness.lifecycle.start(LISTENERS)
+    await until(lambda: harness.epochs == [EPOCH])
+    harness.apply(EPOCH)
+    harness.lifecycle.ready()
+    await asyncio.wait_for(harness.lifecycle.unfenced(), 2)
+    harness.controller.refusals = [ErrorCode.INCONSISTENT_CLUSTER_ID]
+    harness.controller.heartbeat_errors = [ErrorCode.BROKER_ID_NOT_REGISTERED] * 2
+    await until(lambda: harness.epochs == [EPOCH, -1, EPOCH])
 
 
-async def test_fenced_broker_is_unfenced_after_catching_up_again(life: Life) -> None:
-    life.lifecycle.start(LISTENERS)
-    await until(lambda: life.epochs == [EPOCH])
-    life.apply(EPOCH)
-    life.lifecycle.ready()
-    await asyncio.wait_for(life.lifecycle.unfenced(), 2)
-    life.offset = EPOCH - 1  # a lagging broker is fenced
-    await until(lambda: life.lifecycle.is_fenced)
-    life.apply(EPOCH + 1)
-    await until(lambda: not life.lifecycle.is_fenced)
+async def test_fenced_broker_is_unfenced_after_catching_up_again(harness: Life) -> None:
+    harness.lifecycle.start(LISTENERS)
+    await until(lambda: harness.epochs == [EPOCH])
+    harness.apply(EPOCH)
+    harness.lifecycle.ready()
+    await asyncio.wait_for(harness.lifecycle.unfenced(), 2)
+    harness.offset = EPOCH - 1  # a lagging broker is fenced
+    await until(lambda: harness.lifecycle.is_fenced)
+    harness.apply(EPOCH + 1)
+    await until(lambda: not harness.lifecycle.is_fenced)
 
 
-async def test_controlled_shutdown_waits_until_the_leaderships_are_gone(life: Life) -> None:
-    life.lifecycle.start(LISTENERS)
-    await until(lambda: life.epochs == [EPOCH])
-    life.apply(EPOCH)
-    life.lifecycle.ready()
-    await asyncio.wait_for(life.lifecycle.unfenced(), 2)
-    life.controller.leads = 3
-    assert await life.lifecycle.controlled_shutdown(2.0)
-    assert sum(request.want_shut_down for request in life.controller.heartbeats) == 3
-    assert life.lifecycle.state is State.SHUTTING_DOWN
+async def test_controlled_shutdown_waits_until_the_leaderships_are_gone(harness: Life) -> None:
+    harness.lifecycle.start(LISTENERS)
+    await until(lambda: harness.epochs == [EPOCH])
+    harness.apply(EPOCH)
+    harness.lifecycle.ready()
+    await asyncio.wait_for(harness.lifecycle.unfenced(), 2)
+    harness.controller.leads = 3
+    assert await harness.lifecycle.controlled_shutdown(2.0)
+    assert sum(request.want_shut_down for request in harness.controller.heartbeats) == 3
+    assert harness.lifecycle.state is State.SHUTTING_DOWN
 
 
-async def test_controlled_shutdown_times_out(life: Life) -> None:
-    life.lifecycle.start(LISTENERS)
-    await until(lambda: life.epochs == [EPOCH])
-    life.apply(EPOCH)
-    life.controller.leads = 10_000
-    assert not await life.lifecycle.controlled_shutdown(0.1)
+async def test_controlled_shutdown_times_out(harness: Life) -> None:
+    harness.lifecycle.start(LISTENERS)
+    await until(lambda: harness.epochs == [EPOCH])
+    harness.apply(EPOCH)
+    harness.controller.leads = 10_000
+    assert not await harness.lifecycle.controlled_shutdown(0.1)
 
 
-async def test_controlled_shutdown_gives_up_without_a_controller_majority(life: Life) -> None:
-    life.lifecycle.start(LISTENERS)
-    await until(lambda: life.epochs == [EPOCH])
-    life.controller.gone = True
-    assert not await asyncio.wait_for(life.lifecycle.controlled_shutdown(30.0), 2)
+async def test_controlled_shutdown_gives_up_without_a_controller_majority(harness: Life) -> None:
+    harness.lifecycle.start(LISTENERS)
+    await until(lambda: harness.epochs == [EPOCH])
+    harness.controller.gone = True
+    assert not await asyncio.wait_for(harness.lifecycle.controlled_shutdown(30.0), 2)
 
 
 async def test_heartbeat_can_be_sent_ahead_of_its_interval() -> None:
-    life = Life(**{"broker.heartbeat.interval.ms": "60000"})
-    life.lifecycle.start(LISTENERS)
-    await until(lambda: life.epochs == [EPOCH])
-    life.apply(EPOCH)
-    life.lifecycle.ready()
-    await asyncio.wait_for(life.lifecycle.unfenced(), 2)
-    count = len(life.controller.heartbeats)
-    life.offset = EPOCH + 5
-    life.lifecycle.hurry()
-    await until(lambda: len(life.controller.heartbeats) > count)
-    assert life.controller.heartbeats[-1].current_metadata_offset == EPOCH + 5
-    await life.lifecycle.stop()
+    harness = Life(**{"broker.heartbeat.interval.ms": "60000"})
+    harness.lifecycle.start(LISTENERS)
+    await until(lambda: harness.epochs == [EPOCH])
+    harness.apply(EPOCH)
+    harness.lifecycle.ready()
+    await asyncio.wait_for(harness.lifecycle.unfenced(), 2)
+    count = len(harness.controller.heartbeats)
+    harness.offset = EPOCH + 5
+    harness.lifecycle.hurry()
+    await until(lambda: len(harness.controller.heartbeats) > count)
+    assert harness.controller.heartbeats[-1].current_metadata_offset == EPOCH + 5
+    await harness.lifecycle.stop()
 
 
-async def test_unregistered_broker_skips_controlled_shutdown(life: Life) -> None:
-    assert not await life.lifecycle.controlled_shutdown(5.0)
+async def test_unregistered_broker_skips_controlled_shutdown(harness: Life) -> None:
+    assert not await harness.lifecycle.controlled_shutdown(5.0)

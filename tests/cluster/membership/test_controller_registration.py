@@ -48,40 +48,40 @@ def quick_retries(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 async def test_registration_is_sent_once() -> None:
-    story = Story()
+    harness = Story()
     for _ in range(3):
-        story.publish()
-    await story.settle()
-    story.publish()
-    assert story.sent == 1
-    assert story.controller.image.cluster.controllers[8].incarnation_id == uuid(8)
-    await story.registrar.stop()
+        harness.publish()
+    await harness.settle()
+    harness.publish()
+    assert harness.sent == 1
+    assert harness.controller.image.cluster.controllers[8].incarnation_id == uuid(8)
+    await harness.registrar.stop()
 
 
 async def test_registration_is_retried_without_an_active_controller() -> None:
-    story = Story()
-    story.failures = 2
-    story.publish()
-    await story.settle()
-    assert story.sent == 3
-    await story.registrar.stop()
+    harness = Story()
+    harness.failures = 2
+    harness.publish()
+    await harness.settle()
+    assert harness.sent == 3
+    await harness.registrar.stop()
 
 
 async def test_active_controller_sends_no_registration() -> None:
-    story = Story()
-    story.active = True
-    story.publish()
-    await story.settle()
-    assert story.sent == 0
-    await story.registrar.stop()
+    harness = Story()
+    harness.active = True
+    harness.publish()
+    await harness.settle()
+    assert harness.sent == 0
+    await harness.registrar.stop()
 
 
 async def test_stop_ends_the_retries() -> None:
-    story = Story()
-    story.failures = 10**6
-    story.publish()
-    await story.settle()
-    await story.registrar.stop()
-    sent = story.sent
-    await story.settle()
-    assert story.sent == sent
+    harness = Story()
+    harness.failures = 10**6
+    harness.publish()
+    await harness.settle()
+    await harness.registrar.stop()
+    sent = harness.sent
+    await harness.settle()
+    assert harness.sent == sent

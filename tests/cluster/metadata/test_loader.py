@@ -51,71 +51,71 @@ def topic(name: str) -> TopicRecord:
 
 
 @pytest.fixture
-def stage() -> Stage:
+def harness() -> Stage:
     return Stage()
 
 
-def test_each_commit_is_published_once_with_the_offset_of_its_last_record(stage: Stage) -> None:
-    stage.loader.on_commit([stage.batch(topic("a"), topic("b")), stage.batch(topic("c"))])
-    assert stage.topics == {"a", "b", "c"}
-    assert [image.offset for _, image in stage.published] == [2]
-    assert stage.published[0][0].image.offset == -1
+def test_each_commit_is_published_once_with_the_offset_of_its_last_record(harness: Stage) -> None:
+    harness.loader.on_commit([harness.batch(topic("a"), topic("b")), harness.batch(topic("c"))])
+    assert harness.topics == {"a", "b", "c"}
+    assert [image.offset for _, image in harness.published] == [2]
+    assert harness.published[0][0].image.offset == -1
 
 
-def test_a_batch_without_records_moves_the_offset(stage: Stage) -> None:
-    stage.commit()
-    assert stage.loader.image.offset == 0
+def test_a_batch_without_records_moves_the_offset(harness: Stage) -> None:
+    harness.commit()
+    assert harness.loader.image.offset == 0
 
 
-def test_locally_computed_deltas_are_reused_until_the_log_diverges(stage: Stage) -> None:
-    image, batches = stage.loader.image, []
+def test_locally_computed_deltas_are_reused_until_the_log_diverges(harness: Stage) -> None:
+    image, batches = harness.loader.image, []
     for name in "abcd":
         delta = MetadataDelta(image).replay_all([topic(name)])
-        batches.append(stage.batch(topic(name.upper())))  # upper case shows that the batch was decoded
+        batches.append(harness.batch(topic(name.upper())))  # upper case shows that the batch was decoded
         image = delta.apply(batches[-1].last_offset, 1)
-        stage.loader.foresee(delta, image)
-    stage.loader.on_commit(batches[:2])
-    assert [set(image.topics.ids) for _, image in stage.published] == [{"a"}, {"a", "b"}]
-    stage.loader.on_commit([batches[2]._replace(epoch=2)])  # written by another controller
-    assert stage.topics == {"a", "b", "C"}
-    stage.loader.on_commit(batches[3:])
-    assert stage.topics == {"a", "b", "C", "D"}, "the last delta was based on a batch that never committed"
-    assert [image.offset for _, image in stage.published] == [0, 1, 2, 3]
+        harness.loader.foresee(delta, image)
+    harness.loader.on_commit(batches[:2])
+    assert [set(image.topics.ids) for _, image in harness.published] == [{"a"}, {"a", "b"}]
+    harness.loader.on_commit([batches[2]._replace(epoch=2)])  # written by another controller
+    assert harness.topics == {"a", "b", "C"}
+    harness.loader.on_commit(batches[3:])
+    assert harness.topics == {"a", "b", "C", "D"}, "the last delta was based on a batch that never committed"
+    assert [image.offset for _, image in harness.published] == [0, 1, 2, 3]
 
 
-def test_a_metadata_transaction_is_published_at_its_end(stage: Stage) -> None:
-    stage.commit(BeginTransactionRecord(), topic("a"))
-    stage.commit(topic("b"))
-    assert stage.topics == set()
-    assert not stage.published
-    stage.commit(EndTransactionRecord())
-    assert stage.topics == {"a", "b"}
-    assert len(stage.published) == 1
+def test_a_metadata_transaction_is_published_at_its_end(harness: Stage) -> None:
+    harness.commit(BeginTransactionRecord(), topic("a"))
+    harness.commit(topic("b"))
+    assert harness.topics == set()
+    assert not harness.published
+    harness.commit(EndTransactionRecord())
+    assert harness.topics == {"a", "b"}
+    assert len(harness.published) == 1
 
 
-def test_aborted_metadata_transaction_is_discarded(stage: Stage) -> None:
-    stage.commit(BeginTransactionRecord(), topic("a"))
-    stage.commit(AbortTransactionRecord(reason="changed its mind"))
-    stage.commit(topic("b"))
-    assert stage.topics == {"b"}
+def test_aborted_metadata_transaction_is_discarded(harness: Stage) -> None:
+    harness.commit(BeginTransactionRecord(), topic("a"))
+    harness.commit(AbortTransactionRecord(reason="changed its mind"))
+    harness.commit(topic("b"))
+    assert harness.topics == {"b"}
 
 
-def test_a_record_that_cannot_be_replayed_stops_the_node(stage: Stage) -> None:
-    stage.loader.on_commit([CommittedBatch(0, 0, 1, 0, [b"\x01\xff\xff\x03\x00"], 5)])
-    assert "offset 0" in stage.faults[0]
-    stage.commit(topic("a"))
-    assert not stage.published
+def test_a_record_that_cannot_be_replayed_stops_the_node(harness: Stage) -> None:
+    harness.loader.on_commit([CommittedBatch(0, 0, 1, 0, [b"\x01\xff\xff\x03\x00"], 5)])
+    assert "offset 0" in harness.faults[0]
+    harness.commit(topic("a"))
+    assert not harness.published
 
 
-def test_late_publisher_receives_the_full_image_first(stage: Stage) -> None:
-    stage.commit(topic("a"))
+def test_late_publisher_receives_the_full_image_first(harness: Stage) -> None:
+    harness.commit(topic("a"))
     late: list[MetadataDelta] = []
-    stage.loader.publish_to(lambda delta, image: late.append(delta))
+    harness.loader.publish_to(lambda delta, image: late.append(delta))
     assert late[0].topics is not None
     assert len(late[0].topics.changed) == 1
 
 
-def test_snapshot_replaces_the_image(stage: Stage) -> None:
+def test_snapshot_replaces_the_image(harness: Stage) -> None:
     class Snapshot:
         id = OffsetAndEpoch(50, 3)
         last_contained_log_timestamp = 0
@@ -124,10 +124,10 @@ def test_snapshot_replaces_the_image(stage: Stage) -> None:
             yield [encode_metadata_record(FeatureLevelRecord(name="metadata.version", feature_level=25), 0)]
             yield [encode_metadata_record(topic("new"), 0)]
 
-    stage.commit(topic("old"))
-    stage.loader.on_load_snapshot(Snapshot())
-    assert stage.topics == {"new"}
-    delta, image = stage.published[-1]
+    harness.commit(topic("old"))
+    harness.loader.on_load_snapshot(Snapshot())
+    assert harness.topics == {"new"}
+    delta, image = harness.published[-1]
     assert (image.offset, image.epoch) == (49, 3)
     assert delta.topics is not None
     assert len(delta.topics.deleted) == 1
@@ -135,12 +135,12 @@ def test_snapshot_replaces_the_image(stage: Stage) -> None:
 
 
 @pytest.mark.parametrize(("name", "level"), [("metadata.version", 31), ("transaction.version", 3)])
-def test_unsupported_feature_level_stops_the_node_with_a_downgrade_hint(stage: Stage, name: str, level: int) -> None:
-    stage.loader = MetadataLoader(stage.faults.append, SUPPORTED_FEATURES)
-    stage.commit(FeatureLevelRecord(name="metadata.version", feature_level=25))
-    stage.commit(FeatureLevelRecord(name="transaction.version", feature_level=0))
-    assert stage.faults == []
-    stage.commit(FeatureLevelRecord(name=name, feature_level=level))
-    assert len(stage.faults) == 1
-    assert f"{name} at level {level}" in stage.faults[0]
-    assert "kafka-features.sh downgrade" in stage.faults[0]
+def test_unsupported_feature_level_stops_the_node_with_a_downgrade_hint(harness: Stage, name: str, level: int) -> None:
+    harness.loader = MetadataLoader(harness.faults.append, SUPPORTED_FEATURES)
+    harness.commit(FeatureLevelRecord(name="metadata.version", feature_level=25))
+    harness.commit(FeatureLevelRecord(name="transaction.version", feature_level=0))
+    assert harness.faults == []
+    harness.commit(FeatureLevelRecord(name=name, feature_level=level))
+    assert len(harness.faults) == 1
+    assert f"{name} at level {level}" in harness.faults[0]
+    assert "kafka-features.sh downgrade" in harness.faults[0]

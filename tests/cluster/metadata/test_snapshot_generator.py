@@ -63,54 +63,54 @@ class Story:
 
 
 async def test_a_snapshot_is_the_image_at_the_end_of_a_batch() -> None:
-    story = Story()
-    story.topic(1)
-    story.writer.snapshot_due = True
-    story.topic(2, at_ms=77)
-    await story.snapshots.stop()
-    [(snapshot_id, timestamp, records)] = story.writer.written
+    harness = Story()
+    harness.topic(1)
+    harness.writer.snapshot_due = True
+    harness.topic(2, at_ms=77)
+    await harness.snapshots.stop()
+    [(snapshot_id, timestamp, records)] = harness.writer.written
     assert (snapshot_id, timestamp) == (OffsetAndEpoch(2, 3), 77)
     delta = MetadataDelta().replay_all(map(decode_metadata_record, records))
-    assert delta.apply(1, 3) == story.loader.image
+    assert delta.apply(1, 3) == harness.loader.image
 
 
 async def test_snapshots_are_written_one_at_a_time_and_only_when_due() -> None:
-    story = Story()
-    story.topic(1)
-    story.writer.snapshot_due = True
-    story.writer.may_finish.clear()
-    story.topic(2)
-    story.topic(3)
-    story.writer.may_finish.set()
-    await story.snapshots.stop()
-    assert [snapshot_id.offset for snapshot_id, _, _ in story.writer.written] == [2]
-    story.topic(4)
-    await story.snapshots.stop()
-    assert [snapshot_id.offset for snapshot_id, _, _ in story.writer.written] == [2, 4]
+    harness = Story()
+    harness.topic(1)
+    harness.writer.snapshot_due = True
+    harness.writer.may_finish.clear()
+    harness.topic(2)
+    harness.topic(3)
+    harness.writer.may_finish.set()
+    await harness.snapshots.stop()
+    assert [snapshot_id.offset for snapshot_id, _, _ in harness.writer.written] == [2]
+    harness.topic(4)
+    await harness.snapshots.stop()
+    assert [snapshot_id.offset for snapshot_id, _, _ in harness.writer.written] == [2, 4]
 
 
 async def test_no_snapshot_is_written_inside_a_metadata_transaction() -> None:
-    story = Story()
-    story.topic(1)
-    story.writer.snapshot_due = True
-    story.commit(BeginTransactionRecord())
-    story.topic(2)
-    await story.snapshots.stop()
-    assert story.writer.written == []
-    story.commit(EndTransactionRecord())
-    await story.snapshots.stop()
-    assert [snapshot_id.offset for snapshot_id, _, _ in story.writer.written] == [4]
+    harness = Story()
+    harness.topic(1)
+    harness.writer.snapshot_due = True
+    harness.commit(BeginTransactionRecord())
+    harness.topic(2)
+    await harness.snapshots.stop()
+    assert harness.writer.written == []
+    harness.commit(EndTransactionRecord())
+    await harness.snapshots.stop()
+    assert [snapshot_id.offset for snapshot_id, _, _ in harness.writer.written] == [4]
 
 
 async def test_disk_error_fails_only_that_snapshot(caplog: pytest.LogCaptureFixture) -> None:
-    story = Story()
-    story.writer.snapshot_due = True
-    story.writer.error = OSError(28, "no space")
+    harness = Story()
+    harness.writer.snapshot_due = True
+    harness.writer.error = OSError(28, "no space")
     with caplog.at_level(logging.ERROR):
-        story.topic(1)
-        await story.snapshots.stop()
-    story.writer.error = None
-    story.topic(2)
-    story.snapshots.on_leader_change(LeaderAndEpoch(1, 4))
-    await story.snapshots.stop()
-    assert len(story.writer.written) == 1
+        harness.topic(1)
+        await harness.snapshots.stop()
+    harness.writer.error = None
+    harness.topic(2)
+    harness.snapshots.on_leader_change(LeaderAndEpoch(1, 4))
+    await harness.snapshots.stop()
+    assert len(harness.writer.written) == 1

@@ -459,13 +459,13 @@ def test_replica_unfenced_before_the_rejection_arrives_is_proposed_again(world: 
     assert world[1].isr_queue.next_request() is None, "one unfencing allows only one retry"
 
 
-@pytest.mark.parametrize("is_refused", [True, False])
-def test_high_watermark_advances_when_a_joining_replica_is_fenced(world: World, is_refused: bool) -> None:
+@pytest.mark.parametrize("is_rejected", [True, False])
+def test_high_watermark_advances_when_a_joining_replica_is_fenced(world: World, is_rejected: bool) -> None:
     world.create_topic([1, 2, 3])
     world.elect(1, [1, 2])
     world[2].fetch(world[1], times=2)
     world[3].fetch(world[1], times=2)
-    if is_refused:
+    if is_rejected:
         world[1].produce("a")
         world.fence(3)
     else:
@@ -473,7 +473,7 @@ def test_high_watermark_advances_when_a_joining_replica_is_fenced(world: World, 
         world[1].produce("a")
     world[2].fetch(world[1], times=2)
     assert world[1].partition().high_watermark == 0
-    if is_refused:
+    if is_rejected:
         _refuse(world)
     else:
         world.fence(3)

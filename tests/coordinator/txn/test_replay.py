@@ -40,13 +40,13 @@ class Walk:
         world.append_error = random.choice(FAILURES)
         match random.randrange(8):
             case 0 | 1:
-                response = producer.initialize(goes_on=producer.producer_id >= 0 and random.random() < 0.3).response
+                response = producer.initialize(resume=producer.producer_id >= 0 and random.random() < 0.3).response
                 if response is not None and response.error_code == ErrorCode.NONE:
                     producer.producer_id, producer.epoch = response.producer_id, response.producer_epoch
             case 2 | 3:
                 producer.add(random.choice(("orders-0", "orders-1", "users-0")))
             case 4 | 5:
-                producer.end(committed=random.random() < 0.6, hears=random.random() < 0.9)
+                producer.end(committed=random.random() < 0.6, apply_response=random.random() < 0.9)
             case 6:
                 world.advance(random.choice((10, 1_000, 70_000)))
             case 7 if world.sent:

@@ -38,7 +38,7 @@ def test_end_txn_response_and_markers_wait_for_the_log_commit() -> None:
     ada = world.producer().ready()
     ada.add("orders-0").ok()
     world.commits_at_once = False
-    ending = ada.commit(hears=False).assert_parked()
+    ending = ada.commit(apply_response=False).assert_parked()
     assert not world.sent
     world.commit()
     ending.ok()
@@ -75,30 +75,30 @@ def test_new_producer_fences_the_old_one_and_aborts_its_transaction() -> None:
 def test_epoch_bump_through_init_producer_id_is_idempotent() -> None:
     world = World()
     ada = world.producer().ready()
-    first = ada.initialize(goes_on=True).ok()
-    again = ada.initialize(goes_on=True).ok()
+    first = ada.initialize(resume=True).ok()
+    again = ada.initialize(resume=True).ok()
     assert (first.producer_epoch, again.producer_epoch) == (1, 1)
     world.producer().ready()
-    ada.initialize(goes_on=True).assert_error(ErrorCode.PRODUCER_FENCED)
+    ada.initialize(resume=True).assert_error(ErrorCode.PRODUCER_FENCED)
 
 
 def test_producer_that_missed_the_end_txn_response_recovers_after_failover() -> None:
     world = World()
     ada = world.producer().ready()
     ada.add("orders-0").ok()
-    ada.commit(hears=False).ok()
+    ada.commit(apply_response=False).ok()
     assert world.restarted().producer().world.known().producer_epoch == 1
     elsewhere = world.restarted()
     ada.world = elsewhere
-    assert ada.initialize(goes_on=True).ok().producer_epoch == 1
+    assert ada.initialize(resume=True).ok().producer_epoch == 1
 
 
 def test_retried_end_txn_is_idempotent() -> None:
     world = World()
     ada = world.producer().ready()
     ada.add("orders-0").ok()
-    first = ada.commit(hears=False).ok()
-    again = ada.commit(hears=False).ok()
+    first = ada.commit(apply_response=False).ok()
+    again = ada.commit(apply_response=False).ok()
     assert (again.producer_id, again.producer_epoch) == (first.producer_id, first.producer_epoch) == (1000, 1)
     ada.abort().assert_error(ErrorCode.INVALID_TXN_STATE)
     assert len(world.sent) == 1
@@ -140,7 +140,7 @@ def test_epoch_exhaustion_on_end_txn_gives_a_new_producer_id(committed: bool) ->
     _raise_epoch(world, LAST_GIVEN_EPOCH)
     ada.epoch = LAST_GIVEN_EPOCH
     ada.add("orders-0").ok()
-    response = ada.end(committed=committed, hears=False).ok()
+    response = ada.end(committed=committed, apply_response=False).ok()
     assert (response.producer_id, response.producer_epoch) == (1001, 0)
     assert (world.sent[-1].producer_id, world.sent[-1].producer_epoch) == (1000, LAST_EPOCH)
     assert ada.end(committed=committed).ok().producer_id == 1001, "a retry must get the same producer ID"
@@ -164,8 +164,8 @@ def test_epoch_exhaustion_on_init_gives_a_new_producer_id() -> None:
     ada = world.producer(client_version=0).ready()
     _raise_epoch(world, LAST_GIVEN_EPOCH)
     ada.epoch = LAST_GIVEN_EPOCH
-    assert ada.initialize(goes_on=True).ok().producer_id == 1001
-    assert ada.initialize(goes_on=True).ok().producer_id == 1001, "a retry must get the same producer ID"
+    assert ada.initialize(resume=True).ok().producer_id == 1001
+    assert ada.initialize(resume=True).ok().producer_id == 1001, "a retry must get the same producer ID"
     ada.ready()
     assert (ada.producer_id, ada.epoch) == (1001, 1)
 

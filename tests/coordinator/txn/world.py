@@ -150,10 +150,10 @@ class Producer:
         self.client_version = client_version
         self.producer_id = self.epoch = -1
 
-    def initialize(self, *, goes_on: bool = False, timeout_ms: int = TIMEOUT_MS) -> Answered:
+    def initialize(self, *, resume: bool = False, timeout_ms: int = TIMEOUT_MS) -> Answered:
         """Send InitProducerId, optionally with the current producer ID and epoch, as after an abortable error."""
         request = InitProducerIdRequest(transactional_id=self.transactional_id, transaction_timeout_ms=timeout_ms)
-        if goes_on:
+        if resume:
             request.producer_id, request.producer_epoch = self.producer_id, self.epoch
         ticket = Answered()
         self.world.carry_out(self.world.machine.initialize(request, ticket, self.world.now_ms), ticket)
@@ -187,7 +187,7 @@ class Producer:
         self.world.carry_out(decision, ticket)
         return ticket
 
-    def end(self, *, committed: bool, hears: bool = True) -> Answered:
+    def end(self, *, committed: bool, apply_response: bool = True) -> Answered:
         request = EndTxnRequest(
             transactional_id=self.transactional_id,
             producer_id=self.producer_id,
@@ -198,7 +198,7 @@ class Producer:
         decision = self.world.machine.end(request, self.client_version, ticket, self.world.now_ms)
         self.world.carry_out(decision, ticket)
         response = ticket.response
-        if hears and self.client_version >= 2 and response and response.error_code == ErrorCode.NONE:
+        if apply_response and self.client_version >= 2 and response and response.error_code == ErrorCode.NONE:
             self.producer_id, self.epoch = response.producer_id, response.producer_epoch
         return ticket
 

@@ -284,8 +284,8 @@ def test_reloaded_state_equals_the_live_state(world: World) -> None:
     assert ada.beat().error is ErrorCode.UNKNOWN_MEMBER_ID
 
 
-@pytest.mark.parametrize("is_loaded_anew", [False, True])
-def test_departed_static_member_has_no_rebalance_timeout(world: World, *, is_loaded_anew: bool) -> None:
+@pytest.mark.parametrize("is_reloaded", [False, True])
+def test_departed_static_member_has_no_rebalance_timeout(world: World, *, is_reloaded: bool) -> None:
     ada = Member(world, "ada", instance_id="ada", rebalance_timeout_ms=10_000)
     bob = Member(world, "bob")
     ada.join()
@@ -293,7 +293,7 @@ def test_departed_static_member_has_no_rebalance_timeout(world: World, *, is_loa
     ada.beat(says_what_it_has=False)
     assert ada.has == {"orders": [0, 1]}
     ada.leave(-2).ok()
-    if is_loaded_anew:
+    if is_reloaded:
         world = World(world.log, settings=AT_ONCE, topics=world.topics)
     world.advance(20_000)
     again = Member(world, "ada-2", instance_id="ada")
