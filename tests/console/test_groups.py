@@ -172,7 +172,7 @@ async def test_a_group_is_moved_as_it_was_shown_and_ended(surfer: Surfer, kafka:
             await surfer.send(await surfer.get(f"/groups/delete?{home.partition('?')[2]}"), "Delete"),
         ):
             assert page.status == 409
-            assert "would go on as they are: stop them first" in page.main
+            assert "must be inactive for this operation" in page.main
         assert kafka.committed(group)[topic, 0] == 4
     farewell = await surfer.get(f"/groups/delete?{home.partition('?')[2]}")
     less = await surfer.send(farewell, "Delete", topic=other)

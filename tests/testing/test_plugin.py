@@ -483,5 +483,5 @@ def test_on_a_cluster_of_others_only_our_topics_go(kafka_broker: Cluster, kafka:
 def test_a_cluster_of_others_that_is_not_there(tmp_path: Path) -> None:
     servers = f"127.0.0.1:{free_port('127.0.0.1')}"
     said = run(tmp_path, "--kafka", servers, code=1, test_suite="def test_it(kafka): pass")
-    assert f"--kafka {servers}: no broker could be reached: {servers}: nobody listens" in said
+    assert f"--kafka {servers}: no broker could be reached: {servers}: connection refused" in said
     assert "Error" not in said
